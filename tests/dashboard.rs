@@ -1,81 +1,37 @@
-//! `bireme dashboard` in a real browser.
+//! The dashboard in a real browser.
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
+use crate::support::BIREME;
 use crate::support::cluster::Cluster;
 use crate::support::images::Images;
-use crate::support::objects::{LIMIT, wait_for_field};
-use crate::support::{BIREME, http, repository, tool, wait};
+use crate::support::objects::wait_for_field;
+use crate::support::page::{DashboardCommand, Page};
 
-/// The page in a browser.
-struct Page {
-    server: Child,
-    link: String,
-    browser: Child,
-    /// Closed first, so that the script ends its browser.
-    commands: Option<ChildStdin>,
-    results: BufReader<ChildStdout>,
+/// Runs `bireme dashboard` with the kubeconfig at the place where `up` writes it by default.
+fn page_of_up(cluster: &Cluster) -> DashboardCommand {
+    let kubeconfig = cluster.data().join("kubeconfig");
+    std::fs::copy(cluster.kubeconfig(), &kubeconfig).unwrap();
+    DashboardCommand::run(&kubeconfig)
 }
 
-impl Page {
-    fn open(cluster: &Cluster) -> Self {
-        let mut command = Command::new(BIREME);
-        command.args(["dashboard", "--no-open", "--kubeconfig"]).arg(cluster.kubeconfig()).stdout(Stdio::piped());
-        let mut server = command.spawn().unwrap();
-        let mut link = String::new();
-        BufReader::new(server.stdout.take().unwrap()).read_line(&mut link).unwrap();
-        let mut command = Command::new("python3");
-        let packages = tool("python-client/websocket/__init__.py");
-        command.arg(repository("tests/dashboard/browser.py")).env("PYTHONPATH", packages.ancestors().nth(2).unwrap());
-        let mut browser = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let (commands, results) = (browser.stdin.take().unwrap(), BufReader::new(browser.stdout.take().unwrap()));
-        let link = link.trim().to_owned();
-        let mut page = Self { server, link, browser, commands: Some(commands), results };
-        page.call(&json!(["open", page.link]));
-        page
-    }
-
-    fn call(&mut self, command: &Value) -> Value {
-        writeln!(self.commands.as_ref().unwrap(), "{command}").unwrap();
-        let mut line = String::new();
-        self.results.read_line(&mut line).unwrap();
-        serde_json::from_str(&line).unwrap_or_else(|error| panic!("{command}: {error}: {line:?}"))
-    }
-
-    fn press(&mut self, keys: &[&str]) {
-        keys.iter().for_each(|key| drop(self.call(&json!(["press", key]))));
-    }
-
-    fn click(&mut self, text: &str) {
-        let find = format!("[...document.querySelectorAll('button')].find((one) => one.textContent === '{text}')");
-        let click = format!("(() => {{ const button = {find}; button.focus(); button.click(); }})()");
-        assert_eq!(self.call(&json!(["eval", click])), Value::Null);
-    }
-
-    /// Waits until the text of an element is as wanted.
-    #[track_caller]
-    fn wait(&mut self, selector: &str, is_wanted: impl Fn(&str) -> bool) -> String {
-        let mut text = String::new();
-        let script = format!("[...document.querySelectorAll('{selector}')].map((one) => one.innerText).join('\\n')");
-        let found = wait::poll(LIMIT, || {
-            text = self.call(&json!(["eval", script])).as_str().unwrap_or_default().to_owned();
-            is_wanted(&text).then_some(())
-        });
-        assert!(found.is_some(), "{selector}: {text}");
-        text
-    }
+/// Status code of a request to the port of a page.
+fn status(dashboard: &DashboardCommand, path: &str, token: Option<&str>) -> u16 {
+    let address = dashboard.address().trim_start_matches("http://").trim_end_matches('/');
+    let authorization = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
+    let mut stream = TcpStream::connect(address).unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\n{authorization}Connection: close\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
-impl Drop for Page {
-    fn drop(&mut self) {
-        drop(self.commands.take());
-        self.browser.wait().unwrap();
-        self.server.kill().unwrap();
-        self.server.wait().unwrap();
-    }
+fn key(dashboard: &DashboardCommand) -> &str {
+    dashboard.link.split(['=', '&']).nth(1).unwrap()
 }
 
 #[test]
@@ -102,7 +58,9 @@ spec:
         images.busybox()
     ));
     wait_for_field(&cluster, &kubectl, "deployment/web", ".status.readyReplicas", "1");
-    let mut page = Page::open(&cluster);
+    let mut dashboard = page_of_up(&cluster);
+    assert!(dashboard.process.wait().unwrap().success(), "the cluster serves the page, so the command ends");
+    let mut page = Page::open(&dashboard.link);
     page.wait(".row", |text| text.contains("web-") && text.contains("2/2") && text.contains("Running"));
 
     // Both kinds of containers side by side, the log of one, and a shell.
@@ -136,13 +94,67 @@ spec:
     page.wait(".added", |text| text.contains("team: shop"));
     page.click("apply");
     wait_for_field(&cluster, &kubectl, "deployment/web", ".metadata.labels.team", "shop");
+}
 
-    // Without the key from the link, the page and the API are closed.
-    let port = page.link.split(['/', ':']).nth(4).unwrap().parse().unwrap();
-    for path in ["/", "/api/v1/secrets", "/?key=wrong"] {
-        let response = http::get_host("127.0.0.1", port, &format!("127.0.0.1:{port}"), path);
-        assert!(response.starts_with("HTTP/1.1 403"), "{path}: {response}");
+#[test]
+fn the_page_has_the_rights_of_whoever_is_signed_in() {
+    let mut cluster = Cluster::start();
+    let team = cluster.kubectl().in_new_namespace("team");
+    team.ok(&["create", "serviceaccount", "viewer"]);
+    team.ok(&["create", "rolebinding", "viewer", "--clusterrole=view", "--serviceaccount=team:viewer"]);
+    team.ok(&["create", "deployment", "ours", "--image=none", "--replicas=0"]);
+    cluster.kubectl().ok(&["create", "deployment", "theirs", "--image=none", "--replicas=0"]);
+    let token = team.ok(&["create", "token", "viewer"]);
+    let dashboard = page_of_up(&cluster);
+
+    // A visitor is asked for a token, and then sees the namespace of its account and no other.
+    let mut page = Page::open(&format!("{}#deployments", dashboard.address()));
+    let sign_in = |page: &mut Page, token: &str| {
+        page.wait("dialog[open]", |text| text.contains("paste a token"));
+        page.call(&json!(["eval", format!("document.querySelector('#token').value = {}", json!(token))]));
+        page.click("sign in");
+    };
+    sign_in(&mut page, "wrong");
+    page.wait("dialog[open]", |text| text.contains("The token was refused"));
+    sign_in(&mut page, &format!(" {} ", token.trim()));
+    page.wait("#user", |text| text == "team:viewer");
+    assert!(!page.wait(".row", |text| text.contains("ours")).contains("theirs"));
+    page.press(&["j", "Enter"]);
+    page.wait("#detail .tools", |text| text.contains("restart"));
+    page.click("restart");
+    page.wait("#detail", |text| text.contains("cannot patch"));
+
+    // With another kubeconfig the command serves a page itself, which has the rights of that user.
+    let mut add = Command::new(BIREME);
+    add.args(["user", "add", "ada", "--role", "view", "-n", "team", "--kubeconfig"]).arg(cluster.kubeconfig());
+    let kubeconfig = cluster.folder().join("ada");
+    std::fs::write(&kubeconfig, add.output().unwrap().stdout).unwrap();
+    let adas = DashboardCommand::run(&kubeconfig);
+    page.call(&json!(["open", adas.link]));
+    page.wait("#user", |text| text == "ada");
+    page.click("deployments");
+    assert!(!page.wait(".row", |text| text.contains("ours")).contains("theirs"));
+
+    let secrets = "/api/v1/secrets";
+    assert_eq!(status(&dashboard, secrets, Some(key(&dashboard))), 200);
+    assert_eq!(status(&dashboard, secrets, Some(token.trim())), 403);
+    assert_eq!(status(&adas, secrets, Some(key(&adas))), 403);
+    for token in [None, Some(""), Some(key(&adas))] {
+        assert_eq!(status(&dashboard, secrets, token), 401, "{token:?}");
     }
-    let response = http::get_host("127.0.0.1", port, "evil.example", page.link.split_once("/?").unwrap().1);
-    assert!(response.starts_with("HTTP/1.1 403"), "{response}");
+
+    // A key ends with its server.
+    cluster.stop();
+    cluster.restart();
+    let restarted = page_of_up(&cluster);
+    assert_eq!(status(&restarted, secrets, Some(key(&dashboard))), 401);
+    assert_eq!(status(&restarted, secrets, Some(key(&restarted))), 200);
+}
+
+#[test]
+fn a_cluster_can_do_without_a_page() {
+    let cluster = Cluster::configured(|_| "dashboard: {enabled: false}\n".to_owned());
+    let mut dashboard = page_of_up(&cluster);
+    assert_eq!(status(&dashboard, "/api/v1/nodes", Some(key(&dashboard))), 200);
+    assert!(dashboard.process.try_wait().unwrap().is_none(), "the command serves the page");
 }

@@ -1,5 +1,6 @@
 //! A running control plane, and what it spends on its work.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use http::Method;
@@ -23,6 +24,8 @@ pub(crate) struct Cluster {
     pub(crate) store: Target,
     /// Ids of its processes.
     pub(crate) processes: Vec<u32>,
+    /// Data directory of Bireme's server.
+    pub(crate) data: Option<PathBuf>,
 }
 
 /// Writes and processor time since the start of the cluster.
@@ -38,7 +41,7 @@ impl Cluster {
     pub(crate) async fn of_member(member: &Member) -> anyhow::Result<Self> {
         let target = Target::from_kubeconfig(&member.kubeconfig()).await?;
         let server = u32::try_from(member.server().as_raw())?;
-        Ok(Self { prefix: "", store: target.clone(), target, processes: vec![server] })
+        Ok(Self { prefix: "", store: target.clone(), target, processes: vec![server], data: Some(member.data()) })
     }
 
     /// PSS of all processes, in bytes.

@@ -72,6 +72,7 @@ impl KubernetesCluster {
             processes: [&self.scheduler, &self.manager, &self.server.process, &self.etcd.process]
                 .map(Process::id)
                 .into(),
+            data: None,
         }
     }
 }

@@ -4,12 +4,13 @@
 //! the first three. These components may send as many requests as they want, and work on as many objects at once as Bireme.
 //!
 //! `cargo bench --bench workloads` takes some minutes and needs an otherwise idle machine: clients and servers share it.
-//! `-- --pods=1000 --nodes=100` is a short run, `-- --part=placing`, `plugin`, `rollout` or `scaling` measures one part, and
-//! `BIREME_OLD` names the binary of another release to measure instead.
+//! `-- --pods=1000 --nodes=100` is a short run, `-- --part=placing`, `plugin`, `rollout`, `scaling` or `dashboard` measures one
+//! part, and `BIREME_OLD` names the binary of another release to measure instead.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it prints a table and its progress")]
 
 mod cluster;
+mod dashboard;
 mod kubernetes_cluster;
 mod nodes;
 mod placing;
@@ -99,7 +100,7 @@ async fn measure(sizes: Sizes, cluster: &Cluster, table: &mut Table) -> anyhow::
         placing::measure(sizes, cluster, &nodes, table).await?;
     }
     // Kubernetes has no such plugins.
-    if sizes.includes(Part::Plugin) && cluster.prefix.is_empty() {
+    if sizes.includes(Part::Plugin) && cluster.data.is_some() {
         placing::measure_plugin(sizes, cluster, &nodes, table).await?;
     }
     if sizes.includes(Part::Rollout) {
@@ -107,6 +108,9 @@ async fn measure(sizes: Sizes, cluster: &Cluster, table: &mut Table) -> anyhow::
     }
     if sizes.includes(Part::Scaling) {
         scaling::measure(sizes, cluster, &nodes, table).await?;
+    }
+    if let Some(data) = cluster.data.as_ref().filter(|_| sizes.includes(Part::Dashboard)) {
+        dashboard::measure(sizes, cluster, data.join("kubeconfig"), &nodes, table).await?;
     }
     Ok(())
 }

@@ -13,6 +13,8 @@ pub(crate) enum Part {
     Rollout,
     /// A Deployment that is scaled.
     Scaling,
+    /// The web page of a cluster with many pods.
+    Dashboard,
 }
 
 /// Size of a run.
@@ -40,8 +42,9 @@ impl Sizes {
                 ("--part", "plugin") => sizes.part = Some(Part::Plugin),
                 ("--part", "rollout") => sizes.part = Some(Part::Rollout),
                 ("--part", "scaling") => sizes.part = Some(Part::Scaling),
+                ("--part", "dashboard") => sizes.part = Some(Part::Dashboard),
                 _ => anyhow::bail!(
-                    "unknown argument {argument:?}: there are --pods=N, --nodes=N and --part=placing, plugin, rollout or scaling"
+                    "unknown argument {argument:?}: there are --pods=N, --nodes=N and --part=placing, plugin, rollout, scaling or dashboard"
                 ),
             }
         }

@@ -1,187 +1,114 @@
-//! `dashboard`: a web page of the cluster, served on this machine with the rights of the kubeconfig's user.
+//! The web page of a cluster: the one that a server has at a port of its own, and the command `dashboard`.
 //!
-//! The page calls the API through this process, which adds the user's credentials: browsers cannot present those of a
-//! kubeconfig. A key that only the opened link has, and the check of the host name, keep other pages and users out.
+//! Browsers cannot present the credentials of a kubeconfig, so the page calls the API through the process that serves it.
 
-use std::convert::Infallible;
+mod page;
+
 use std::io::Write;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 
 use anyhow::Context;
 use cli::arguments::Dashboard;
-use cli::client::ResponseBody;
 use cli::{Client, CommandError};
-use http::header::{
-    AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, COOKIE, HOST, LOCATION, ORIGIN, SET_COOKIE,
-    UPGRADE,
-};
-use http::{HeaderValue, Request, Response, StatusCode};
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::{Bytes, Incoming};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
+use http::Method;
+use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 
-/// Longest body of a request: that of the API server for an object.
-const BODY_MAX: usize = 3 << 20;
-/// Paths that are passed to the API.
-const API: [&str; 3] = ["/api/", "/apis/", "/version"];
-/// Only what this process serves is loaded and run by the page.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
-                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
-/// The files of the page: path, type and content.
-const FILES: [(&str, &str, &str); 6] = [
-    ("/", "text/html; charset=utf-8", include_str!("dashboard/index.html")),
-    ("/style.css", "text/css; charset=utf-8", include_str!("dashboard/style.css")),
-    ("/app.js", "text/javascript; charset=utf-8", include_str!("dashboard/app.js")),
-    ("/api.js", "text/javascript; charset=utf-8", include_str!("dashboard/api.js")),
-    ("/detail.js", "text/javascript; charset=utf-8", include_str!("dashboard/detail.js")),
-    ("/terminal.js", "text/javascript; charset=utf-8", include_str!("dashboard/terminal.js")),
-];
+pub(crate) use page::Page;
 
-type Body = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
+use super::addresses::LISTEN;
+use super::private_files::write_private;
 
-/// The page of one user.
-struct Page {
-    client: Client,
-    key: String,
-    /// The address in the link, which browsers send as `Host`.
-    address: SocketAddr,
+/// Address of the page of a cluster whose API has its usual port.
+const USUAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6480);
+/// Address of the page of other clusters.
+const ANY_PORT: SocketAddr = SocketAddr::new(USUAL.ip(), 0);
+/// File in the data directory with the link that signs an administrator in.
+const LINK_FILE: &str = "dashboard-link";
+
+/// The page of a server, as the configuration file describes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct DashboardSettings {
+    enabled: bool,
+    listen: Option<SocketAddr>,
 }
 
-/// Serves the page until it is interrupted.
+impl Default for DashboardSettings {
+    fn default() -> Self {
+        Self { enabled: true, listen: None }
+    }
+}
+
+impl DashboardSettings {
+    /// Listens for the browsers of a cluster whose API is at `api`; `None` if the page is turned off.
+    pub(crate) async fn listen(&self, api: SocketAddr) -> anyhow::Result<Option<TcpListener>> {
+        if !self.enabled {
+            return Ok(None);
+        }
+        // Nobody has asked for the usual port, so another program that has it must not keep the cluster from starting.
+        if self.listen.is_none()
+            && api.port() == LISTEN.port()
+            && let Ok(listener) = TcpListener::bind(USUAL).await
+        {
+            return Ok(Some(listener));
+        }
+        let address = self.listen.unwrap_or(ANY_PORT);
+        let listener = TcpListener::bind(address).await;
+        listener.map(Some).with_context(|| format!("cannot listen on {address}: change dashboard.listen"))
+    }
+}
+
+/// Keeps the link to the page of a server for `bireme dashboard`, or removes that of an earlier run.
+pub(crate) fn save_link(data: &Path, link: Option<&str>) -> anyhow::Result<()> {
+    let path = data.join(LINK_FILE);
+    match link {
+        Some(link) => write_private(&path, link),
+        None if path.exists() => {
+            std::fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Opens the page of the server that wrote the kubeconfig. For other kubeconfigs it serves one until it is interrupted.
 pub(crate) async fn run(client: &Client, options: &Dashboard) -> Result<(), CommandError> {
-    serve(client, options).await.map_err(|error| CommandError::Usage(format!("{error:#}")))
+    // A link is valid only while its server runs, and a page without a server is of no use.
+    client.json(cli::client::empty_request(Method::GET, "/version", "application/json")?).await?;
+    let shown = match server_link(client).filter(|_| options.listen.is_none()) {
+        Some(link) => show(&link, options),
+        None => serve(client, options).await,
+    };
+    shown.map_err(|error| CommandError::Usage(format!("{error:#}")))
+}
+
+/// The link to the page of a server on this machine, if the client has the kubeconfig in its data directory.
+fn server_link(client: &Client) -> Option<String> {
+    let kubeconfig = client.kubeconfig().filter(|path| path.ends_with("kubeconfig"))?;
+    std::fs::read_to_string(kubeconfig.with_file_name(LINK_FILE)).ok()
 }
 
 async fn serve(client: &Client, options: &Dashboard) -> anyhow::Result<()> {
+    let address = options.listen.unwrap_or(ANY_PORT);
     anyhow::ensure!(
-        options.listen.ip().is_loopback(),
-        "--listen {}: others could act as you; listen on 127.0.0.1, and reach it with `ssh -L`",
-        options.listen
+        address.ip().is_loopback(),
+        "--listen {address}: others could read your key; listen on 127.0.0.1, and reach it with `ssh -L`",
     );
-    let listener = TcpListener::bind(options.listen).await;
-    let listener = listener.with_context(|| format!("cannot listen on {}", options.listen))?;
-    let address = listener.local_addr()?;
-    let page = Arc::new(Page { client: client.clone(), key: random_key()?, address });
-    let link = format!("http://{address}/?key={}", page.key);
-    writeln!(std::io::stdout(), "{link}").context("print the link")?;
-    if !options.no_open {
-        open(&link);
-    }
-    loop {
-        let (stream, _) = listener.accept().await?;
-        let page = Arc::clone(&page);
-        tokio::spawn(async move {
-            let service = service_fn(move |request| {
-                let page = Arc::clone(&page);
-                async move { Ok::<_, Infallible>(page.respond(request).await) }
-            });
-            let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-            if let Err(error) = connection.with_upgrades().await {
-                tracing::debug!(%error, "connection of the dashboard failed");
-            }
-        });
-    }
+    let listener = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
+    let page = Page::new(client.clone(), listener.local_addr()?)?;
+    show(&page.link(), options)?;
+    page.serve(listener).await;
+    Ok(())
 }
 
-/// Opens the link in the browser of this desktop, if there is one.
-fn open(link: &str) {
-    if ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some()) {
+/// Prints the link, and opens it in the browser of this desktop, if there is one.
+fn show(link: &str, options: &Dashboard) -> anyhow::Result<()> {
+    writeln!(std::io::stdout(), "{link}").context("cannot print the link")?;
+    if !options.no_open && ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some()) {
         // Without a browser, the printed link remains.
         drop(Command::new("xdg-open").arg(link).stdout(Stdio::null()).stderr(Stdio::null()).spawn());
     }
-}
-
-fn random_key() -> anyhow::Result<String> {
-    let mut bytes = [0; 16];
-    std::io::Read::read_exact(&mut std::fs::File::open("/dev/urandom")?, &mut bytes)?;
-    Ok(hex::encode(bytes))
-}
-
-impl Page {
-    async fn respond(&self, request: Request<Incoming>) -> Response<Body> {
-        let host = request.headers().get(HOST).and_then(|host| host.to_str().ok());
-        let names = [self.address.to_string(), format!("localhost:{}", self.address.port())];
-        if !host.is_some_and(|host| names.iter().any(|name| name == host)) {
-            return text(StatusCode::FORBIDDEN, "another host name");
-        }
-        let path = request.uri().path();
-        if path == "/" && request.uri().query() == Some(&format!("key={}", self.key)) {
-            return self.sign_in();
-        }
-        if !self.is_signed_in(&request) {
-            return text(StatusCode::FORBIDDEN, "open the link that `bireme dashboard` has printed");
-        }
-        if let Some((_, type_, content)) = FILES.iter().find(|(file, _, _)| *file == path) {
-            let mut response = text(StatusCode::OK, content);
-            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(type_));
-            response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
-            return response;
-        }
-        if !API.iter().any(|prefix| path.starts_with(prefix)) {
-            return text(StatusCode::NOT_FOUND, "there is no such page");
-        }
-        self.forward(request).await.unwrap_or_else(|error| text(StatusCode::BAD_GATEWAY, &format!("{error:#}")))
-    }
-
-    /// Exchanges the key in the link for a cookie, so that it does not stay in the address bar.
-    fn sign_in(&self) -> Response<Body> {
-        let mut response = text(StatusCode::SEE_OTHER, "");
-        let cookie = format!("{}={}; HttpOnly; SameSite=Strict; Path=/", self.cookie_name(), self.key);
-        if let Ok(cookie) = HeaderValue::from_str(&cookie) {
-            response.headers_mut().insert(SET_COOKIE, cookie);
-        }
-        response.headers_mut().insert(LOCATION, HeaderValue::from_static("/"));
-        response
-    }
-
-    /// Cookies of all ports are sent to each, so each has a name of its own.
-    fn cookie_name(&self) -> String {
-        format!("bireme-{}", self.address.port())
-    }
-
-    fn is_signed_in(&self, request: &Request<Incoming>) -> bool {
-        let wanted = format!("{}={}", self.cookie_name(), self.key);
-        let cookies = request.headers().get_all(COOKIE).iter().filter_map(|cookies| cookies.to_str().ok());
-        let is_own = |origin: &HeaderValue| origin.to_str().is_ok_and(|origin| origin.ends_with(&self.own_port()));
-        cookies.flat_map(|cookies| cookies.split("; ")).any(|cookie| cookie == wanted)
-            && request.headers().get(ORIGIN).is_none_or(is_own)
-    }
-
-    fn own_port(&self) -> String {
-        format!(":{}", self.address.port())
-    }
-
-    /// Sends a request to the API with the user's credentials.
-    async fn forward(&self, mut request: Request<Incoming>) -> anyhow::Result<Response<Body>> {
-        for header in [HOST, COOKIE, ORIGIN, AUTHORIZATION] {
-            request.headers_mut().remove(header);
-        }
-        let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
-        let (head, body) = request.into_parts();
-        let body = Limited::new(body, BODY_MAX).collect().await.map_err(|error| anyhow::anyhow!("{error}"))?;
-        let mut response = self.client.forward(Request::from_parts(head, body.to_bytes())).await?;
-        if let Some(upgrade) = upgrade.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
-            let server = hyper::upgrade::on(&mut response);
-            tokio::spawn(async move {
-                let (Ok(browser), Ok(server)) = tokio::join!(upgrade, server) else { return };
-                let (mut browser, mut server) = (TokioIo::new(browser), TokioIo::new(server));
-                // Either side may close the session.
-                drop(tokio::io::copy_bidirectional(&mut browser, &mut server).await);
-            });
-        }
-        Ok(response.map(|body: ResponseBody| body.map_err(Into::into).boxed_unsync()))
-    }
-}
-
-fn text(status: StatusCode, text: &str) -> Response<Body> {
-    let mut response = Response::new(Full::from(text.to_owned()).map_err(|never| match never {}).boxed_unsync());
-    *response.status_mut() = status;
-    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
+    Ok(())
 }

@@ -13,6 +13,7 @@ use server::audit::AuditConfig;
 
 use super::addresses::{JoinTarget, Ranges};
 use super::cri::CriSettings;
+use super::dashboard::DashboardSettings;
 use super::identity::NodeCredentials;
 use super::instance::Instance;
 use super::registry::RegistrySettings;
@@ -41,6 +42,7 @@ pub(crate) struct ServerLaunch {
     pub(crate) registries: ClientConfig,
     pub(crate) authentication: AuthenticationConfig,
     pub(crate) audit: Option<AuditConfig>,
+    pub(crate) dashboard: DashboardSettings,
 }
 
 /// Report of the server: where it is reached, and credentials for its clients.
@@ -50,6 +52,8 @@ pub(crate) struct ServerReport {
     /// Address for other machines.
     pub(crate) reachable: String,
     pub(crate) admin_kubeconfig: String,
+    /// Link to the web page that signs an administrator in.
+    pub(crate) dashboard_link: Option<String>,
     pub(crate) network: Ranges,
     pub(crate) node: Option<NodeCredentials>,
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use api::plugins::AdmissionPlugins;
 use api::wasm_imports::ImportInspector;
+use cli::Client;
 use plugins::{PluginConfig, Plugins};
 use registry_client::manifest::PlatformPreference;
 use seam::Seam;
@@ -15,6 +16,7 @@ use store::{Start, Store, StoreConfig};
 
 use super::addresses::{JoinTarget, Ranges};
 use super::child::OWN_BINARY;
+use super::dashboard::Page;
 use super::identity::NodeCredentials;
 use super::launch::{Report, ServerLaunch, ServerReport};
 use super::plugin_artifacts::PulledArtifacts;
@@ -48,11 +50,11 @@ pub(crate) fn run() -> anyhow::Result<()> {
             Ok(running) => running,
             Err(error) => return parent_pipe::write(&Report::<()>::from(Err(error))).map_err(Into::into),
         };
-        parent_pipe::write(&Report::from(running.report(&launch)))?;
+        parent_pipe::write(&Report::from(running.report(&launch).await))?;
         loop {
             tokio::select! {
                 request = report_requests.recv() => match request {
-                    Some(()) => parent_pipe::write(&Report::from(running.report(&launch)))?,
+                    Some(()) => parent_pipe::write(&Report::from(running.report(&launch).await))?,
                     None => return running.stop().await,
                 },
                 () = running.store.wait_until_removed() => {
@@ -73,6 +75,7 @@ struct Running {
     store: Store,
     manager: seam::Task,
     plugins: seam::Task,
+    dashboard: Option<(Arc<Page>, seam::Task)>,
     reachable: String,
     ranges: Ranges,
 }
@@ -104,6 +107,7 @@ async fn start(launch: &ServerLaunch) -> anyhow::Result<Running> {
         audit: launch.audit.clone(),
     };
     let bound_server = BoundServer::open(config, seam.clone()).await?;
+    let browsers = launch.dashboard.listen(launch.listen).await?;
     let reachable = bound_server.address();
     let (bound_server, store) = open(bound_server, launch, &seam).await?;
     let server = bound_server.serve(store.clone()).await?;
@@ -116,7 +120,14 @@ async fn start(launch: &ServerLaunch) -> anyhow::Result<Running> {
     let member = store.id().to_string();
     let plugins =
         seam.spawn("plugins", plugins.run(server.verbs.clone(), store.subscribe(), store.leadership(), member));
-    Ok(Running { server, store, manager, plugins, reachable, ranges })
+    let dashboard = match browsers {
+        Some(listener) => {
+            let page = Page::new(Client::from_kubeconfig(&server.admin_kubeconfig()?).await?, listener.local_addr()?)?;
+            Some((Arc::clone(&page), seam.spawn("dashboard", page.serve(listener))))
+        }
+        None => None,
+    };
+    Ok(Running { server, store, manager, plugins, dashboard, reachable, ranges })
 }
 
 /// Prepares the plugins, which are loaded once the server follows the cluster.
@@ -150,12 +161,18 @@ async fn open(
 
 impl Running {
     /// Creates a report for the parent, with new certificates.
-    fn report(&self, launch: &ServerLaunch) -> anyhow::Result<ServerReport> {
+    async fn report(&self, launch: &ServerLaunch) -> anyhow::Result<ServerReport> {
+        let admin_kubeconfig = self.server.admin_kubeconfig()?;
+        let page = self.dashboard.as_ref().map(|(page, _)| page);
+        if let Some(page) = page {
+            page.renew(Client::from_kubeconfig(&admin_kubeconfig).await?);
+        }
         let node = launch.node_name.as_ref().map(|name| self.server.node_bundle(name)).transpose()?;
         Ok(ServerReport {
             address: *self.server.addresses.first().context("the server listens nowhere")?,
             reachable: self.reachable.clone(),
-            admin_kubeconfig: self.server.admin_kubeconfig()?,
+            admin_kubeconfig,
+            dashboard_link: page.map(|page| page.link()),
             network: self.ranges.clone(),
             node: node.map(|bundle| NodeCredentials {
                 kubeconfig: bundle.kubeconfig,
@@ -171,6 +188,7 @@ impl Running {
     async fn stop(self) -> anyhow::Result<()> {
         self.manager.abort();
         self.plugins.abort();
+        self.dashboard.into_iter().for_each(|(_, task)| task.abort());
         self.server.shutdown().await;
         self.store.close().await.context("cannot close the store")
     }

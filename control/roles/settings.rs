@@ -19,6 +19,7 @@ use server::audit::AuditConfig;
 use super::addresses::{JoinTarget, LISTEN, with_port};
 use super::audit::AuditSettings;
 use super::cri::CriSettings;
+use super::dashboard::DashboardSettings;
 use super::local_nodes::LocalNode;
 use super::member_join;
 use super::registry::RegistrySettings;
@@ -50,6 +51,8 @@ struct ConfigFile {
     quota_backend_bytes: Option<NonZeroU64>,
     encryption: Option<Encryption>,
     audit: Option<AuditSettings>,
+    #[serde(default)]
+    dashboard: DashboardSettings,
     allowed_unsafe_sysctls: Option<UnsafeSysctls>,
     /// Compiled code that several nodes share.
     compiled_code: Option<CodeSharing>,
@@ -104,6 +107,8 @@ pub(crate) struct Settings {
     pub(crate) keys: EncryptionKeys,
     /// Recording of requests.
     pub(crate) audit: Option<AuditConfig>,
+    /// The web page.
+    pub(crate) dashboard: DashboardSettings,
     /// Sysctls that pods may set in addition to the safe ones.
     pub(crate) unsafe_sysctls: UnsafeSysctls,
     /// Sharing of compiled code with other nodes.
@@ -227,6 +232,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         keys: read_keys(file.and_then(|file| file.encryption.as_ref()).map(|encryption| &*encryption.key_file))
             .context("encryption: keyFile")?,
         audit: file.and_then(|file| file.audit.as_ref()).map(AuditSettings::resolve).transpose().context("audit")?,
+        dashboard: file.map(|file| file.dashboard.clone()).unwrap_or_default(),
         unsafe_sysctls: file.and_then(|file| file.allowed_unsafe_sysctls.clone()).unwrap_or_default(),
         code_sharing: file.and_then(|file| file.compiled_code.clone()),
         check_wasm_imports: file.and_then(|file| file.check_wasm_imports).unwrap_or(true),

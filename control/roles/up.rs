@@ -144,9 +144,10 @@ impl Cluster {
 
     /// Saves the content of a server's report.
     fn apply_report(&mut self, report: ServerReport) -> anyhow::Result<(SocketAddr, Option<NodeCredentials>)> {
-        let ServerReport { address, reachable, admin_kubeconfig, network, node } = report;
+        let ServerReport { address, reachable, admin_kubeconfig, dashboard_link, network, node } = report;
         self.instance.set_ranges(network)?;
         self.address = reachable;
+        super::dashboard::save_link(&self.instance.data, dashboard_link.as_deref())?;
         write_private(&self.kubeconfig, &admin_kubeconfig)?;
         self.certified_at = Seam::real().now().as_second();
         Ok((address, node))
@@ -213,6 +214,7 @@ impl Cluster {
             registries: settings.registries.clone(),
             authentication: settings.authentication.clone(),
             audit: settings.audit.clone(),
+            dashboard: settings.dashboard.clone(),
         };
         let on_start = |server| instance.note_children(&[server]);
         Child::start(SERVER, &launch, user, &dir, &instance.data.join("server.log"), on_start).await
@@ -444,6 +446,7 @@ fn welcome(cluster: &Cluster, settings: &Settings, progress: &Progress) {
     progress.print_line(&format!("ready in {duration} ms; try:"));
     progress.print_line(&format!("  export KUBECONFIG={}", cluster.kubeconfig.display()));
     progress.print_line("  kubectl get nodes");
+    progress.print_line("  bireme dashboard");
     if settings.parts == Parts::Server {
         progress.print_line(&format!(
             "other machines join with `--join {}` and the output of `bireme token`",

@@ -17,6 +17,7 @@ pub(crate) mod kernel;
 pub(crate) mod kubectl;
 pub(crate) mod leftovers;
 pub(crate) mod objects;
+pub(crate) mod page;
 pub(crate) mod sample;
 pub(crate) mod tarball;
 pub(crate) mod testbed;

@@ -444,9 +444,9 @@ pub struct Upgrade {
 /// Options of `dashboard`.
 #[derive(Clone, Debug, Args)]
 pub struct Dashboard {
-    /// Address of the page on this machine; port 0 picks a free one
-    #[arg(long, value_name = "ADDR:PORT", default_value = "127.0.0.1:0")]
-    pub listen: SocketAddr,
+    /// Serve the page here, with the rights of the kubeconfig [default: the page of `up`, else a free port]
+    #[arg(long, value_name = "ADDR:PORT")]
+    pub listen: Option<SocketAddr>,
     /// Only print the link
     #[arg(long)]
     pub no_open: bool,

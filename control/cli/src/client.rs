@@ -84,6 +84,7 @@ pub type Result<T> = std::result::Result<T, CommandError>;
 pub struct Client {
     kube: kube::Client,
     config: kube::Config,
+    kubeconfig: Option<PathBuf>,
     /// Namespace from the command line or the kubeconfig.
     pub namespace: String,
 }
@@ -100,13 +101,13 @@ impl Client {
     /// # Errors
     /// When there is no kubeconfig, or it cannot be used.
     pub async fn connect(target: &Target, local: Option<&Path>) -> Result<Self> {
-        let kubeconfig::FoundKubeconfig { config: kubeconfig, paths } = kubeconfig::find(target, local)?;
+        let kubeconfig::FoundKubeconfig { config: kubeconfig, paths, only_path } = kubeconfig::find(target, local)?;
         let unusable =
             |cause: &dyn std::error::Error| CommandError::Kubeconfig(paths.clone(), upload::error_chain(cause));
         let config = configure(kubeconfig).await.map_err(|error| unusable(&error))?;
         let namespace = target.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         let kube = connector::api_client(&config).map_err(|error| unusable(&error))?;
-        Ok(Self { kube, config, namespace })
+        Ok(Self { kube, config, kubeconfig: only_path, namespace })
     }
 
     /// Connects with the text of a kubeconfig. The server may have any address, since the certificate authority
@@ -125,7 +126,7 @@ impl Client {
     fn with_any_address(mut config: kube::Config) -> std::result::Result<Self, kube::Error> {
         config.tls_server_name = Some(SERVER_NAME.to_owned());
         let kube = connector::api_client(&config)?;
-        Ok(Self { kube, namespace: config.default_namespace.clone(), config })
+        Ok(Self { kube, namespace: config.default_namespace.clone(), config, kubeconfig: None })
     }
 
     /// Connects to `HOST:PORT` with a token. The server must have a certificate of the given authority (DER).
@@ -139,6 +140,22 @@ impl Client {
         config.auth_info.token = Some(token.to_owned().into());
         connector::choose_proxy(&mut config, false, &ProxySettings::from_env());
         Self::with_any_address(config).map_err(|error| unusable(&error))
+    }
+
+    /// Returns a client of the same server that adds no credentials to its requests.
+    ///
+    /// # Errors
+    /// When the settings of the connection cannot be used.
+    pub fn without_credentials(&self) -> Result<Self> {
+        let mut config = self.config.clone();
+        config.auth_info = kube::config::AuthInfo::default();
+        Ok(Self { kube: connector::api_client(&config)?, config, kubeconfig: None, namespace: self.namespace.clone() })
+    }
+
+    /// Returns the path of its kubeconfig, if that is a single file.
+    #[must_use]
+    pub fn kubeconfig(&self) -> Option<&Path> {
+        self.kubeconfig.as_deref()
     }
 
     /// Returns the certificate of the authority that certifies the server (DER).

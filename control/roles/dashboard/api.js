@@ -8,6 +8,14 @@ const MORE = 2000;
 /** Wait before a broken watch begins again, in milliseconds. */
 const RETRY = 1000;
 
+/** The token of the user. The storage of a tab belongs to one port, and ends with the tab. */
+export const token = {
+  get: () => sessionStorage.getItem('token') ?? '',
+  set: (value) => sessionStorage.setItem('token', value),
+  /** The protocol in which a WebSocket carries it, because browsers set no headers for those. */
+  protocol: () => `base64url.bearer.authorization.k8s.io.${btoa(token.get()).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')}`,
+};
+
 /** Makes an element. Children are elements or texts. */
 export function element(name, properties = {}, ...children) {
   const made = Object.assign(document.createElement(name), properties);
@@ -20,7 +28,8 @@ export function element(name, properties = {}, ...children) {
 
 /** Sends a request. An error has the message of the server. */
 export async function request(path, options = {}) {
-  const response = await fetch(path, options);
+  const response = await fetch(path, { ...options, headers: { ...options.headers, authorization: `Bearer ${token.get()}` } });
+  if (response.status === 401) dispatchEvent(new Event('unauthorized'));
   if (!response.ok) {
     const text = await response.text();
     let message = text;
@@ -74,6 +83,7 @@ export class Rows {
         if (this.signal.aborted) return;
         this.error = error.message;
         this.onChange();
+        if (error.status === 401) return;
         await new Promise((resolve) => setTimeout(resolve, RETRY));
       }
     }

@@ -1,6 +1,6 @@
 // The page: lists of objects, the map of nodes and pods, and the keyboard.
 
-import { Rows, element, json } from '/api.js';
+import { Rows, element, json, token } from '/api.js';
 import { Detail } from '/detail.js';
 
 /** Kinds of objects, in the order of their keys. */
@@ -15,6 +15,8 @@ const VIEWS = [
   ['events', '/api/v1/events'],
   ['plugins', '/apis/bireme.dev/v1/plugins'],
 ];
+/** Those of them that belong to no namespace. */
+const WITHOUT_NAMESPACE = ['nodes', 'plugins'];
 /** Rows outside the screen that are drawn as well. */
 const MARGIN = 10;
 /** Pods of a node that are drawn. */
@@ -60,13 +62,11 @@ function age(time) {
   return `${Math.floor(seconds / length)}${unit}`;
 }
 
-/** The rows that match namespace and filter, sorted. */
+/** The rows that match the filter, sorted. */
 function visible() {
-  const namespace = $('namespace').value;
   const words = $('filter').value.toLowerCase().split(/\s+/).filter(Boolean);
   const matches = (row) => {
     const { metadata } = row.object;
-    if (namespace && metadata.namespace && metadata.namespace !== namespace) return false;
     if (words.length === 0) return true;
     row.text ??= `${metadata.namespace ?? ''} ${row.cells.join(' ')}`.toLowerCase();
     return words.every((word) => row.text.includes(word));
@@ -168,26 +168,31 @@ async function followLoad(current) {
   }
 }
 
+/** Path of the objects of a view in a namespace, or in all. */
+function collection(name, namespace) {
+  const [, path] = VIEWS.find(([plural]) => plural === name);
+  if (!namespace || WITHOUT_NAMESPACE.includes(name)) return path;
+  return path.replace(/[^/]+$/, (plural) => `namespaces/${encodeURIComponent(namespace)}/${plural}`);
+}
+
 /** Shows the details of a row's object. */
 function open(row, name = view.name, tab = undefined) {
   const { metadata } = row.object;
   selected = metadata.uid;
-  const collection = VIEWS.find(([plural]) => plural === name)[1];
-  const place = metadata.namespace ? collection.replace(/\/([^/]+)$/, `/namespaces/${metadata.namespace}/$1`) : collection;
-  detail.open(name, `${place}/${metadata.name}`, tab);
+  detail.open(name, `${collection(name, metadata.namespace)}/${metadata.name}`, tab);
   draw();
 }
 
 function show(name) {
   view.stop?.abort();
   const stop = new AbortController();
-  const [, path] = VIEWS.find(([plural]) => plural === name);
+  const rowsOf = (plural) => new Rows(collection(plural, $('namespace').value.trim()), draw, stop.signal);
   view = { name, stop, visible: [] };
   if (name === 'nodes') {
-    Object.assign(view, { objects: [], load: new Map(), pods: new Rows('/api/v1/pods', draw, stop.signal) });
+    Object.assign(view, { objects: [], load: new Map(), pods: rowsOf('pods') });
     followLoad(view);
   } else {
-    view.rows = new Rows(path, draw, stop.signal);
+    view.rows = rowsOf(name);
   }
   $('nodes').hidden = name !== 'nodes';
   $('list').hidden = name === 'nodes';
@@ -214,6 +219,34 @@ function move(step) {
   if (top < list.scrollTop + height) list.scrollTop = top - height;
   if (top + height > list.scrollTop + list.clientHeight) list.scrollTop = top + height - list.clientHeight;
   draw();
+}
+
+/** Moves the token of a link out of the address bar. Returns whether there was one. */
+function takeToken() {
+  const link = new URLSearchParams(location.hash.slice(1));
+  if (!link.has('token')) return false;
+  token.set(link.get('token'));
+  sessionStorage.setItem('namespace', link.get('namespace') ?? 'default');
+  history.replaceState(null, '', '#pods');
+  return true;
+}
+
+function askForToken(wasRefused) {
+  $('refused').hidden = !wasRefused;
+  if (!$('sign-in').open) $('sign-in').showModal();
+}
+
+/** Shows who is signed in, and their namespaces. Whoever may not list namespaces begins in that of their account or kubeconfig. */
+async function showUser() {
+  const body = JSON.stringify({ apiVersion: 'authentication.k8s.io/v1', kind: 'SelfSubjectReview' });
+  const options = { method: 'POST', headers: { 'content-type': 'application/json' }, body };
+  const { username } = (await json('/apis/authentication.k8s.io/v1/selfsubjectreviews', options)).status.userInfo;
+  Object.assign($('user'), { textContent: username.replace(/^system:serviceaccount:/, ''), hidden: false });
+  const names = await json('/api/v1/namespaces').then(({ items }) => items.map(({ metadata }) => metadata.name), () => null);
+  $('namespaces').append(...(names ?? []).map((name) => element('option', {}, name)));
+  if (names !== null) return;
+  $('namespace').value = /^system:serviceaccount:([^:]+)/.exec(username)?.[1] ?? sessionStorage.getItem('namespace') ?? 'default';
+  show(view.name);
 }
 
 document.addEventListener('keydown', (event) => {
@@ -252,11 +285,17 @@ for (const [name] of VIEWS) {
   $('views').append(element('button', { onclick: choose }, name));
 }
 $('filter').addEventListener('input', draw);
-$('namespace').addEventListener('change', draw);
+$('namespace').addEventListener('change', () => show(view.name));
 $('list').addEventListener('scroll', draw, { passive: true });
 addEventListener('resize', draw);
 setInterval(draw, AGE_INTERVAL);
-json('/api/v1/namespaces').then(({ items }) => {
-  $('namespace').append(...items.map(({ metadata: { name } }) => element('option', {}, name)));
-}).catch(() => {});
+addEventListener('unauthorized', () => askForToken(token.get() !== ''));
+addEventListener('hashchange', () => takeToken() && location.reload());
+$('user').addEventListener('click', () => askForToken(false));
+$('sign-in').addEventListener('submit', () => {
+  token.set($('token').value.trim());
+  location.reload();
+});
+takeToken();
 show(VIEWS.some(([name]) => `#${name}` === location.hash) ? location.hash.slice(1) : 'pods');
+showUser().catch(() => {});

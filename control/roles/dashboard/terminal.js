@@ -1,6 +1,6 @@
 // A terminal in the page: the sequences that shells, editors and `top` use, over `exec` of the API.
 
-import { element } from '/api.js';
+import { element, token } from '/api.js';
 
 /** Channels of the protocol `v5.channel.k8s.io`. */
 const [INPUT, , , STATUS, SIZE] = [0, 1, 2, 3, 4];
@@ -31,7 +31,7 @@ export class Terminal {
   }
 
   open() {
-    this.socket = new WebSocket(this.url, ['v5.channel.k8s.io', 'v4.channel.k8s.io']);
+    this.socket = new WebSocket(this.url, ['v5.channel.k8s.io', 'v4.channel.k8s.io', token.protocol()]);
     this.socket.binaryType = 'arraybuffer';
     this.reset();
     this.fit();

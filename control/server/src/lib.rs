@@ -93,3 +93,4 @@ pub use tokens::{
     AnonymousCondition, AnonymousConfig, AuthenticationConfig, ClaimMappings, ClaimOrExpression, ClaimRule,
     ExtraMapping, IssuerConfig, JwtConfig, KeyError, PrefixedClaimOrExpression, UserRule,
 };
+pub use web_socket::take_token as take_web_socket_token;

@@ -56,7 +56,7 @@ enum Format {
 }
 
 /// Moves a bearer token from the offered protocols to `Authorization`, so that nobody else sees it.
-pub(crate) fn take_token(headers: &mut HeaderMap) {
+pub fn take_token(headers: &mut HeaderMap) {
     let offered = headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|value| value.to_str().ok());
     let (tokens, others): (Vec<&str>, Vec<&str>) =
         offered.flat_map(|names| names.split(',')).map(str::trim).partition(|name| name.starts_with(TOKEN));

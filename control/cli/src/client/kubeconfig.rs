@@ -14,6 +14,8 @@ pub(super) struct FoundKubeconfig {
     pub(super) config: Kubeconfig,
     /// Paths of the files, for messages.
     pub(super) paths: String,
+    /// Path of the file, if there is only one.
+    pub(super) only_path: Option<PathBuf>,
 }
 
 /// Reads the file that the command names or those of `KUBECONFIG`, else that of `up` on this machine (`local`) or
@@ -38,6 +40,7 @@ fn read(paths: Vec<PathBuf>, must_exist: bool) -> Result<FoundKubeconfig> {
     let names = paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
     let unusable =
         |path: &Path, error: &KubeconfigError| CommandError::Kubeconfig(path.display().to_string(), cause_of(error));
+    let only_path = paths.first().filter(|_| paths.len() == 1).cloned();
     let mut merged: Option<Kubeconfig> = None;
     let mut missing = None;
     for path in paths {
@@ -57,7 +60,7 @@ fn read(paths: Vec<PathBuf>, must_exist: bool) -> Result<FoundKubeconfig> {
         });
     }
     match merged {
-        Some(config) => Ok(FoundKubeconfig { config, paths: names }),
+        Some(config) => Ok(FoundKubeconfig { config, paths: names, only_path }),
         None => Err(missing.unwrap_or(CommandError::NoCluster)),
     }
 }

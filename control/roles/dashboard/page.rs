@@ -1,0 +1,174 @@
+//! Serves the files of the page, and passes its requests to the API.
+//!
+//! Each request to the API has a bearer token. The key in the link stands for the credentials of a kubeconfig, and any other
+//! token is the user's own. There are no cookies: browsers would send them to every other port of this machine as well.
+
+use std::convert::Infallible;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use anyhow::Context;
+use cli::Client;
+use cli::client::ResponseBody;
+use http::header::{
+    AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, COOKIE, HOST, ORIGIN, UPGRADE,
+    X_CONTENT_TYPE_OPTIONS,
+};
+use http::{HeaderValue, Request, Response, StatusCode};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::{Bytes, Incoming};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use sha2::{Digest, Sha256};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Longest body of a request: that of the API server for an object.
+const BODY_MAX: usize = 3 << 20;
+/// Open connections. A browser opens six, and one for each terminal. Further ones wait in the kernel.
+const CONNECTIONS_MAX: usize = 128;
+/// Time for a browser to send the head of a request, or its body.
+const REQUEST_TIME: Duration = Duration::from_secs(30);
+/// Pause after a failed accept, such as when no descriptors are left.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Paths that are passed to the API.
+const API: [&str; 3] = ["/api/", "/apis/", "/version"];
+/// Only what this process serves is loaded and run by the page.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
+                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+/// Nothing that the API returns runs as a part of the page, where it could read the token.
+const API_POLICY: &str = "sandbox; default-src 'none'";
+/// The files of the page: path, type and content.
+const FILES: [(&str, &str, &str); 6] = [
+    ("/", "text/html; charset=utf-8", include_str!("index.html")),
+    ("/style.css", "text/css; charset=utf-8", include_str!("style.css")),
+    ("/app.js", "text/javascript; charset=utf-8", include_str!("app.js")),
+    ("/api.js", "text/javascript; charset=utf-8", include_str!("api.js")),
+    ("/detail.js", "text/javascript; charset=utf-8", include_str!("detail.js")),
+    ("/terminal.js", "text/javascript; charset=utf-8", include_str!("terminal.js")),
+];
+
+type Body = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
+
+/// The page of a cluster.
+pub(crate) struct Page {
+    /// Has the credentials for which the key stands.
+    owner: RwLock<Client>,
+    /// Has no credentials, so the API sees only the token of the request.
+    visitor: Client,
+    key: String,
+    address: SocketAddr,
+}
+
+impl Page {
+    /// A page at an address, with a new key for the credentials of a client.
+    pub(crate) fn new(owner: Client, mut address: SocketAddr) -> anyhow::Result<Arc<Self>> {
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        let mut key = [0; 16];
+        let random = std::fs::File::open("/dev/urandom");
+        random.and_then(|mut random| std::io::Read::read_exact(&mut random, &mut key)).context("cannot make a key")?;
+        let visitor = owner.without_credentials()?;
+        Ok(Arc::new(Self { owner: RwLock::new(owner), visitor, key: hex::encode(key), address }))
+    }
+
+    /// The link that signs its reader in. The key is in the fragment, which browsers send nowhere.
+    pub(crate) fn link(&self) -> String {
+        format!("http://{}/#token={}&namespace={}", self.address, self.key, self.visitor.namespace)
+    }
+
+    /// Replaces the credentials for which the key stands.
+    pub(crate) fn renew(&self, owner: Client) {
+        *self.owner.write().unwrap_or_else(PoisonError::into_inner) = owner;
+    }
+
+    /// Serves browsers until it is dropped.
+    pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener) {
+        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
+            match listener.accept().await {
+                Ok((stream, _)) => drop(tokio::spawn(Arc::clone(&self).serve_connection(stream, permit))),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a connection to the dashboard");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    async fn serve_connection(self: Arc<Self>, stream: TcpStream, _permit: OwnedSemaphorePermit) {
+        // Keys that are typed into a terminal must not wait for each other.
+        drop(stream.set_nodelay(true));
+        let service = service_fn(|request| async { Ok::<_, Infallible>(self.respond(request).await) });
+        let mut builder = http1::Builder::new();
+        builder.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIME);
+        if let Err(error) = builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await {
+            tracing::debug!(%error, "connection of the dashboard failed");
+        }
+    }
+
+    async fn respond(&self, mut request: Request<Incoming>) -> Response<Body> {
+        let path = request.uri().path();
+        if let Some((_, type_, content)) = FILES.iter().find(|(file, _, _)| *file == path) {
+            let mut response = text(StatusCode::OK, content);
+            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(type_));
+            response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+            return response;
+        }
+        if !API.iter().any(|prefix| path.starts_with(prefix)) {
+            return text(StatusCode::NOT_FOUND, "there is no such page");
+        }
+        let Some(client) = self.client_for(&mut request) else {
+            return text(StatusCode::UNAUTHORIZED, "sign in with a token, or open the link of `bireme dashboard`");
+        };
+        forward(&client, request).await.unwrap_or_else(|error| text(StatusCode::BAD_GATEWAY, &format!("{error:#}")))
+    }
+
+    /// The client that sends a request; `None` if it has no token. The key is removed from the request.
+    fn client_for(&self, request: &mut Request<Incoming>) -> Option<Client> {
+        let headers = request.headers_mut();
+        server::take_web_socket_token(headers);
+        let token = headers.get(AUTHORIZATION)?.as_bytes().strip_prefix(b"Bearer ")?;
+        // The time to compare digests says nothing about the key.
+        if Sha256::digest(token) != Sha256::digest(&self.key) {
+            return Some(self.visitor.clone());
+        }
+        headers.remove(AUTHORIZATION);
+        Some(self.owner.read().unwrap_or_else(PoisonError::into_inner).clone())
+    }
+}
+
+/// Sends a request to the API.
+async fn forward(client: &Client, mut request: Request<Incoming>) -> anyhow::Result<Response<Body>> {
+    for header in [HOST, COOKIE, ORIGIN] {
+        request.headers_mut().remove(header);
+    }
+    let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
+    let (head, body) = request.into_parts();
+    let body = tokio::time::timeout(REQUEST_TIME, Limited::new(body, BODY_MAX).collect()).await;
+    let body = body.context("the body of the request did not arrive")?.map_err(|error| anyhow::anyhow!("{error}"))?;
+    let mut response = client.forward(Request::from_parts(head, body.to_bytes())).await?;
+    if let Some(upgrade) = upgrade.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
+        let server = hyper::upgrade::on(&mut response);
+        tokio::spawn(async move {
+            let (Ok(browser), Ok(server)) = tokio::join!(upgrade, server) else { return };
+            let (mut browser, mut server) = (TokioIo::new(browser), TokioIo::new(server));
+            // Either side may close the session.
+            drop(tokio::io::copy_bidirectional(&mut browser, &mut server).await);
+        });
+    }
+    response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(API_POLICY));
+    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    Ok(response.map(|body: ResponseBody| body.map_err(Into::into).boxed_unsync()))
+}
+
+fn text(status: StatusCode, text: &str) -> Response<Body> {
+    let mut response = Response::new(Full::from(text.to_owned()).map_err(|never| match never {}).boxed_unsync());
+    *response.status_mut() = status;
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
