@@ -5,7 +5,7 @@ use api::view::{Event, View};
 use serde_json::Value;
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, delete};
+use crate::objects::{decode, delete, last_written};
 
 /// Lifetime of an Event after its last write, in seconds; `--event-ttl` of kube-apiserver.
 const TTL_SECONDS: i64 = 3600;
@@ -28,10 +28,8 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
 
 /// Expiry time. It depends on the time of the last write, since the times inside an Event are chosen by its author.
 fn expires_at(event: &Value) -> Option<Timestamp> {
-    let metadata = &event["metadata"];
-    let written = metadata["managedFields"].as_array().into_iter().flatten().map(|fields| &fields["time"]);
-    let times = written.chain([&metadata["creationTimestamp"]]).filter_map(|time| api::time::parse(time.as_str()?));
-    Timestamp::from_second(times.max()?.as_second() + TTL_SECONDS).ok()
+    let written = last_written(event).max(api::time::at(event, "/metadata/creationTimestamp"))?;
+    Timestamp::from_second(written.as_second() + TTL_SECONDS).ok()
 }
 
 #[cfg(test)]

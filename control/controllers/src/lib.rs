@@ -47,6 +47,7 @@ mod custom_resource_definition;
 mod api_registration;
 mod cluster_role;
 mod token_cleaner;
+mod ended_pods;
 mod event_expiry;
 mod admission_policy;
 mod plugin_finalizer;

@@ -6,7 +6,7 @@ mod pods;
 
 use api::meta::{Key, Resource, Timestamp};
 use api::view::{Event, View};
-use k8s_openapi::api::core::v1::{Node, Taint};
+use k8s_openapi::api::core::v1::{Node, NodeCondition, Taint};
 use serde_json::{Value, json};
 
 use self::outage::Reaction;
@@ -22,6 +22,8 @@ const LEASES: &str = "kube-node-lease";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+/// Conditions that only the agent knows. Others, such as those of a problem detector, stay when it is silent.
+const AGENT_CONDITIONS: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
 /// Taints that keep new pods away while a condition is true.
 const CONDITION_TAINTS: [(&str, &str); 4] = [
     ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
@@ -57,40 +59,51 @@ enum Health {
     NotReady,
     /// The Lease is fresh, and the agent is about to replace the conditions that were set while it was away.
     Returning,
-    Unreachable(Reaction),
+    Unreachable,
+}
+
+/// Health of a node whose Lease is fresh.
+fn health_of(node: &Node) -> Health {
+    let ready = conditions(node).iter().find(|condition| condition.type_ == "Ready");
+    match ready.map(|condition| condition.status.as_str()) {
+        Some("True") => Health::Ready,
+        Some("Unknown") => Health::Returning,
+        _ => Health::NotReady,
+    }
+}
+
+fn conditions(node: &Node) -> &[NodeCondition] {
+    node.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default()
+}
+
+fn is_of_health(taint: &Taint) -> bool {
+    [UNREACHABLE, NOT_READY].contains(&taint.key.as_str())
 }
 
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
     let node: Node = decode(record)?;
-    let conditions = node.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let ready = conditions.iter().find(|condition| condition.type_ == "Ready");
-    let ready = ready.map_or("False", |condition| condition.status.as_str());
     let deadline = outage::last_heard(view, record)?.saturating_add(GRACE_SECONDS);
-    let health = if now.as_second() >= deadline {
-        Health::Unreachable(outage::react(view, record, now)?)
-    } else {
-        match ready {
-            "True" => Health::Ready,
-            "Unknown" => Health::Returning,
-            _ => Health::NotReady,
-        }
+    let health = if now.as_second() >= deadline { Health::Unreachable } else { health_of(&node) };
+    let reaction = match health {
+        Health::Ready | Health::Returning => None,
+        // Most such nodes are new, and they may be thousands, of which each would look at all others.
+        Health::NotReady if view.on_node(key.name()).next().is_none() => Some(Reaction::Evict),
+        Health::NotReady | Health::Unreachable => Some(outage::react(view, record, now)?),
     };
-    let next = match health {
-        Health::Unreachable(Reaction::Wait(until) | Reaction::Isolate(until)) => Some(until),
-        Health::Unreachable(Reaction::Evict) => None,
-        Health::Ready | Health::NotReady | Health::Returning => Some(deadline),
+    let next_reaction = match reaction {
+        Some(Reaction::Wait(until) | Reaction::Isolate(until)) => Some(until),
+        Some(Reaction::Evict) | None => None,
     };
-    if let Some(Ok(next)) = next.map(Timestamp::from_second) {
-        decision.requeue(next);
-    }
-    let taints = taints(&node, health, now);
+    let times = next_reaction.into_iter().chain((health != Health::Unreachable).then_some(deadline));
+    times.flat_map(Timestamp::from_second).for_each(|time| decision.requeue(time));
+    let taints = taints(&node, health, reaction == Some(Reaction::Evict), now);
     let old = node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
     if taints != old {
         decision.change(patch(record, None, json!({"spec": {"taints": taints}})));
     }
-    if matches!(health, Health::Unreachable(_)) && ready != "Unknown" {
+    if health == Health::Unreachable && health_of(&node) != Health::Returning {
         let status = json!({"status": {"conditions": unknown_conditions(&node, now)}});
         decision.change_with_event(
             patch(record, Some("status"), status),
@@ -103,41 +116,48 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
             },
         );
     }
-    let is_isolated = matches!(health, Health::Unreachable(Reaction::Isolate(_) | Reaction::Evict));
+    let is_isolated = health == Health::Unreachable && !matches!(reaction, Some(Reaction::Wait(_)));
     pods::decide_pods(view, key, (&taints, is_isolated), now, &mut decision)?;
     Ok(decision)
 }
 
-/// All conditions of the node, with status `Unknown`.
-fn unknown_conditions(node: &Node, now: Timestamp) -> Value {
-    let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let conditions = conditions.map(|condition| {
-        let mut value = json!(condition);
-        value["status"] = json!("Unknown");
-        value["reason"] = json!("NodeStatusUnknown");
-        value["message"] = json!("Kubelet stopped posting node status.");
-        value["lastTransitionTime"] = json!(format_seconds(now));
-        value
-    });
-    conditions.collect()
+/// The conditions of the node, of which those that its agent reports have the status `Unknown`.
+fn unknown_conditions(node: &Node, now: Timestamp) -> Vec<Value> {
+    let mut all: Vec<Value> = conditions(node).iter().map(|condition| json!(condition)).collect();
+    for kind in AGENT_CONDITIONS {
+        let known = all.iter().position(|condition| condition["type"] == kind);
+        let (reason, message) = match known {
+            Some(_) => ("NodeStatusUnknown", "Kubelet stopped posting node status."),
+            None => ("NodeStatusNeverUpdated", "Kubelet never posted node status."),
+        };
+        let index = known.unwrap_or_else(|| {
+            all.push(json!({"type": kind, "lastHeartbeatTime": node.metadata.creation_timestamp}));
+            all.len() - 1
+        });
+        let condition = &mut all[index];
+        condition["status"] = json!("Unknown");
+        condition["reason"] = json!(reason);
+        condition["message"] = json!(message);
+        condition["lastTransitionTime"] = json!(format_seconds(now));
+    }
+    all
 }
 
-/// The node's taints, with those that this controller manages updated.
-fn taints(node: &Node, health: Health, now: Timestamp) -> Vec<Taint> {
+/// The node's taints, with those that this controller manages updated. `evicts` says whether the pods of a failed node may go.
+fn taints(node: &Node, health: Health, evicts: bool, now: Timestamp) -> Vec<Taint> {
     let old = node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
     let cordoned = node.spec.as_ref().and_then(|spec| spec.unschedulable).unwrap_or(false);
-    let is_of_health = |taint: &&Taint| [UNREACHABLE, NOT_READY].contains(&taint.key.as_str());
+    let of_failure = |key| [(key, "NoSchedule")].into_iter().chain(evicts.then_some((key, "NoExecute"))).collect();
     let wanted: Vec<(&str, &str)> = match health {
         Health::Ready => Vec::new(),
-        Health::NotReady => vec![(NOT_READY, "NoSchedule"), (NOT_READY, "NoExecute")],
+        Health::NotReady => of_failure(NOT_READY),
+        Health::Unreachable => of_failure(UNREACHABLE),
         Health::Returning => {
-            old.iter().filter(is_of_health).map(|taint| (taint.key.as_str(), taint.effect.as_str())).collect()
+            old.iter().filter(|taint| is_of_health(taint)).map(|taint| (&*taint.key, &*taint.effect)).collect()
         }
-        Health::Unreachable(Reaction::Wait(_) | Reaction::Isolate(_)) => vec![(UNREACHABLE, "NoSchedule")],
-        Health::Unreachable(Reaction::Evict) => vec![(UNREACHABLE, "NoSchedule"), (UNREACHABLE, "NoExecute")],
     };
-    let conditions = node.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let is_true = |kind: &str| conditions.iter().any(|condition| condition.type_ == kind && condition.status == "True");
+    let is_true =
+        |kind: &str| conditions(node).iter().any(|condition| condition.type_ == kind && condition.status == "True");
     let from_conditions =
         CONDITION_TAINTS.into_iter().filter(|(kind, _)| is_true(kind)).map(|(_, key)| (key, "NoSchedule"));
     let cordon = cordoned.then_some((UNSCHEDULABLE, "NoSchedule"));
@@ -153,11 +173,15 @@ fn taints(node: &Node, health: Health, now: Timestamp) -> Vec<Taint> {
         .filter(|taint| !is_managed(taint) || wanted.iter().any(|wanted| matches(taint, *wanted)))
         .cloned()
         .collect();
+    let time = format_seconds(now).parse().ok().map(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time);
     for (key, effect) in wanted {
         if !taints.iter().any(|taint| matches(taint, (key, effect))) {
-            let time = format_seconds(now).parse().ok().map(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time);
-            taints.push(Taint { key: key.into(), effect: effect.into(), time_added: time, value: None });
+            taints.push(Taint { key: key.into(), effect: effect.into(), time_added: time.clone(), value: None });
         }
+    }
+    // Tolerations count from this time, and `kubectl taint` sets none.
+    for taint in taints.iter_mut().filter(|taint| taint.effect == "NoExecute" && taint.time_added.is_none()) {
+        taint.time_added.clone_from(&time);
     }
     taints
 }

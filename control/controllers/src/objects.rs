@@ -94,6 +94,11 @@ pub(crate) fn removal_rank(pod: &Record, facts: &PodFacts, cost: i32, neighbours
     (facts.node.is_some(), phase, facts.ready, cost, Reverse(neighbours), youth, pod.key.clone())
 }
 
+/// Time of the last write that set a field of an object, by the clock of the server; `None` if it has no managers.
+pub(crate) fn last_written(object: &Value) -> Option<Timestamp> {
+    api::json::items(object, "/metadata/managedFields").iter().filter_map(|fields| api::time::at(fields, "/time")).max()
+}
+
 /// Owner references as JSON.
 pub(crate) fn owner_references<'a>(owners: impl Iterator<Item = &'a OwnerRef>) -> Value {
     let references = owners.map(|owner| {

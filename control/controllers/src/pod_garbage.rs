@@ -1,4 +1,4 @@
-//! Deletes pods whose node no longer exists, because no agent will confirm their termination.
+//! Deletes pods whose node no longer exists or is out of service, because no agent will confirm their termination.
 //!
 //! A deleted Node whose machine still runs is registered again within seconds, and keeps its pods. So they are only made
 //! not ready at first; that condition also has the time since when the node is missing.
@@ -17,13 +17,15 @@ use crate::objects::{decode, patch};
 
 /// Time after which a missing node will not return (`quarantineTime` of kube-controller-manager).
 const RETURN_SECONDS: i64 = 40;
+/// Taint by which an administrator confirms that the machine of a node is off (KEP-2268).
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
-    if key.is_resource("", "nodes") && event.after.is_none() {
+    if key.is_resource("", "nodes") && event.after.as_deref().is_none_or(is_out_of_service) {
         return view.on_node(key.name()).map(|pod| pod.key.clone()).collect();
     }
-    let pod = event.after.as_deref().filter(|pod| is_stranded(view, pod));
+    let pod = event.after.as_deref().filter(|pod| is_stranded(view, pod) || waits_in_vain(view, pod));
     pod.map(|pod| pod.key.clone()).into_iter().collect()
 }
 
@@ -33,8 +35,23 @@ fn is_stranded(view: &View, pod: &Record) -> bool {
     node.is_some_and(|node| view.find("", "nodes", "", node).is_none())
 }
 
+/// Whether a pod is being deleted on a node that is out of service.
+fn waits_in_vain(view: &View, pod: &Record) -> bool {
+    let node = || view.find("", "nodes", "", pod.header.facts.pod()?.node.as_deref()?);
+    pod.header.deletion.is_some() && node().is_some_and(|node| is_out_of_service(node))
+}
+
+fn is_out_of_service(node: &Record) -> bool {
+    let has_taint = |node: Value| json::items(&node, "/spec/taints").iter().any(|taint| taint["key"] == OUT_OF_SERVICE);
+    node.header.facts.node().is_some_and(|facts| facts.tainted && !facts.ready) && node.decode().is_ok_and(has_taint)
+}
+
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
+    if let Some(record) = view.get(key).filter(|pod| waits_in_vain(view, pod)) {
+        remove(record, &json!({"phase": "Failed"}), &mut decision);
+        return Ok(decision);
+    }
     let Some(record) = view.get(key).filter(|pod| is_stranded(view, pod)) else { return Ok(decision) };
     let mut pod: Value = decode(record)?;
     let ready = disruption::find_condition(json::items(&pod, "/status/conditions"), "Ready");
@@ -52,19 +69,23 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         Timestamp::from_second(end).into_iter().for_each(|end| decision.requeue(end));
         return Ok(decision);
     }
-    if !record.header.facts.pod().is_some_and(|facts| facts.phase.is_terminal()) {
-        eviction::set_disruption_target(&mut pod, Disruption::LostNode, now);
-        let status = json!({"phase": "Failed", "conditions": pod["status"]["conditions"]});
-        decision.change(patch(record, Some("status"), json!({"status": status})));
+    eviction::set_disruption_target(&mut pod, Disruption::LostNode, now);
+    remove(record, &json!({"phase": "Failed", "conditions": pod["status"]["conditions"]}), &mut decision);
+    Ok(decision)
+}
+
+/// Deletes a pod without waiting for its node. One that has not ended gets this status first, which its Job counts.
+fn remove(pod: &Record, status: &Value, decision: &mut Decision) {
+    if !pod.header.facts.pod().is_some_and(|facts| facts.phase.is_terminal()) {
+        decision.change(patch(pod, Some("status"), json!({"status": status})));
     }
     decision.change(Change::Delete {
-        key: key.clone(),
-        uid: record.header.uid.clone(),
+        key: pod.key.clone(),
+        uid: pod.header.uid.clone(),
         if_revision: None,
         propagation: Propagation::Background,
         grace: Some(0),
     });
-    Ok(decision)
 }
 
 #[cfg(test)]

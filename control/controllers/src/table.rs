@@ -10,11 +10,11 @@ use crate::decision::{Decision, DecodeError};
 use crate::replica_set::SetKind;
 use crate::{
     admission_policy, api_registration, certificate_request, cluster_dns, cluster_role, cron_job,
-    custom_resource_definition, daemon_set, deployment, disruption, endpoint_slice, endpoint_slice_mirroring,
-    endpoints, ephemeral_volume, event_expiry, garbage_collector, gateway, ingress, job, job_expiry, load_balancer,
-    namespace, node_ipam, node_lifecycle, persistent_volume, plugin_finalizer, pod_garbage, replica_set,
-    resource_quota, root_certificate, scale_from_zero, service_account, service_address, service_cidr, stateful_set,
-    storage_protection, token_cleaner, token_secret,
+    custom_resource_definition, daemon_set, deployment, disruption, ended_pods, endpoint_slice,
+    endpoint_slice_mirroring, endpoints, ephemeral_volume, event_expiry, garbage_collector, gateway, ingress, job,
+    job_expiry, load_balancer, namespace, node_ipam, node_lifecycle, persistent_volume, plugin_finalizer, pod_garbage,
+    replica_set, resource_quota, root_certificate, scale_from_zero, service_account, service_address, service_cidr,
+    stateful_set, storage_protection, token_cleaner, token_secret,
 };
 
 /// A controller: its name and its functions.
@@ -89,6 +89,7 @@ pub fn table(kinds: &'static [Arc<Kind>]) -> Vec<Controller> {
         Controller::new("node-controller", node_lifecycle::due, all_of("", "nodes"), node_lifecycle::decide),
         Controller::new("node-ipam-controller", node_ipam::due, node_ipam::all, node_ipam::decide),
         Controller::new("pod-garbage-collector", pod_garbage::due, all_of("", "pods"), pod_garbage::decide),
+        Controller::new("terminated-pod-garbage-collector", ended_pods::due, ended_pods::all, ended_pods::decide),
         Controller::new(
             "certificatesigningrequest-approving-controller",
             certificate_request::due,

@@ -15,6 +15,7 @@ mod ingress;
 mod limit_range;
 mod mirror;
 mod namespace;
+mod node;
 mod node_restriction;
 mod pod;
 mod pod_security;
@@ -79,6 +80,8 @@ const MUTATING: &[MutatingRule] = &[
     service_account::apply,
     // NodeRestriction
     node_restriction::check,
+    // TaintNodesByCondition
+    node::taint_until_ready,
     // Priority
     priority::set_pod_priority,
     // DefaultTolerationSeconds

@@ -1,4 +1,4 @@
-//! The reaction to silent nodes, by their number: a single node has probably failed, but if no node at all is heard,
+//! The reaction to nodes that are silent or not ready, by their number: a single node has probably failed, but if no node at all is heard,
 //! the fault is probably on the side of the control plane, and its pods go on working.
 
 use std::sync::Arc;
@@ -7,12 +7,11 @@ use api::meta::{Resource, Timestamp};
 use api::record::Record;
 use api::view::View;
 use k8s_openapi::api::core::v1::Node;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
-use serde::Deserialize;
+use serde_json::Value;
 
-use super::{GRACE_SECONDS, LEASES, UNREACHABLE};
+use super::{GRACE_SECONDS, Health, LEASES, health_of, is_of_health};
 use crate::decision::DecodeError;
-use crate::objects::decode;
+use crate::objects::{decode, last_written};
 
 /// Age of a Lease at which a node counts as silent here. Agents renew every 10 seconds, so this is noticed before the
 /// first node of a lost group is unreachable.
@@ -28,7 +27,7 @@ const MOST_PERCENT: usize = 55;
 /// Up to this many silent nodes are never most of a zone.
 const FEW: usize = 2;
 
-/// Permission to act on the pods of an unreachable node. Times are in seconds since 1970.
+/// Permission to act on the pods of a failed node. Times are in seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reaction {
     /// Nothing until this time, because no node is heard.
@@ -39,47 +38,37 @@ pub(super) enum Reaction {
     Evict,
 }
 
-/// The part of a Lease that tells whether its node is alive.
-#[derive(Deserialize)]
-struct NodeLease {
-    spec: Option<Renewal>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Renewal {
-    renew_time: Option<MicroTime>,
-}
-
 /// Time at which a node was last heard: the renewal of its Lease, or else its creation. In seconds since 1970.
+///
+/// The time in the Lease is that of the node's clock, which may be wrong, so that of the write counts.
 pub(super) fn last_heard(view: &View, node: &Record) -> Result<i64, DecodeError> {
     if let Some(lease) = view.find("coordination.k8s.io", "leases", LEASES, node.key.name()) {
-        let lease: NodeLease = decode(lease)?;
-        if let Some(time) = lease.spec.and_then(|spec| spec.renew_time) {
-            return Ok(time.0.as_second());
+        let lease: Value = decode(lease)?;
+        if let Some(renewed) = api::time::at(&lease, "/spec/renewTime") {
+            return Ok(last_written(&lease).unwrap_or(renewed).as_second());
         }
     }
     let node: Node = decode(node)?;
     Ok(node.metadata.creation_timestamp.map_or(0, |time| time.0.as_second()))
 }
 
-/// Decides about the pods of an unreachable node by the state of the other nodes. Nodes of a zone are evicted one after
-/// the other.
+/// Decides about the pods of a node that is unreachable or not ready, by the state of the other nodes. Nodes of a zone are
+/// evicted one after the other.
 pub(super) fn react(view: &View, node: &Record, now: Timestamp) -> Result<Reaction, DecodeError> {
     let now = now.as_second();
     let mut is_anyone_heard = false;
-    let mut silent: Vec<(i64, &Arc<Record>)> = Vec::new();
+    let mut failed: Vec<(i64, &Arc<Record>)> = Vec::new();
     let mut size = 0;
     for other in view.list(&Resource::new("", "nodes"), None) {
         let heard = last_heard(view, other)?;
-        let is_silent = heard + SILENT_SECONDS <= now;
-        if !is_silent && !is_anyone_heard {
+        let has_failed = heard + SILENT_SECONDS <= now || !other.header.facts.node().is_some_and(|facts| facts.ready);
+        if !has_failed && !is_anyone_heard {
             is_anyone_heard = is_settled(other, now)?;
         }
         if zone(other) == zone(node) {
             size += 1;
-            if is_silent {
-                silent.push((heard, other));
+            if has_failed {
+                failed.push((heard, other));
             }
         }
     }
@@ -89,8 +78,8 @@ pub(super) fn react(view: &View, node: &Record, now: Timestamp) -> Result<Reacti
     if evicted_since(node)?.is_some() {
         return Ok(Reaction::Evict);
     }
-    let are_all = silent.len() == size;
-    let are_most = silent.len() > FEW && silent.len() * 100 >= size * MOST_PERCENT;
+    let are_all = failed.len() == size;
+    let are_most = failed.len() > FEW && failed.len() * 100 >= size * MOST_PERCENT;
     let interval = match (are_most && !are_all, size > LARGE_ZONE) {
         (false, _) => INTERVAL,
         (true, true) => SLOW_INTERVAL,
@@ -98,10 +87,12 @@ pub(super) fn react(view: &View, node: &Record, now: Timestamp) -> Result<Reacti
     };
     let mut latest = None;
     let mut waiting = Vec::new();
-    for (heard, other) in silent {
+    for (heard, other) in failed {
         match evicted_since(other)? {
             Some(since) => latest = latest.max(Some(since)),
             None if heard + GRACE_SECONDS <= now => waiting.push((heard, &other.key)),
+            // Nodes that still answer come after those that do not.
+            None if health_of(&decode(other)?) == Health::NotReady => waiting.push((now, &other.key)),
             None => {}
         }
     }
@@ -120,14 +111,14 @@ fn is_settled(node: &Record, now: i64) -> Result<bool, DecodeError> {
     Ok(since.is_some_and(|since| since + GRACE_SECONDS <= now))
 }
 
-/// Time at which the pods of an unreachable node began to be evicted.
+/// Time at which the pods of a failed node began to be evicted.
 fn evicted_since(node: &Record) -> Result<Option<i64>, DecodeError> {
     if !node.header.facts.node().is_some_and(|facts| facts.tainted) {
         return Ok(None);
     }
     let node: Node = decode(node)?;
     let taints = node.spec.and_then(|spec| spec.taints).unwrap_or_default();
-    let taint = taints.into_iter().find(|taint| taint.key == UNREACHABLE && taint.effect == "NoExecute");
+    let taint = taints.into_iter().find(|taint| is_of_health(taint) && taint.effect == "NoExecute");
     Ok(taint.map(|taint| taint.time_added.map_or(0, |time| time.0.as_second())))
 }
 

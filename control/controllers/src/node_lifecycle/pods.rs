@@ -66,13 +66,20 @@ fn evicted_at(record: &Record, no_execute: &[&Taint], now: Timestamp) -> Result<
     }
     let pod: Pod = decode(record)?;
     let tolerations = pod.spec.and_then(|spec| spec.tolerations).unwrap_or_default();
-    Ok(no_execute.iter().filter_map(|taint| eviction_time(taint, &tolerations, now)).min())
+    let mut conditions = pod.status.into_iter().flat_map(|status| status.conditions).flatten();
+    let bound =
+        conditions.find(|condition| condition.type_ == "PodScheduled").and_then(|bound| bound.last_transition_time);
+    let arrived = bound.or(pod.metadata.creation_timestamp).map_or(0, |time| time.0.as_second());
+    let end = |taint: &&Taint| {
+        let added = taint.time_added.as_ref().map_or(now.as_second(), |time| time.0.as_second());
+        eviction_time(taint, &tolerations, added.max(arrived.min(now.as_second())))
+    };
+    Ok(no_execute.iter().filter_map(end).min())
 }
 
 /// Time at which a pod with these tolerations is evicted because of the taint, in seconds since 1970; `None` for
-/// never.
-fn eviction_time(taint: &Taint, tolerations: &[Toleration], now: Timestamp) -> Option<i64> {
-    let since = taint.time_added.as_ref().map_or(now.as_second(), |time| time.0.as_second());
+/// never. `since` is the time from which the pod has been on a node with this taint.
+fn eviction_time(taint: &Taint, tolerations: &[Toleration], since: i64) -> Option<i64> {
     let matching: Vec<&Toleration> = tolerations
         .iter()
         .filter(|toleration| api::taints::tolerates(toleration_of(toleration), taint_of(taint)))

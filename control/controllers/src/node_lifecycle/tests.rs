@@ -163,3 +163,78 @@ fn pods_are_evicted_from_an_unreachable_node_when_their_toleration_ends() {
     let objects = [node("Unknown", taints), lease(100)].into_iter().chain(pods).chain(other_node("other", "", 100, 1));
     check(objects.collect(), &["patch pods/status intolerant", "delete pods intolerant Background"], Some(NOW + 200));
 }
+
+#[test]
+fn a_toleration_counts_from_the_taint_or_from_the_arrival_of_its_pod() {
+    let limited = || pod("p", true, json!([{"key": "repair", "operator": "Exists", "tolerationSeconds": 30}]));
+    let tainted = |added: Value| node("True", json!([{"key": "repair", "effect": "NoExecute", "timeAdded": added}]));
+    let decision =
+        super::decide(&view(vec![tainted(Value::Null), lease(0), limited()]), &key("", "nodes", "", "n"), at(NOW));
+    let taint = format!(r#"{{"effect":"NoExecute","key":"repair","timeAdded":"{}"}}"#, time(NOW));
+    assert_eq!(lines(&decision.unwrap()), [format!(r#"patch nodes n {{"spec":{{"taints":[{taint}]}}}}"#)]);
+    let bound_for = |seconds: i64| {
+        let mut pod = limited();
+        pod["status"]["conditions"] =
+            json!([{"type": "PodScheduled", "status": "True", "lastTransitionTime": time(NOW - seconds)}]);
+        vec![tainted(time(NOW - 900).into()), lease(0), pod]
+    };
+    check(bound_for(29), &[], Some(NOW + 1));
+    check(bound_for(30), &["patch pods/status p", "delete pods p Background"], Some(NOW + 50));
+}
+
+#[test]
+fn the_clock_of_a_node_does_not_matter() {
+    let objects = |written: i64, clock_behind: i64| {
+        let mut lease = lease(written + clock_behind);
+        lease["metadata"]["managedFields"] = json!([{"time": time(NOW - written)}]);
+        [node("True", json!([])), lease].into_iter().chain(other_node("other", "", 100, 5)).collect()
+    };
+    check(objects(10, 3600), &[], Some(NOW + 40));
+    check(objects(50, -3600), &["patch nodes n", "patch nodes/status n"], None);
+}
+
+#[test]
+fn pods_leave_nodes_that_are_not_ready_at_the_same_rate() {
+    let objects =
+        |other: [Value; 2]| [node("False", json!([])), lease(0), pod("p", true, json!([]))].into_iter().chain(other);
+    let evicted = ["patch nodes n", "patch pods/status p", "delete pods p Background"];
+    let healthy = || other_node("healthy", "", 100, 1);
+    check(objects(healthy()).collect(), &evicted, Some(NOW + 50));
+    let mut failed = other_node("failed", "", 100, 1);
+    failed[0]["status"]["conditions"][0]["status"] = "False".into();
+    check(objects(failed.clone()).collect(), &["patch nodes n"], Some(NOW + 10));
+    failed[0]["spec"] =
+        json!({"taints": [{"key": "node.kubernetes.io/not-ready", "effect": "NoExecute", "timeAdded": time(NOW - 4)}]});
+    check(objects(failed).chain(healthy()).collect(), &["patch nodes n"], Some(NOW + 6));
+}
+
+#[test]
+fn a_large_zone_evicts_slowly_while_most_of_its_nodes_are_silent() {
+    let named = |prefix: &'static str, count: usize, age: i64| {
+        (0..count).flat_map(move |nth| other_node(&format!("{prefix}-{nth:02}"), "a", 1000, age))
+    };
+    let mut objects: Vec<Value> = named("lost", 40, 60).chain(named("healthy", 20, 1)).collect();
+    let taint = json!({"key": "node.kubernetes.io/unreachable", "effect": "NoExecute", "timeAdded": time(NOW - 30)});
+    objects[0]["spec"] = json!({"taints": [taint]});
+    let view = view(objects);
+    let next = view.find("", "nodes", "", "lost-01").unwrap();
+    assert_eq!(super::outage::react(&view, next, at(NOW)).unwrap(), Reaction::Isolate(NOW + 70));
+}
+
+#[test]
+fn only_conditions_of_the_agent_become_unknown() {
+    let node = json!({"metadata": {}, "status": {"conditions": [
+        {"type": "KernelDeadlock", "status": "False"}, {"type": "DiskPressure", "status": "False"},
+    ]}});
+    let conditions = super::unknown_conditions(&serde_json::from_value(node).unwrap(), at(NOW));
+    let words =
+        |condition: &Value| ["type", "status", "reason"].map(|name| condition[name].as_str().unwrap_or("-")).join(" ");
+    let expected = [
+        "KernelDeadlock False -",
+        "DiskPressure Unknown NodeStatusUnknown",
+        "Ready Unknown NodeStatusNeverUpdated",
+        "MemoryPressure Unknown NodeStatusNeverUpdated",
+        "PIDPressure Unknown NodeStatusNeverUpdated",
+    ];
+    assert_eq!(conditions.iter().map(words).collect::<Vec<_>>(), expected);
+}

@@ -34,3 +34,25 @@ fn pods_of_a_deleted_node_are_deleted_unless_it_returns() {
     let deleted = ["patch pods/status p", "delete pods p Background grace 0"].map(str::to_owned);
     assert_eq!(decide(vec![missing_for(40)]), (deleted.to_vec(), None));
 }
+
+#[test]
+fn terminating_pods_of_a_node_that_is_out_of_service_are_deleted() {
+    let node = |ready: &str, taint: &str| {
+        let (taints, conditions) =
+            (json!([{"key": taint, "effect": "NoExecute"}]), json!([{"type": "Ready", "status": ready}]));
+        json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}, "spec": {"taints": taints},
+            "status": {"conditions": conditions}})
+    };
+    let running = pod(json!({"type": "Ready", "status": "False"}));
+    let mut terminating = running.clone();
+    terminating["metadata"]["deletionTimestamp"] = time(NOW).into();
+    let changes = |pod: &Value, node: Value| decide(vec![pod.clone(), node]).0;
+    let off = super::OUT_OF_SERVICE;
+    assert_eq!(
+        changes(&terminating, node("Unknown", off)),
+        ["patch pods/status p", "delete pods p Background grace 0"]
+    );
+    assert!(changes(&running, node("Unknown", off)).is_empty());
+    assert!(changes(&terminating, node("True", off)).is_empty());
+    assert!(changes(&terminating, node("Unknown", "other")).is_empty());
+}
