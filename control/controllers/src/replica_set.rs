@@ -1,5 +1,6 @@
 //! ReplicaSets and their predecessor, ReplicationControllers: creates missing pods, and deletes surplus ones.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use api::change::Change;
@@ -18,7 +19,7 @@ use crate::objects::{decode, delete, hash, name_with_suffix, patch, pod_from_tem
 /// Maximum number of pods created or deleted by one decision; the rest follows when these are visible
 /// (kube-controller-manager's burst).
 const BURST: usize = 500;
-/// Condition of a set whose pods cannot be created, and of its Deployment.
+/// Condition of a set whose pods cannot be created or deleted, and of its Deployment.
 pub(crate) const FAILURE: &str = "ReplicaFailure";
 
 /// Annotation of pods that should be deleted later or earlier than others: a number, by default 0.
@@ -74,22 +75,31 @@ pub(crate) fn decide(kind: SetKind, view: &View, key: &Key, now: Timestamp) -> R
     let active: Vec<ActivePod<'_>> = owned.iter().filter_map(|record| ActivePod::active(record)).collect();
     let replicas = set.pointer("/spec/replicas").and_then(Value::as_u64).unwrap_or(1);
     let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
-    if record.header.deletion.is_none() && decision.steps.is_empty() {
-        if active.len() < replicas {
-            create_pods(view, record, &set, kind, (replicas - active.len()).min(BURST), &mut decision);
-            if let Some(first) = decision.steps.first_mut()
-                && items(&set, "/status/conditions").is_empty()
-            {
-                let condition = json!({"type": FAILURE, "status": "True", "reason": "FailedCreate",
-                    "lastTransitionTime": api::time::format(now)});
-                first.failure = Some(FailureCondition { about: key.clone(), condition });
+    let difference = active.len().abs_diff(replicas);
+    if record.header.deletion.is_none() && decision.steps.is_empty() && difference > 0 {
+        let reason = if active.len() < replicas {
+            create_pods(view, record, &set, kind, difference.min(BURST), &mut decision);
+            "FailedCreate"
+        } else {
+            delete_pods(view, record, active.clone(), difference.min(BURST), &mut decision);
+            "FailedDelete"
+        };
+        if let Some(first) = decision.steps.first_mut().filter(|_| items(&set, "/status/conditions").is_empty()) {
+            let since = api::time::format(now);
+            let condition = json!({"type": FAILURE, "status": "True", "reason": reason, "lastTransitionTime": since});
+            first.failure = Some(FailureCondition { about: key.clone(), condition });
+            // These pods, or else the condition, cause the next decision at once, whose status would replace this one.
+            if difference <= BURST {
+                return Ok(decision);
             }
-        } else if active.len() > replicas {
-            let surplus = (active.len() - replicas).min(BURST);
-            delete_pods(view, record, active.clone(), surplus, &mut decision);
         }
     }
-    update_status(record, &set, &active, now, &mut decision);
+    let is_terminating = |pod: &&&Arc<Record>| {
+        pod.header.deletion.is_some() && pod.header.facts.pod().is_some_and(|facts| !facts.phase.is_terminal())
+    };
+    // ReplicationControllers have no such field.
+    let terminating = (kind.kind == REPLICA_SET.kind).then(|| owned.iter().filter(is_terminating).count());
+    update_status(record, &set, (&active, terminating), now, &mut decision);
     Ok(decision)
 }
 
@@ -134,12 +144,17 @@ fn create_pods(view: &View, set: &Record, object: &Value, kind: SetKind, count: 
 
 /// Deletes surplus pods.
 fn delete_pods(view: &View, set: &Record, mut active: Vec<ActivePod<'_>>, count: usize, decision: &mut Decision) {
-    let pods_on_node = |node: &str| {
-        let is_owned = |record: &&Arc<Record>| record.controller().is_some_and(|owner| owner.uid == set.header.uid);
-        view.on_node(node).filter(is_owned).count()
+    // Those of all sets of a Deployment count, so that it stays spread during a rollout.
+    let sets: Vec<&Record> = match set.controller() {
+        Some(owner) => view.owned_by(&owner.uid).map(AsRef::as_ref).collect(),
+        None => vec![set],
     };
+    let mut pods_on_node: HashMap<&str, usize> = HashMap::new();
+    for pod in sets.into_iter().flat_map(|set| view.owned_by(&set.header.uid)).filter_map(ActivePod::active) {
+        *pods_on_node.entry(pod.facts.node.as_deref().unwrap_or_default()).or_default() += 1;
+    }
     active.sort_by_cached_key(|pod| {
-        let neighbours = pod.facts.node.as_deref().map_or(0, pods_on_node);
+        let neighbours = pod.facts.node.as_deref().and_then(|node| pods_on_node.get(node)).copied().unwrap_or(0);
         removal_rank(pod.record, pod.facts, deletion_cost(pod.record), neighbours)
     });
     for pod in active.into_iter().take(count) {
@@ -168,7 +183,13 @@ fn deletion_cost(pod: &Record) -> i32 {
     pod["metadata"]["annotations"][DELETION_COST].as_str().and_then(|cost| cost.parse().ok()).unwrap_or(0)
 }
 
-fn update_status(set: &Record, object: &Value, active: &[ActivePod<'_>], now: Timestamp, decision: &mut Decision) {
+fn update_status(
+    set: &Record,
+    object: &Value,
+    (active, terminating): (&[ActivePod<'_>], Option<usize>),
+    now: Timestamp,
+    decision: &mut Decision,
+) {
     let min_ready = object.pointer("/spec/minReadySeconds").and_then(Value::as_i64).unwrap_or(0);
     let labels = object.pointer("/spec/template/metadata/labels").cloned().unwrap_or_default();
     let template = LabelSelector::from_labels(&labels);
@@ -192,8 +213,11 @@ fn update_status(set: &Record, object: &Value, active: &[ActivePod<'_>], now: Ti
         // Go omits these if they are zero; a patch removes them with null.
         status[name] = if count > 0 { json!(count) } else { Value::Null };
     }
+    if let Some(terminating) = terminating {
+        status["terminatingReplicas"] = terminating.into();
+    }
     let replicas = object.pointer("/spec/replicas").and_then(Value::as_u64).unwrap_or(1);
-    if active.len() as u64 >= replicas && !items(&old, "/conditions").is_empty() {
+    if active.len() as u64 == replicas && !items(&old, "/conditions").is_empty() {
         status["conditions"] = Value::Null;
     }
     let differs =

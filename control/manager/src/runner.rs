@@ -34,6 +34,8 @@ use crate::scheduling;
 /// Maximum number of pods scheduled in one batch, so that the proposal stays well below the store's limit for a
 /// command.
 const BATCH_MAX: usize = 1000;
+/// Events of a component that wait to be written. Further ones are lost, as in client-go's recorder.
+const EVENTS_MAX: usize = 16_384;
 /// Wait after a conflict, so that the other writer can finish.
 const CONFLICT_WAIT: Duration = Duration::from_millis(10);
 /// Minimum wait while the store can't take writes. An election takes several of these.
@@ -292,7 +294,9 @@ impl Runner {
             _ => true,
         });
         if !events.is_empty() {
-            self.events.entry(name).or_default().extend(events);
+            let waiting = self.events.entry(name).or_default();
+            events.truncate(EVENTS_MAX.saturating_sub(waiting.len()));
+            waiting.extend(events);
             self.enqueue(WorkItem::Events(name), now);
         }
     }
@@ -372,7 +376,7 @@ fn to_condition(failure: controllers::FailureCondition, status: &Status) -> Opti
     let controllers::FailureCondition { about, mut condition } = failure;
     condition["message"] = status.to_string().into();
     let patch = json!({"status": {"conditions": [condition]}});
-    let is_rejected = status.class() != ErrorClass::Conflict;
+    let is_rejected = status.class() != ErrorClass::Conflict && status.code != 404;
     is_rejected.then_some(Change::Patch { key: about, subresource: Some("status"), if_revision: None, patch })
 }
 

@@ -24,6 +24,8 @@ pub(super) struct ReplicaSetInfo {
     pub(super) revision: i64,
     /// Replicas of the Deployment when it last scaled this set.
     pub(super) desired: Option<i32>,
+    /// `status.terminatingReplicas`, which is absent until the set's controller has counted.
+    pub(super) terminating: Option<i32>,
     /// Whether any pod of the set exists, whatever its state.
     pub(super) has_pods: bool,
     created: String,
@@ -95,6 +97,7 @@ fn read_replica_set(view: &View, record: &Arc<Record>) -> Result<ReplicaSetInfo,
         facts,
         revision: annotation(REVISION).and_then(|text| text.parse().ok()).unwrap_or(0),
         desired: annotation(DESIRED_REPLICAS).and_then(|text| text.parse().ok()),
+        terminating: value["status"]["terminatingReplicas"].as_i64().and_then(|count| count.try_into().ok()),
         has_pods: managed_by(view, record, &crate::objects::pods_resource()).next().is_some(),
         created: created.to_owned(),
         template,

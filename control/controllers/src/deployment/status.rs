@@ -65,7 +65,7 @@ pub(super) fn update(
         unavailable_replicas: non_zero((deployment.replicas.max(counts.total) - counts.available).max(0)),
         conditions: Some(conditions),
         collision_count: old.collision_count,
-        terminating_replicas: old.terminating_replicas,
+        terminating_replicas: Some(sets.all().filter_map(|set| set.terminating).sum()),
     };
     requeue_at_deadline(deployment, &new, counts, now, decision);
     if new != old {
@@ -77,6 +77,7 @@ pub(super) fn update(
             "readyReplicas": number(new.ready_replicas),
             "availableReplicas": number(new.available_replicas),
             "unavailableReplicas": number(new.unavailable_replicas),
+            "terminatingReplicas": new.terminating_replicas,
             "conditions": new.conditions,
         });
         decision.change(patch(deployment.record, Some("status"), json!({"status": status})));

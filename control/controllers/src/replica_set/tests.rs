@@ -175,3 +175,17 @@ fn a_rejected_pod_becomes_a_condition_until_all_pods_exist() {
     let changes = lines(&decide([vec![failed], pods.to_vec()].concat()));
     assert!(changes.len() == 1 && changes[0].contains(r#""conditions":null"#), "{changes:?}");
 }
+
+#[test]
+fn pods_that_are_being_deleted_are_counted_until_they_have_ended() {
+    let deleted = |name: &str, phase: &str| {
+        let mut pod = pod(name, Some("n"), None);
+        pod["metadata"]["deletionTimestamp"] = time(NOW).into();
+        pod["status"]["phase"] = phase.into();
+        pod
+    };
+    let objects = vec![set(1), pod("a", Some("n"), Some(5)), deleted("b", "Running"), deleted("c", "Failed")];
+    let key = key("apps", "replicasets", "default", "web");
+    let lines = lines(&super::decide(super::REPLICA_SET, &view(objects), &key, at(NOW)).unwrap());
+    assert!(lines[0].ends_with(r#""replicas":1,"terminatingReplicas":1}}"#), "{lines:?}");
+}
