@@ -54,6 +54,18 @@ fn a_database_keeps_its_data_through_migration_backup_and_rollout() {
     let query = |sql: &str| kubectl.ok(&["exec", "db-0", "--", "psql", "-U", "postgres", "-Atc", sql]);
     assert_eq!(query("SELECT * FROM fruits"), "apple|12\n");
 
+    // The next minute comes while the rest is tried.
+    kubectl.ok(&[
+        "create",
+        "cronjob",
+        "tick",
+        "--image=postgres:test",
+        "--schedule=* * * * *",
+        "--",
+        "sh",
+        "-c",
+        "echo on time",
+    ]);
     kubectl.ok(&["create", "job", "backup-now", "--from=cronjob/backup"]);
     kubectl.ok(&["wait", "--for=condition=Complete", "job/backup-now", TIMEOUT]);
     let dump = kubectl.ok(&["logs", "job/backup-now"]);
@@ -79,7 +91,9 @@ fn a_database_keeps_its_data_through_migration_backup_and_rollout() {
         "stdout F INSERT 0 1",
         "stderr F ",
         "VALUES ('apple', 12)",
+        "following tick-",
+        "stdout F on time",
     ];
-    let found = wait::poll(LIMIT, || expected.iter().all(|part| collected().contains(part)).then_some(()));
+    let found = wait::poll(LIMIT * 2, || expected.iter().all(|part| collected().contains(part)).then_some(()));
     assert!(found.is_some(), "{}\n{}", collected(), cluster.logs());
 }

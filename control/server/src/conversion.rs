@@ -12,6 +12,7 @@ use api::meta::Key;
 use api::record::{Body, Record};
 use api::status::Status;
 use api::view::View;
+use futures::FutureExt;
 use serde_json::{Value, json};
 use store::Write;
 
@@ -30,12 +31,23 @@ impl Core {
     /// # Errors
     /// 500 if the webhook fails.
     pub(crate) async fn decode_for(&self, kind: &Kind, record: &Record) -> Result<Value, Status> {
-        let Some(webhook) = converter(kind) else { return decode_record(record) };
-        let (object, _) = self.decode_by_schema(&self.store.view(), kind, record)?;
-        if object["apiVersion"] == kind.api_version() {
-            return Ok(object);
+        if !needs_webhook(kind) {
+            return decode_record(record);
         }
-        self.convert_one(kind, webhook, object).await
+        let (object, _) = self.decode_by_schema(&self.store.view(), kind, record)?;
+        self.convert_by_webhook(kind, object).await
+    }
+
+    /// An object in the version of the kind if a webhook converts those, and else as it is.
+    ///
+    /// # Errors
+    /// 500 if the webhook fails.
+    pub(crate) async fn convert_by_webhook(&self, kind: &Kind, object: Value) -> Result<Value, Status> {
+        match converter(kind).filter(|_| object["apiVersion"] != kind.api_version()) {
+            // Boxed: few requests need it, and its future is large.
+            Some(webhook) => self.convert_one(kind, webhook, object).boxed().await,
+            None => Ok(object),
+        }
     }
 
     /// The write of an object, which is converted to the storage version if a webhook does that.

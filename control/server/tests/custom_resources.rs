@@ -1,6 +1,6 @@
 //! Custom resources. The expected messages are those of Kubernetes 1.34.
 
-use crate::support::hook::Hook;
+use crate::support::hook::{Hook, configure};
 use crate::support::{Client, Cluster};
 use crate::watches::OpenWatch;
 use http::Method;
@@ -201,6 +201,93 @@ async fn a_webhook_converts_between_versions() {
     let objects: Vec<Value> = events.iter().map(|event| event["object"].clone()).collect();
     assert_eq!(rowers(&objects), [60, 2]);
     ok(admin.request(Method::DELETE, &path, &[], "").await);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn webhooks_and_policies_see_objects_in_the_version_of_their_rules() {
+    let hook = Hook::start().await;
+    let cluster = start(&converted_ships(&hook)).await;
+    let admin = &cluster.admin;
+    let rule =
+        json!({"operations": ["*"], "apiGroups": ["example.com"], "apiVersions": ["v1"], "resources": ["ships"]});
+    configure(admin, "mutating", &[hook.webhook("oars", &json!({"rules": [rule]}))]).await;
+    let new = |name: &str| ship(NEW_SHIPS, name, &json!({"spec": {"rowers": 2}}));
+    assert_eq!(ok(admin.post(NEW_SHIPS, &new("argo")).await)["spec"], json!({"rowers": 7}));
+    let (_, review) = hook.take_requests().into_iter().find(|(path, _)| path == "oars").unwrap();
+    assert_eq!(
+        (&review["object"]["apiVersion"], &review["object"]["spec"]),
+        (&json!("example.com/v1"), &json!({"oars": 2}))
+    );
+
+    // The parameter is stored in one version, and read in the other.
+    let policy = json!({"matchConstraints": {"resourceRules": [rule]}, "paramKind": {"apiVersion": "example.com/v2", "kind": "Ship"},
+        "validations": [{"expression": "object.spec.oars != params.spec.rowers", "message": "as many as the Argo"}]});
+    let binding = json!({"policyName": "oars", "validationActions": ["Deny"],
+        "paramRef": {"name": "argo", "parameterNotFoundAction": "Deny"}});
+    for (plural, spec) in [("validatingadmissionpolicies", policy), ("validatingadmissionpolicybindings", binding)] {
+        let path = format!("/apis/admissionregistration.k8s.io/v1/{plural}");
+        ok(admin.post(&path, &json!({"metadata": {"name": "oars"}, "spec": spec})).await);
+    }
+    let (_, status) = admin.post(NEW_SHIPS, &new("swift")).await;
+    assert!(status["message"].as_str().unwrap().ends_with("denied request: as many as the Argo"), "{status}");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_kind_is_in_both_forms_of_openapi_and_selected_by_its_fields() {
+    let mut definition = ships();
+    definition["spec"]["versions"][0]["selectableFields"] = json!([{"jsonPath": ".spec.oars"}]);
+    let cluster = start(&definition).await;
+    let admin = &cluster.admin;
+    for (path, schemas) in [("/openapi/v2", "/definitions"), ("/openapi/v3/apis/example.com/v1", "/components/schemas")]
+    {
+        let document = ok(admin.get(path).await);
+        let field = document.pointer(&format!("{schemas}/com.example.v1.Ship/properties/spec/properties/oars/type"));
+        assert_eq!(field, Some(&json!("integer")), "{path}");
+    }
+    for (name, oars) in [("argo", 50), ("swift", 2)] {
+        ok(admin.post(SHIPS, &ship(SHIPS, name, &json!({"spec": {"oars": oars}}))).await);
+    }
+    let selected = ok(admin.get(&format!("{SHIPS}?fieldSelector=spec.oars%3D2")).await);
+    let names: Vec<&Value> =
+        selected["items"].as_array().unwrap().iter().map(|item| &item["metadata"]["name"]).collect();
+    assert_eq!(names, ["swift"]);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_rule_that_would_cost_too_much_is_refused() {
+    let cluster = Cluster::start().await;
+    let mut definition = ships();
+    definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["crew"] = json!({
+        "type": "array", "items": {"type": "string"},
+        "x-kubernetes-validations": [{"rule": "self.all(a, self.all(b, a.contains(b)))"}],
+    });
+    let (code, status) = cluster.admin.post(DEFINITIONS, &definition).await;
+    assert!(
+        code == 422 && status["message"].as_str().unwrap().contains("estimated rule cost exceeds budget"),
+        "{status}"
+    );
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_thousand_kinds_are_served() {
+    let cluster = Cluster::start().await;
+    let admin = &cluster.admin;
+    let define = async |nth: usize| {
+        let mut definition = ships();
+        definition["metadata"]["name"] = format!("ships.fleet{nth}.example").into();
+        definition["spec"]["group"] = format!("fleet{nth}.example").into();
+        ok(admin.post(DEFINITIONS, &definition).await);
+    };
+    futures::StreamExt::for_each_concurrent(futures::stream::iter(0..1000), 16, define).await;
+    let groups = ok(admin.get("/apis").await);
+    let is_fleet = |group: &&Value| group["name"].as_str().unwrap().starts_with("fleet");
+    assert_eq!(groups["groups"].as_array().unwrap().iter().filter(is_fleet).count(), 1000);
+    let ship = json!({"apiVersion": "fleet999.example/v1", "kind": "Ship", "metadata": {"name": "last"}, "spec": {}});
+    assert_eq!(ok(admin.post("/apis/fleet999.example/v1/namespaces/default/ships", &ship).await)["spec"]["oars"], 3);
     cluster.stop().await;
 }
 

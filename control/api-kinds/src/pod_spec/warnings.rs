@@ -112,6 +112,13 @@ fn common_warnings(pod: &Field<'_>, app_armor_warning: impl Fn(&Field<'_>) -> Op
     warnings.extend(
         std::iter::once(pod.at("spec")).chain(containers::all(&spec)).filter_map(|owner| se_linux_warning(&owner)),
     );
+    let claims = spec.at("resourceClaims");
+    if claims.items().next().is_some() {
+        warnings.push(format!(
+            "{} is stored, but pods get no devices by claims yet: request extended resources",
+            claims.path()
+        ));
+    }
     warnings
 }
 

@@ -21,6 +21,8 @@ use api::operation::Operation;
 
 /// Signer of client certificates for the API server.
 const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
+/// Signers of the certificates of nodes.
+const KUBELET_SIGNERS: [&str; 2] = ["kubernetes.io/kube-apiserver-client-kubelet", "kubernetes.io/kubelet-serving"];
 
 /// Admits a new or changed request.
 pub(super) fn review(review: &Review<'_>, object: &mut Value, result: &mut AdmissionResult) -> Result<(), Status> {
@@ -31,7 +33,10 @@ pub(super) fn review(review: &Review<'_>, object: &mut Value, result: &mut Admis
         (Operation::Create, _) | (Operation::Update, None) => {
             set_requester(object, review.request.requester);
             match check_request(object) {
-                Ok(organizations) => refuse_masters(review, object, &organizations)?,
+                Ok(organizations) => {
+                    refuse_masters(review, object, &organizations)?;
+                    refuse_other_nodes(review, object)?;
+                }
                 Err(why) => result.errors.push(FieldError::invalid("spec.request", &object["spec"]["request"], why)),
             }
         }
@@ -132,6 +137,17 @@ fn refuse_masters(review: &Review<'_>, object: &Value, organizations: &[String])
     }
     let why = format!("use of {CLIENT_SIGNER} signer with {MASTERS} group is not allowed");
     Err(review.forbidden(object, &why))
+}
+
+/// Refuses a node the certificates of a kubelet for another name than its own (plug-in `NodeRestriction`).
+fn refuse_other_nodes(review: &Review<'_>, object: &Value) -> Result<(), Status> {
+    let requester = review.request.requester;
+    let is_for_kubelet = KUBELET_SIGNERS.iter().any(|signer| object["spec"]["signerName"] == *signer);
+    let is_own = || RequestedCertificate::of(object).is_some_and(|requested| requested.user == *requester.user);
+    if requester.node().is_none() || !is_for_kubelet || is_own() {
+        return Ok(());
+    }
+    Err(review.forbidden(object, &format!("can only create a node CSR with CN={}", requester.user)))
 }
 
 /// Checks the issued certificate.

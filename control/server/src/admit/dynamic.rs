@@ -89,7 +89,7 @@ async fn mutate_once(attributes: &Attributes<'_>, object: &mut Value, rounds: &m
     if is_exempt(review) {
         return Ok(());
     }
-    policies::mutate(attributes, object, &mut rounds.policies)?;
+    policies::mutate(attributes, object, &mut rounds.policies).await?;
     plugins::review(attributes, object).await?;
     mutating::call_webhooks(attributes, object, &mut rounds.webhooks).await
 }
@@ -100,7 +100,7 @@ pub(super) async fn validate(review: &Review<'_>, object: &Value) -> Result<(), 
         return Ok(());
     }
     let attributes = Attributes::of(review);
-    policies::validate(&attributes, object)?;
+    policies::validate(&attributes, object).await?;
     validating::call_webhooks(&attributes, object).await
 }
 

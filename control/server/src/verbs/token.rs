@@ -10,6 +10,7 @@ use api::view::View;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use crate::access::{self, Attributes};
 use crate::core::{Core, WriteRequest, decode_record};
 use crate::system_fields;
 use crate::tokens::{BOUND_ISSUER, Subject, bound_claims};
@@ -48,6 +49,9 @@ impl Core {
             let why = "node requested token with a pod binding without a uid";
             return Err(Status::forbidden(&request.kind.resource(), request.name, why));
         }
+        if request.requester.node().is_some() {
+            self.check_audiences(request, spec, &view)?;
+        }
         let now = self.seam.now().as_second();
         let subject = Subject { namespace: request.namespace, name: request.name, uid: &account.header.uid };
         let mut claims = bound_claims(&subject, &bound);
@@ -74,6 +78,41 @@ impl Core {
         let end = Timestamp::from_second(now.saturating_add(seconds)).unwrap_or(Timestamp::MAX);
         token_request["status"] = json!({"token": token, "expirationTimestamp": time::format(end)});
         Ok(token_request)
+    }
+
+    /// Refuses a node a token for an audience that its pod has no use for, unless a role allows it.
+    fn check_audiences(&self, request: &WriteRequest<'_>, spec: &Value, view: &View) -> Result<(), Status> {
+        let forbidden = |why: &str| Err(Status::forbidden(&request.kind.resource(), request.name, why));
+        let audience = match api::json::items(spec, "/audiences") {
+            [] => "",
+            [only] => only.as_str().unwrap_or_default(),
+            _ => return forbidden("node may only request 0 or 1 audiences"),
+        };
+        let pod = view.find("", "pods", request.namespace, api::json::text(spec, "/boundObjectRef/name"));
+        let pod = pod.map(|pod| decode_record(pod)).transpose()?.unwrap_or_default();
+        let volumes = api::json::items(&pod, "/spec/volumes").iter();
+        let mut tokens = volumes
+            .flat_map(|volume| api::json::items(volume, "/projected/sources"))
+            .filter_map(|source| source.get("serviceAccountToken"));
+        let permission = Attributes {
+            requester: request.requester,
+            verb: "request-serviceaccounts-token-audience",
+            group: "",
+            resource: audience,
+            subresource: "",
+            namespace: request.namespace,
+            name: request.name,
+            fields: "",
+        };
+        if tokens.any(|token| api::json::text(token, "/audience") == audience)
+            || access::check(&*self.authorizer, &permission, view).is_ok()
+        {
+            return Ok(());
+        }
+        let user = &request.requester.user;
+        forbidden(&format!(
+            "audience {audience:?} not found in pod spec volume, {user} is not authorized to request tokens for this audience"
+        ))
     }
 }
 

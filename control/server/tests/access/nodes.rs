@@ -118,5 +118,38 @@ async fn a_static_pod_cannot_refer_to_secrets_and_a_token_needs_a_pod_on_the_nod
     let why = "node requested token bound to a pod scheduled on a different node";
     check(&node, Method::POST, &token, bound("other", &other), Err(why)).await;
     check(&node, Method::POST, &token, bound("mine", &mine), Ok(201)).await;
+    let mut for_vault = bound("mine", &mine);
+    for_vault["spec"]["audiences"] = json!(["vault"]);
+    check(&node, Method::POST, &token, for_vault, Err("is not authorized to request tokens for this audience")).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_node_requests_certificates_only_for_itself() {
+    let cluster = Cluster::start().await;
+    let node = Client::of(&cluster.running.node_bundle("n1").unwrap().kubeconfig);
+    for (name, expected) in [("n1", Ok(201)), ("n2", Err("can only create a node CSR with CN=system:node:n1"))] {
+        let mut params = rcgen::CertificateParams::default();
+        params.distinguished_name.push(rcgen::DnType::CommonName, format!("system:node:{name}"));
+        let pem = params.serialize_request(&rcgen::KeyPair::generate().unwrap()).unwrap().pem().unwrap();
+        let request = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, pem);
+        let spec =
+            json!({"request": request, "signerName": "kubernetes.io/kubelet-serving", "usages": ["server auth"]});
+        let path = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
+        check(&node, Method::POST, path, json!({"metadata": {"name": name}, "spec": spec}), expected).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_new_node_is_tainted_unless_it_is_ready() {
+    let cluster = Cluster::start().await;
+    for (ready, taints) in
+        [("False", json!([{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}])), ("True", Value::Null)]
+    {
+        let node =
+            json!({"metadata": {"generateName": "n"}, "status": {"conditions": [{"type": "Ready", "status": ready}]}});
+        assert_eq!(cluster.admin.post("/api/v1/nodes", &node).await.1["spec"]["taints"], taints);
+    }
     cluster.stop().await;
 }

@@ -58,32 +58,35 @@ impl<'a> Attributes<'a> {
     }
 
     /// The object as links see it, in the version of the kind. A new scale is shown as `Scale`.
-    pub(super) fn in_version(&self, kind: &Kind, object: &Value) -> Value {
-        if object.is_null() {
+    ///
+    /// # Errors
+    /// 500 if a conversion webhook fails.
+    pub(super) async fn in_version(&self, kind: &Kind, object: &Value) -> Result<Value, Status> {
+        Ok(if object.is_null() {
             Value::Null
         } else if self.review.subresource == Some(Subresource::Scale) {
             // A custom resource without replicas has no scale.
-            scale::from_workload(object, kind.scale_paths()).unwrap_or_default()
+            scale::from_workload(object, self.review.request.kind.scale_paths()).unwrap_or_default()
         } else if self.has_own_kind() {
             object.clone()
         } else {
-            to_served_version(kind, object.clone())
-        }
+            to_served_version(kind, self.review.core.convert_by_webhook(kind, object.clone()).await?)
+        })
     }
 
     /// The stored object in the version of the kind. Subresources with objects of their own have none, except for the
     /// scale.
-    pub(super) fn old_in_version(&self, kind: &Kind) -> Value {
-        self.review.old.map_or(Value::Null, |old| self.in_version(kind, old))
+    pub(super) async fn old_in_version(&self, kind: &Kind) -> Result<Value, Status> {
+        self.in_version(kind, self.review.old.unwrap_or(&Value::Null)).await
     }
 
     /// Takes over an object that a link has changed.
     ///
     /// # Errors
     /// 500 if the object has a value of a wrong type, as in Kubernetes.
-    pub(super) fn replace(&self, kind: &Kind, object: &mut Value, changed: &Value) -> Result<(), Status> {
-        let shown = self.in_version(kind, object);
-        let [group, version, name] = gvk(&shown);
+    pub(super) async fn replace(&self, kind: &Kind, object: &mut Value, changed: &Value) -> Result<(), Status> {
+        let shown = self.kind_value(kind, object);
+        let [group, version, name] = ["group", "version", "kind"].map(|part| shown[part].as_str().unwrap_or_default());
         let target = if self.has_own_kind() { Target::of(group, version, name) } else { kind.into() };
         let decoded = decode::decode(changed.to_string().as_bytes(), MediaType::Json, target);
         let decoded = decoded.and_then(|decoded| decoded.enforce(FieldValidation::Ignore, target));
@@ -92,11 +95,12 @@ impl<'a> Attributes<'a> {
             super::internal(message.split_once(": ").map_or(message.as_str(), |(_, cause)| cause))
         })?;
         if self.review.subresource == Some(Subresource::Scale) {
-            scale::set_replicas(&next, object, kind.scale_paths());
+            scale::set_replicas(&next, object, self.review.request.kind.scale_paths());
             return Ok(());
         }
         if !self.has_own_kind() {
             kind.to_stored(&mut next);
+            next = self.review.core.convert_by_webhook(self.review.request.kind, next).await?;
         }
         // Links own no fields.
         match object["metadata"].get("managedFields") {

@@ -24,13 +24,13 @@ pub(super) async fn call_webhooks(
     let webhooks = review.core.dynamic.mutating_webhooks(review.view);
     reinvocation.start(object);
     for (index, webhook) in webhooks.iter().enumerate() {
-        let Some(kind) = webhook.find_match(attributes, object)? else { continue };
+        let Some(kind) = webhook.find_match(attributes, object).await? else { continue };
         if !reinvocation.must_run(&webhook.id()) {
             continue;
         }
         let call = format!("round_{}_index_{index}", reinvocation.round());
         let result = match webhook.call(attributes, &kind, object).await {
-            Ok(answer) => patch(webhook, &answer, attributes, &kind, object, &call),
+            Ok(answer) => patch(webhook, &answer, attributes, &kind, object, &call).await,
             Err(refusal) => Err(refusal),
         };
         let has_changed = *result.as_ref().unwrap_or(&false);
@@ -52,7 +52,7 @@ pub(super) async fn call_webhooks(
 }
 
 /// Applies the patch of a webhook. Returns whether it has changed the object.
-fn patch(
+async fn patch(
     webhook: &Webhook,
     answer: &WebhookResponse,
     attributes: &Attributes<'_>,
@@ -76,11 +76,11 @@ fn patch(
         let message = format!("admission webhook \"{}\" {why}", webhook.name);
         return Err(Refusal::Denied(super::internal(message)));
     }
-    let shown = attributes.in_version(kind, object);
+    let shown = attributes.in_version(kind, object).await.map_err(Refusal::Denied)?;
     let patched = PatchType::Json.apply(&shown, &answer.patch, None);
     let patched = patched.map_err(|status| Refusal::Denied(super::internal(status.message)))?;
     let before = object.clone();
-    attributes.replace(kind, object, &patched).map_err(Refusal::Denied)?;
+    attributes.replace(kind, object, &patched).await.map_err(Refusal::Denied)?;
     let note = json!({"configuration": webhook.configuration, "webhook": webhook.name, "patch": operations,
         "patchType": "JSONPatch"});
     request_notes::annotate(format!("{PATCH}{call}"), note.to_string());

@@ -51,7 +51,7 @@ pub(super) async fn review(attributes: &Attributes<'_>, object: &mut Value) -> R
     in_order.sort_by_key(|plugin| plugin.order);
     for plugin in in_order {
         let Some(kind) = plugin.constraints.find_match(attributes, object)? else { continue };
-        let (new, old) = (attributes.in_version(&kind, object), attributes.old_in_version(&kind));
+        let (new, old) = (attributes.in_version(&kind, object).await?, attributes.old_in_version(&kind).await?);
         let request = ReviewedRequest {
             operation: review.operation,
             group: &kind.group,
@@ -84,7 +84,7 @@ pub(super) async fn review(attributes: &Attributes<'_>, object: &mut Value) -> R
             return Err(Status::new(403, "Forbidden", message));
         }
         if let Some(changed) = changed.filter(|_| super::has_object(review.operation)) {
-            attributes.replace(&kind, object, &changed)?;
+            attributes.replace(&kind, object, &changed).await?;
         }
     }
     Ok(())

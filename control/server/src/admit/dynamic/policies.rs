@@ -103,11 +103,12 @@ type PolicyMatch<'a, P> = Result<Application<'a, P>, ConfigurationError<'a, P>>;
 
 impl<P> Bound<P> {
     /// The policies that apply to a request, and those that should but cannot.
-    fn find(&self, attributes: &Attributes<'_>, object: &Value) -> Vec<PolicyMatch<'_, P>> {
+    async fn find(&self, attributes: &Attributes<'_>, object: &Value) -> Vec<PolicyMatch<'_, P>> {
         let mut found = Vec::new();
         for policy in self.policies.iter() {
-            let mut bindings = self.bindings.iter().filter(|binding| binding.policy == policy.name).peekable();
-            if bindings.peek().is_none() {
+            let bindings: Vec<&Binding> =
+                self.bindings.iter().filter(|binding| binding.policy == policy.name).collect();
+            if bindings.is_empty() {
                 continue;
             }
             let problem = || policy.parameter_kind.as_ref()?.problem(attributes);
@@ -117,15 +118,15 @@ impl<P> Bound<P> {
                 Err(status) => Err(status.message),
             };
             match kind {
-                Ok(kind) => found.extend(bindings.filter_map(|binding| {
-                    policy
-                        .apply(binding, &kind, attributes, object)
-                        .map_err(|why| {
+                Ok(kind) => {
+                    for binding in bindings {
+                        let applied = policy.apply(binding, &kind, attributes, object).await.map_err(|why| {
                             let message = format!("failed to configure binding: {why}");
                             ConfigurationError { policy, binding: Some(binding), message }
-                        })
-                        .transpose()
-                })),
+                        });
+                        found.extend(applied.transpose());
+                    }
+                }
                 Err(why) => {
                     let message = format!("failed to configure policy: {why}");
                     found.push(Err(ConfigurationError { policy, binding: None, message }));
@@ -138,7 +139,7 @@ impl<P> Bound<P> {
 
 impl<P> Policy<P> {
     /// Applies the policy by a binding; `None` if the binding does not match the request.
-    fn apply<'a>(
+    async fn apply<'a>(
         &'a self,
         binding: &'a Binding,
         kind: &Arc<Kind>,
@@ -148,7 +149,8 @@ impl<P> Policy<P> {
         if binding.constraints.find_match(attributes, object).map_err(|status| status.message)?.is_none() {
             return Ok(None);
         }
-        let parameters = parameters::find(self.parameter_kind.as_ref(), &binding.parameters, attributes, object)?;
+        let parameters =
+            parameters::find(self.parameter_kind.as_ref(), &binding.parameters, attributes, object).await?;
         Ok(Some(Application { policy: self, binding, kind: Arc::clone(kind), parameters }))
     }
 }

@@ -20,7 +20,7 @@ pub(super) async fn call_webhooks(attributes: &Attributes<'_>, object: &Value) -
     let webhooks = review.core.dynamic.validating_webhooks(review.view);
     let mut matching: Vec<(&Webhook, Arc<Kind>)> = Vec::new();
     for webhook in webhooks.iter() {
-        if let Some(kind) = webhook.find_match(attributes, object)? {
+        if let Some(kind) = webhook.find_match(attributes, object).await? {
             matching.push((webhook, kind));
         }
     }

@@ -21,12 +21,12 @@ pub(super) struct Values {
 
 impl Values {
     /// The values of a request, with the object in this version.
-    pub(super) fn of(attributes: &Attributes<'_>, kind: &Kind, object: &Value) -> Result<Self, Status> {
+    pub(super) async fn of(attributes: &Attributes<'_>, kind: &Kind, object: &Value) -> Result<Self, Status> {
         let name = if attributes.is_namespace() { "" } else { attributes.namespace(object) };
         let namespace = attributes.review.view.find("", "namespaces", "", name);
         Ok(Self {
-            object: attributes.in_version(kind, object),
-            old_object: attributes.old_in_version(kind),
+            object: attributes.in_version(kind, object).await?,
+            old_object: attributes.old_in_version(kind).await?,
             request: admission_request(attributes, kind, object),
             namespace: namespace.map(|record| decode_record(record)).transpose()?,
         })

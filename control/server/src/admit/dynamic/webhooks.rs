@@ -87,12 +87,16 @@ impl Webhook {
     }
 
     /// Whether the webhook must be asked about a request. Returns the version of the object that it wants to see.
-    pub(super) fn find_match(&self, attributes: &Attributes<'_>, object: &Value) -> Result<Option<Arc<Kind>>, Status> {
+    pub(super) async fn find_match(
+        &self,
+        attributes: &Attributes<'_>,
+        object: &Value,
+    ) -> Result<Option<Arc<Kind>>, Status> {
         let Some(kind) = self.constraints.find_match(attributes, object)? else { return Ok(None) };
         if self.conditions.is_empty() {
             return Ok(Some(kind));
         }
-        let values = Values::of(attributes, &kind, object)?;
+        let values = Values::of(attributes, &kind, object).await?;
         match self.conditions.hold(&values.inputs(None, &RequestAuthorizer { attributes })) {
             Ok(holds) => Ok(holds.then_some(kind)),
             Err(_) if self.fails_open => Ok(None),
@@ -117,7 +121,8 @@ impl Webhook {
             self.failure(&format!("could not create admission objects: {why}"))
         })?;
         let uid = core.seam.uuid().to_string();
-        let request = review::admission_review(attributes, version, &uid, kind, object);
+        let request =
+            review::admission_review(attributes, version, &uid, kind, object).await.map_err(Refusal::Denied)?;
         let response = core.webhooks.post(&core.store.view(), &self.client_config, self.timeout, &request).await;
         let response = response.map_err(|error| self.failure(&format!("failed to call webhook: {error}")))?;
         let answer = WebhookResponse::of(&response, version, &uid);

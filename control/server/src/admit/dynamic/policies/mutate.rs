@@ -15,7 +15,7 @@ use super::super::values::Values;
 use super::{Application, Binding};
 
 /// Runs the policies of a round.
-pub(in super::super) fn mutate(
+pub(in super::super) async fn mutate(
     attributes: &Attributes<'_>,
     object: &mut Value,
     reinvocation: &mut Reinvocation,
@@ -27,9 +27,9 @@ pub(in super::super) fn mutate(
     let bound = review.core.dynamic.mutating_policies(review.view);
     let mut errors = Vec::new();
     reinvocation.start(object);
-    for found in bound.find(attributes, object) {
+    for found in bound.find(attributes, object).await {
         match found {
-            Ok(application) => run(&application, attributes, object, reinvocation, &mut errors)?,
+            Ok(application) => run(&application, attributes, object, reinvocation, &mut errors).await?,
             Err(error) if error.policy.fails_open => {}
             Err(error) => errors.push(describe(&error.policy.name, error.binding, &error.message)),
         }
@@ -54,7 +54,7 @@ fn describe(policy: &str, binding: Option<&Binding>, message: &str) -> String {
 }
 
 /// Runs a policy for each of its parameters.
-fn run(
+async fn run(
     application: &Application<'_, MutatingPolicy>,
     attributes: &Attributes<'_>,
     object: &mut Value,
@@ -65,15 +65,16 @@ fn run(
     for (nth, parameters) in parameters.iter().enumerate() {
         let id = format!("{}/{}/{nth}", policy.name, binding.name);
         let before = object.clone();
-        let has_run = match run_once(application, parameters.as_ref(), attributes, object, reinvocation.must_run(&id)) {
-            Ok(has_run) => has_run,
-            Err(Failure::Refused(status)) => return Err(*status),
-            Err(Failure::Policy(_)) if policy.fails_open => false,
-            Err(Failure::Policy(why)) => {
-                errors.push(describe(&policy.name, Some(binding), &why));
-                false
-            }
-        };
+        let has_run =
+            match run_once(application, parameters.as_ref(), attributes, object, reinvocation.must_run(&id)).await {
+                Ok(has_run) => has_run,
+                Err(Failure::Refused(status)) => return Err(*status),
+                Err(Failure::Policy(_)) if policy.fails_open => false,
+                Err(Failure::Policy(why)) => {
+                    errors.push(describe(&policy.name, Some(binding), &why));
+                    false
+                }
+            };
         if has_run {
             reinvocation.record(&id, before != *object, policy.sees_later_changes);
         }
@@ -90,7 +91,7 @@ enum Failure {
 }
 
 /// Runs a policy with one parameter. Returns whether it applies.
-fn run_once(
+async fn run_once(
     application: &Application<'_, MutatingPolicy>,
     parameters: Option<&Value>,
     attributes: &Attributes<'_>,
@@ -100,7 +101,7 @@ fn run_once(
     let Application { policy, kind, .. } = application;
     let refused = |status| Failure::Refused(Box::new(status));
     let authorizer = RequestAuthorizer { attributes };
-    let mut values = Values::of(attributes, kind, object).map_err(refused)?;
+    let mut values = Values::of(attributes, kind, object).await.map_err(refused)?;
     if !policy.program.matches(&values.inputs(parameters, &authorizer)).map_err(Failure::Policy)? || !must_run {
         return Ok(false);
     }
@@ -108,8 +109,8 @@ fn run_once(
         let mutation = policy.program.evaluate(index, &values.inputs(parameters, &authorizer));
         let changed = mutation.and_then(|mutation| apply(mutation, kind, &values.object)).map_err(Failure::Policy)?;
         if let Some(changed) = changed {
-            attributes.replace(kind, object, &changed).map_err(refused)?;
-            values.object = attributes.in_version(kind, object);
+            attributes.replace(kind, object, &changed).await.map_err(refused)?;
+            values.object = attributes.in_version(kind, object).await.map_err(refused)?;
         }
     }
     Ok(true)

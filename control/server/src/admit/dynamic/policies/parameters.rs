@@ -8,7 +8,7 @@ use api::selector::LabelSelector;
 use serde_json::Value;
 
 use super::super::attributes::Attributes;
-use crate::core::{decode_record, to_served_version};
+use crate::core::to_served_version;
 
 /// `paramKind` of a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl ParameterKind {
 }
 
 /// The parameters of a binding. The policy runs once for each; without parameters, once with `None`.
-pub(super) fn find(
+pub(super) async fn find(
     kind: Option<&ParameterKind>,
     reference: &Value,
     attributes: &Attributes<'_>,
@@ -69,8 +69,12 @@ pub(super) fn find(
     if records.is_empty() && reference["parameterNotFoundAction"] == "Deny" {
         return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());
     }
-    let objects = records.into_iter().map(|record| decode_record(record).map_err(|status| status.message));
-    objects.map(|object| object.map(|object| Some(to_served_version(&kind, object)))).collect()
+    let mut objects = Vec::with_capacity(records.len());
+    for record in records {
+        let object = attributes.review.core.decode_for(&kind, record).await.map_err(|status| status.message)?;
+        objects.push(Some(to_served_version(&kind, object)));
+    }
+    Ok(objects)
 }
 
 /// Namespace of the parameters: the one in the reference, or else that of the request.

@@ -25,13 +25,13 @@ struct Refusal {
 }
 
 /// Runs all policies that apply. The first refusal is reported.
-pub(in super::super) fn validate(attributes: &Attributes<'_>, object: &Value) -> Result<(), Status> {
+pub(in super::super) async fn validate(attributes: &Attributes<'_>, object: &Value) -> Result<(), Status> {
     let review = attributes.review;
     let bound = review.core.dynamic.validating_policies(review.view);
     let mut refusals = Vec::new();
-    for found in bound.find(attributes, object) {
+    for found in bound.find(attributes, object).await {
         match found {
-            Ok(application) => run(&application, attributes, object, &mut refusals)?,
+            Ok(application) => run(&application, attributes, object, &mut refusals).await?,
             Err(error) if error.policy.fails_open => {}
             Err(error) => refusals.push(refusal(&error.policy.name, error.binding, &error.message, "")),
         }
@@ -58,14 +58,14 @@ fn refusal(policy: &str, binding: Option<&Binding>, message: &str, reason: &str)
 }
 
 /// Runs a policy for each of its parameters.
-fn run(
+async fn run(
     application: &Application<'_, ValidatingPolicy>,
     attributes: &Attributes<'_>,
     object: &Value,
     refusals: &mut Vec<Refusal>,
 ) -> Result<(), Status> {
     let Application { policy, binding, kind, parameters } = application;
-    let values = Values::of(attributes, kind, object)?;
+    let values = Values::of(attributes, kind, object).await?;
     let authorizer = RequestAuthorizer { attributes };
     let mut annotations: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for parameters in parameters {

@@ -1,6 +1,7 @@
 //! The question to a webhook: an `AdmissionReview` of `admission.k8s.io`.
 
 use api::kind::Kind;
+use api::status::Status;
 use serde_json::{Value, json};
 
 use super::super::super::Review;
@@ -9,18 +10,18 @@ use crate::options::DeleteOptions;
 use api::operation::Operation;
 
 /// The review of a request, with its objects in the version of the kind.
-pub(super) fn admission_review(
+pub(super) async fn admission_review(
     attributes: &Attributes<'_>,
     version: &str,
     uid: &str,
     kind: &Kind,
     object: &Value,
-) -> Value {
+) -> Result<Value, Status> {
     let mut request = admission_request(attributes, kind, object);
     request["uid"] = uid.into();
-    request["object"] = attributes.in_version(kind, object);
-    request["oldObject"] = attributes.old_in_version(kind);
-    json!({"kind": "AdmissionReview", "apiVersion": format!("admission.k8s.io/{version}"), "request": request})
+    request["object"] = attributes.in_version(kind, object).await?;
+    request["oldObject"] = attributes.old_in_version(kind).await?;
+    Ok(json!({"kind": "AdmissionReview", "apiVersion": format!("admission.k8s.io/{version}"), "request": request}))
 }
 
 /// The request without its objects, as expressions see it.
