@@ -223,7 +223,8 @@ impl App {
         let Some(flow) = flow.filter(|_| !target.is_long_running()) else {
             return self.handle_with_retry(request, bytes::Bytes::new()).await;
         };
-        let response = async {
+        // Pinned where it is made: each function that took it by value would hold another copy of its kilobytes.
+        let response = pin!(async {
             let width = flow_control::width(&self.core.store.view(), target, query);
             let mutates = target.mutates();
             let Ok(_seat) = self.flow_control.acquire(flow, mutates, width, &self.core.seam).await else {
@@ -232,7 +233,7 @@ impl App {
             };
             let body = body::read(body).await?;
             self.flow_control.run(flow, pin!(self.handle_with_retry(request, body))).await
-        };
+        });
         let timeout = deadline::request_timeout(query, self.limits.request)?;
         self.core.seam.timeout(timeout, response).await.map_err(|_| errors::timeout())?
     }
