@@ -6,7 +6,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use mimalloc::MiMalloc;
+use libmimalloc_sys::{mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc_aligned};
 
 use crate::roles::launch::SERVER;
 
@@ -53,30 +53,45 @@ fn is_server() -> bool {
     line.split(|byte| *byte == 0).nth(1) == Some(SERVER.as_bytes())
 }
 
+/// Alignment of every block of mimalloc. Its functions for a given one take a longer way, which few types need.
+const NATURAL_ALIGNMENT: usize = size_of::<usize>();
+
 // SAFETY: both allocators keep the contract, and a process uses the same one for all its memory.
 unsafe impl GlobalAlloc for RoleAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller keeps the contract.
-        unsafe { if self.is_mimalloc() { MiMalloc.alloc(layout) } else { System.alloc(layout) } }
+        unsafe {
+            match (self.is_mimalloc(), layout.align()) {
+                (true, ..=NATURAL_ALIGNMENT) => mi_malloc(layout.size()).cast(),
+                (true, alignment) => mi_malloc_aligned(layout.size(), alignment).cast(),
+                (false, _) => System.alloc(layout),
+            }
+        }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         // SAFETY: as above.
-        unsafe { if self.is_mimalloc() { MiMalloc.dealloc(pointer, layout) } else { System.dealloc(pointer, layout) } }
+        unsafe { if self.is_mimalloc() { mi_free(pointer.cast()) } else { System.dealloc(pointer, layout) } }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: as above.
-        unsafe { if self.is_mimalloc() { MiMalloc.alloc_zeroed(layout) } else { System.alloc_zeroed(layout) } }
+        unsafe {
+            if self.is_mimalloc() {
+                mi_zalloc_aligned(layout.size(), layout.align()).cast()
+            } else {
+                System.alloc_zeroed(layout)
+            }
+        }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         // SAFETY: as above.
         unsafe {
-            if self.is_mimalloc() {
-                MiMalloc.realloc(pointer, layout, size)
-            } else {
-                System.realloc(pointer, layout, size)
+            match (self.is_mimalloc(), layout.align()) {
+                (true, ..=NATURAL_ALIGNMENT) => mi_realloc(pointer.cast(), size).cast(),
+                (true, alignment) => mi_realloc_aligned(pointer.cast(), size, alignment).cast(),
+                (false, _) => System.realloc(pointer, layout, size),
             }
         }
     }

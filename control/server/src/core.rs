@@ -203,25 +203,6 @@ impl Core {
         if kind.is_stored() { Arc::clone(kind) } else { self.kinds.stored(&self.store.view(), kind) }
     }
 
-    /// The object that a command has written, or removed. A webhook has converted it already.
-    pub(crate) fn written_object(
-        &self,
-        request: &WriteRequest<'_>,
-        applied: AppliedCommand,
-        mut object: Value,
-        is_removed: bool,
-    ) -> Result<Object, Status> {
-        if is_removed {
-            return Ok(Object::Unstored(object));
-        }
-        let record = first_record(applied)?;
-        if !conversion::needs_webhook(request.kind) {
-            return Ok(Object::Stored(record));
-        }
-        set_revision(&mut object, record.revision);
-        Ok(Object::Unstored(object))
-    }
-
     /// Whether this member is the leader, which is always current.
     pub(crate) fn is_leader(&self) -> bool {
         self.store.leadership().borrow().is_some()
@@ -265,6 +246,39 @@ impl Core {
             }
         }
         Err(Status::unavailable("the control plane has no leader at the moment; try again", 1))
+    }
+}
+
+/// The object of a response, while its write waits for the disk.
+///
+/// A decoded object takes ten times the bytes of a record. If all writes that wait kept theirs, each new one would find the
+/// processor's cache full of those, so it is kept only if the record does not serve.
+#[derive(Debug)]
+pub(crate) enum PendingObject {
+    /// The record that the command writes.
+    Record,
+    /// An object that a webhook has converted for the store, in the version of the request.
+    Converted(Value),
+    /// The last state of an object that the command removes.
+    Removed(Value),
+}
+
+impl PendingObject {
+    /// That of a command which stores the object.
+    pub(crate) fn stored(kind: &Kind, object: Value) -> Self {
+        if conversion::needs_webhook(kind) { Self::Converted(object) } else { Self::Record }
+    }
+
+    /// The object, once the command is applied.
+    pub(crate) fn complete(self, applied: AppliedCommand) -> Result<Object, Status> {
+        match self {
+            Self::Record => Ok(Object::Stored(first_record(applied)?)),
+            Self::Converted(mut object) => {
+                set_revision(&mut object, first_record(applied)?.revision);
+                Ok(Object::Unstored(object))
+            }
+            Self::Removed(object) => Ok(Object::Unstored(object)),
+        }
     }
 }
 

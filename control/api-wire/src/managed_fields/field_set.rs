@@ -1,12 +1,15 @@
 //! Sets of field paths, with the operations of structured-merge-diff.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use super::PathElement;
 
 /// A set of paths, as a tree: nodes sorted by path element, none of them empty.
+///
+/// Sets share their branches, because every write derives several from each other that differ in few paths.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FieldSet(Vec<SetNode>);
+pub struct FieldSet(Option<Arc<[SetNode]>>);
 
 /// A path element at which paths of a [`FieldSet`] end or continue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,11 +33,15 @@ impl SetNode {
 }
 
 impl FieldSet {
+    fn of_sorted(nodes: Vec<SetNode>) -> Self {
+        Self((!nodes.is_empty()).then(|| nodes.into()))
+    }
+
     /// The set with one path of fields.
     #[must_use]
     pub fn from_path(path: &[&str]) -> Self {
         let [first, rest @ ..] = path else { return Self::default() };
-        Self(vec![SetNode {
+        Self::of_sorted(vec![SetNode {
             element: PathElement::field(first),
             is_member: rest.is_empty(),
             children: Self::from_path(rest),
@@ -44,16 +51,17 @@ impl FieldSet {
     /// Whether the set has no path.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.is_none()
     }
 
     pub(super) fn nodes(&self) -> &[SetNode] {
-        &self.0
+        self.0.as_deref().unwrap_or_default()
     }
 
     /// The node of that path element.
     pub(super) fn node(&self, element: &PathElement) -> Option<&SetNode> {
-        self.0.binary_search_by(|node| node.element.cmp(element)).ok().and_then(|index| self.0.get(index))
+        let nodes = self.nodes();
+        nodes.binary_search_by(|node| node.element.cmp(element)).ok().and_then(|index| nodes.get(index))
     }
 
     /// Whether the path is in the set.
@@ -69,8 +77,8 @@ impl FieldSet {
     /// The paths that are in either set.
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
-        if other.is_empty() {
-            return self.clone();
+        if self.is_empty() || other.is_empty() {
+            return Self(self.0.clone().or_else(|| other.0.clone()));
         }
         self.zip_with(other, |pair| match pair {
             NodePair::Both(a, b) => {
@@ -137,10 +145,10 @@ impl FieldSet {
     }
 
     fn collect(&self, prefix: &mut Vec<PathElement>, paths: &mut Vec<Vec<PathElement>>) {
-        for node in self.0.iter().filter(|node| node.is_member) {
+        for node in self.nodes().iter().filter(|node| node.is_member) {
             paths.push(prefix.iter().chain([&node.element]).cloned().collect());
         }
-        for node in &self.0 {
+        for node in self.nodes() {
             prefix.push(node.element.clone());
             node.children.collect(prefix, paths);
             prefix.pop();
@@ -149,15 +157,15 @@ impl FieldSet {
 
     /// Walks both sets side by side and collects the nodes that `choose` returns.
     fn zip_with(&self, other: &Self, choose: impl Fn(NodePair<'_>) -> Option<SetNode>) -> Self {
-        let mut nodes = Vec::with_capacity(self.0.len());
-        let mut left = self.0.iter().peekable();
-        let mut right = other.0.iter().peekable();
+        let mut nodes = Vec::with_capacity(self.nodes().len());
+        let mut left = self.nodes().iter().peekable();
+        let mut right = other.nodes().iter().peekable();
         loop {
             let order = match (left.peek(), right.peek()) {
                 (Some(a), Some(b)) => a.element.cmp(&b.element),
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
-                (None, None) => return Self(nodes),
+                (None, None) => return Self::of_sorted(nodes),
             };
             let a = if order.is_le() { left.next() } else { None };
             let b = if order.is_ge() { right.next() } else { None };
@@ -184,7 +192,7 @@ impl FromIterator<SetNode> for FieldSet {
             }
             is_same
         });
-        Self(nodes)
+        Self::of_sorted(nodes)
     }
 }
 

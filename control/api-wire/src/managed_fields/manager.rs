@@ -158,8 +158,9 @@ fn encode_entry(manager: &Manager, entry: &ManagerEntry) -> Value {
         "operation": manager.operation.as_str(),
         "apiVersion": entry.version,
         "fieldsType": "FieldsV1",
-        "fieldsV1": entry.fields.encode(),
     });
+    // The macro would copy it.
+    read::set(&mut out, "fieldsV1", entry.fields.encode());
     let time = entry.time.map(time::format).unwrap_or_default();
     for (name, text) in [("manager", &manager.name), ("subresource", &manager.subresource), ("time", &time)] {
         if !text.is_empty() {

@@ -88,7 +88,7 @@ impl PathElement {
     #[must_use]
     pub fn text(&self) -> String {
         match self {
-            Self::Field(name) => format!("f:{name}"),
+            Self::Field(name) => ["f:", name].concat(),
             Self::Key(ItemKeys(keys)) => {
                 let mut text = String::from("k:{");
                 for (index, (name, value)) in keys.iter().enumerate() {

@@ -123,13 +123,20 @@ fn find_class(view: &View, name: &str) -> Result<Option<PriorityClass>, Status> 
 fn global_default(view: &View) -> Result<Option<PriorityClass>, Status> {
     let mut lowest: Option<PriorityClass> = None;
     for record in view.list(&classes(), None) {
-        let class: Value = record.decode().map_err(invalid_class)?;
-        if class["globalDefault"] == true {
-            let class = PriorityClass::of(&class);
+        if record.decode::<DefaultMark>().map_err(invalid_class)?.global_default {
+            let class = PriorityClass::of(&record.decode().map_err(invalid_class)?);
             lowest = lowest.filter(|current| current.value <= class.value).or(Some(class));
         }
     }
     Ok(lowest)
+}
+
+/// The only field of a PriorityClass that is read for every pod.
+#[derive(serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct DefaultMark {
+    #[serde(default)]
+    global_default: bool,
 }
 
 fn invalid_class(error: impl std::fmt::Display) -> Status {

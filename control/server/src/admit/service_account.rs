@@ -173,7 +173,7 @@ fn mount_token(spec: &mut Value, new_name: impl FnOnce() -> String) {
 fn push(object: &mut Value, list: &str, item: Value) {
     match object[list].as_array_mut() {
         Some(items) => items.push(item),
-        None => object[list] = json!([item]),
+        None => object[list] = Value::Array(vec![item]),
     }
 }
 

@@ -50,6 +50,8 @@ impl Core {
             }
             let unchanged = Precondition::At(binding.pod.clone(), record.revision);
             let write = Self::encode_write(kind, &binding.pod, &object)?;
+            // Not kept while the write waits: see `PendingObject`.
+            drop((object, view));
             if let Ok(applied) = self.propose(epoch, vec![unchanged], vec![write]).await? {
                 return Ok(AppliedChange { key: binding.pod.clone(), revision: applied.revision });
             }

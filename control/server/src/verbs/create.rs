@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use store::Precondition;
 
 use crate::admit::{self, AdmissionResult, Changed, Review};
-use crate::core::{Core, Object, RETRIES_MAX, WriteRequest, WriteResult};
+use crate::core::{Core, Object, PendingObject, RETRIES_MAX, WriteRequest, WriteResult};
 use crate::system_fields;
 use crate::verbs::field_managers::{self, ManagedFields};
 
@@ -38,8 +38,11 @@ impl Core {
         let prefix = system_fields::meta_text(&object, "generateName");
         let generates_name = system_fields::meta_text(&object, "name").is_empty() && !prefix.is_empty();
         let attempts = if generates_name { GENERATED_NAMES_MAX } else { RETRIES_MAX };
+        // Few creations are tried again, and text is much cheaper to keep than a copy.
+        let (text, mut first) = (serde_json::to_vec(&object).map_err(Status::internal)?, Some(object));
         for attempt in 1..=attempts {
-            match self.create_once(request, object.clone()).await? {
+            let object = first.take().map_or_else(|| serde_json::from_slice(&text), Ok).map_err(Status::internal)?;
+            match self.create_once(request, object).await? {
                 Ok(result) => return Ok(result),
                 Err(Collision::Name { .. }) if generates_name && attempt < attempts => {}
                 Err(Collision::Name { name, is_deleting }) => {
@@ -97,11 +100,9 @@ impl Core {
         }
         let mut writes = vec![self.encode_for_store(request.kind, &key, &object).await?];
         writes.extend(admission.writes);
+        let pending = PendingObject::stored(request.kind, object);
         match self.propose(request.epoch, preconditions, writes).await? {
-            Ok(applied) => {
-                let object = self.written_object(request, applied, object, false)?;
-                Ok(Ok(WriteResult { object, created: true, warnings }))
-            }
+            Ok(applied) => Ok(Ok(WriteResult { object: pending.complete(applied)?, created: true, warnings })),
             Err(failed) if failed.index == 0 => {
                 let is_deleting = failed.current.is_some_and(|existing| existing.header.deletion.is_some());
                 Ok(Err(Collision::Name { name: key.name().to_owned(), is_deleting }))

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use store::{Precondition, Write};
 
 use crate::admit::{AdmissionResult, Review};
-use crate::core::{Core, Object, RETRIES_MAX, WriteRequest, set_revision};
+use crate::core::{Core, Object, PendingObject, RETRIES_MAX, WriteRequest, set_revision};
 use crate::options::DeleteOptions;
 use crate::verbs::modify::{finalizers, is_deletable};
 use crate::{admit, request_notes, system_fields};
@@ -77,7 +77,7 @@ impl Core {
             check_preconditions(request, &record, options)?;
             let old = self.decode_for(request.kind, &record).await?;
             let marked = mark(&view, &old)?;
-            let next_state = mark_deleted(request, &marked.object, options, self.seam.now());
+            let next_state = mark_deleted(request, marked.object, options, self.seam.now());
             let can_be_removed = is_deletable(&next_state);
             if next_state == old && !can_be_removed {
                 return Ok(Deleted::Marked(Object::Stored(record)));
@@ -96,10 +96,10 @@ impl Core {
             let uid = record.header.uid.clone();
             let takes_no_time = !request.kind.flags.graceful && old["metadata"].get("deletionTimestamp").is_none();
             // The last state does not mention a deletion that takes no time.
-            let last_state = || if takes_no_time { old.clone() } else { next_state.clone() };
+            let last_state = |old, next_state| if takes_no_time { old } else { next_state };
             if options.dry_run {
                 return Ok(if can_be_removed {
-                    Deleted::Gone(Object::Unstored(last_state()), uid)
+                    Deleted::Gone(Object::Unstored(last_state(old, next_state)), uid)
                 } else {
                     Deleted::Marked(Object::Unstored(next_state))
                 });
@@ -120,13 +120,18 @@ impl Core {
             if can_be_removed {
                 writes.extend(admit::cleanup_writes(&view, request.kind, &old)?);
             }
+            let pending = if can_be_removed {
+                PendingObject::Removed(last_state(old, next_state))
+            } else {
+                drop(old);
+                PendingObject::stored(request.kind, next_state)
+            };
             let Ok(applied) = self.propose(request.epoch, preconditions, writes).await? else { continue };
-            if can_be_removed {
-                let mut last = last_state();
-                set_revision(&mut last, applied.revision);
-                return Ok(Deleted::Gone(Object::Unstored(last), uid));
-            }
-            return Ok(Deleted::Marked(self.written_object(request, applied, next_state, false)?));
+            let PendingObject::Removed(mut last) = pending else {
+                return Ok(Deleted::Marked(pending.complete(applied)?));
+            };
+            set_revision(&mut last, applied.revision);
+            return Ok(Deleted::Gone(Object::Unstored(last), uid));
         }
         Err(Status::modified(&request.kind.resource(), request.name))
     }
@@ -154,9 +159,11 @@ fn check_preconditions(request: &WriteRequest<'_>, record: &Record, options: &De
 }
 
 /// Marks the object for deletion; [`is_deletable`] tells whether it can be removed at once.
-fn mark_deleted(request: &WriteRequest<'_>, old: &Value, options: &DeleteOptions, now: Timestamp) -> Value {
-    let mut next = old.clone();
+fn mark_deleted(request: &WriteRequest<'_>, mut next: Value, options: &DeleteOptions, now: Timestamp) -> Value {
+    let old = &next;
     let meta = &old["metadata"];
+    let generation =
+        meta["generation"].as_i64().filter(|number| *number > 0 && meta.get("deletionTimestamp").is_none());
     let old_grace = meta["deletionGracePeriodSeconds"].as_i64().unwrap_or_default();
     let end = if meta.get("deletionTimestamp").is_none() {
         let grace = match request.kind.strategy.deletion(old, options.grace) {
@@ -171,15 +178,14 @@ fn mark_deleted(request: &WriteRequest<'_>, old: &Value, options: &DeleteOptions
         let Some(grace) = options.grace.map(i64::from).filter(|grace| *grace < old_grace) else { return next };
         Some((requested_at(old, old_grace).saturating_add(grace), grace))
     };
-    set_propagation_finalizers(&mut next, propagation(request, options, old));
+    let propagation = propagation(request, options, old);
+    set_propagation_finalizers(&mut next, propagation);
     if let Some((end, grace)) = end {
         let end = Timestamp::from_second(end).unwrap_or(now);
         next["metadata"]["deletionTimestamp"] = api::time::format(end).into();
         next["metadata"]["deletionGracePeriodSeconds"] = grace.into();
-        if meta.get("deletionTimestamp").is_none()
-            && meta["generation"].as_i64().is_some_and(|generation| generation > 0)
-        {
-            next["metadata"]["generation"] = (meta["generation"].as_i64().unwrap_or_default() + 1).into();
+        if let Some(generation) = generation {
+            next["metadata"]["generation"] = (generation + 1).into();
         }
     }
     let resource = request.kind.resource();

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use store::{Precondition, Write};
 
 use crate::admit::{self, AdmissionResult, Changed, Review};
-use crate::core::{Core, Object, Part, RETRIES_MAX, WriteRequest, WriteResult, set_revision};
+use crate::core::{Core, Object, Part, PendingObject, RETRIES_MAX, WriteRequest, WriteResult, set_revision};
 use crate::verbs::create::{name_mismatch, name_undeterminable};
 use crate::verbs::field_managers::{self, ManagedFields};
 use crate::{conversion, revision, system_fields};
@@ -113,11 +113,14 @@ impl Core {
             preconditions.extend(admission.preconditions);
             let cleanup = if can_be_removed { admit::cleanup_writes(&view, request.kind, &old)? } else { Vec::new() };
             let writes = std::iter::once(write).chain(admission.writes).chain(cleanup).collect();
+            let pending = if can_be_removed {
+                PendingObject::Removed(object)
+            } else {
+                PendingObject::stored(request.kind, object)
+            };
+            drop((old, view));
             match self.propose(request.epoch, preconditions, writes).await? {
-                Ok(applied) => {
-                    let object = self.written_object(request, applied, object, can_be_removed)?;
-                    return Ok(WriteResult { object, created: false, warnings });
-                }
+                Ok(applied) => return Ok(WriteResult { object: pending.complete(applied)?, created: false, warnings }),
                 Err(failed) if names_revision && failed.index == 0 => break,
                 Err(_) => {}
             }
@@ -235,20 +238,12 @@ fn restore_protected_fields(request: &WriteRequest<'_>, part: Part, object: &mut
         strategy.prepare_update(object, old);
         return;
     }
+    if part == Part::Status {
+        return restore_all_but_status(request, object, old);
+    }
     let mut requested = std::mem::replace(object, old.clone());
     match part {
-        Part::Whole | Part::Scale => {}
-        Part::Status => {
-            restore_identity(&mut requested, old);
-            if let Some(meta) = requested.get_mut("metadata") {
-                for field in request.kind.flags.preserved_by_status.fields() {
-                    set_field(meta, field, old["metadata"].get(*field));
-                }
-            }
-            set_field(object, "metadata", requested.get("metadata"));
-            set_field(object, "status", requested.get("status"));
-            strategy.prepare_status(object, old);
-        }
+        Part::Whole | Part::Scale | Part::Status => {}
         Part::Finalizers => {
             object["spec"]["finalizers"] =
                 requested.pointer_mut("/spec/finalizers").map_or_else(|| json!([]), Value::take);
@@ -264,6 +259,29 @@ fn restore_protected_fields(request: &WriteRequest<'_>, part: Part, object: &mut
     }
     if let Some(meta) = object.get_mut("metadata") {
         set_field(meta, "managedFields", requested["metadata"].get("managedFields"));
+    }
+}
+
+/// Restores what a write of the status may not change. These are the most frequent writes, so nothing is copied that is equal.
+fn restore_all_but_status(request: &WriteRequest<'_>, object: &mut Value, old: &Value) {
+    let managers = system_fields::metadata(object).and_then(|meta| meta.remove("managedFields"));
+    restore_identity(object, old);
+    if let Some(meta) = object.get_mut("metadata") {
+        for field in request.kind.flags.preserved_by_status.fields() {
+            set_field(meta, field, old["metadata"].get(*field));
+        }
+    }
+    let is_writable = |name: &str| name == "metadata" || name == "status";
+    if let Some(fields) = object.as_object_mut() {
+        fields.retain(|name, _| is_writable(name) || old.get(name).is_some());
+    }
+    for (name, value) in old.as_object().into_iter().flatten().filter(|(name, _)| !is_writable(name)) {
+        set_field(object, name, Some(value));
+    }
+    request.kind.strategy.prepare_status(object, old);
+    if let Some(meta) = system_fields::metadata(object) {
+        meta.remove("managedFields");
+        meta.extend(managers.map(|managers| ("managedFields".to_owned(), managers)));
     }
 }
 
@@ -283,6 +301,7 @@ fn restore_identity(object: &mut Value, old: &Value) {
 fn set_field(object: &mut Value, field: &str, value: Option<&Value>) {
     let Some(fields) = object.as_object_mut() else { return };
     match value {
+        _ if fields.get(field) == value => {}
         Some(value) => drop(fields.insert(field.to_owned(), value.clone())),
         None => drop(fields.remove(field)),
     }
