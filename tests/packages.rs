@@ -95,6 +95,14 @@ diff /tmp/before /tmp/after
 echo nothing is left
 "#;
 
+/// Runs the demo from the tarball, which also has manual pages and completions.
+const FROM_TARBALL: &str = r#"
+tar --extract --file /out/bireme.tar.gz --strip-components=1 --directory /
+zgrep -q "temporary cluster" /usr/share/man/man1/bireme-ci.1.gz
+bash -c '. /usr/share/bash-completion/completions/bireme; COMP_WORDS=(bireme das); COMP_CWORD=1; _bireme bireme das bireme; echo $COMPREPLY'
+bireme demo
+"#;
+
 /// With systemd. `state` says which container runs, and how often it was started.
 const WITH_SERVICES: &str = r#"
 export KUBECONFIG=/var/lib/bireme/kubeconfig
@@ -116,7 +124,7 @@ wait_until 'bireme get nodes | grep -q " Ready "'
 state | diff /tmp/state -
 echo the pod runs on
 systemctl stop bireme-pods
-! systemctl is-active bireme
+[ "$(systemctl is-active bireme)" != active ]
 systemctl start bireme
 wait_until 'bireme get pod web -o yaml | grep -q finishedAt'
 dpkg --purge bireme
@@ -129,21 +137,20 @@ echo nothing is left
 const MASKED: [&str; 4] =
     ["systemd-sysctl.service", "systemd-modules-load.service", "systemd-journald-audit.socket", "getty.target"];
 
-/// Makes the package once.
-fn package() -> PathBuf {
-    static PACKAGE: LazyLock<PathBuf> = LazyLock::new(|| {
+/// Makes the packages once. Returns the one whose name has this ending.
+fn package(ending: &str) -> PathBuf {
+    static PRINTED: LazyLock<String> = LazyLock::new(|| {
         let mut command = Command::new(env!("CARGO"));
         let packed = command.args(["xtask", "package", BIREME]).current_dir(repository("")).output().unwrap();
-        let lines = String::from_utf8(packed.stderr).unwrap();
-        lines.lines().find(|line| line.ends_with(".deb")).unwrap_or_else(|| panic!("{lines}")).into()
+        String::from_utf8(packed.stderr).unwrap()
     });
-    PACKAGE.clone()
+    PRINTED.lines().find(|line| line.ends_with(ending)).unwrap_or_else(|| panic!("{}", *PRINTED)).into()
 }
 
 /// Runs a script on the system with the package. Returns what that prints.
 fn run(script: &str, files: &[(&str, PathBuf)], program: &[&str]) -> String {
     let folder = tempfile::tempdir().unwrap();
-    for (name, file) in files.iter().cloned().chain([("bireme.deb", package())]) {
+    for (name, file) in files.iter().cloned().chain([("bireme.deb", package(".deb"))]) {
         std::fs::copy(file, folder.path().join(name)).unwrap();
     }
     let script = format!("exec > /out/log 2>&1\nset -e\n{FUNCTIONS}{script}");
@@ -162,6 +169,31 @@ fn a_debian_package_runs_the_demo_on_a_clean_system_and_leaves_nothing() {
     let log = run(WITHOUT_SERVICES, &[], &["sh", "/out/check"]);
     assert!(log.contains("hello from wasm; backend says: nonce="), "{log}");
     assert!(log.ends_with("\nnothing is left\n"), "{log}");
+}
+
+#[test]
+fn the_tarball_runs_the_demo_on_a_clean_system() {
+    let log = run(FROM_TARBALL, &[("bireme.tar.gz", package(".tar.gz"))], &["sh", "/out/check"]);
+    assert!(log.starts_with("dashboard\n") && log.contains("hello from wasm; backend says: nonce="), "{log}");
+}
+
+#[test]
+fn the_image_runs_the_demo_in_a_privileged_container() {
+    let folder = tempfile::tempdir().unwrap();
+    let container = "{name: main, image: 'bireme:latest', imagePullPolicy: Never, args: [demo], securityContext: {privileged: true}}";
+    let job = format!(
+        "{{apiVersion: batch/v1, kind: Job, metadata: {{name: demo}},
+          spec: {{backoffLimit: 0, template: {{spec: {{restartPolicy: Never, containers: [{container}]}}}}}}}}"
+    );
+    std::fs::write(folder.path().join("job.yaml"), job).unwrap();
+    let mut command = Command::new(BIREME);
+    command.args(["ci", "--manifests", "job.yaml", "--image"]).arg(package("-image.tar"));
+    command.arg("--").arg(crate::support::kubectl::program()).args(["logs", "job/demo"]);
+    let output = command.current_dir(folder.path()).env("TMPDIR", folder.path()).output().unwrap();
+    let logs = std::fs::read_dir(folder.path().join("bireme-ci/pods")).into_iter().flatten();
+    let logs: Vec<String> = logs.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains("hello from wasm; backend says: nonce="), "{output:?}\n{}", logs.join("\n"));
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod demo;
 mod tally;
 mod test;
 mod fuzz;
+mod image;
 mod package;
 
 use std::io::Write;
@@ -27,7 +28,7 @@ usage: cargo xtask <command>
   demo             set this machine up, build, and show one pod of a Linux process and a Wasm component
   test [filter]    set this machine up and run all checks: format, lints, all tests;
                    with a filter only the tests whose names contain it
-  package [binary] make a tarball and a Debian package in target/package, of a release build or of that binary
+  package [binary] make a tarball, a Debian package and a container image in target/package, of a release build or of that binary
   fuzz [target] [seconds]
                    run libFuzzer on one target or all, a minute each
   setup            install what `demo` and `test` need, and download the tools of the tests

@@ -1,4 +1,4 @@
-//! `cargo xtask package`: a tarball and a Debian package with binary, manual pages, completions and systemd units.
+//! `cargo xtask package`: a tarball, a Debian package and an image with binary, manual pages, completions and systemd units.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 
 use crate::workspace::Workspace;
-use crate::{process, report};
+use crate::{image, packages, process, report};
 
 /// Architectures by the names of Rust and Debian.
 const ARCHITECTURES: [(&str, &str); 2] = [("x86_64", "amd64"), ("aarch64", "arm64")];
@@ -27,7 +27,7 @@ const FILES: [(&str, &str, bool); 4] = [
 const CONTROL: [(&str, bool); 5] =
     [("control", false), ("conffiles", false), ("postinst", true), ("prerm", true), ("postrm", true)];
 
-/// Makes both packages in `target/package`. Without a binary, it is built.
+/// Makes all packages in `target/package`. Without a binary, it is built.
 pub(crate) fn run(workspace: &Workspace, binary: Option<&str>) -> anyhow::Result<()> {
     let binary = match binary {
         Some(binary) => PathBuf::from(binary),
@@ -57,6 +57,11 @@ pub(crate) fn run(workspace: &Workspace, binary: Option<&str>) -> anyhow::Result
     let mut build = process::command("dpkg-deb", &folder);
     process::run(build.args(["--root-owner-group", "-Zzstd", "--build"]).arg(&root).arg(&package))?;
     report(&package.display().to_string());
+    if packages::is_root() {
+        report(&image::write(workspace, &root, &version, debian)?.display().to_string());
+    } else {
+        report("no container image: installing its Debian needs root");
+    }
     Ok(())
 }
 

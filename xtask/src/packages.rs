@@ -39,7 +39,7 @@ pub(crate) const CHROMIUM: Requirement = Requirement {
 /// Makes the system on which packages are installed.
 pub(crate) const DEBOOTSTRAP: Requirement = Requirement {
     package: "debootstrap",
-    purpose: "makes a small Debian, on which the tests install Bireme",
+    purpose: "makes a small Debian, for the container image and for tests of the package",
     is_installed: || is_program("debootstrap"),
 };
 /// Static executable for small Linux images.

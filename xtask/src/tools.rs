@@ -67,9 +67,7 @@ pub(crate) fn fetch(workspace: &Workspace) -> anyhow::Result<()> {
     if !tools.join(LINUX).join("vmlinuz").is_file() {
         fetch_kernel(&tools).context("cannot fetch a kernel for the tests' machine")?;
     }
-    if !tools.join(SYSTEM).join("lib/systemd/systemd").is_file() {
-        fetch_system(&tools).context("cannot make a small Debian")?;
-    }
+    small_debian(workspace)?;
     go::fetch(workspace).context("cannot fetch Go")?;
     if !tools.join(postgresql::FILES).is_file() {
         postgresql::fetch(&tools).context("cannot fetch PostgreSQL")?;
@@ -77,12 +75,25 @@ pub(crate) fn fetch(workspace: &Workspace) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The folder of a small Debian, which is installed if it is missing.
+pub(crate) fn small_debian(workspace: &Workspace) -> anyhow::Result<std::path::PathBuf> {
+    let tools = workspace.tools();
+    if !tools.join(SYSTEM).join("etc/ssl/certs/ca-certificates.crt").is_file() {
+        packages::install_missing(&[packages::DEBOOTSTRAP])?;
+        fs::create_dir_all(&tools).with_context(|| format!("cannot create {}", tools.display()))?;
+        fetch_system(&tools).context("cannot make a small Debian")?;
+    }
+    Ok(tools.join(SYSTEM))
+}
+
 /// Installs Debian's smallest system, and what Bireme's package needs, into a folder.
 fn fetch_system(tools: &Path) -> anyhow::Result<()> {
     report("installing a small Debian");
     let scratch = Scratch::create(tools)?;
     let mut install = process::command("debootstrap", tools);
-    install.args(["--variant=minbase", "--include=nftables,systemd-sysv", "bookworm"]).arg(scratch.unpacked());
+    install
+        .args(["--variant=minbase", "--include=ca-certificates,nftables,systemd-sysv", "bookworm"])
+        .arg(scratch.unpacked());
     process::run(install.stdout(std::process::Stdio::null()))?;
     let system = tools.join(SYSTEM);
     if system.exists() {
