@@ -94,6 +94,24 @@ spec:
     page.wait(".added", |text| text.contains("team: shop"));
     page.click("apply");
     wait_for_field(&cluster, &kubectl, "deployment/web", ".metadata.labels.team", "shop");
+
+    page.click("nodes");
+    page.wait("#nodes .card", |text| text.contains("node ready") && text.contains("2 of 110"));
+    explains_a_pod_on_a_phone(&cluster, &mut page);
+}
+
+fn explains_a_pod_on_a_phone(cluster: &Cluster, page: &mut Page) {
+    page.call(&json!(["size", 390, 800, true]));
+    cluster.kubectl().ok(&["run", "absent", "--image=localhost:1/absent"]);
+    page.click("pods");
+    page.wait(".row", |text| text.contains("absent"));
+    page.press(&["j", "Enter"]);
+    page.wait(".why", |text| text.contains("localhost:1/absent"));
+    page.press(&["Escape"]);
+    page.click("events");
+    page.wait(".row", |text| text.contains("pod/absent") && text.contains("Successfully assigned"));
+    let look = "[document.documentElement.scrollWidth, getComputedStyle(document.body).backgroundColor]";
+    assert_eq!(page.call(&json!(["eval", look])), json!([390, "rgb(20, 24, 29)"]), "as wide as the phone, and dark");
 }
 
 #[test]

@@ -61,6 +61,23 @@ export async function lines(response, onLine) {
   if (rest !== '') onLine(rest);
 }
 
+/** Calls a function now and after each change of the objects that a field selector names, until the signal aborts it. */
+export async function onChanges(path, fieldSelector, signal, read) {
+  await read();
+  let isDue = false;
+  // Many changes at once are one.
+  const readSoon = () => {
+    if (isDue) return;
+    isDue = true;
+    setTimeout(() => { isDue = false; if (!signal.aborted) read().catch(() => {}); }, 100);
+  };
+  while (!signal.aborted) {
+    const query = new URLSearchParams({ watch: 'true', fieldSelector });
+    await request(`${path}?${query}`, { signal }).then((response) => lines(response, readSoon)).catch(() => {});
+    await new Promise((resolve) => setTimeout(resolve, RETRY));
+  }
+}
+
 /** Follows the rows of a resource's table until the signal aborts it. */
 export class Rows {
   constructor(path, onChange, signal) {

@@ -1,12 +1,10 @@
 // The details of one object: state, text with changes, events, logs and a terminal.
 
-import { element, json, lines, patch, request } from '/api.js';
+import { element, json, lines, onChanges, patch, request } from '/api.js';
 import { Terminal } from '/terminal.js';
 
 /** Lines of a log that stay on the page. */
 const LINES_MAX = 5000;
-/** Interval at which the state is read again, in milliseconds. */
-const INTERVAL = 2000;
 /** Longest texts whose difference is computed line by line. */
 const DIFFERENCE_MAX = 4000;
 /** Resources whose number of pods can change. */
@@ -56,32 +54,34 @@ export class Detail {
   }
 }
 
-const pause = (time) => new Promise((resolve) => setTimeout(resolve, time));
-
 /** Shows fields that follow the object. */
 async function showState(detail, signal) {
   const tools = element('div', { className: 'tools' }, actions(detail));
   const state = element('div');
   detail.panel.replaceChildren(tools, state);
-  while (!signal.aborted) {
-    const object = await json(detail.path, { signal });
+  await onChanges(detail.path.replace(/\/[^/]+$/, ''), `metadata.name=${detail.name}`, signal, async () => {
+    const object = await json(detail.path, { signal }).catch((error) => {
+      if (!signal.aborted) state.replaceChildren(element('p', { className: 'bad', role: 'alert' }, error.message));
+      throw error;
+    });
     const problems = reasons(object);
     state.replaceChildren(
       problems.length ? element('ul', { className: 'why' }, problems.map((why) => element('li', {}, why))) : '',
       ...(detail.resource === 'pods' ? [containers(object)] : []),
       facts(object));
-    await pause(INTERVAL);
-  }
+  });
 }
 
 /** Buttons for what can be done with the object. */
 function actions(detail) {
+  const refusal = element('output', { className: 'bad', role: 'alert' });
   const run = (label, action) => element('button', { onclick: async ({ target }) => {
     target.disabled = true;
+    refusal.value = '';
     try {
       await action();
     } catch (error) {
-      alert(error.message);
+      refusal.value = error.message;
     }
     target.disabled = false;
   } }, label);
@@ -101,7 +101,7 @@ function actions(detail) {
     await request(detail.path, { method: 'DELETE' });
     detail.close();
   }));
-  return made;
+  return [...made, refusal];
 }
 
 /** Reasons why an object is not as it should be. */
@@ -225,9 +225,9 @@ function difference(before, after) {
 async function showEvents(detail, signal) {
   const { metadata } = await json(detail.path, { signal });
   const place = metadata.namespace ? `/api/v1/namespaces/${metadata.namespace}/events` : '/api/v1/events';
-  const query = new URLSearchParams({ fieldSelector: `involvedObject.uid=${metadata.uid}` });
-  while (!signal.aborted) {
-    const { items } = await json(`${place}?${query}`, { signal });
+  const fieldSelector = `involvedObject.uid=${metadata.uid}`;
+  await onChanges(place, fieldSelector, signal, async () => {
+    const { items } = await json(`${place}?${new URLSearchParams({ fieldSelector })}`, { signal });
     const time = (event) => event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp;
     items.sort((a, b) => (time(a) < time(b) ? 1 : -1));
     const rows = items.map((event) => element('p', {},
@@ -235,8 +235,7 @@ async function showEvents(detail, signal) {
       element('b', { className: event.type === 'Warning' ? 'bad' : '' }, event.reason), ` ${event.message}`,
       event.count > 1 ? element('span', { className: 'faint' }, ` ×${event.count}`) : ''));
     detail.panel.replaceChildren(...(rows.length ? rows : [element('p', { className: 'faint' }, 'no events')]));
-    await pause(INTERVAL);
-  }
+  });
 }
 
 /** Lets the user choose a container, and calls a function with its name. Those with a Linux process come first. */
