@@ -35,6 +35,9 @@ fn a_user_gets_a_role_in_one_namespace_and_loses_it() {
     let listed = text(&user(&admin.kubeconfig, &["ls"]).stdout);
     let row = listed.lines().find(|line| line.starts_with("jane")).unwrap();
     assert_eq!(row.split_whitespace().take(3).collect::<Vec<_>>(), ["jane", "edit", "team"]);
+    let listed: serde_json::Value =
+        serde_json::from_slice(&user(&admin.kubeconfig, &["ls", "-o", "json"]).stdout).unwrap();
+    assert_eq!(["user", "role", "namespace"].map(|field| &listed[0][field]), ["jane", "edit", "team"]);
     assert!(user(&admin.kubeconfig, &["rm", "jane"]).status.success());
     assert!(jane.run(&["get", "configmap", "mine"]).stderr.contains("Forbidden"));
     let unknown = user(&admin.kubeconfig, &["add", "jane", "--role", "nope", "-n", "team"]);

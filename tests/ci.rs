@@ -1,5 +1,6 @@
 //! `bireme ci`, as pipelines use it.
 
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -91,11 +92,54 @@ fn a_pod_that_does_not_start_is_named_with_the_reason() {
     assert!(errors.contains("deployment.apps/web: 0 of 2 pods are ready\n    pod/web-"), "{errors}");
     assert!(errors.contains(" main: ImagePullBackOff: ") || errors.contains(" main: ErrImagePull: "), "{errors}");
     assert!(errors.contains("logs, events and objects are in bireme-ci"), "{errors}");
+    assert!(pipeline.read("bireme-ci/deployments/shop_web.yaml").contains("MinimumReplicasUnavailable"));
     assert!(!pipeline.0.path().join("started").exists(), "the command ran");
     assert!(
         pipeline.read("bireme-ci/junit.xml").contains("ErrImagePull")
             || pipeline.read("bireme-ci/junit.xml").contains("ImagePullBackOff")
     );
+}
+
+#[test]
+fn a_command_waits_for_plugins() {
+    let plugin = "---\napiVersion: bireme.dev/v1\nkind: Plugin\nmetadata: {name: late}\n\
+        spec: {artifact: 'localhost:1/late:v1', scheduling: {}}\n";
+    let output = Pipeline::new(plugin).run(&["--timeout", "1s"], "true");
+    assert_eq!(output.status.code(), Some(125), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("plugin.bireme.dev/late: "), "{output:?}");
+}
+
+/// The command of each recipe in the documentation, with a Docker that has the image.
+#[test]
+fn the_recipes_work_as_written() {
+    let pipeline = Pipeline::new("");
+    let folder = pipeline.0.path();
+    let write = |file: &str, text: &str| {
+        std::fs::create_dir_all(folder.join(file).parent().unwrap()).unwrap();
+        std::fs::write(folder.join(file), text).unwrap();
+        std::fs::set_permissions(folder.join(file), PermissionsExt::from_mode(0o755)).unwrap();
+    };
+    let without_job: Vec<&str> = MANIFESTS.split("---").filter(|object| !object.contains("kind: Job")).collect();
+    write("deploy/app.yaml", &without_job.join("---").replace("web:v1", "app:v1"));
+    write("Makefile", "e2e:\n\t$(KUBECTL) get deployment web -n shop -o jsonpath='ready {.status.readyReplicas}'\n");
+    write("bin/docker", "#!/bin/sh\n[ \"$1\" != save ] || cat app.tar\n");
+    write("bin/sudo", "#!/bin/sh\nexec \"$@\"\n");
+    std::os::unix::fs::symlink(BIREME, folder.join("bin/bireme")).unwrap();
+    let run = |line: &str| {
+        let path = format!("{}:{}", folder.join("bin").display(), std::env::var("PATH").unwrap());
+        let mut shell = Command::new("sh");
+        shell.args(["-c", line]).current_dir(folder).env("PATH", path).env("KUBECTL", kubectl::program());
+        let output = shell.env("TMPDIR", folder.join("clusters")).output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let guest = repository("samples/fixtures/http-cases.wasm");
+    run(&format!("bireme ci --image app:v1={} -- bireme image export app:v1 -o app.tar", guest.display()));
+    let page = std::fs::read_to_string(repository("docs/ci.md")).unwrap();
+    let commands = page.lines().map(|line| line.trim_start_matches([' ', '-']).trim_start_matches("run: "));
+    let recipes: Vec<&str> = commands.filter(|line| line.contains("bireme ci --image")).collect();
+    assert_eq!(recipes.len(), 3);
+    recipes.into_iter().for_each(|recipe| assert!(run(recipe).ends_with("ready 2"), "{recipe}"));
 }
 
 #[test]

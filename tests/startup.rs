@@ -141,6 +141,10 @@ fn an_upgrade_can_be_checked_before_it_happens() {
     let words: Vec<&str> = text.lines().filter_map(|line| line.split_whitespace().next()).collect();
     assert_eq!((code, words), (Some(0), vec!["ok"; 4]), "{text}");
     assert!(text.contains("needs no conversion") && text.contains("node node runs "), "{text}");
+    let mut command = Command::new(BIREME);
+    command.args(["upgrade", "--check", "-o", "json", "--data-dir"]).arg(&data).arg("--kubeconfig").arg(&kubeconfig);
+    let findings: serde_json::Value = serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
+    assert!(findings[0]["result"] == "ok" && findings[0]["message"].is_string(), "{findings}");
     let (code, text) = check("noSuchKey: 1\n");
     assert!(code == Some(1) && text.contains("\nproblem  ") && text.contains("noSuchKey"), "{text}");
     cluster.stop();

@@ -3,7 +3,7 @@
 use api::bootstrap_token::{self, BootstrapToken};
 use api::meta::Timestamp;
 use api::requester::JOINING_MEMBERS;
-use cli::arguments::{Token, TokenCommand};
+use cli::arguments::{ReportFormat, Token, TokenCommand};
 use cli::client::{empty_request, json_request};
 use cli::{Client, CommandError, output};
 use http::Method;
@@ -19,7 +19,7 @@ const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789";
 pub(crate) async fn run(client: &Client, options: &Token, seam: &Seam) -> Result<(), CommandError> {
     match &options.command {
         None => create(client, options, seam).await,
-        Some(TokenCommand::Ls(_)) => list(client, seam.now()).await,
+        Some(TokenCommand::Ls(options)) => list(client, options.output, seam.now()).await,
         Some(TokenCommand::Rm(options)) => {
             for token in &options.tokens {
                 revoke(client, token.split('.').next().unwrap_or(token)).await?;
@@ -77,16 +77,20 @@ fn random_letters(seam: &Seam, length: usize) -> String {
     (0..length).map(letter).collect()
 }
 
-async fn list(client: &Client, now: Timestamp) -> Result<(), CommandError> {
+async fn list(client: &Client, format: Option<ReportFormat>, now: Timestamp) -> Result<(), CommandError> {
     let path = format!("{}?fieldSelector=type%3D{}", secrets(), bootstrap_token::SECRET_TYPE.replace('/', "%2F"));
     let secrets = client.json(empty_request(Method::GET, &path, "application/json")?).await?;
+    let tokens = api::json::items(&secrets, "/items").iter().filter_map(BootstrapToken::from_secret);
+    let is_member = |token: &BootstrapToken| token.groups.iter().any(|group| group == JOINING_MEMBERS);
+    if format == Some(ReportFormat::Json) {
+        let describe = |token: BootstrapToken| json!({"id": token.id, "expires": token.expiration.map(api::time::format), "joinsAsMember": is_member(&token)});
+        return Ok(output::line(&format!("{:#}", tokens.map(describe).collect::<Value>()))?);
+    }
     let mut rows = vec![["TOKEN", "ENDS IN", "JOINS AS"].map(str::to_owned).to_vec()];
-    for secret in secrets["items"].as_array().into_iter().flatten() {
-        let Some(token) = BootstrapToken::from_secret(secret) else { continue };
+    for token in tokens {
         let remaining =
             token.expiration.map(|expires_at| api::time::format_age(expires_at.as_second() - now.as_second()));
-        let is_member = token.groups.iter().any(|group| group == JOINING_MEMBERS);
-        let role = if is_member { "node or member" } else { "node" };
+        let role = if is_member(&token) { "node or member" } else { "node" };
         rows.push(vec![token.id, remaining.unwrap_or_else(|| "never".into()), role.into()]);
     }
     output::table(&rows).iter().try_for_each(|row| output::line(row))?;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use api::json::{items, text};
 use cli::Client;
-use cli::arguments::{Join, Target, Up, Upgrade};
+use cli::arguments::{Join, ReportFormat, Target, Up, Upgrade};
 use cli::client::empty_request;
 use http::Method;
 use runtime::privileges::Privileges;
@@ -21,8 +21,10 @@ const OWN: &str = env!("CARGO_PKG_VERSION");
 const PREFIX: &str = "+bireme.";
 
 /// Result of one check.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(tag = "result", content = "message", rename_all = "lowercase")]
 enum Finding {
+    #[serde(rename = "ok")]
     Good(String),
     /// To know before the upgrade.
     Note(String),
@@ -68,7 +70,10 @@ pub(crate) async fn run(options: &Upgrade, privileges: Privileges) -> anyhow::Re
         Ok(versions) => versions.iter().map(|(what, version)| compare(what, version, OWN)).collect(),
         Err(error) => vec![Finding::Note(format!("the running version is unknown: {error:#}"))],
     });
-    let lines: String = findings.iter().map(|finding| format!("{finding}\n")).collect();
+    let lines: String = match options.output {
+        None => findings.iter().map(|finding| format!("{finding}\n")).collect(),
+        Some(ReportFormat::Json) => serde_json::to_string_pretty(&findings)? + "\n",
+    };
     std::io::stdout().write_all(lines.as_bytes()).context("print the result")?;
     let has_problem = findings.iter().any(|finding| matches!(finding, Finding::Problem(_)));
     Ok(ExitCode::from(u8::from(has_problem)))

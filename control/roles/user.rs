@@ -4,7 +4,7 @@ use api::meta::Timestamp;
 use api::name;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use cli::arguments::{AddUser, User, UserCommand};
+use cli::arguments::{AddUser, ReportFormat, User, UserCommand};
 use cli::client::{empty_request, json_request};
 use cli::{Client, CommandError, output};
 use http::Method;
@@ -25,7 +25,7 @@ const RESERVED: &str = "system:";
 pub(crate) async fn run(client: &Client, options: &User) -> Result<(), CommandError> {
     match &options.command {
         UserCommand::Add(options) => add(client, options).await,
-        UserCommand::Ls(_) => list(client).await,
+        UserCommand::Ls(options) => list(client, options.output).await,
         UserCommand::Rm(options) => {
             for name in &options.names {
                 remove(client, name).await?;
@@ -175,10 +175,19 @@ async fn bindings(client: &Client) -> Result<Vec<Value>, CommandError> {
     Ok(found)
 }
 
-async fn list(client: &Client) -> Result<(), CommandError> {
+async fn list(client: &Client, format: Option<ReportFormat>) -> Result<(), CommandError> {
+    let bindings = bindings(client).await?;
+    if format == Some(ReportFormat::Json) {
+        let describe = |binding: &Value| {
+            let (user, role, meta) =
+                (&binding["subjects"][0]["name"], &binding["roleRef"]["name"], &binding["metadata"]);
+            json!({"user": user, "role": role, "namespace": meta["namespace"], "since": meta["creationTimestamp"]})
+        };
+        return Ok(output::line(&format!("{:#}", bindings.iter().map(describe).collect::<Value>()))?);
+    }
     let mut rows = vec![["USER", "ROLE", "NAMESPACE", "SINCE"].map(str::to_owned).to_vec()];
     let now = seam::Seam::real().now();
-    for binding in bindings(client).await? {
+    for binding in bindings {
         let text = |pointer: &str| api::json::text(&binding, pointer).to_owned();
         let created: Option<Timestamp> = api::time::parse(&text("/metadata/creationTimestamp"));
         let age = created.map(|created| api::time::format_age(now.as_second() - created.as_second()));

@@ -439,6 +439,9 @@ pub struct Upgrade {
     /// Configuration file that the release must understand
     #[arg(long, value_name = "FILE", env = "BIREME_CONFIG")]
     pub config: Option<PathBuf>,
+    /// Format of the output; lines by default
+    #[arg(short, long, value_enum)]
+    pub output: Option<ReportFormat>,
 }
 
 /// Options of `dashboard`.

@@ -63,7 +63,10 @@ impl Readiness {
             },
             "CustomResourceDefinition" => Self::of_condition(object, "Established"),
             "APIService" => Self::of_condition(object, "Available"),
-            // Most custom resources and plugins have this condition, once their controller has seen them.
+            "Plugin" if object["apiVersion"] == "bireme.dev/v1" && condition(object, "Ready", "False").is_none() => {
+                Self::of_condition(object, "Ready")
+            }
+            // Most custom resources have this condition, once their controller has seen them.
             _ => match condition(object, "Ready", "False") {
                 Some(why) => Self::Waiting(reason(why)),
                 None => Self::Ready,

@@ -70,25 +70,40 @@ fn escape(text: &str) -> String {
     escaped
 }
 
-/// Writes the events, the pods with their logs, and the logs of the cluster's processes into a folder.
+/// Kinds whose objects are in the report beside pods. Secrets and ConfigMaps are not: reports are often public.
+const SAVED_KINDS: [(&str, &str, &str); 9] = [
+    ("apps/v1", "Deployment", "deployments"),
+    ("apps/v1", "ReplicaSet", "replicasets"),
+    ("apps/v1", "StatefulSet", "statefulsets"),
+    ("apps/v1", "DaemonSet", "daemonsets"),
+    ("batch/v1", "Job", "jobs"),
+    ("v1", "Service", "services"),
+    ("v1", "PersistentVolumeClaim", "persistentvolumeclaims"),
+    ("v1", "Node", "nodes"),
+    ("bireme.dev/v1", "Plugin", "plugins"),
+];
+
+/// Writes the events, the objects, the logs of pods, and those of the cluster's processes into a folder.
 pub(super) async fn collect(client: &Client, folder: &Path, logs: &[(String, PathBuf)]) -> anyhow::Result<()> {
     for (name, log) in logs {
         // A cluster that failed early may have no such log.
         drop(std::fs::copy(log, folder.join(name)));
     }
-    let get = async |path| client.json(empty_request(Method::GET, path, "application/json")?).await;
+    let get = async |path: &str| client.json(empty_request(Method::GET, path, "application/json")?).await;
     std::fs::write(folder.join("events.txt"), event_lines(&get("/api/v1/events").await?))?;
-    std::fs::create_dir_all(folder.join("pods"))?;
+    for (api_version, kind, plural) in SAVED_KINDS {
+        let root = if api_version.contains('/') { "apis" } else { "api" };
+        for object in items(&get(&format!("/{root}/{api_version}/{plural}")).await?, "/items") {
+            save(object, (api_version, kind), &folder.join(plural))?;
+        }
+    }
     for pod in items(&get("/api/v1/pods").await?, "/items") {
         let (namespace, name) = (text(pod, "/metadata/namespace"), text(pod, "/metadata/name"));
         let file = |ending: &str| folder.join(format!("pods/{namespace}_{name}{ending}"));
-        let mut pod = pod.clone();
-        pod["apiVersion"] = "v1".into();
-        pod["kind"] = "Pod".into();
-        std::fs::write(file(".yaml"), api_wire::yaml::write(&pod).map_err(anyhow::Error::msg)?)?;
+        save(pod, ("v1", "Pod"), &folder.join("pods"))?;
         let mut client = client.clone();
         namespace.clone_into(&mut client.namespace);
-        for container in ["/spec/initContainers", "/spec/containers"].into_iter().flat_map(|list| items(&pod, list)) {
+        for container in ["/spec/initContainers", "/spec/containers"].into_iter().flat_map(|list| items(pod, list)) {
             let container = text(container, "/name");
             for (previous, ending) in [(false, ".log"), (true, ".previous.log")] {
                 let mut log = Vec::new();
@@ -102,6 +117,17 @@ pub(super) async fn collect(client: &Client, folder: &Path, logs: &[(String, Pat
         }
     }
     Ok(())
+}
+
+/// Writes an item of a list as a manifest.
+fn save(item: &Value, (api_version, kind): (&str, &str), folder: &Path) -> anyhow::Result<()> {
+    let mut object = item.clone();
+    object["apiVersion"] = api_version.into();
+    object["kind"] = kind.into();
+    let name = [text(item, "/metadata/namespace"), text(item, "/metadata/name")].join("_");
+    std::fs::create_dir_all(folder)?;
+    let file = folder.join(format!("{}.yaml", name.trim_start_matches('_')));
+    Ok(std::fs::write(file, api_wire::yaml::write(&object).map_err(anyhow::Error::msg)?)?)
 }
 
 fn log_options(pod: &str, container: &str, previous: bool) -> Logs {

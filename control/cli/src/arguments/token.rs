@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::Target;
+use super::{ReportFormat, Target};
 
 /// Options of `token`.
 #[derive(Clone, Debug, Args)]
@@ -41,6 +41,9 @@ pub struct Tokens {
     /// Kubeconfig of the cluster [default: as for `token`]
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
+    /// Format of the output; a table by default
+    #[arg(short, long, value_enum)]
+    pub output: Option<ReportFormat>,
 }
 
 /// Options of `token rm`.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::Target;
+use super::{ReportFormat, Target};
 
 /// Options of `user`.
 #[derive(Clone, Debug, Args)]
@@ -58,6 +58,9 @@ pub struct Users {
     /// Kubeconfig of the cluster [default: KUBECONFIG, that of `up` on this machine, ~/.kube/config]
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
+    /// Format of the output; a table by default
+    #[arg(short, long, value_enum)]
+    pub output: Option<ReportFormat>,
 }
 
 /// Options of `user rm`.
