@@ -6,7 +6,8 @@ use api::change::Change;
 use api::meta::{Key, Resource};
 use api::record::Record;
 use api::selector::LabelSelector;
-use api::view::View;
+use api::view::{Event, View};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::decision::Decision;
@@ -31,12 +32,19 @@ pub(crate) struct Adoption {
 }
 
 impl Adoption {
-    /// Owners affected by an event about an object: its controller, or else all owners in the namespace that select
-    /// it.
-    pub(crate) fn due(&self, view: &View, object: &Record) -> Vec<Key> {
+    /// Owners affected by an event, for one of the two states of its object: its controller, or else all owners in the
+    /// namespace that select it.
+    pub(crate) fn due(&self, view: &View, event: &Event, object: &Record) -> Vec<Key> {
+        // Reading the selectors of all owners is slow, and only a new orphan or new labels change what they adopt.
+        let is_new_orphan = || {
+            let is_known =
+                |before: &Record| before.controller().is_none() && before.header.labels == object.header.labels;
+            let is_current = event.after.as_deref().is_some_and(|after| std::ptr::eq(after, object));
+            object.controller().is_none() && is_current && !event.before.as_deref().is_some_and(is_known)
+        };
         match controller_key(object, self.kind.1, &self.owners) {
             Some(key) => vec![key],
-            None if object.controller().is_none() => {
+            None if is_new_orphan() => {
                 let owners = view.list(&self.owners, Some(object.key.namespace()));
                 owners.filter(|owner| selects(owner, object)).map(|owner| owner.key.clone()).collect()
             }
@@ -102,8 +110,16 @@ pub(crate) fn selector(owner: &Value) -> Option<LabelSelector> {
 }
 
 fn selects(owner: &Record, object: &Record) -> bool {
-    decode::<Value>(owner)
-        .ok()
-        .and_then(|owner| selector(&owner))
-        .is_some_and(|selector| selector.matches_record(object))
+    #[derive(Deserialize)]
+    struct Owner {
+        kind: Value,
+        spec: Spec,
+    }
+    #[derive(Deserialize)]
+    struct Spec {
+        selector: Value,
+    }
+    let owner =
+        decode(owner).ok().map(|Owner { kind, spec }| json!({"kind": kind, "spec": {"selector": spec.selector}}));
+    owner.as_ref().and_then(selector).is_some_and(|selector| selector.matches_record(object))
 }

@@ -53,7 +53,7 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
         if key.is_resource("apps", "daemonsets") {
             keys.push(key.clone());
         } else if key.is_resource("", "pods") || key.is_resource("apps", "controllerrevisions") {
-            keys.extend(adoption(key.resource()).due(view, record));
+            keys.extend(adoption(key.resource()).due(view, event, record));
         }
     }
     keys.sort();

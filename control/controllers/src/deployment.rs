@@ -46,7 +46,7 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
             if record.key.is_resource("apps", "deployments") {
                 vec![record.key.clone()]
             } else if record.key.is_resource("apps", "replicasets") {
-                adoption.due(view, record)
+                adoption.due(view, event, record)
             } else if event.after.is_none() && record.key.is_resource("", "pods") {
                 // `Recreate` waits until the last old pod is gone.
                 let set = controller_key(record, "ReplicaSet", &adoption.resource).and_then(|set| view.get(&set));

@@ -53,7 +53,7 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
         if record.key.is_resource("batch", "jobs") {
             keys.push(record.key.clone());
         } else if record.key.is_resource("", "pods") {
-            keys.extend(adoption().due(view, record));
+            keys.extend(adoption().due(view, event, record));
             keys.extend(is_orphan(view, record).then(|| record.key.clone()));
         }
     }

@@ -57,7 +57,7 @@ pub(crate) fn due(kind: SetKind, view: &View, event: &Event) -> Vec<Key> {
         if record.key.is_resource(kind.group, kind.plural) {
             keys.push(record.key.clone());
         } else if record.key.is_resource("", "pods") {
-            keys.extend(adoption(kind).due(view, record));
+            keys.extend(adoption(kind).due(view, event, record));
         }
     }
     keys.sort();

@@ -50,7 +50,7 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
         if record.key.is_resource("apps", "statefulsets") {
             keys.push(record.key.clone());
         } else if record.key.is_resource("", "pods") || record.key.is_resource("apps", "controllerrevisions") {
-            keys.extend(adoption(record.key.resource()).due(view, record));
+            keys.extend(adoption(record.key.resource()).due(view, event, record));
         } else if record.key.is_resource("", "persistentvolumeclaims") {
             keys.extend(claims::owners(view, &record.key));
         }

@@ -201,6 +201,7 @@ fn pods_leave_nodes_that_are_not_ready_at_the_same_rate() {
     let healthy = || other_node("healthy", "", 100, 1);
     check(objects(healthy()).collect(), &evicted, Some(NOW + 50));
     let mut failed = other_node("failed", "", 100, 1);
+    failed[0]["metadata"]["labels"] = json!({});
     failed[0]["status"]["conditions"][0]["status"] = "False".into();
     check(objects(failed.clone()).collect(), &["patch nodes n"], Some(NOW + 10));
     failed[0]["spec"] =

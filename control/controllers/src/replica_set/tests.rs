@@ -125,7 +125,7 @@ fn the_status_counts_available_pods_after_min_ready_seconds() {
     assert_eq!(
         status,
         [
-            r#"patch replicasets/status web {"status":{"availableReplicas":1,"fullyLabeledReplicas":3,"observedGeneration":1,"readyReplicas":2,"replicas":3}}"#
+            r#"patch replicasets/status web {"status":{"availableReplicas":1,"fullyLabeledReplicas":3,"observedGeneration":1,"readyReplicas":2,"replicas":3,"terminatingReplicas":0}}"#
         ]
     );
     assert_eq!(decision.requeue_at, Some(at(NOW + 20)));

@@ -23,10 +23,6 @@
     - {op: add, path: /changed/2, value: spec.externalIPs is deprecated and may no longer be implemented in some clusters}
     stateful-set-old-fields:
     - {op: add, path: /object/spec/updateStrategy/rollingUpdate/maxUnavailable, value: 1}
-- why: a node is tainted only once it is known not to be ready, so that pods start on a new one at once
-  manifests:
-    node-old-fields:
-    - {op: remove, path: /object/spec/taints}
 - why: Kubernetes forgets these sources, which work as little as in a pod
   manifests:
     persistent-volume-flocker:
