@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use api::change::Change;
 use api::custom_definition;
-use api::gateway::{ENABLED_ANNOTATION, WITH_GRPC_ROUTES};
-use api::ingress::annotations::{Annotations, path_regex};
+use api::gateway::{ENABLED_ANNOTATION, Problem, WITH_GRPC_ROUTES};
+use api::ingress::annotations::{Annotations, Unsupported, path_regex};
 use api::ingress::{CLASS, CLASSES, CONTROLLER, GROUP, PLURAL, PORTS_ANNOTATION, is_served, secrets};
 use api::meta::{Key, Resource, Timestamp};
 use api::record::Record;
@@ -41,8 +41,7 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     if changes_addresses(event) {
         return ingresses(view, None);
     }
-    let is_new = event.before.is_none() || event.after.is_none();
-    if key.is_resource("", "secrets") || (key.is_resource("", "services") && is_new) {
+    if key.is_resource("", "secrets") || changes_backend(event) {
         return ingresses(view, Some(key.namespace()));
     }
     Vec::new()
@@ -54,6 +53,15 @@ pub(crate) fn changes_addresses(event: &Event) -> bool {
         record.as_ref().and_then(|record| node_addresses(&decode::<Value>(record).ok()?))
     };
     event.key().is_some_and(|key| key.is_resource("", "nodes")) && address(&event.before) != address(&event.after)
+}
+
+/// Whether an event changes what a Service is as a backend.
+pub(crate) fn changes_backend(event: &Event) -> bool {
+    let backend = |record: &Option<Arc<Record>>| {
+        let service: Value = decode(record.as_ref()?).ok()?;
+        Some(["/spec/type", "/spec/ports", "/metadata/annotations"].map(|field| service.pointer(field).cloned()))
+    };
+    event.key().is_some_and(|key| key.is_resource("", "services")) && backend(&event.before) != backend(&event.after)
 }
 
 fn class_key() -> Option<Key> {
@@ -84,8 +92,8 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
     if json::items(&ingress, "/status/loadBalancer/ingress") != addresses {
         decision.change(patch(record, Some("status"), json!({"status": {"loadBalancer": {"ingress": addresses}}})));
     }
-    let mut problems: Vec<(&'static str, String)> = unsupported(&ingress).into_iter().collect();
-    let missing = missing_objects(view, &ingress)?;
+    let mut problems: Vec<Problem> = unsupported(&ingress).into_iter().collect();
+    let missing = [secret_problems(view, &ingress)?, backend_problems(view, &ingress)?].concat();
     let created = time::at(&ingress, "/metadata/creationTimestamp").map_or(0, |created| created.as_second());
     let deadline = created.saturating_add(GRACE_SECONDS);
     if now.as_second() >= deadline {
@@ -156,15 +164,9 @@ fn node_addresses(node: &Value) -> Option<(String, String)> {
 }
 
 /// One event for everything that is written in the Ingress and not obeyed.
-fn unsupported(ingress: &Value) -> Option<(&'static str, String)> {
+fn unsupported(ingress: &Value) -> Option<Problem> {
     let (annotations, unsupported) = Annotations::of(ingress);
-    let mut parts: Vec<String> = unsupported
-        .into_iter()
-        .map(|annotation| match annotation.reason {
-            Some(reason) => format!("{} ({reason})", annotation.name),
-            None => annotation.name,
-        })
-        .collect();
+    let mut parts = describe(unsupported);
     if annotations.use_regex || annotations.rewrite_target.is_some() {
         let rules = json::items(ingress, "/spec/rules").iter().flat_map(|rule| json::items(rule, "/http/paths"));
         let paths = rules.map(|path| json::text(path, "/path")).filter(|path| path_regex(path).is_err());
@@ -175,8 +177,17 @@ fn unsupported(ingress: &Value) -> Option<(&'static str, String)> {
     (!parts.is_empty()).then(|| ("Unsupported", format!("not obeyed: {}{is_closed}", parts.join(", "))))
 }
 
-/// Secrets and Services that the Ingress names and that are missing.
-fn missing_objects(view: &View, ingress: &Value) -> Result<Vec<(&'static str, String)>, DecodeError> {
+/// Names of annotations, each with the reason why it is not obeyed.
+fn describe(annotations: Vec<Unsupported>) -> Vec<String> {
+    let describe = |annotation: Unsupported| match annotation.reason {
+        Some(reason) => format!("{} ({reason})", annotation.name),
+        None => annotation.name,
+    };
+    annotations.into_iter().map(describe).collect()
+}
+
+/// Secrets that the Ingress names and that are missing or incomplete.
+fn secret_problems(view: &View, ingress: &Value) -> Result<Vec<Problem>, DecodeError> {
     let namespace = json::text(ingress, "/metadata/namespace");
     let mut problems = Vec::new();
     let certificates: BTreeSet<&str> =
@@ -192,13 +203,59 @@ fn missing_objects(view: &View, ingress: &Value) -> Result<Vec<(&'static str, St
             problems.push(("InvalidSecret", format!("Secret {namespace}/{name} has no {key}")));
         }
     }
-    let paths = json::items(ingress, "/spec/rules").iter().flat_map(|rule| json::items(rule, "/http/paths"));
-    let backends = paths.map(|path| &path["backend"]).chain(ingress.pointer("/spec/defaultBackend"));
-    let services: BTreeSet<&str> =
-        backends.map(|backend| json::text(backend, "/service/name")).filter(|name| !name.is_empty()).collect();
-    let missing = services.into_iter().filter(|name| view.find("", "services", namespace, name).is_none());
-    problems.extend(missing.map(|name| ("ServiceNotFound", format!("Service {namespace}/{name} does not exist"))));
     Ok(problems)
+}
+
+/// Backends of the Ingress that can get no request, or whose annotations are not obeyed.
+fn backend_problems(view: &View, ingress: &Value) -> Result<Vec<Problem>, DecodeError> {
+    let namespace = json::text(ingress, "/metadata/namespace");
+    let paths = json::items(ingress, "/spec/rules").iter().flat_map(|rule| json::items(rule, "/http/paths"));
+    let mut problems = BTreeSet::new();
+    for backend in paths.map(|path| &path["backend"]).chain(ingress.pointer("/spec/defaultBackend")) {
+        if let Some(kind) = backend["resource"]["kind"].as_str() {
+            let name = json::text(backend, "/resource/name");
+            problems
+                .insert(("InvalidBackend", format!("{kind} {namespace}/{name} cannot be a backend; name a Service")));
+        }
+        let Some(name) = backend["service"]["name"].as_str() else { continue };
+        let Some(record) = view.find("", "services", namespace, name) else {
+            problems.insert(("ServiceNotFound", format!("Service {namespace}/{name} does not exist")));
+            continue;
+        };
+        let service: Value = decode(record)?;
+        let port = &backend["service"]["port"];
+        let port = if json::text(port, "/name").is_empty() { &port["number"] } else { &port["name"] };
+        problems.extend(unusable_service(&service, port).map(|message| ("InvalidBackend", message)));
+        let annotations = json::entries(&service, "/metadata/annotations");
+        let annotations = annotations.filter_map(|(name, value)| Some((name, value.as_str()?)));
+        let parts = describe(Annotations::default().add_service(annotations));
+        if !parts.is_empty() {
+            problems.insert(("Unsupported", format!("not obeyed on Service {namespace}/{name}: {}", parts.join(", "))));
+        }
+    }
+    Ok(problems.into_iter().collect())
+}
+
+/// The reason why no request can reach a port of a Service. `port` is a name or a number.
+pub(crate) fn unusable_service(service: &Value, port: &Value) -> Option<String> {
+    let (namespace, name) = api::gateway::identity(service);
+    if service["spec"]["type"] == "ExternalName" {
+        return Some(format!(
+            "Service {namespace}/{name} has the type ExternalName, which cannot be a backend; \
+             use a Service without selector and list the addresses in an EndpointSlice"
+        ));
+    }
+    let ports = json::items(service, "/spec/ports").iter();
+    let ports = ports.filter(|port| matches!(json::text(port, "/protocol"), "" | "TCP"));
+    let usable: Vec<&Value> =
+        ports.flat_map(|port| [&port["port"], &port["name"]]).filter(|id| !id.is_null()).collect();
+    if usable.contains(&port) {
+        return None;
+    }
+    let usable: Vec<String> = usable.iter().map(ToString::to_string).collect();
+    let remedy =
+        if usable.is_empty() { "add one to it".to_owned() } else { format!("use one of {}", usable.join(", ")) };
+    Some(format!("Service {namespace}/{name} has no TCP port {port}; {remedy}"))
 }
 
 /// Whether there is an event that says the same.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use regex::Regex;
 use serde_json::Value;
 
-use self::draft::{Draft, Outcome, is_token, local_name, protocol};
+use self::draft::{Draft, local_name};
 use crate::ip_range::IpRange;
 
 /// Prefix of ingress-nginx.
@@ -24,6 +24,8 @@ pub struct Annotations {
     pub rewrite_target: Option<String>,
     /// Whether the paths of the rules are regular expressions.
     pub use_regex: bool,
+    /// Whether paths of the type `ImplementationSpecific` match exactly, not as prefixes.
+    pub exact_paths: bool,
     /// Requests that are sent to the same address with HTTPS.
     pub https_redirect: HttpsRedirect,
     /// Redirect of all requests.
@@ -61,6 +63,7 @@ impl Default for Annotations {
         Self {
             rewrite_target: None,
             use_regex: false,
+            exact_paths: false,
             https_redirect: HttpsRedirect::WithCertificate,
             redirect: None,
             app_root: None,
@@ -216,35 +219,25 @@ impl Annotations {
             } else {
                 continue;
             };
-            let reason = match outcome {
-                Outcome::Set => continue,
-                Outcome::Invalid(reason) => Some(reason),
-                Outcome::Unknown => None,
-            };
+            let Some(annotation) = outcome.unsupported(name) else { continue };
             draft.annotations.is_refused |= PROTECTING.iter().any(|part| name.contains(part));
-            unsupported.push(Unsupported { name: name.to_owned(), reason });
+            unsupported.push(annotation);
         }
         (draft.finish(), unsupported)
     }
 
-    /// Adds what Traefik reads from the annotations of a Service.
-    pub fn add_service<'a>(&mut self, service: impl Iterator<Item = (&'a str, &'a str)>) {
+    /// Adds what Traefik reads from the annotations of a Service, and returns those that are not obeyed.
+    pub fn add_service<'a>(&mut self, service: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<Unsupported> {
         let mut draft = Draft::default();
-        for (name, value) in service {
-            match name.strip_prefix(TRAEFIK) {
-                Some("service.serversscheme") => self.protocol = self.protocol.or(protocol(value)),
-                Some("service.sticky.cookie") => draft.affinity = value == "true",
-                Some("service.sticky.cookie.name") if is_token(value) => value.clone_into(&mut draft.cookie.name),
-                Some("service.sticky.cookie.secure") => draft.cookie.secure = value == "true",
-                Some("service.sticky.cookie.samesite") if is_token(value) => {
-                    draft.cookie.same_site = Some(value.to_owned());
-                }
-                _ => {}
-            }
-        }
+        let set = |(name, value): (&str, &str)| {
+            draft.set_traefik_service(name.strip_prefix(TRAEFIK)?, value.trim()).unsupported(name)
+        };
+        let unsupported = service.filter_map(set).collect();
+        self.protocol = self.protocol.or(draft.annotations.protocol);
         if draft.affinity && self.affinity.is_none() {
             self.affinity = Some(draft.cookie.affinity());
         }
+        unsupported
     }
 }
 

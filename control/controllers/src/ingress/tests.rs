@@ -82,3 +82,42 @@ fn objects_may_be_created_after_the_ingress() {
     assert!(lines(&decision).is_empty());
     assert_eq!(decision.requeue_at, Some(at(NOW - 1 + GRACE_SECONDS)));
 }
+
+/// The changes for an Ingress with this backend and no certificate.
+fn decide_about_backend(backend: Value, service: Value) -> Vec<String> {
+    let mut ingress = ingress(None, json!({}));
+    ingress["spec"] = json!({});
+    ingress["spec"]["defaultBackend"] = backend;
+    decide_about(vec![ingress, service])
+}
+
+#[test]
+fn events_name_backends_that_no_request_can_reach() {
+    let mut web = service();
+    web["spec"]["ports"] = json!([{"name": "http", "port": 80}, {"name": "quic", "port": 443, "protocol": "UDP"}]);
+    let at_port = |port: Value| decide_about_backend(json!({"service": {"name": "web", "port": port}}), web.clone());
+    assert!(at_port(json!({"name": "http"})).is_empty() && at_port(json!({"number": 80})).is_empty());
+    for (port, text) in [(json!({"name": "htpp"}), "\"htpp\""), (json!({"number": 443}), "443")] {
+        let expected = format!("event InvalidBackend Service shop/web has no TCP port {text}; use one of 80, \"http\"");
+        assert_eq!(at_port(port), [expected]);
+    }
+    assert_eq!(
+        decide_about_backend(json!({"resource": {"kind": "Bucket", "name": "icons"}}), service()),
+        ["event InvalidBackend Bucket shop/icons cannot be a backend; name a Service"]
+    );
+    web["spec"]["type"] = "ExternalName".into();
+    let events = decide_about_backend(json!({"service": {"name": "web", "port": {"number": 80}}}), web);
+    assert!(events[0].starts_with("event InvalidBackend Service shop/web has the type ExternalName"), "{events:?}");
+}
+
+#[test]
+fn annotations_of_a_service_that_are_not_obeyed_are_named() {
+    let name = "traefik.ingress.kubernetes.io/service.nativelb";
+    let mut web = service();
+    web["metadata"]["annotations"] =
+        json!({name: "true", "traefik.ingress.kubernetes.io/service.sticky.cookie": "true"});
+    assert_eq!(
+        decide_about_backend(json!({"service": {"name": "web", "port": {"number": 80}}}), web),
+        [format!("event Unsupported not obeyed on Service shop/web: {name}")]
+    );
+}

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::{Annotations, BackendProtocol, BasicAuth, CookieAffinity, Cors, HttpsRedirect, Redirect};
+use super::{Annotations, BackendProtocol, BasicAuth, CookieAffinity, Cors, HttpsRedirect, Redirect, Unsupported};
 use crate::ip_range::IpRange;
 
 /// The outcome of reading an annotation.
@@ -23,6 +23,16 @@ impl Outcome {
             }
             None => Self::Invalid(expected),
         }
+    }
+
+    /// The annotation of this name, if it is not obeyed.
+    pub(super) fn unsupported(self, name: &str) -> Option<Unsupported> {
+        let reason = match self {
+            Self::Set => return None,
+            Self::Invalid(reason) => Some(reason),
+            Self::Unknown => None,
+        };
+        Some(Unsupported { name: name.to_owned(), reason })
     }
 }
 
@@ -48,12 +58,12 @@ pub(super) struct Draft {
 
 /// Attributes of the cookie for affinity.
 pub(super) struct Cookie {
-    pub name: String,
+    name: String,
     path: Option<String>,
     domain: Option<String>,
-    pub same_site: Option<String>,
+    same_site: Option<String>,
     max_age: Option<u64>,
-    pub secure: bool,
+    secure: bool,
     change_on_failure: bool,
 }
 
@@ -207,7 +217,26 @@ impl Draft {
                 _ => Outcome::Invalid("must be web, websecure or both"),
             },
             "router.tls" => Outcome::store(&mut self.force_ssl_redirect, boolean(value), A_BOOLEAN),
-            "router.pathmatcher" if matches!(value, "PathPrefix" | "Path") => Outcome::Set,
+            "router.pathmatcher" => {
+                let is_exact = matches!(value, "Path" | "PathPrefix").then_some(value == "Path");
+                Outcome::store(&mut self.annotations.exact_paths, is_exact, "must be Path or PathPrefix")
+            }
+            _ => Outcome::Unknown,
+        }
+    }
+
+    pub(super) fn set_traefik_service(&mut self, name: &str, value: &str) -> Outcome {
+        let cookie = &mut self.cookie;
+        match name {
+            "service.serversscheme" => {
+                Outcome::store(&mut self.annotations.protocol, protocol(value).map(Some), "must be http, https or h2c")
+            }
+            "service.sticky.cookie" => Outcome::store(&mut self.affinity, boolean(value), A_BOOLEAN),
+            "service.sticky.cookie.name" => Outcome::store(&mut cookie.name, token(value), A_TOKEN),
+            "service.sticky.cookie.secure" => Outcome::store(&mut cookie.secure, boolean(value), A_BOOLEAN),
+            "service.sticky.cookie.samesite" => Outcome::store(&mut cookie.same_site, token(value).map(Some), A_TOKEN),
+            // That is how every cookie and every request is made.
+            "service.sticky.cookie.httponly" | "service.passhostheader" if value == "true" => Outcome::Set,
             _ => Outcome::Unknown,
         }
     }
@@ -260,7 +289,7 @@ fn size(value: &str) -> Option<Option<u64>> {
     Some((bytes > 0).then_some(bytes))
 }
 
-pub(super) fn protocol(value: &str) -> Option<BackendProtocol> {
+fn protocol(value: &str) -> Option<BackendProtocol> {
     Some(match value.to_ascii_uppercase().as_str() {
         "HTTP" | "AUTO_HTTP" => BackendProtocol::Http,
         "HTTPS" => BackendProtocol::Https,
@@ -290,7 +319,7 @@ fn header(value: &str) -> Option<String> {
     (!value.is_empty() && value.bytes().all(|byte| (b' '..=b'~').contains(&byte))).then(|| value.to_owned())
 }
 
-pub(super) fn is_token(value: &str) -> bool {
+fn is_token(value: &str) -> bool {
     !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_graphic() && !b",;\"\\".contains(&byte))
 }
 
