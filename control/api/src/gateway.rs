@@ -2,11 +2,14 @@
 //!
 //! The controller writes the result to the status of the objects, and the nodes make their routes of it.
 
+mod unsupported;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::Value;
 
+pub use self::unsupported::{unsupported_backend_filter, unsupported_filter, unsupported_values};
 use crate::json;
 use crate::meta::Resource;
 use crate::record::Record;
@@ -323,14 +326,6 @@ pub fn is_secret_served(view: &View, namespace: &str, secret: &str) -> bool {
 pub fn route_kind(route: &Value) -> &'static str {
     let [(http, _), (grpc, _)] = ROUTE_KINDS;
     if route["kind"] == grpc { grpc } else { http }
-}
-
-/// Whether a filter of a route is supported.
-#[must_use]
-pub fn supported_filter(route: &Value, filter: &Value) -> bool {
-    let kind = route_kind(route);
-    let filters = ROUTE_KINDS.iter().filter(|(name, _)| *name == kind).flat_map(|(_, filters)| *filters);
-    filters.into_iter().any(|supported| *supported == json::text(filter, "/type"))
 }
 
 /// References of a rule to its backends, also to those that get copies of the requests.

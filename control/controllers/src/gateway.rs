@@ -6,7 +6,7 @@ use api::change::Change;
 use api::custom_definition;
 use api::gateway::{
     CLASS, CLASSES, CONTROLLER, GATEWAYS, GROUP, GRPC_ROUTES, Listener, Objects, Parent, Problem, ROUTES,
-    backend_references, identity, route_kind, supported_filter,
+    backend_references, identity, route_kind, unsupported_values,
 };
 use api::json;
 use api::meta::{Key, Resource, Timestamp};
@@ -23,7 +23,7 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     let is_definition = key.is_resource(custom_definition::GROUP, custom_definition::PLURAL)
         && key.name().strip_suffix(GROUP).is_some_and(|plural| plural.ends_with('.'));
     let is_new = event.before.is_none() || event.after.is_none();
-    let is_target = ["services", "secrets"].iter().any(|plural| key.is_resource("", plural)) && is_new;
+    let is_target = (key.is_resource("", "secrets") && is_new) || ingress::changes_backend(event);
     let is_related = is_own || is_definition || is_target || ingress::changes_addresses(event);
     if is_related && is_installed(view) { all(view) } else { Vec::new() }
 }
@@ -225,10 +225,8 @@ fn route_status(view: &View, objects: &Objects, route: &Value, now: Timestamp) -
         return None;
     }
     let unresolved = unresolved_backend(view, objects, route);
-    let filters = json::items(route, "/spec/rules").iter().flat_map(|rule| json::items(rule, "/filters"));
-    let unsupported =
-        filters.filter(|filter| !supported_filter(route, filter)).map(|filter| json::text(filter, "/type"));
-    let unsupported = unsupported.map(|kind| ("UnsupportedValue", format!("filter {kind} is not supported"))).next();
+    let unsupported = unsupported_values(route);
+    let unsupported = (!unsupported.is_empty()).then(|| ("UnsupportedValue", unsupported.join("; ")));
     let generation = &route["metadata"]["generation"];
     let new = parents.into_iter().map(|Parent { reference, attachment }| {
         let before = own.iter().find(|before| before["parentRef"] == reference);
@@ -244,17 +242,21 @@ fn route_status(view: &View, objects: &Objects, route: &Value, now: Timestamp) -
     Some(json!({"parents": parents}))
 }
 
-/// The first backend of a route that is no Service, is missing, or may not be used.
+/// The first backend of a route that is no Service, is missing, may not be used, or cannot be reached at its port.
 fn unresolved_backend(view: &View, objects: &Objects, route: &Value) -> Option<Problem> {
     let namespace = json::text(route, "/metadata/namespace");
     let rules = json::items(route, "/spec/rules").iter();
     let mut backends = rules.flat_map(backend_references);
-    backends.find_map(|backend| match objects.resolve(backend, (route_kind(route), namespace), ("", "Service")) {
-        Err(problem) => Some(problem),
-        Ok((namespace, name)) if view.find("", "services", &namespace, &name).is_none() => {
-            Some(("BackendNotFound", format!("Service {namespace}/{name} does not exist")))
-        }
-        Ok(_) => None,
+    backends.find_map(|backend| {
+        let (namespace, name) = match objects.resolve(backend, (route_kind(route), namespace), ("", "Service")) {
+            Ok(service) => service,
+            Err(problem) => return Some(problem),
+        };
+        let message = match view.find("", "services", &namespace, &name) {
+            Some(record) => ingress::unusable_service(&decode(record).ok()?, &backend["port"])?,
+            None => format!("Service {namespace}/{name} does not exist"),
+        };
+        Some(("BackendNotFound", message))
     })
 }
 

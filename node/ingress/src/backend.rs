@@ -61,13 +61,14 @@ impl Endpoint {
 }
 
 impl Backend {
-    /// The backend of a Service's port; `None` if there is no such Service or port.
+    /// The backend of a Service's port; `None` if there is no such Service or TCP port, or the Service is only a name.
     #[must_use]
     pub fn of_service(services: &Services, namespace: &str, name: &str, port: &Port) -> Option<Self> {
         let key = (namespace.to_owned(), name.to_owned());
         let (service, slices) = services.get(&key)?;
-        let spec = service.spec.as_ref()?;
-        let mut ports = spec.ports.iter().flatten();
+        let spec = service.spec.as_ref().filter(|spec| spec.type_.as_deref() != Some("ExternalName"))?;
+        let mut ports =
+            spec.ports.iter().flatten().filter(|port| matches!(port.protocol.as_deref(), None | Some("TCP")));
         let port = ports.find(|candidate| match port {
             Port::Name(name) => candidate.name.as_deref() == Some(name),
             Port::Number(number) => candidate.port == *number,

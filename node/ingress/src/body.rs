@@ -1,18 +1,18 @@
 //! Bodies on their way through the proxy.
 
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use http::StatusCode;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
-use tokio::time::Sleep;
 
 use crate::backend::{Backend, Endpoint};
+use crate::deadline::Deadline;
 use crate::mirror::{CopiedBody, PartSender};
 use crate::rule::Rule;
 use crate::upstream::Lease;
@@ -26,9 +26,9 @@ pub(crate) enum BodyError {
     /// The client sent more than the rule allows.
     #[error("the body is larger than the Ingress allows")]
     TooLarge,
-    /// The endpoint fell silent.
-    #[error("the endpoint sent nothing for {0:?}")]
-    Silent(Duration),
+    /// The endpoint fell silent, or the deadline has passed.
+    #[error("the endpoint did not complete its response in time")]
+    TimedOut,
     /// The request from which the body is copied has failed, or was faster.
     #[error("the copy of the body is not complete")]
     Incomplete,
@@ -37,15 +37,14 @@ pub(crate) enum BodyError {
 /// Progress of sending a request's body.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    frames: AtomicU32,
-    is_complete: AtomicBool,
+    last_frame: Mutex<Option<(Instant, bool)>>,
     is_too_large: AtomicBool,
 }
 
 impl Progress {
-    /// Frames so far, and whether that was all.
-    pub(crate) fn now(&self) -> (u32, bool) {
-        (self.frames.load(Ordering::Relaxed), self.is_complete.load(Ordering::Relaxed))
+    /// The time of the latest frame, and whether that was all.
+    pub(crate) fn last_frame(&self) -> Option<(Instant, bool)> {
+        *self.last_frame.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn is_too_large(&self) -> bool {
@@ -118,10 +117,9 @@ impl Body for RequestBody {
             Some(Source::Client(body)) => ready!(Pin::new(body).poll_frame(context)).transpose()?,
             Some(Source::Copy(body)) => ready!(body.poll(context)).transpose()?,
         };
-        let is_end = frame.is_none() || this.is_end_stream();
+        let is_end = frame.as_ref().is_none_or(Frame::is_trailers) || this.is_end_stream();
         if let Some(progress) = &this.progress {
-            progress.frames.fetch_add(1, Ordering::Relaxed);
-            progress.is_complete.store(is_end, Ordering::Relaxed);
+            *progress.last_frame.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), is_end));
         }
         let length = frame.as_ref().and_then(Frame::data_ref).map_or(0, |data| data.len() as u64);
         if let Some(left) = &mut this.left {
@@ -164,14 +162,17 @@ pub(crate) struct ActiveRequest {
 }
 
 impl ActiveRequest {
-    pub(crate) fn new(rule: Arc<Rule>) -> Self {
-        Self { rule, endpoint: None, begin: Instant::now(), status: StatusCode::BAD_GATEWAY }
+    pub(crate) fn new(rule: Arc<Rule>, begin: Instant) -> Self {
+        Self { rule, endpoint: None, begin, status: StatusCode::BAD_GATEWAY }
     }
 
-    /// Notes the endpoint that works on it, by its position in the backend.
-    pub(crate) fn assign(&mut self, backend: &Arc<Backend>, position: usize) {
+    /// Notes the endpoint that works on it, so that others are preferred meanwhile.
+    pub(crate) fn assign(&mut self, backend: &Arc<Backend>, endpoint: &Endpoint) {
         self.release();
-        if let Some(endpoint) = backend.endpoints.get(position) {
+        // All workers write to the counter, which is not worth it without a choice.
+        if backend.endpoints.len() > 1
+            && let Some(position) = backend.endpoints.iter().position(|other| std::ptr::eq(other, endpoint))
+        {
             endpoint.active.fetch_add(1, Ordering::Relaxed);
             self.endpoint = Some((Arc::clone(backend), position));
         }
@@ -179,8 +180,7 @@ impl ActiveRequest {
 
     fn release(&mut self) {
         let endpoint = self.endpoint.take();
-        let endpoint: Option<&Endpoint> = endpoint.as_ref().and_then(|(backend, nth)| backend.endpoints.get(*nth));
-        if let Some(endpoint) = endpoint {
+        if let Some(endpoint) = endpoint.as_ref().and_then(|(backend, nth)| backend.endpoints.get(*nth)) {
             endpoint.active.fetch_sub(1, Ordering::Relaxed);
         }
     }
@@ -208,43 +208,46 @@ pub(crate) struct EndpointBody {
     inner: Incoming,
     /// The connection, which can be used again after the end of the body.
     lease: Option<Lease>,
-    /// Longest silence.
-    timeout: Duration,
-    silence: Option<Pin<Box<Sleep>>>,
-    _request: ActiveRequest,
+    deadline: Deadline,
+    /// Whether the timer of the lease runs for the next frame.
+    is_waiting: bool,
+    request: ActiveRequest,
 }
 
 impl EndpointBody {
-    pub(crate) fn new(inner: Incoming, lease: Option<Lease>, timeout: Duration, request: ActiveRequest) -> Self {
-        let mut body = Self { inner, lease, timeout, silence: None, _request: request };
-        body.release_at_end();
+    pub(crate) fn new(inner: Incoming, lease: Lease, deadline: Deadline, request: ActiveRequest) -> Self {
+        let mut body = Self { inner, lease: Some(lease), deadline, is_waiting: false, request };
+        if body.inner.is_end_stream() {
+            body.release();
+        }
         body
     }
 
-    fn release_at_end(&mut self) {
-        if self.inner.is_end_stream() {
-            self.lease.take().into_iter().for_each(Lease::release);
-        }
+    fn release(&mut self) {
+        self.lease.take().into_iter().for_each(Lease::release);
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        match Pin::new(&mut self.inner).poll_frame(context) {
-            Poll::Ready(frame) => {
-                self.silence = None;
-                if frame.is_none() {
-                    self.lease.take().into_iter().for_each(Lease::release);
-                } else {
-                    self.release_at_end();
-                }
-                Poll::Ready(frame.map(|frame| frame.map_err(BodyError::from)))
-            }
-            Poll::Pending => {
-                let timeout = self.timeout;
-                let silence = self.silence.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout)));
-                ready!(silence.as_mut().poll(context));
-                Poll::Ready(Some(Err(BodyError::Silent(timeout))))
-            }
+        let Some(lease) = &mut self.lease else { return Poll::Ready(None) };
+        // An endpoint that always has more never lets the timer run.
+        if self.deadline.has_passed() {
+            return Poll::Ready(Some(Err(BodyError::TimedOut)));
         }
+        let Poll::Ready(frame) = Pin::new(&mut self.inner).poll_frame(context) else {
+            if !std::mem::replace(&mut self.is_waiting, true) {
+                lease
+                    .timer
+                    .as_mut()
+                    .reset(self.deadline.end_of(Instant::now(), self.request.rule.timeouts.read).into());
+            }
+            return lease.timer.as_mut().poll(context).map(|()| Some(Err(BodyError::TimedOut)));
+        };
+        self.is_waiting = false;
+        let frame = frame.transpose()?;
+        if frame.as_ref().is_none_or(Frame::is_trailers) || self.inner.is_end_stream() {
+            self.release();
+        }
+        Poll::Ready(frame.map(Ok))
     }
 }
 

@@ -1,11 +1,11 @@
 //! Passes requests on to endpoints, and their responses back.
 
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::Instant;
 
-use api::ingress::annotations::{BackendProtocol, CookieAffinity};
+use api::ingress::annotations::{BackendProtocol, CookieAffinity, Timeouts};
 use http::header::{CONNECTION, HOST, SET_COOKIE, TRANSFER_ENCODING, UPGRADE};
 use http::request::Parts;
 use http::uri::{Authority, PathAndQuery, Scheme};
@@ -14,12 +14,14 @@ use http_body::Body;
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use tokio::time::Sleep;
 
 use crate::backend::{Backend, random_below};
 use crate::body::{ActiveRequest, EndpointBody, Progress, RequestBody, ResponseBody};
+use crate::deadline::Deadline;
 use crate::headers::{self, Client};
 use crate::mirror;
-use crate::rule::Rule;
+use crate::rule::{BackendRef, Rule};
 use crate::upstream::{Lease, Upstreams};
 
 /// Endpoints that are tried for one request.
@@ -30,6 +32,7 @@ pub(crate) struct Forwarding<'a> {
     pub rule: &'a Arc<Rule>,
     pub upstreams: &'a Arc<Upstreams>,
     pub client: &'a Client,
+    pub deadline: Deadline,
 }
 
 /// An attempt that failed.
@@ -40,11 +43,22 @@ pub(crate) enum Failure {
     Final(StatusCode, String),
 }
 
+impl Failure {
+    fn timed_out() -> Self {
+        Self::Final(StatusCode::GATEWAY_TIMEOUT, "the endpoint did not answer in time\n".to_owned())
+    }
+}
+
 /// Status and text for a client whose request no endpoint has answered.
 pub(crate) type Unanswered = (StatusCode, String);
 
 /// The response of an endpoint, with its connection.
-pub(crate) type Reply = (Response<Incoming>, Lease);
+pub(crate) struct Reply {
+    pub response: Response<Incoming>,
+    pub lease: Lease,
+    /// For the end of the response.
+    pub deadline: Deadline,
+}
 
 impl Forwarding<'_> {
     /// Passes a request on. `path` is its path for the backend, if it changes.
@@ -56,12 +70,16 @@ impl Forwarding<'_> {
         mut active: ActiveRequest,
     ) -> Result<Response<ResponseBody>, Unanswered> {
         let rule = self.rule;
-        let Some(backend) = choose_backend(&rule.backends) else {
+        let Some(reference @ BackendRef { backend: Some(backend), .. }) = choose_backend(&rule.backends) else {
             active.status = StatusCode::INTERNAL_SERVER_ERROR;
-            return Err((active.status, "the backend of this rule does not exist\n".to_owned()));
+            return Err((
+                active.status,
+                "the backend of this rule cannot be used; the status of the route says why\n".to_owned(),
+            ));
         };
         let cookie = rule.affinity.as_ref().and_then(|affinity| headers::cookie(&parts.headers, &affinity.cookie));
-        let cookie = cookie.map(str::to_owned);
+        let bound = cookie.and_then(|cookie| backend.endpoints.iter().find(|endpoint| endpoint.cookie == cookie));
+        let may_change = rule.affinity.as_ref().is_some_and(|affinity| affinity.change_on_failure);
         let upgrade = headers::upgrade(&parts);
         let mut body = RequestBody::new(body, rule.body_max);
         for mirror in rule.mirrors.iter().filter(|mirror| upgrade.is_none() && mirror.is_next()) {
@@ -69,27 +87,37 @@ impl Forwarding<'_> {
             mirror::send((rule, self.upstreams, self.client), mirror, copy);
         }
         let (mut request, client_upgrade) = self.prepare(parts, body, path, backend, upgrade);
+        reference.request_headers.apply(request.headers_mut());
         let mut tried: Vec<SocketAddr> = Vec::new();
         loop {
-            let bound = cookie.as_ref().filter(|_| tried.is_empty());
-            let bound = bound.and_then(|cookie| backend.endpoints.iter().find(|endpoint| endpoint.cookie == *cookie));
-            let Some(endpoint) = bound.or_else(|| backend.choose(&tried)).filter(|_| tried.len() < ATTEMPTS_MAX) else {
+            let endpoint = match bound {
+                Some(bound) if tried.is_empty() => Some(bound),
+                Some(_) if !may_change => None,
+                _ => backend.choose(&tried).filter(|_| tried.len() < ATTEMPTS_MAX),
+            };
+            let Some(endpoint) = endpoint else {
                 let (namespace, name) = &backend.service;
                 let text = match tried.as_slice() {
                     [] => format!("the Service {namespace}/{name} has no endpoint that is ready\n"),
+                    _ if bound.is_some() && !may_change => {
+                        "the endpoint of this session accepts no connections\n".to_owned()
+                    }
                     _ => format!("no endpoint of the Service {namespace}/{name} accepts connections\n"),
                 };
                 active.status = StatusCode::SERVICE_UNAVAILABLE;
                 return Err((active.status, text));
             };
-            let position = backend.endpoints.iter().position(|other| std::ptr::eq(other, endpoint));
-            active.assign(backend, position.unwrap_or_default());
+            active.assign(backend, endpoint);
             match self.attempt(endpoint.address, backend.protocol, request).await {
-                Ok((response, lease)) => {
-                    let is_new = cookie.as_deref() != Some(&endpoint.cookie);
-                    let cookie = rule.affinity.as_ref().filter(|_| is_new);
-                    let cookie = cookie.and_then(|affinity| affinity_cookie(affinity, &endpoint.cookie));
-                    return Ok(self.respond(response, lease, active, client_upgrade, cookie));
+                Ok(reply) => {
+                    let mut response = respond(reply, active, client_upgrade);
+                    let headers = response.headers_mut();
+                    rule.response_headers.apply(headers);
+                    reference.response_headers.apply(headers);
+                    if let Some(affinity) = rule.affinity.as_ref().filter(|_| bound.is_none() || !tried.is_empty()) {
+                        headers.extend(affinity_cookie(affinity, &endpoint.cookie).map(|cookie| (SET_COOKIE, cookie)));
+                    }
+                    return Ok(response);
                 }
                 Err(Failure::NotSent(unsent)) => {
                     tracing::debug!(endpoint = %endpoint.address, "endpoint refused a connection; trying another one");
@@ -164,31 +192,36 @@ impl Forwarding<'_> {
                 },
             }
         }
-        let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-        let host = host.split(':').next().unwrap_or_default().to_owned();
-        let connecting = self.upstreams.connect((address, protocol), &host);
-        match tokio::time::timeout(self.rule.timeouts.connect, connecting).await {
-            Ok(Ok(lease)) => self.send(lease, request).await,
-            Ok(Err(error)) => {
-                tracing::debug!(%error, %address, "cannot connect to an endpoint");
-                Err(Failure::NotSent(Box::new(request)))
-            }
-            Err(_) => Err(Failure::NotSent(Box::new(request))),
+        // Boxed, because the future of every request would have the kilobytes of a handshake.
+        match Box::pin(self.connect(address, protocol, server_name(&request))).await {
+            Some(lease) => self.send(lease, request).await,
+            None if self.deadline.has_passed() => Err(Failure::timed_out()),
+            None => Err(Failure::NotSent(Box::new(request))),
         }
+    }
+
+    async fn connect(&self, address: SocketAddr, protocol: BackendProtocol, host: String) -> Option<Lease> {
+        let end = self.deadline.end_of(Instant::now(), self.rule.timeouts.connect);
+        let connecting = self.upstreams.connect((address, protocol), &host);
+        let connected = tokio::time::timeout_at(end.into(), connecting).await.ok()?;
+        connected.inspect_err(|error| tracing::debug!(%error, %address, "cannot connect to an endpoint")).ok()
     }
 
     async fn send(&self, mut lease: Lease, request: Request<RequestBody>) -> Result<Reply, Failure> {
         let progress = request.body().progress();
-        let timeouts = self.rule.timeouts;
+        let begin = Instant::now();
+        let deadline = self.deadline.within(begin, self.rule.backend_timeout);
+        let wait = HeadWait { begin, deadline, timeouts: &self.rule.timeouts, progress: progress.as_deref() };
         let sent = {
-            let sending = pin!(lease.send(request));
-            match &progress {
-                None => tokio::time::timeout(timeouts.read, sending).await.ok(),
-                Some(progress) => with_progress(sending, progress, timeouts.send, timeouts.read).await,
+            let sending = pin!(lease.connection.send(request));
+            tokio::select! {
+                biased;
+                sent = sending => Some(sent),
+                () = wait.expire(lease.timer.as_mut()) => None,
             }
         };
         match sent {
-            Some(Ok(response)) => Ok((response, lease)),
+            Some(Ok(response)) => Ok(Reply { response, lease, deadline }),
             Some(Err(mut failed)) => {
                 if let Some(unsent) = failed.take_message() {
                     return Err(Failure::NotSent(Box::new(unsent)));
@@ -200,64 +233,55 @@ impl Forwarding<'_> {
                 let text = format!("the endpoint sent no valid response: {}\n", failed.error());
                 Err(Failure::Final(StatusCode::BAD_GATEWAY, text))
             }
-            None => {
-                Err(Failure::Final(StatusCode::GATEWAY_TIMEOUT, "the endpoint did not answer in time\n".to_owned()))
-            }
+            None => Err(Failure::timed_out()),
         }
-    }
-
-    fn respond(
-        &self,
-        mut response: Response<Incoming>,
-        lease: Lease,
-        mut active: ActiveRequest,
-        client_upgrade: Option<OnUpgrade>,
-        cookie: Option<HeaderValue>,
-    ) -> Response<ResponseBody> {
-        active.status = response.status();
-        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            return match client_upgrade {
-                Some(client) => {
-                    let protocol = response.headers().get(UPGRADE).cloned();
-                    tunnel(client, hyper::upgrade::on(&mut response), active);
-                    let mut response = response.map(|_| ResponseBody::Own(None));
-                    headers::remove_hop_by_hop(response.headers_mut());
-                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
-                    response.headers_mut().extend(protocol.map(|protocol| (UPGRADE, protocol)));
-                    response
-                }
-                None => {
-                    let mut response = Response::new(ResponseBody::Own(None));
-                    *response.status_mut() = StatusCode::BAD_GATEWAY;
-                    response
-                }
-            };
-        }
-        *response.version_mut() = Version::HTTP_11;
-        let headers = response.headers_mut();
-        headers::remove_hop_by_hop(headers);
-        self.rule.response_headers.apply(headers);
-        headers.extend(cookie.map(|cookie| (SET_COOKIE, cookie)));
-        response
-            .map(|body| ResponseBody::Endpoint(EndpointBody::new(body, Some(lease), self.rule.timeouts.read, active)))
     }
 }
 
-/// One of the backends, by their weights.
-fn choose_backend(backends: &[(u32, Option<Arc<Backend>>)]) -> Option<&Arc<Backend>> {
-    if let [(weight, only)] = backends {
-        return only.as_ref().filter(|_| *weight > 0);
+/// The response for the client.
+fn respond(reply: Reply, mut active: ActiveRequest, client_upgrade: Option<OnUpgrade>) -> Response<ResponseBody> {
+    let Reply { mut response, lease, deadline } = reply;
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        active.status = response.status();
+        *response.version_mut() = Version::HTTP_11;
+        headers::remove_hop_by_hop(response.headers_mut());
+        return response.map(|body| ResponseBody::Endpoint(EndpointBody::new(body, lease, deadline, active)));
     }
-    let total: u64 = backends.iter().map(|(weight, _)| u64::from(*weight)).sum();
+    let Some(client) = client_upgrade else {
+        let mut response = Response::new(ResponseBody::Own(None));
+        *response.status_mut() = StatusCode::BAD_GATEWAY;
+        return response;
+    };
+    active.status = response.status();
+    let protocol = response.headers().get(UPGRADE).cloned();
+    tunnel(client, hyper::upgrade::on(&mut response), active);
+    let mut response = response.map(|_| ResponseBody::Own(None));
+    headers::remove_hop_by_hop(response.headers_mut());
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
+    response.headers_mut().extend(protocol.map(|protocol| (UPGRADE, protocol)));
+    response
+}
+
+/// The host of a request to an endpoint, without a port.
+fn server_name(request: &Request<RequestBody>) -> String {
+    let header = request.headers().get(HOST).and_then(|host| host.to_str().ok()?.split(':').next());
+    header.or(request.uri().host()).unwrap_or_default().to_owned()
+}
+
+/// One of the backends, by their weights.
+fn choose_backend(backends: &[BackendRef]) -> Option<&BackendRef> {
+    if let [only] = backends {
+        return (only.weight > 0).then_some(only);
+    }
+    let total: u64 = backends.iter().map(|backend| u64::from(backend.weight)).sum();
     let mut left = random_below(usize::try_from(total).ok().filter(|total| *total > 0)?) as u64;
-    let chosen = backends.iter().find(|(weight, _)| match left.checked_sub(u64::from(*weight)) {
+    backends.iter().find(|backend| match left.checked_sub(u64::from(backend.weight)) {
         Some(rest) => {
             left = rest;
             false
         }
         None => true,
-    });
-    chosen?.1.as_ref()
+    })
 }
 
 fn affinity_cookie(affinity: &CookieAffinity, value: &str) -> Option<HeaderValue> {
@@ -277,25 +301,32 @@ fn repeatable_copy(request: &Request<RequestBody>) -> Option<Request<RequestBody
     })
 }
 
-/// Waits for a response as long as the request makes progress, and then for the time that an endpoint has to answer.
-async fn with_progress<F: Future>(
-    sending: F,
-    progress: &Progress,
-    send: Duration,
-    read: Duration,
-) -> Option<F::Output> {
-    let mut sending = pin!(sending);
-    let mut before = progress.now();
-    loop {
-        let timeout = if before.1 { read } else { send };
-        if let Ok(output) = tokio::time::timeout(timeout, &mut sending).await {
-            return Some(output);
+/// The wait for the head of a response.
+struct HeadWait<'a> {
+    begin: Instant,
+    deadline: Deadline,
+    timeouts: &'a Timeouts,
+    /// Of the request's body, if it has one.
+    progress: Option<&'a Progress>,
+}
+
+impl HeadWait<'_> {
+    /// Returns when the request's body is stuck, or the endpoint has taken too long after it.
+    async fn expire(&self, mut timer: Pin<&mut Sleep>) {
+        let Timeouts { read, send, .. } = *self.timeouts;
+        let mut now = self.begin;
+        loop {
+            let last_frame = self.progress.and_then(Progress::last_frame);
+            let (since, is_sent) = last_frame.unwrap_or((self.begin, self.progress.is_none()));
+            let end = self.deadline.end_of(since, if is_sent { read } else { send });
+            if end <= now {
+                return;
+            }
+            // The body may end meanwhile, and the limit for reading may be the shorter one.
+            timer.as_mut().reset(end.min(self.deadline.end_of(now, read)).into());
+            timer.as_mut().await;
+            now = Instant::now();
         }
-        let now = progress.now();
-        if now == before {
-            return None;
-        }
-        before = now;
     }
 }
 

@@ -3,18 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::gateway::{GRPC_ROUTE, Listener, identity, route_kind, supported_filter};
+use api::gateway::{GRPC_ROUTE, Listener, identity, route_kind, unsupported_backend_filter, unsupported_filter};
 use api::ingress::annotations::BackendProtocol;
 use api::json;
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use regex::Regex;
 use serde_json::Value;
 
-use crate::backend::Port;
+use crate::backend::{Backend, Port};
+use crate::deadline::NO_LIMIT;
 use crate::from_ingress::{Backends, Objects};
 use crate::metrics::Metrics;
 use crate::route::{Condition, Order, PathMatch, Route, TextMatch};
-use crate::rule::{HeaderChanges, Mirror, PathChange, Redirection, Rule};
+use crate::rule::{BackendRef, HeaderChanges, Mirror, PathChange, Redirection, Rule};
 use crate::table::{Host, Tables};
 
 /// Adds the routes and certificates of Gateways to the tables.
@@ -82,8 +83,7 @@ impl RouteRules<'_> {
     fn rule(&mut self, rule: &Value, path: &PathMatch) -> Rule {
         let (namespace, name) = identity(self.route);
         let mut made = Rule { metrics: self.metrics.of(&namespace, &name), ..Rule::default() };
-        let filters = json::items(rule, "/filters");
-        for filter in filters {
+        for filter in json::items(rule, "/filters") {
             match json::text(filter, "/type") {
                 "RequestHeaderModifier" => extend(&mut made.request_headers, &filter["requestHeaderModifier"]),
                 "ResponseHeaderModifier" => extend(&mut made.response_headers, &filter["responseHeaderModifier"]),
@@ -99,38 +99,45 @@ impl RouteRules<'_> {
                 _ => {}
             }
         }
-        made.request_timeout = timeout(&rule["timeouts"]["request"]);
-        if let Some(time) = timeout(&rule["timeouts"]["backendRequest"]) {
-            made.timeouts.read = time;
+        let [request, backend] = ["request", "backendRequest"].map(|field| timeout(&rule["timeouts"][field]));
+        (made.request_timeout, made.backend_timeout) = (request, backend);
+        // The default limits of silence would cut short what the route allows.
+        if request.or(backend).is_some() {
+            (made.timeouts.read, made.timeouts.send) = (NO_LIMIT, NO_LIMIT);
         }
         // A filter that is not supported must not be skipped, so its requests get an error.
-        if filters.iter().all(|filter| supported_filter(self.route, filter)) {
+        if unsupported_filter(self.route, rule).is_none() {
             made.backends = json::items(rule, "/backendRefs").iter().map(|backend| self.backend(backend)).collect();
         }
         made
     }
 
-    /// A backend with its weight; without a backend, its share of the requests gets an error.
-    fn backend(&mut self, reference: &Value) -> (u32, Option<Arc<crate::backend::Backend>>) {
+    fn backend(&mut self, reference: &Value) -> BackendRef {
         let weight = reference["weight"].as_u64().map_or(1, |weight| u32::try_from(weight).unwrap_or(u32::MAX));
-        (weight, self.service(reference))
+        let backend = self.service(reference).filter(|_| unsupported_backend_filter(reference).is_none());
+        let mut made = BackendRef { weight, backend, ..BackendRef::default() };
+        for filter in json::items(reference, "/filters") {
+            extend(&mut made.request_headers, &filter["requestHeaderModifier"]);
+            extend(&mut made.response_headers, &filter["responseHeaderModifier"]);
+        }
+        made
     }
 
-    /// The Service that a reference means, if it exists and may be used.
-    fn service(&mut self, reference: &Value) -> Option<Arc<crate::backend::Backend>> {
+    /// The port of a Service that a reference means, if it exists and may be used.
+    fn service(&mut self, reference: &Value) -> Option<Arc<Backend>> {
         let from = (route_kind(self.route), json::text(self.route, "/metadata/namespace"));
-        let service = self.objects.gateways.resolve(reference, from, ("", "Service")).ok();
-        let (namespace, name) = service.filter(|service| self.objects.services.contains_key(service))?;
+        let (namespace, name) = self.objects.gateways.resolve(reference, from, ("", "Service")).ok()?;
         let port = Port::Number(i32::try_from(json::integer(reference, "/port")).unwrap_or_default());
+        let is_grpc = self.is_grpc();
         let mut of_protocol =
             |protocol| self.backends.get(&self.objects.services, (&namespace, &name), port.clone(), protocol);
-        let backend = of_protocol(None);
+        let backend = of_protocol(None)?;
         // gRPC needs HTTP/2, whether the port says so or not.
-        Some(match backend.protocol {
-            BackendProtocol::Http if route_kind(self.route) == GRPC_ROUTE => of_protocol(Some(BackendProtocol::H2c)),
-            BackendProtocol::Https if route_kind(self.route) == GRPC_ROUTE => of_protocol(Some(BackendProtocol::H2)),
-            _ => backend,
-        })
+        match backend.protocol {
+            BackendProtocol::Http if is_grpc => of_protocol(Some(BackendProtocol::H2c)),
+            BackendProtocol::Https if is_grpc => of_protocol(Some(BackendProtocol::H2)),
+            _ => Some(backend),
+        }
     }
 
     /// A backend that gets copies of the requests, or of a part of them.
@@ -235,10 +242,10 @@ fn path_change(change: &Value, path: &PathMatch) -> Option<PathChange> {
     }
 }
 
-/// A limit of time; zero means none.
+/// A limit of time, if the route sets one. Zero turns it off.
 fn timeout(text: &Value) -> Option<Duration> {
-    let duration = api::duration::parse(text.as_str()?).ok()?;
-    Duration::try_from(duration).ok().filter(|duration| !duration.is_zero())
+    let duration = Duration::try_from(api::duration::parse(text.as_str()?).ok()?).ok()?;
+    Some(if duration.is_zero() { NO_LIMIT } else { duration })
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::backend::{Backend, Port, Services};
 use crate::credentials::Credentials;
 use crate::metrics::Metrics;
 use crate::route::{Order, PathMatch, Route};
-use crate::rule::{Access, HeaderChanges, PathChange, Redirection, Rule};
+use crate::rule::{Access, BackendRef, HeaderChanges, PathChange, Redirection, Rule};
 use crate::table::{ByHost, Host, Table, Tables};
 
 /// Objects from which the table is made.
@@ -67,27 +67,29 @@ impl HttpPorts {
 /// Certificates by host.
 type Certificates = ByHost<Option<Arc<CertifiedKey>>>;
 
+/// Namespace, name and port of a Service, and the protocol if it is not that of the port.
+type BackendKey = (String, String, Port, Option<BackendProtocol>);
+
 /// Backends that were already looked up.
 #[derive(Default)]
-pub(crate) struct Backends(BTreeMap<(String, String, Port, Option<BackendProtocol>), Arc<Backend>>);
+pub(crate) struct Backends(BTreeMap<BackendKey, Option<Arc<Backend>>>);
 
 impl Backends {
-    /// The backend of a Service's port. Without one, it has no endpoints.
+    /// The backend of a Service's port; `None` if no request can reach it.
     pub(crate) fn get(
         &mut self,
         services: &Services,
         (namespace, name): (&str, &str),
         port: Port,
         protocol: Option<BackendProtocol>,
-    ) -> Arc<Backend> {
+    ) -> Option<Arc<Backend>> {
         let key = (namespace.to_owned(), name.to_owned(), port, protocol);
         let found = self.0.entry(key).or_insert_with_key(|(namespace, name, port, protocol)| {
-            let mut backend = Backend::of_service(services, namespace, name, port).unwrap_or_default();
-            backend.service = (namespace.clone(), name.clone());
+            let mut backend = Backend::of_service(services, namespace, name, port)?;
             backend.protocol = protocol.unwrap_or(backend.protocol);
-            Arc::new(backend)
+            Some(Arc::new(backend))
         });
-        Arc::clone(found)
+        found.clone()
     }
 }
 
@@ -189,6 +191,7 @@ impl<'a> IngressRules<'a> {
         }
         Some(match json::text(path, "/pathType") {
             "Exact" => PathMatch::Exact(text.into()),
+            "ImplementationSpecific" if self.annotations.exact_paths => PathMatch::Exact(text.into()),
             _ => PathMatch::prefix(text),
         })
     }
@@ -206,6 +209,8 @@ impl<'a> IngressRules<'a> {
             all.add_service(annotations.map(|(name, value)| (name.as_str(), value.as_str())));
         }
         let backend = self.backends.get(&self.objects.services, (self.namespace, service), port, all.protocol);
+        // Ingresses answer for a missing backend as for one without pods.
+        let backend = backend.unwrap_or_else(|| Arc::new(Backend { service: key, ..Backend::default() }));
         Rule {
             access: self.access(&all),
             needs_https: match all.https_redirect {
@@ -226,8 +231,9 @@ impl<'a> IngressRules<'a> {
             body_max: all.body_max,
             timeouts: all.timeouts,
             request_timeout: None,
+            backend_timeout: None,
             affinity: all.affinity,
-            backends: vec![(1, Some(backend))],
+            backends: vec![BackendRef { weight: 1, backend: Some(backend), ..BackendRef::default() }],
             metrics: self.metrics.of(self.namespace, self.name),
             mirrors: Vec::new(),
         }

@@ -2,7 +2,7 @@
 //!
 //! [`routing_tables`] makes the tables from objects of the API; it is a pure function. [`Proxy`] serves requests by it.
 //! The modules below are in reading order: the table (`route` to `from_gateway`), the decision about a request
-//! (`headers`, `decision`), and the way of a request to an endpoint (`body` to `proxy`).
+//! (`headers`, `decision`), and the way of a request to an endpoint (`deadline` to `proxy`).
 //!
 //! Forbidden here: a client of the API; decisions while bytes are moved.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert"))]
@@ -21,6 +21,7 @@ mod from_gateway;
 mod headers;
 mod decision;
 
+mod deadline;
 mod body;
 mod upstream;
 mod forward;

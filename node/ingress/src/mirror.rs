@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::Request;
@@ -12,7 +13,8 @@ use tokio::sync::{Semaphore, mpsc};
 
 use crate::backend::random_below;
 use crate::body::{BodyError, RequestBody};
-use crate::forward::Forwarding;
+use crate::deadline::Deadline;
+use crate::forward::{Forwarding, Reply};
 use crate::headers::Client;
 use crate::rule::{Mirror, Rule};
 use crate::upstream::Upstreams;
@@ -21,6 +23,8 @@ use crate::upstream::Upstreams;
 const COPIES_MAX: usize = 1024;
 /// Parts of a body that wait for a slow backend. If there are more, its copy ends with an error.
 const PARTS_MAX: usize = 16;
+/// Time for a copy, until the end of its response. No client waits for it who could give up.
+const COPY_TIME: Duration = Duration::from_secs(300);
 
 static COPIES: Semaphore = Semaphore::const_new(COPIES_MAX);
 
@@ -85,17 +89,18 @@ pub(crate) fn send(
     let (rule, upstreams, client) = (Arc::clone(rule), Arc::clone(upstreams), client.clone());
     let (address, protocol) = (endpoint.address, mirror.backend.protocol);
     tokio::spawn(async move {
-        let forwarding = Forwarding { rule: &rule, upstreams: &upstreams, client: &client };
-        if let Ok((response, lease)) = forwarding.attempt(address, protocol, request).await {
+        let deadline = Deadline::default().within(Instant::now(), Some(COPY_TIME));
+        let forwarding = Forwarding { rule: &rule, upstreams: &upstreams, client: &client, deadline };
+        if let Ok(Reply { response, lease, deadline }) = forwarding.attempt(address, protocol, request).await {
             let mut body = response.into_body();
             loop {
                 let frame = poll_fn(|context| Pin::new(&mut body).poll_frame(context));
-                if !matches!(tokio::time::timeout(rule.timeouts.read, frame).await, Ok(Some(Ok(_)))) {
-                    break;
+                let end = deadline.end_of(Instant::now(), rule.timeouts.read);
+                match tokio::time::timeout_at(end.into(), frame).await {
+                    Ok(Some(Ok(_))) if !deadline.has_passed() => {}
+                    Ok(None) => break lease.release(),
+                    _ => break,
                 }
-            }
-            if body.is_end_stream() {
-                lease.release();
             }
         }
         drop(permit);

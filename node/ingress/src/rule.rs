@@ -35,16 +35,31 @@ pub struct Rule {
     pub body_max: Option<u64>,
     /// Limits of time.
     pub timeouts: Timeouts,
-    /// Longest time until a response begins, with all attempts; `None` for no limit.
+    /// Longest time from the head of a request to the end of its response, with all attempts; `None` for no limit.
     pub request_timeout: Option<Duration>,
+    /// Longest time from sending a request to an endpoint to the end of its response; `None` for no limit.
+    pub backend_timeout: Option<Duration>,
     /// Whether clients stay with their endpoint, by a cookie.
     pub affinity: Option<CookieAffinity>,
-    /// The backends with their weights. Requests for a missing one get status 500.
-    pub backends: Vec<(u32, Option<Arc<Backend>>)>,
+    /// The backends that share the requests.
+    pub backends: Vec<BackendRef>,
     /// Backends that get copies of the requests.
     pub mirrors: Vec<Mirror>,
     /// Counters.
     pub metrics: RuleMetrics,
+}
+
+/// A backend with its share of a rule's requests.
+#[derive(Debug, Default)]
+pub struct BackendRef {
+    /// Its share, in relation to the other weights of the rule.
+    pub weight: u32,
+    /// The backend. Without one, its share of the requests gets status 500.
+    pub backend: Option<Arc<Backend>>,
+    /// Changes of the request's headers, after those of the rule.
+    pub request_headers: HeaderChanges,
+    /// Changes of the response's headers, after those of the rule.
+    pub response_headers: HeaderChanges,
 }
 
 /// A backend that gets copies of requests. Nobody sees its responses.
@@ -61,7 +76,7 @@ pub struct Mirror {
 impl Rule {
     /// Backends whose pods are started by requests.
     pub(crate) fn on_demand(&self) -> impl Iterator<Item = &Arc<Backend>> {
-        self.backends.iter().filter_map(|(_, backend)| backend.as_ref()).filter(|backend| backend.is_on_demand)
+        self.backends.iter().filter_map(|reference| reference.backend.as_ref()).filter(|backend| backend.is_on_demand)
     }
 
     /// The Service whose pods must be started before a request can be served.

@@ -2,9 +2,8 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -28,6 +27,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::activity::Activity;
 use crate::body::{ActiveRequest, ResponseBody};
 use crate::credentials;
+use crate::deadline::Deadline;
 use crate::decision::{Decision, OwnResponse, cors_headers, decide};
 use crate::forward::Forwarding;
 use crate::headers::{self, Client};
@@ -141,6 +141,7 @@ impl Server {
         request: &Parts,
         host: &str,
         client: &Client,
+        deadline: Deadline,
     ) -> Option<Forward> {
         let _waiting = self.activity.wait(service)?;
         let mut changes = self.changes.clone();
@@ -155,7 +156,7 @@ impl Server {
                 changes.changed().await.ok()?;
             }
         };
-        tokio::time::timeout(START_TIME, pods).await.ok().flatten()
+        tokio::time::timeout_at(deadline.end_of(Instant::now(), START_TIME).into(), pods).await.ok().flatten()
     }
 
     async fn respond(&self, client: &Client, request: Request<Incoming>) -> Response<ResponseBody> {
@@ -169,28 +170,29 @@ impl Server {
             Decision::Answer(answer) => return own_response(answer),
             Decision::Forward { rule, path } => (rule, path),
         };
+        let begin = Instant::now();
+        let deadline = Deadline::default().within(begin, rule.request_timeout);
         if let Some(challenge) = missing_credentials(&rule, parts.headers.get(AUTHORIZATION)).await {
             return own_response(OwnResponse::unauthorized(&rule, &challenge));
         }
         let awake = match rule.sleeping_service() {
-            Some(service) => self.wait_for_pods(service, &parts, &host, client).await,
+            Some(service) => Box::pin(self.wait_for_pods(service, &parts, &host, client, deadline)).await,
             None => None,
         };
+        if deadline.has_passed() {
+            let answer = OwnResponse::new(StatusCode::GATEWAY_TIMEOUT, "no pod has started in time\n");
+            return own_response(OwnResponse { rule: Some(rule), ..answer });
+        }
         let (rule, path) = awake.unwrap_or((rule, path));
         rule.on_demand().for_each(|backend| self.activity.serve(&backend.service));
         let cors = rule.cors.as_ref().and_then(|cors| cors_headers(cors, &parts.headers));
-        let forwarding = Forwarding { rule: &rule, upstreams: &self.upstreams, client };
-        let active = ActiveRequest::new(Arc::clone(&rule));
-        // Pinned where it is made: moving it would copy kilobytes for each request.
-        let forwarded = pin!(forwarding.run(parts, body, path, active));
-        let outcome = match rule.request_timeout {
-            None => forwarded.await,
-            Some(timeout) => tokio::time::timeout(timeout, forwarded).await.unwrap_or_else(|_| {
-                Err((StatusCode::GATEWAY_TIMEOUT, "the backend did not answer in time\n".to_owned()))
-            }),
-        };
+        let forwarding = Forwarding { rule: &rule, upstreams: &self.upstreams, client, deadline };
+        let active = ActiveRequest::new(Arc::clone(&rule), begin);
+        let outcome = forwarding.run(parts, body, path, active).await;
         let mut response = outcome.unwrap_or_else(|(status, text)| own_response(OwnResponse::new(status, text)));
-        cors.into_iter().for_each(|cors| response.headers_mut().extend(cors));
+        if let Some(cors) = cors {
+            response.headers_mut().extend(cors);
+        }
         response
     }
 }
@@ -216,7 +218,7 @@ async fn missing_credentials(rule: &Arc<Rule>, authorization: Option<&HeaderValu
 fn own_response(answer: OwnResponse) -> Response<ResponseBody> {
     let OwnResponse { status, headers, text, rule } = answer;
     if let Some(rule) = rule {
-        let mut request = ActiveRequest::new(rule);
+        let mut request = ActiveRequest::new(rule, Instant::now());
         request.status = status;
     }
     let has_text = !text.is_empty();

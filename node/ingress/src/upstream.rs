@@ -1,8 +1,9 @@
 //! Connections to endpoints, which are used again.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -15,6 +16,7 @@ use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::time::Sleep;
 use tokio_rustls::TlsConnector;
 
 use crate::body::RequestBody;
@@ -32,15 +34,20 @@ const READY_TIME: Duration = Duration::from_secs(5);
 /// An endpoint and how it is spoken to.
 type Target = (SocketAddr, BackendProtocol);
 
-/// A connection without a request, and since when.
-type Idle = (http1::SendRequest<RequestBody>, Instant);
+/// A connection without a request.
+#[derive(Debug)]
+struct Idle {
+    connection: http1::SendRequest<RequestBody>,
+    timer: Pin<Box<Sleep>>,
+    since: Instant,
+}
 
 /// The connections of a worker.
 #[derive(Debug)]
 pub(crate) struct Upstreams {
-    idle: Mutex<HashMap<Target, Vec<Idle>>>,
+    idle: Mutex<BTreeMap<Target, Vec<Idle>>>,
     /// One connection an endpoint carries all requests.
-    shared: Mutex<HashMap<Target, http2::SendRequest<RequestBody>>>,
+    shared: Mutex<BTreeMap<Target, http2::SendRequest<RequestBody>>>,
     tls: Arc<ClientConfig>,
     tls_h2: Arc<ClientConfig>,
 }
@@ -50,13 +57,20 @@ pub(crate) struct Upstreams {
 pub(crate) struct Lease {
     upstreams: Arc<Upstreams>,
     target: Target,
-    connection: Connection,
+    pub connection: Connection,
+    /// For the timeouts of the request. It stays with the connection, because postponing a timer is cheaper than making one.
+    pub timer: Pin<Box<Sleep>>,
 }
 
+/// The side of a connection that sends requests.
 #[derive(Debug)]
-enum Connection {
+pub(crate) enum Connection {
     Http1(http1::SendRequest<RequestBody>),
     Http2(http2::SendRequest<RequestBody>),
+}
+
+fn new_timer() -> Pin<Box<Sleep>> {
+    Box::pin(tokio::time::sleep(Duration::ZERO))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -77,7 +91,7 @@ impl Upstreams {
     /// Closes connections that were idle for long.
     pub(crate) fn close_idle(&self) {
         lock(&self.idle).retain(|_, idle| {
-            idle.retain(|(connection, since)| !connection.is_closed() && since.elapsed() < IDLE_TIME);
+            idle.retain(|idle| !idle.connection.is_closed() && idle.since.elapsed() < IDLE_TIME);
             !idle.is_empty()
         });
         lock(&self.shared).retain(|_, connection| !connection.is_closed());
@@ -85,19 +99,20 @@ impl Upstreams {
 
     /// An open connection to an endpoint, if there is one.
     pub(crate) fn reuse(self: &Arc<Self>, target: Target) -> Option<Lease> {
-        let connection = match target.1 {
+        let (connection, timer) = match target.1 {
             BackendProtocol::Http | BackendProtocol::Https => {
                 let mut idle = lock(&self.idle);
                 let connections = idle.get_mut(&target)?;
-                let ready = std::iter::from_fn(|| connections.pop()).find(|(connection, _)| connection.is_ready());
-                Connection::Http1(ready?.0)
+                let ready = std::iter::from_fn(|| connections.pop()).find(|idle| idle.connection.is_ready())?;
+                (Connection::Http1(ready.connection), ready.timer)
             }
             BackendProtocol::H2c | BackendProtocol::H2 => {
                 let shared = lock(&self.shared);
-                Connection::Http2(shared.get(&target).filter(|connection| connection.is_ready())?.clone())
+                let connection = shared.get(&target).filter(|connection| connection.is_ready())?;
+                (Connection::Http2(connection.clone()), new_timer())
             }
         };
-        Some(Lease { upstreams: Arc::clone(self), target, connection })
+        Some(Lease { upstreams: Arc::clone(self), target, connection, timer })
     }
 
     /// Opens a connection to an endpoint.
@@ -114,7 +129,7 @@ impl Upstreams {
             self.handshake(stream, target, is_http2).await
         };
         let connection = connection.map_err(io::Error::other)?;
-        Ok(Lease { upstreams: Arc::clone(self), target, connection })
+        Ok(Lease { upstreams: Arc::clone(self), target, connection, timer: new_timer() })
     }
 
     async fn handshake<S>(&self, stream: S, target: Target, is_http2: bool) -> Result<Connection, hyper::Error>
@@ -135,27 +150,29 @@ impl Upstreams {
     }
 }
 
-impl Lease {
+impl Connection {
     /// Sends a request. An error contains the request if nothing of it was sent.
     pub(crate) async fn send(
         &mut self,
         request: Request<RequestBody>,
     ) -> Result<Response<Incoming>, TrySendError<Request<RequestBody>>> {
-        match &mut self.connection {
-            Connection::Http1(connection) => connection.try_send_request(request).await,
-            Connection::Http2(connection) => connection.try_send_request(request).await,
+        match self {
+            Self::Http1(connection) => connection.try_send_request(request).await,
+            Self::Http2(connection) => connection.try_send_request(request).await,
         }
     }
+}
 
+impl Lease {
     /// Makes the connection available for other requests, after the end of a response.
     pub(crate) fn release(self) {
         let Connection::Http1(mut connection) = self.connection else { return };
         if connection.is_ready() {
-            self.upstreams.keep(self.target, connection);
+            self.upstreams.keep(self.target, connection, self.timer);
         } else if !connection.is_closed() {
             tokio::spawn(async move {
                 if tokio::time::timeout(READY_TIME, connection.ready()).await.is_ok_and(|ready| ready.is_ok()) {
-                    self.upstreams.keep(self.target, connection);
+                    self.upstreams.keep(self.target, connection, self.timer);
                 }
             });
         }
@@ -163,11 +180,11 @@ impl Lease {
 }
 
 impl Upstreams {
-    fn keep(&self, target: Target, connection: http1::SendRequest<RequestBody>) {
+    fn keep(&self, target: Target, connection: http1::SendRequest<RequestBody>, timer: Pin<Box<Sleep>>) {
         let mut idle = lock(&self.idle);
         let connections = idle.entry(target).or_default();
         if connections.len() < IDLE_MAX {
-            connections.push((connection, Instant::now()));
+            connections.push(Idle { connection, timer, since: Instant::now() });
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::test_support::{NOW, at, time};
+use crate::test_support::{NOW, at, time, view};
 
 fn objects(listeners: &Value, route: Value) -> Objects {
     let class = json!({"metadata": {"name": "ours"}, "spec": {"controllerName": CONTROLLER}});
@@ -75,4 +75,51 @@ fn the_time_of_a_transition_stays_while_the_status_does() {
     let second = conditions(condition(), &first, &json!(2), at(NOW + 60));
     assert_eq!(second[0]["lastTransitionTime"], time(NOW));
     assert_eq!(second[0]["observedGeneration"], 2);
+}
+
+/// Status and message of each condition of a route with this rule, beside a Service with this specification.
+fn messages(rule: Value, service: &Value) -> Vec<String> {
+    let mut route = route("http");
+    route["spec"]["rules"][0] = rule;
+    let objects = objects(&json!([{"name": "http", "port": 80, "protocol": "HTTP"}]), route);
+    let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web", "namespace": "shop"}, "spec": service});
+    let status = route_status(&view(vec![service]), &objects, &objects.routes[0], at(NOW)).unwrap();
+    let line = |condition| format!("{} {}", json::text(condition, "/status"), json::text(condition, "/message"));
+    json::items(&status, "/parents/0/conditions").iter().map(line).collect()
+}
+
+#[test]
+fn routes_report_backends_that_no_request_can_reach() {
+    let rule = || json!({"backendRefs": [{"name": "web", "port": 80}]});
+    assert_eq!(messages(rule(), &json!({"ports": [{"port": 80}]})), ["True ", "True "]);
+    assert_eq!(
+        messages(rule(), &json!({"ports": [{"port": 8080}]}))[1],
+        "False Service shop/web has no TCP port 80; use one of 8080"
+    );
+    let external = messages(rule(), &json!({"type": "ExternalName", "ports": [{"port": 80}]}));
+    assert!(external[1].starts_with("False Service shop/web has the type ExternalName"), "{external:?}");
+}
+
+#[test]
+fn routes_report_what_is_not_obeyed() {
+    let filtered = |kind: &str| json!({"backendRefs": [{"name": "web", "port": 80, "filters": [{"type": kind}]}]});
+    let header = json!({"type": "RegularExpression", "name": "a", "value": "(b"});
+    for (rule, expected) in [
+        (filtered("RequestHeaderModifier"), "True "),
+        (
+            filtered("URLRewrite"),
+            "False rules[0]: filter URLRewrite is not supported on backend web, so its requests get status 500",
+        ),
+        (
+            json!({"filters": [{"type": "ExtensionRef"}]}),
+            "False rules[0]: filter ExtensionRef is not supported, so requests get status 500",
+        ),
+        (json!({"retry": {"attempts": 2}}), "False rules[0]: retry is not supported and has no effect"),
+        (
+            json!({"matches": [{"method": "GET", "headers": [header]}]}),
+            "False rules[0]: (b is no regular expression, so it matches no request",
+        ),
+    ] {
+        assert_eq!(messages(rule, &json!({"ports": [{"port": 80}]}))[0], expected);
+    }
 }

@@ -47,7 +47,7 @@ fn outcome(tables: &Tables, request: http::request::Builder) -> String {
             format!("{} {location}", answer.status.as_u16()).trim_end().to_owned()
         }
         Decision::Forward { rule, path } => {
-            let name = |(weight, backend): &(u32, Option<Arc<crate::backend::Backend>>)| {
+            let name = |BackendRef { weight, backend, .. }: &BackendRef| {
                 format!("{weight}{}", backend.as_ref().map_or("-", |backend| &backend.service.1))
             };
             let backends: Vec<String> = rule.backends.iter().map(name).collect();
@@ -94,8 +94,12 @@ fn filters_redirect_and_rewrite() {
 
 #[test]
 fn missing_backends_keep_their_share() {
-    let backends = json!([{"name": "a", "port": 80, "weight": 9}, {"name": "missing", "port": 80}]);
-    assert_eq!(outcome(&tables(&json!([{"backendRefs": backends}])), Request::get("http://a.example.com/")), "9a,1- /");
+    let backends =
+        json!([{"name": "a", "port": 80, "weight": 9}, {"name": "missing", "port": 80}, {"name": "b", "port": 81}]);
+    assert_eq!(
+        outcome(&tables(&json!([{"backendRefs": backends}])), Request::get("http://a.example.com/")),
+        "9a,1-,1- /"
+    );
 }
 
 #[test]
@@ -121,5 +125,20 @@ fn grpc_routes_match_services_and_methods_and_speak_http2() {
     let Decision::Forward { rule, .. } = decide(&tables, &request, "a.example.com", &client, 443) else {
         panic!("the request is not forwarded")
     };
-    assert_eq!(rule.backends[0].1.as_ref().unwrap().protocol, BackendProtocol::H2c);
+    assert_eq!(rule.backends[0].backend.as_ref().unwrap().protocol, BackendProtocol::H2c);
+}
+
+#[test]
+fn timeouts_of_a_route_replace_the_default_limits() {
+    let longest_silence = |timeouts: Value| {
+        let tables = tables(&json!([{"timeouts": timeouts}]));
+        let request = Request::get("/").body(()).unwrap().into_parts().0;
+        let rule = &tables.route(8080, "a.example.com", &request).unwrap().rule;
+        [rule.request_timeout, rule.backend_timeout].into_iter().flatten().fold(rule.timeouts.read, Duration::min)
+    };
+    assert_eq!(longest_silence(json!({})), Duration::from_secs(60));
+    assert_eq!(longest_silence(json!({"request": "5m"})), Duration::from_secs(300));
+    assert_eq!(longest_silence(json!({"request": "0s", "backendRequest": "2m"})), Duration::from_secs(120));
+    assert_eq!(longest_silence(json!({"backendRequest": "0s"})), NO_LIMIT);
+    assert_eq!(longest_silence(json!({"request": "0s"})), NO_LIMIT);
 }

@@ -50,7 +50,7 @@ fn outcome(table: &Tables, uri: &str) -> String {
         }
         Decision::Forward { rule, path } => {
             let path = path.map_or_else(|| request.uri.path().to_owned(), |path| path.to_string());
-            format!("{} {path}", rule.backends[0].1.as_ref().unwrap().service.1)
+            format!("{} {path}", rule.backends[0].backend.as_ref().unwrap().service.1)
         }
     }
 }
