@@ -1,0 +1,10 @@
+//! The proxy with real sockets on the loopback interface.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert")]
+
+mod support;
+
+mod requests;
+mod annotations;
+mod tls;
+mod gateways;
+mod timeouts;

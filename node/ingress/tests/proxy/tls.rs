@@ -1,0 +1,139 @@
+//! TLS with clients and with endpoints.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{Request, Version};
+use http_body_util::{BodyExt, Empty};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use ingress::Credentials;
+use rustls::sign::SingleCertAndKey;
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::client::TlsStream;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use crate::support::{Bench, annotate, assert_response, client_config, echo, echo_on};
+
+/// A Secret with a certificate for a host, and the certificate.
+fn certificate(host: &str) -> (Credentials, Vec<u8>) {
+    let made = rcgen::generate_simple_self_signed(vec![host.to_owned()]).unwrap();
+    let data = BTreeMap::from([
+        ("tls.crt".to_owned(), made.cert.pem().into_bytes()),
+        ("tls.key".to_owned(), made.signing_key.serialize_pem().into_bytes()),
+    ]);
+    (Credentials::of_secret(&data), made.cert.der().to_vec())
+}
+
+/// Connects with TLS and offers protocols (ALPN); fails if the server has another certificate.
+async fn connect_offering(
+    address: SocketAddr,
+    host: &str,
+    certificate: &[u8],
+    protocols: &[&str],
+) -> io::Result<TlsStream<TcpStream>> {
+    let mut config = client_config(&[certificate]);
+    config.alpn_protocols = protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
+    let stream = TcpStream::connect(address).await.unwrap();
+    TlsConnector::from(Arc::new(config)).connect(host.to_owned().try_into().unwrap(), stream).await
+}
+
+async fn connect_tls(address: SocketAddr, host: &str, certificate: &[u8]) -> io::Result<TlsStream<TcpStream>> {
+    connect_offering(address, host, certificate, &[]).await
+}
+
+async fn get(mut stream: TlsStream<TcpStream>, host: &str) -> String {
+    stream.write_all(format!("GET / HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n").as_bytes()).await.unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
+}
+
+#[tokio::test]
+async fn hosts_have_their_certificates_and_get_new_ones() {
+    let bench = Bench::start().await;
+    let upstream = echo().await;
+    let (old, old_der) = certificate("shop.example");
+    let (new, new_der) = certificate("shop.example");
+    let serve = |credentials: Credentials| {
+        bench.serve(&[upstream], |ingress, objects| {
+            ingress["spec"]["tls"] = json!([{"hosts": ["*.example"], "secretName": "cert"}]);
+            objects.secrets.insert(("shop".into(), "cert".into()), credentials);
+        });
+    };
+    serve(old);
+    let first = connect_tls(bench.https, "shop.example", &old_der).await.unwrap();
+    serve(new);
+    connect_tls(bench.https, "shop.example", &new_der).await.expect("the certificate was not renewed");
+    assert!(connect_tls(bench.https, "shop.example", &old_der).await.is_err(), "the old certificate is still served");
+    assert!(connect_tls(bench.https, "other.test", &new_der).await.is_err(), "another host has the certificate");
+    let response = get(first, "shop.example").await;
+    assert!(response.contains("\nx-forwarded-proto: https\n"), "the old connection broke: {response}");
+}
+
+#[tokio::test]
+async fn clients_get_http2_if_they_offer_it() {
+    let bench = Bench::start().await;
+    let (credentials, trusted) = certificate("shop.example");
+    bench.serve(&[echo().await], |ingress, objects| {
+        ingress["spec"]["tls"] = json!([{"hosts": ["shop.example"], "secretName": "cert"}]);
+        objects.secrets.insert(("shop".into(), "cert".into()), credentials);
+    });
+    let stream = connect_offering(bench.https, "shop.example", &trusted, &["http/1.1", "h2"]).await.unwrap();
+    assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
+    let (mut sender, connection) =
+        hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
+    tokio::spawn(connection);
+    let request = Request::get("https://shop.example/a").header("cookie", "a=1").header("cookie", "b=2");
+    let response = sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.unwrap();
+    assert_eq!((response.version(), response.status().as_u16()), (Version::HTTP_2, 200));
+    let text = String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().into()).unwrap();
+    for line in ["HTTP/1.1 GET /a\n", "\nhost: shop.example\n", "\ncookie: a=1; b=2\n", "\nx-forwarded-proto: https\n"]
+    {
+        assert!(text.contains(line), "{line:?} is not in {text}");
+    }
+    let stream = connect_offering(bench.https, "shop.example", &trusted, &["http/1.1"]).await.unwrap();
+    assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
+    assert_response(&get(stream, "shop.example").await, 200, &[]);
+}
+
+#[tokio::test]
+async fn endpoints_are_spoken_to_with_tls_and_hear_the_host() {
+    // The proxy of this test checks the certificate, so a request gets through only with the right server name.
+    let (credentials, trusted) = certificate("h");
+    let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let mut config = config.with_cert_resolver(Arc::new(SingleCertAndKey::from(credentials.certificate.unwrap())));
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let bench = Bench::trusting(&[&trusted]).await;
+    for (protocol, alpn, line) in
+        [("HTTPS", "http/1.1", "HTTP/1.1 GET /a\n"), ("GRPCS", "h2", "HTTP/2.0 GET https://h/a\n")]
+    {
+        bench.serve(&[listener.local_addr().unwrap()], |ingress, _| annotate(ingress, "backend-protocol", protocol));
+        let endpoint = async {
+            let stream = acceptor.accept(listener.accept().await.unwrap().0).await.unwrap();
+            assert_eq!(stream.get_ref().1.alpn_protocol(), Some(alpn.as_bytes()));
+            tokio::spawn(echo_on(stream));
+        };
+        let (response, ()) = tokio::join!(bench.request("GET /a", &[]), endpoint);
+        assert_response(&response, 200, &[line]);
+    }
+}
+
+#[tokio::test]
+async fn an_https_listener_of_a_gateway_serves_its_hosts_with_its_certificate() {
+    let bench = Bench::start().await;
+    let (credentials, trusted) = certificate("shop.example");
+    bench.serve_route(&json!({"backendRefs": [{"name": "web", "port": 80}]}), &[echo().await], |objects| {
+        objects.secrets.insert(("shop".into(), "cert".into()), credentials);
+    });
+    let connect = async || connect_tls(bench.https, "shop.example", &trusted).await.unwrap();
+    assert_response(&get(connect().await, "shop.example").await, 200, &["\nx-forwarded-proto: https\n"]);
+    assert_response(&get(connect().await, "other.test").await, 404, &[]);
+}
