@@ -1,15 +1,14 @@
 //! Headers that a proxy removes, adds and reads (RFC 9110, section 7.6).
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 
-use http::header::{
-    CONNECTION, COOKIE, EXPECT, HOST, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE,
-};
+use http::header::{CONNECTION, COOKIE, HOST, TE, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Version};
 
-const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
+/// Options of `Connection` that remove no header: they name none, one that is handled anyway, or one that a message needs.
+const HARMLESS_OPTIONS: [&str; 5] = ["keep-alive", "close", "te", "content-length", "host"];
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
@@ -41,7 +40,7 @@ impl Client {
 ///
 /// # Errors
 /// If there is none, or more than one, which a backend might understand differently.
-pub(crate) fn host(request: &Parts) -> Result<String, &'static str> {
+pub(crate) fn host(request: &Parts) -> Result<Cow<'_, str>, &'static str> {
     let mut named = request.headers.get_all(HOST).iter();
     let header = named.next();
     if named.next().is_some() {
@@ -54,12 +53,13 @@ pub(crate) fn host(request: &Parts) -> Result<String, &'static str> {
         (None, None) if request.version == Version::HTTP_10 => "",
         (None, None) => return Err("the request has no Host header"),
     };
-    let host = match authority.rfind(':') {
+    let host = match authority.bytes().rposition(|byte| byte == b':') {
         // Colons within brackets belong to the address.
         Some(at) if !authority[at..].contains(']') => &authority[..at],
         _ => authority,
     };
-    Ok(host.trim_end_matches('.').to_ascii_lowercase())
+    let host = host.trim_end_matches('.');
+    Ok(if host.bytes().any(|byte| byte.is_ascii_uppercase()) { host.to_ascii_lowercase().into() } else { host.into() })
 }
 
 /// The protocol to which the client wants to switch.
@@ -71,17 +71,33 @@ pub(crate) fn upgrade(request: &Parts) -> Option<HeaderValue> {
 
 /// Removes headers that are about one connection.
 pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    if let Some(connection) = headers.remove(CONNECTION) {
-        let options = connection.to_str().unwrap_or_default().split(',');
-        for name in options.filter_map(|option| HeaderName::try_from(option.trim()).ok()) {
-            // The others are removed below, or are needed to find the end of a message.
-            if name != http::header::CONTENT_LENGTH && name != HOST && name != TE {
-                headers.remove(name);
-            }
+    remove_where(headers, is_hop_by_hop);
+}
+
+fn is_hop_by_hop(name: &str) -> bool {
+    matches!(
+        name,
+        "connection" | "keep-alive" | "proxy-connection" | "transfer-encoding" | "upgrade" | "proxy-authenticate"
+    )
+}
+
+/// Removes headers by their names, and with `Connection` those that it names.
+fn remove_where(headers: &mut HeaderMap, is_removed: impl Fn(&str) -> bool) {
+    // Most messages have one of these headers at most, and looking at all names is faster than a lookup for each.
+    while let Some(name) = headers.keys().find(|name| is_removed(name.as_str())).cloned() {
+        let mut named = Vec::new();
+        if name == CONNECTION {
+            let options =
+                headers.get_all(CONNECTION).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+            let is_harmless =
+                |option: &[u8]| HARMLESS_OPTIONS.iter().any(|one| option.eq_ignore_ascii_case(one.as_bytes()));
+            let options = options.map(<[u8]>::trim_ascii).filter(|option| !is_harmless(option));
+            named.extend(options.filter_map(|option| HeaderName::from_bytes(option).ok()));
         }
-    }
-    for name in [KEEP_ALIVE, PROXY_CONNECTION, TRANSFER_ENCODING, UPGRADE, PROXY_AUTHENTICATE] {
         headers.remove(name);
+        for name in named {
+            headers.remove(name);
+        }
     }
 }
 
@@ -91,14 +107,11 @@ pub(crate) fn prepare_request(request: &mut Parts, host: &HeaderValue, client: &
     let takes_trailers = headers.get(TE).is_some_and(|value| {
         value.to_str().is_ok_and(|value| value.split(',').any(|coding| coding.trim().eq_ignore_ascii_case("trailers")))
     });
-    remove_hop_by_hop(headers);
-    headers.remove(TE);
+    // Without `Expect` the body is sent at once, and the client gets its `100 Continue` from here.
+    remove_where(headers, |name| is_hop_by_hop(name) || matches!(name, "te" | "expect" | "proxy-authorization"));
     if takes_trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
-    // The body is sent at once, and the client gets its `100 Continue` from here.
-    headers.remove(EXPECT);
-    headers.remove(PROXY_AUTHORIZATION);
     if request.version == Version::HTTP_2 {
         join_cookies(headers);
     }
@@ -153,7 +166,9 @@ mod tests {
         let mut request = parts(
             Request::get("/")
                 .header("connection", "close, x-secret, x-real-ip")
+                .header("connection", "x-other")
                 .header("x-secret", "1")
+                .header("x-other", "1")
                 .header("x-forwarded-for", "203.0.113.9")
                 .header("te", "trailers, deflate")
                 .header("expect", "100-continue"),
