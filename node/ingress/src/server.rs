@@ -1,8 +1,12 @@
 //! Serves the connections of clients: TLS, HTTP, and the way of a request through the proxy.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::net::SocketAddr;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -22,6 +26,7 @@ use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
+use tokio::time::error::Elapsed;
 use tokio_rustls::TlsAcceptor;
 
 use crate::activity::Activity;
@@ -67,6 +72,8 @@ pub(crate) struct Server {
 pub(crate) fn http_config() -> auto::Builder<TokioExecutor> {
     let mut http = auto::Builder::new(TokioExecutor::new());
     http.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIME).max_buf_size(HEAD_MAX);
+    // Copying a part of a body behind the head costs less than the way of `writev` through the kernel's file layer.
+    http.http1().writev(false);
     http.http2()
         .timer(TokioTimer::new())
         .keep_alive_interval(HEAD_TIME)
@@ -107,12 +114,15 @@ impl Server {
         let client = Arc::new(Client::new(address, port.is_https, port.number));
         let served = async {
             let stream = TcpStream::from_std(stream)?;
-            stream.set_nodelay(true)?;
             if !port.is_https {
                 return self.serve_http(stream, client).await;
             }
-            let stream = tokio::time::timeout(HANDSHAKE_TIME, self.tls.accept(stream)).await??;
-            self.serve_http(stream, client).await
+            // Boxed, because connections without TLS would have its kilobytes, too.
+            Box::pin(async {
+                let stream = tokio::time::timeout(HANDSHAKE_TIME, self.tls.accept(stream)).await??;
+                self.serve_http(stream, client).await
+            })
+            .await
         };
         if let Err(error) = served.await {
             tracing::debug!(%error, client = %address, "connection to an Ingress ended");
@@ -127,11 +137,15 @@ impl Server {
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
+        let has_request = AtomicBool::new(false);
         let service = service_fn(|request| {
+            has_request.store(true, Ordering::Relaxed);
             let (server, client) = (Arc::clone(self), Arc::clone(&client));
             async move { Ok::<_, Infallible>(server.respond(&client, request).await) }
         });
-        self.http.serve_connection_with_upgrades(TokioIo::new(stream), service).await
+        let connection = pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
+        // The timeout of hyper begins only when it has seen the version of HTTP.
+        limit_until(HEAD_TIME, &has_request, connection).await?
     }
 
     /// Holds a request until its Service has a pod; `None` if that takes too long.
@@ -197,6 +211,22 @@ impl Server {
     }
 }
 
+/// Runs a future, which has a limit of time until it sets a flag.
+async fn limit_until<F: Future>(
+    limit: Duration,
+    flag: &AtomicBool,
+    mut future: Pin<&mut F>,
+) -> Result<F::Output, Elapsed> {
+    let beginning = poll_fn(|context| match future.as_mut().poll(context) {
+        Poll::Pending if flag.load(Ordering::Relaxed) => Poll::Ready(None),
+        polled => polled.map(Some),
+    });
+    match tokio::time::timeout(limit, beginning).await? {
+        Some(output) => Ok(output),
+        None => Ok(future.await),
+    }
+}
+
 /// A rule, and the path for its backend if it changes.
 type Forward = (Arc<Rule>, Option<PathAndQuery>);
 
@@ -229,4 +259,20 @@ fn own_response(answer: OwnResponse) -> Response<ResponseBody> {
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     }
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_has_a_limit_only_until_its_first_request() {
+        let (limit, has_request) = (Duration::from_millis(1), AtomicBool::new(false));
+        assert!(limit_until(limit, &has_request, pin!(std::future::pending::<()>())).await.is_err());
+        let served = async {
+            has_request.store(true, Ordering::Relaxed);
+            tokio::time::sleep(limit * 20).await;
+        };
+        assert_eq!(limit_until(limit, &has_request, pin!(served)).await, Ok(()));
+    }
 }

@@ -138,7 +138,8 @@ impl Upstreams {
     {
         let stream = TokioIo::new(stream);
         if !is_http2 {
-            let (sender, connection) = http1::handshake(stream).await?;
+            // As towards clients, `send` is cheaper than `writev`.
+            let (sender, connection) = http1::Builder::new().writev(false).handshake(stream).await?;
             // Its errors reach the request that it carries.
             tokio::spawn(async move { drop(connection.with_upgrades().await) });
             return Ok(Connection::Http1(sender));
