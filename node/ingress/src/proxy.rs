@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use rustls::ClientConfig;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio_rustls::TlsAcceptor;
 
@@ -20,6 +21,8 @@ use crate::upstream::{IDLE_CHECK, Upstreams};
 
 /// Connections of clients at one time. Further ones wait in the kernel.
 const CONNECTIONS_MAX: usize = 32_768;
+/// Connections that wait in the kernel.
+const BACKLOG: u32 = 4096;
 /// Connections that wait for their worker.
 const QUEUE_MAX: usize = 1024;
 /// Wait after an error of the system, such as too many open files.
@@ -51,6 +54,7 @@ impl Drop for Listener {
 /// A thread that serves connections.
 #[derive(Debug)]
 struct Worker {
+    runtime: Handle,
     connections: Arc<AtomicUsize>,
     queue: mpsc::Sender<(std::net::TcpStream, SocketAddr, Port)>,
 }
@@ -96,10 +100,18 @@ impl Proxy {
     /// # Errors
     /// If the address is taken, or not that of this machine.
     pub async fn listen(&self, address: SocketAddr, port: u16, is_https: bool) -> io::Result<Listener> {
-        let listener = TcpListener::bind(address).await?;
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        socket.set_reuseaddr(true)?;
+        // Accepted connections inherit it.
+        socket.set_nodelay(true)?;
+        socket.bind(address)?;
+        // On a worker's thread, its share of the clients needs no other thread to wake up.
+        let runtime = self.workers.first().map_or_else(Handle::current, |worker| worker.runtime.clone());
+        let _context = runtime.enter();
+        let listener = socket.listen(BACKLOG)?;
         let address = listener.local_addr()?;
         let port = Port { number: port, is_https };
-        let task = tokio::spawn(accept(listener, Arc::clone(&self.workers), port));
+        let task = runtime.spawn(accept(listener, Arc::clone(&self.workers), port));
         Ok(Listener { task, address })
     }
 }
@@ -137,6 +149,7 @@ impl Worker {
         let server = Arc::new(server);
         // Tasks of one thread never wait for another, which halves the cost of a request.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let handle = runtime.handle().clone();
         let serve = async move {
             let cleaner = Arc::clone(&server.upstreams);
             tokio::spawn(async move {
@@ -154,6 +167,6 @@ impl Worker {
             }
         };
         thread::Builder::new().name("ingress".to_owned()).spawn(move || runtime.block_on(serve))?;
-        Ok(Self { connections, queue })
+        Ok(Self { runtime: handle, connections, queue })
     }
 }
