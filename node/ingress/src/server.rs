@@ -1,10 +1,13 @@
 //! Serves the connections of clients: TLS, HTTP, and the way of a request through the proxy.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -23,11 +26,13 @@ use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
+use tokio::time::error::Elapsed;
 use tokio_rustls::TlsAcceptor;
 
 use crate::activity::Activity;
 use crate::body::{ActiveRequest, ResponseBody};
 use crate::credentials;
+use crate::deadline::Deadline;
 use crate::decision::{Decision, OwnResponse, cors_headers, decide};
 use crate::forward::Forwarding;
 use crate::headers::{self, Client};
@@ -67,6 +72,8 @@ pub(crate) struct Server {
 pub(crate) fn http_config() -> auto::Builder<TokioExecutor> {
     let mut http = auto::Builder::new(TokioExecutor::new());
     http.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIME).max_buf_size(HEAD_MAX);
+    // Copying a part of a body behind the head costs less than the way of `writev` through the kernel's file layer.
+    http.http1().writev(false);
     http.http2()
         .timer(TokioTimer::new())
         .keep_alive_interval(HEAD_TIME)
@@ -107,12 +114,15 @@ impl Server {
         let client = Arc::new(Client::new(address, port.is_https, port.number));
         let served = async {
             let stream = TcpStream::from_std(stream)?;
-            stream.set_nodelay(true)?;
             if !port.is_https {
                 return self.serve_http(stream, client).await;
             }
-            let stream = tokio::time::timeout(HANDSHAKE_TIME, self.tls.accept(stream)).await??;
-            self.serve_http(stream, client).await
+            // Boxed, because connections without TLS would have its kilobytes, too.
+            Box::pin(async {
+                let stream = tokio::time::timeout(HANDSHAKE_TIME, self.tls.accept(stream)).await??;
+                self.serve_http(stream, client).await
+            })
+            .await
         };
         if let Err(error) = served.await {
             tracing::debug!(%error, client = %address, "connection to an Ingress ended");
@@ -127,11 +137,15 @@ impl Server {
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
+        let has_request = AtomicBool::new(false);
         let service = service_fn(|request| {
+            has_request.store(true, Ordering::Relaxed);
             let (server, client) = (Arc::clone(self), Arc::clone(&client));
             async move { Ok::<_, Infallible>(server.respond(&client, request).await) }
         });
-        self.http.serve_connection_with_upgrades(TokioIo::new(stream), service).await
+        let connection = pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
+        // The timeout of hyper begins only when it has seen the version of HTTP.
+        limit_until(HEAD_TIME, &has_request, connection).await?
     }
 
     /// Holds a request until its Service has a pod; `None` if that takes too long.
@@ -141,6 +155,7 @@ impl Server {
         request: &Parts,
         host: &str,
         client: &Client,
+        deadline: Deadline,
     ) -> Option<Forward> {
         let _waiting = self.activity.wait(service)?;
         let mut changes = self.changes.clone();
@@ -155,7 +170,7 @@ impl Server {
                 changes.changed().await.ok()?;
             }
         };
-        tokio::time::timeout(START_TIME, pods).await.ok().flatten()
+        tokio::time::timeout_at(deadline.end_of(Instant::now(), START_TIME).into(), pods).await.ok().flatten()
     }
 
     async fn respond(&self, client: &Client, request: Request<Incoming>) -> Response<ResponseBody> {
@@ -169,29 +184,46 @@ impl Server {
             Decision::Answer(answer) => return own_response(answer),
             Decision::Forward { rule, path } => (rule, path),
         };
+        let begin = Instant::now();
+        let deadline = Deadline::default().within(begin, rule.request_timeout);
         if let Some(challenge) = missing_credentials(&rule, parts.headers.get(AUTHORIZATION)).await {
             return own_response(OwnResponse::unauthorized(&rule, &challenge));
         }
         let awake = match rule.sleeping_service() {
-            Some(service) => self.wait_for_pods(service, &parts, &host, client).await,
+            Some(service) => Box::pin(self.wait_for_pods(service, &parts, &host, client, deadline)).await,
             None => None,
         };
+        if deadline.has_passed() {
+            let answer = OwnResponse::new(StatusCode::GATEWAY_TIMEOUT, "no pod has started in time\n");
+            return own_response(OwnResponse { rule: Some(rule), ..answer });
+        }
         let (rule, path) = awake.unwrap_or((rule, path));
         rule.on_demand().for_each(|backend| self.activity.serve(&backend.service));
         let cors = rule.cors.as_ref().and_then(|cors| cors_headers(cors, &parts.headers));
-        let forwarding = Forwarding { rule: &rule, upstreams: &self.upstreams, client };
-        let active = ActiveRequest::new(Arc::clone(&rule));
-        // Pinned where it is made: moving it would copy kilobytes for each request.
-        let forwarded = pin!(forwarding.run(parts, body, path, active));
-        let outcome = match rule.request_timeout {
-            None => forwarded.await,
-            Some(timeout) => tokio::time::timeout(timeout, forwarded).await.unwrap_or_else(|_| {
-                Err((StatusCode::GATEWAY_TIMEOUT, "the backend did not answer in time\n".to_owned()))
-            }),
-        };
+        let forwarding = Forwarding { rule: &rule, upstreams: &self.upstreams, client, deadline };
+        let active = ActiveRequest::new(Arc::clone(&rule), begin);
+        let outcome = forwarding.run(parts, body, path, active).await;
         let mut response = outcome.unwrap_or_else(|(status, text)| own_response(OwnResponse::new(status, text)));
-        cors.into_iter().for_each(|cors| response.headers_mut().extend(cors));
+        if let Some(cors) = cors {
+            response.headers_mut().extend(cors);
+        }
         response
+    }
+}
+
+/// Runs a future, which has a limit of time until it sets a flag.
+async fn limit_until<F: Future>(
+    limit: Duration,
+    flag: &AtomicBool,
+    mut future: Pin<&mut F>,
+) -> Result<F::Output, Elapsed> {
+    let beginning = poll_fn(|context| match future.as_mut().poll(context) {
+        Poll::Pending if flag.load(Ordering::Relaxed) => Poll::Ready(None),
+        polled => polled.map(Some),
+    });
+    match tokio::time::timeout(limit, beginning).await? {
+        Some(output) => Ok(output),
+        None => Ok(future.await),
     }
 }
 
@@ -216,7 +248,7 @@ async fn missing_credentials(rule: &Arc<Rule>, authorization: Option<&HeaderValu
 fn own_response(answer: OwnResponse) -> Response<ResponseBody> {
     let OwnResponse { status, headers, text, rule } = answer;
     if let Some(rule) = rule {
-        let mut request = ActiveRequest::new(rule);
+        let mut request = ActiveRequest::new(rule, Instant::now());
         request.status = status;
     }
     let has_text = !text.is_empty();
@@ -227,4 +259,20 @@ fn own_response(answer: OwnResponse) -> Response<ResponseBody> {
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     }
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_has_a_limit_only_until_its_first_request() {
+        let (limit, has_request) = (Duration::from_millis(1), AtomicBool::new(false));
+        assert!(limit_until(limit, &has_request, pin!(std::future::pending::<()>())).await.is_err());
+        let served = async {
+            has_request.store(true, Ordering::Relaxed);
+            tokio::time::sleep(limit * 20).await;
+        };
+        assert_eq!(limit_until(limit, &has_request, pin!(served)).await, Ok(()));
+    }
 }
