@@ -1,11 +1,11 @@
 //! Reads of one user while another sends as much as the server can take.
 
-use std::io::{Read, Write};
-use std::os::unix::net::UnixStream;
-use std::sync::Arc;
+use std::cell::Cell;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use http::{HeaderValue, Method};
+use tokio::sync::oneshot;
 
 use super::load::{Outcome, drive, send};
 use super::progress;
@@ -15,6 +15,8 @@ use super::workload::Workload;
 
 /// Connections of the flooding user.
 const CONNECTIONS: usize = 100;
+/// Time in which they are opened.
+const WARM_UP: Duration = Duration::from_secs(1);
 /// A list that nodes may read.
 const SERVICES: &str = "/api/v1/services";
 
@@ -29,40 +31,63 @@ pub(crate) async fn measure(
     let reads = workload.reads / 4;
     let alone = read_quietly(target, reads).await?;
     table.times(&format!("{server}read of a quiet user"), &alone.times, "");
-    let target = Arc::new(target.clone());
-    let mut flood = tokio::task::JoinSet::new();
-    for _ in 0..CONNECTIONS {
-        let target = Arc::clone(&target);
-        flood.spawn(async move {
-            let mut connection = target.connect_http1().await?;
-            // Until the task is aborted, or a request fails.
-            while send(&mut connection, get("busy")?).await.is_ok() {}
-            anyhow::Ok(())
-        });
+    for (clients, label, goal) in [
+        (
+            Clients::Elsewhere,
+            format!("the same while another user floods over {CONNECTIONS} connections"),
+            "p99 + 20 %",
+        ),
+        (Clients::Beside, "… if that user's clients take the server's processors, too".to_owned(), ""),
+    ] {
+        let (stop, stopped) = oneshot::channel();
+        let flooded = target.clone();
+        let flooding = tokio::task::spawn_blocking(move || flood(&flooded, clients, stopped));
+        tokio::time::sleep(WARM_UP).await;
+        let quiet = read_quietly(target, reads).await?;
+        drop(stop);
+        let (requests, took) = flooding.await??;
+        table.times(&format!("{server}{label}"), &quiet.times, if server.is_empty() { goal } else { "" });
+        table.rate(&format!("{server}- reads of the flood"), requests, took, "");
     }
-    let flooded = read_quietly(&target, reads).await?;
-    let echoes = tokio::task::spawn_blocking(move || echo(reads)).await??;
-    flood.shutdown().await;
-    let label = format!("{server}the same while another user floods over {CONNECTIONS} connections");
-    table.times(&label, &flooded.times, "");
-    table.times(&format!("{server}… one byte to an idle thread and back, meanwhile"), &echoes, "");
     Ok(())
 }
 
-/// Times of a byte to another thread and back: what the busy processors alone delay, whatever the server does.
-fn echo(times: usize) -> anyhow::Result<Vec<Duration>> {
-    let (mut near, mut far) = UnixStream::pair()?;
-    std::thread::spawn(move || {
-        let mut byte = [0];
-        while far.read_exact(&mut byte).and_then(|()| far.write_all(&byte)).is_ok() {}
-    });
-    let exchange = |_| {
-        let started = Instant::now();
-        near.write_all(&[1])?;
-        near.read_exact(&mut [0])?;
-        Ok(started.elapsed())
+/// The place of the flooding clients.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Clients {
+    /// As if on another machine: they run only on a processor that nobody else wants.
+    Elsewhere,
+    /// They push the server's threads off their processors, for milliseconds at a time.
+    Beside,
+}
+
+/// Sends requests on a thread of its own until it is stopped. Returns their number and the time.
+fn flood(target: &Target, clients: Clients, stopped: oneshot::Receiver<()>) -> anyhow::Result<(usize, Duration)> {
+    let run = || {
+        if clients == Clients::Elsewhere {
+            let thread = nix::unistd::gettid().to_string();
+            anyhow::ensure!(
+                Command::new("chrt").args(["--idle", "--pid", "0", &thread]).status()?.success(),
+                "chrt failed"
+            );
+        }
+        let (answered, started) = (Cell::new(0), Instant::now());
+        let client = async |_| -> anyhow::Result<()> {
+            let mut connection = target.connect_http1().await?;
+            loop {
+                send(&mut connection, get("busy")?).await?;
+                answered.set(answered.get() + 1);
+            }
+        };
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+            tokio::select! {
+                failed = futures::future::try_join_all((0..CONNECTIONS).map(client)) => failed.map(drop),
+                _ = stopped => Ok(()),
+            }
+        })?;
+        Ok((answered.get(), started.elapsed()))
     };
-    (0..times).map(exchange).collect()
+    std::thread::scope(|scope| scope.spawn(run).join()).map_err(|_| anyhow::anyhow!("the flood panicked"))?
 }
 
 /// Reads on a thread of its own: the clients of the flood must not delay the quiet one before the server does.
