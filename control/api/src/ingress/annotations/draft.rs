@@ -231,7 +231,11 @@ impl Draft {
             "service.serversscheme" => {
                 Outcome::store(&mut self.annotations.protocol, protocol(value).map(Some), "must be http, https or h2c")
             }
-            "service.sticky.cookie" => Outcome::store(&mut self.affinity, boolean(value), A_BOOLEAN),
+            "service.sticky.cookie" => {
+                // Traefik has no setting that keeps a client with a pod which refuses it.
+                cookie.change_on_failure = true;
+                Outcome::store(&mut self.affinity, boolean(value), A_BOOLEAN)
+            }
             "service.sticky.cookie.name" => Outcome::store(&mut cookie.name, token(value), A_TOKEN),
             "service.sticky.cookie.secure" => Outcome::store(&mut cookie.secure, boolean(value), A_BOOLEAN),
             "service.sticky.cookie.samesite" => Outcome::store(&mut cookie.same_site, token(value).map(Some), A_TOKEN),
