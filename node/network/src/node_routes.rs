@@ -3,7 +3,7 @@
 //!
 //! The kernel is the only record of these routes: they are those that have an address of this node as source and lead
 //! over a gateway. The MAC address and the VXLAN network identifier of a node's tunnel endpoint are derived from its
-//! own address among its pods, so nodes need no other information about each other.
+//! own address in its first range of pods, so nodes need no other information about each other.
 
 use std::net::IpAddr;
 
@@ -53,7 +53,7 @@ struct TunnelEndpoint {
 }
 
 impl TunnelEndpoint {
-    /// Returns the endpoint of the node that has this address among its pods.
+    /// Returns the endpoint of the node that has this address in its first range of pods.
     fn of(node: IpAddr) -> Self {
         let bytes = match node {
             IpAddr::V4(node) => node.octets().to_vec(),
@@ -118,7 +118,10 @@ async fn prepare_route(
         Reachability::OnLink(under) | Reachability::ViaRouter(under) => {
             let endpoint_address = nth(range.0, range.1, 1);
             let link = ensure_tunnel(handle, config, machine, under).await?;
-            add_tunnel_peer(handle, link, endpoint_address, machine).await?;
+            // A node has one endpoint for both families.
+            let first = node.ranges.first().unwrap_or(&range);
+            let endpoint = TunnelEndpoint::of(nth(first.0, first.1, 1));
+            add_tunnel_peer(handle, link, endpoint_address, endpoint, machine).await?;
             Ok(Some(PodRoute { range, gateway: endpoint_address, link }))
         }
     }
@@ -186,9 +189,14 @@ async fn ensure_tunnel(
 }
 
 /// Adds the neighbour and forwarding entries that lead from a node's tunnel endpoint to its machine.
-async fn add_tunnel_peer(handle: &Handle, link: u32, node: IpAddr, machine: IpAddr) -> Result<(), NetworkError> {
+async fn add_tunnel_peer(
+    handle: &Handle,
+    link: u32,
+    node: IpAddr,
+    endpoint: TunnelEndpoint,
+    machine: IpAddr,
+) -> Result<(), NetworkError> {
     let attempt = format!("set up the tunnel to node {machine}");
-    let endpoint = TunnelEndpoint::of(node);
     let neighbours = handle.neighbours();
     let added = neighbours.add(link, node).link_layer_address(&endpoint.mac).replace().execute().await;
     added.map_err(NetworkError::netlink(&attempt))?;
@@ -212,11 +220,14 @@ async fn delete_route(
         _ => Ok(()),
     };
     ignore_missing(handle.route().del(message(route, node_addresses)?).execute().await)?;
-    if Some(route.link) == tunnel {
-        let neighbours = handle.neighbours();
-        let mut forwarding_entry =
-            neighbours.add_bridge(route.link, &TunnelEndpoint::of(route.gateway).mac).flags(NeighbourFlags::Own);
+    let neighbours = handle.neighbours();
+    // The forwarding entry goes with the node's first range, even if only the second one took the tunnel.
+    if let Some(tunnel) = tunnel {
+        let endpoint = TunnelEndpoint::of(nth(route.range.0, route.range.1, 1));
+        let mut forwarding_entry = neighbours.add_bridge(tunnel, &endpoint.mac).flags(NeighbourFlags::Own);
         ignore_missing(neighbours.del(forwarding_entry.message_mut().clone()).execute().await)?;
+    }
+    if Some(route.link) == tunnel {
         ignore_missing(
             neighbours.del(neighbours.add(route.link, route.gateway).message_mut().clone()).execute().await,
         )?;
