@@ -10,6 +10,7 @@
 pub(crate) mod process_setup;
 pub(crate) mod private_files;
 pub(crate) mod addresses;
+pub(crate) mod network_settings;
 pub(crate) mod launch;
 mod local_nodes;
 pub(crate) mod parent_pipe;

@@ -45,8 +45,8 @@ pub(crate) struct Instance {
     /// Privileges of the first `up`. Every later `up` and `down` must have the same.
     #[serde(default = "root")]
     pub(crate) privileges: Privileges,
-    /// Address ranges of the cluster that this machine has joined. For a cluster that began here they follow from the
-    /// slot.
+    /// Address ranges of the cluster that this machine has joined, or of its configuration. Otherwise they follow from
+    /// the slot.
     #[serde(default)]
     joined: Option<Ranges>,
     /// Data directory.

@@ -16,12 +16,13 @@ use serde::Deserialize;
 use server::AuthenticationConfig;
 use server::audit::AuditConfig;
 
-use super::addresses::{JoinTarget, LISTEN, with_port};
+use super::addresses::{JoinTarget, LISTEN, Ranges, with_port};
 use super::audit::AuditSettings;
 use super::cri::CriSettings;
 use super::dashboard::DashboardSettings;
 use super::local_nodes::LocalNode;
 use super::member_join;
+use super::network_settings::NetworkSettings;
 use super::registry::RegistrySettings;
 use super::remote_runtime::RemoteRuntimeSettings;
 
@@ -39,6 +40,7 @@ struct ConfigFile {
     listen: Option<SocketAddr>,
     kubeconfig: Option<PathBuf>,
     node_name: Option<String>,
+    network: Option<NetworkSettings>,
     /// Same names as in the configuration of the kubelet.
     static_pod_path: Option<PathBuf>,
     #[serde(rename = "staticPodURL")]
@@ -89,6 +91,8 @@ pub(crate) struct Settings {
     pub(crate) kubeconfig: Option<PathBuf>,
     pub(crate) node_name: String,
     pub(crate) ephemeral: bool,
+    /// Ranges of a new cluster, if not those of the instance's slot.
+    pub(crate) ranges: Option<Ranges>,
     /// Number of nodes on this machine.
     pub(crate) nodes: u8,
     /// Network of this node, if there are several on this machine.
@@ -222,6 +226,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
             None => host_name()?,
         },
         ephemeral: flags.ephemeral,
+        ranges: ranges(file)?,
         nodes: flags.nodes,
         local_node: None,
         static_pod_path: file.and_then(|file| file.static_pod_path.clone()),
@@ -274,6 +279,10 @@ fn authentication(file: Option<&ConfigFile>) -> anyhow::Result<AuthenticationCon
     let authentication = file.map(|file| file.authentication.clone()).unwrap_or_default();
     authentication.validate().map_err(|why| anyhow::anyhow!("authentication.{why}"))?;
     Ok(authentication)
+}
+
+fn ranges(file: Option<&ConfigFile>) -> anyhow::Result<Option<Ranges>> {
+    file.and_then(|file| file.network.as_ref()).map(NetworkSettings::resolve).transpose().context("network")
 }
 
 fn ingress(file: Option<&ConfigFile>, privileges: Privileges) -> anyhow::Result<IngressSettings> {

@@ -136,6 +136,7 @@ impl Cluster {
 
     /// Starts the server. Returns its address, and the credentials of the node beside it, if there is to be one.
     async fn run_server(&mut self, settings: &Settings) -> anyhow::Result<(SocketAddr, Option<NodeCredentials>)> {
+        super::network_settings::apply(settings, &mut self.instance).context("network")?;
         let (server, report) = Self::server(settings, &self.instance).await?;
         register_with_janitor(&mut self.janitor, &server).await?;
         self.server = Some(server);
