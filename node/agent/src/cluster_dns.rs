@@ -115,6 +115,11 @@ impl NodeDns {
         self.0.changes.send_replace(());
     }
 
+    /// The domain of the cluster.
+    pub(crate) fn domain(&self) -> &str {
+        &self.0.cluster_dns.domain
+    }
+
     fn known(&self) -> MutexGuard<'_, KnownServices> {
         self.0.known.lock().unwrap_or_else(PoisonError::into_inner)
     }

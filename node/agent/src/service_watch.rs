@@ -19,10 +19,11 @@ use tokio::sync::watch;
 
 use crate::cluster_dns::{NamedObject, NodeDns};
 use crate::contract::PodNetworking;
-use crate::events::EventRecorder;
+use crate::events::{EventRecorder, NewEvent};
 use crate::services::health::HealthServers;
 use crate::services::host_ports::HostPorts;
 use crate::services::object_cache::{ObjectCache, ServiceObject, key};
+use crate::services::sync_metrics::SyncMetrics;
 use crate::services::{API_SERVICE, LocalNode, ObjectKey, ServiceTable};
 use crate::{node_watch, services};
 
@@ -111,8 +112,8 @@ impl ServiceWatch {
             &mut caches.ranges
         });
         let nodes = node_watch::watch(seam.clone(), client.clone(), Arc::clone(&network), node.clone(), self.clone());
-        let table = ServiceTable::default();
-        let writer = TableWriter { watch: self.clone(), node, api, events: events.clone(), table };
+        let (table, warnings) = Default::default();
+        let writer = TableWriter { watch: self.clone(), node, api, events: events.clone(), table, warnings };
         vec![
             seam.spawn("watch nodes", nodes),
             seam.spawn("watch services", services),
@@ -251,6 +252,8 @@ struct TableWriter {
     api: Option<SocketAddr>,
     events: EventRecorder,
     table: ServiceTable,
+    /// Present problems of Services. Each is recorded once.
+    warnings: BTreeSet<NewEvent>,
 }
 
 impl TableWriter {
@@ -266,7 +269,10 @@ impl TableWriter {
             let (service, slices) = (services.get(&key), slices.of_service(&key));
             self.table.update(key, service, &slices, &node);
         }
-        let mut ports = self.table.ports();
+        let (mut ports, mut warnings) = self.table.ports();
+        warnings.extend(self.watch.dns().into_iter().flat_map(|dns| self.table.alias_loops(dns.domain())));
+        warnings.difference(&self.warnings).for_each(|warning| self.events.record(warning.clone()));
+        self.warnings = warnings;
         *on_demand = self.table.on_demand();
         let api_service = services.get(&(API_SERVICE.0.to_owned(), API_SERVICE.1.to_owned()));
         let relayed = services::relay_api(&mut ports, api_service, self.api);
@@ -280,6 +286,7 @@ impl TableWriter {
         let mut version = self.watch.version.subscribe();
         let waiting = network.waiting_ports();
         let mut health = HealthServers::new(seam.clone(), self.events.clone());
+        let syncs = SyncMetrics::of_services(seam.metrics());
         loop {
             // Without a change, the network restores what other programs have removed.
             match seam.timeout(REPAIR_INTERVAL, version.changed()).await {
@@ -290,17 +297,20 @@ impl TableWriter {
                 Err(_) => {}
             }
             version.borrow_and_update();
+            let started = seam.moment();
             let Some(services) = self.update() else { continue };
             if let Some(file) = &self.watch.endpoints_file {
                 self.table.write_endpoints(&seam, file).await;
             }
-            if let Err(error) = network.set_services(&services).await {
+            let result = network.set_services(&services).await;
+            syncs.count(&seam, started, result.is_ok());
+            if let Err(error) = result {
                 tracing::warn!(%error, "cannot apply the table of Services; retrying");
                 seam.sleep(RETRY).await;
                 version.mark_changed();
                 continue;
             }
-            health.apply(&self.table.health_checks()).await;
+            health.apply(&self.table.health_checks());
         }
     }
 }

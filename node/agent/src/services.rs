@@ -1,12 +1,14 @@
 //! Services and `EndpointSlices` as the table by which the pod network balances connections. Pure, except for
 //! the servers of health checks.
 
+pub(crate) mod aliases;
 mod endpoints;
 mod endpoints_file;
 pub(crate) mod health;
 pub(crate) mod host_ports;
 pub(crate) mod object_cache;
 mod served;
+pub(crate) mod sync_metrics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -19,6 +21,7 @@ use network::contract::{PortAddress, Protocol, ServicePort};
 
 pub(crate) use self::endpoints::{LocalNode, PortEndpoints};
 pub(crate) use self::served::{HealthCheck, ServedService};
+use crate::events::{EventType, NewEvent};
 
 /// Namespace and name of the Service of the API.
 pub(crate) const API_SERVICE: (&str, &str) = ("default", "kubernetes");
@@ -45,11 +48,30 @@ impl ServiceTable {
         }
     }
 
-    /// The ports of all Services, sorted.
-    pub(crate) fn ports(&self) -> Vec<ServicePort> {
-        let mut ports: Vec<ServicePort> = self.0.values().flat_map(|service| service.ports.iter().cloned()).collect();
-        ports.sort_unstable();
-        ports
+    /// The ports of all Services, sorted, and warnings about those that are left out because another Service has them.
+    pub(crate) fn ports(&self) -> (Vec<ServicePort>, BTreeSet<NewEvent>) {
+        let mut claims = Vec::new();
+        for (key, service) in &self.0 {
+            claims.extend(service.ports.iter().map(|port| (port, key, service)));
+        }
+        // Endpoints have no say, or the port would change hands while pods come and go.
+        claims.sort_unstable_by(|(a, a_key, a_service), (b, b_key, b_service)| {
+            let by_rank = || (a_service.rank(a), a_key).cmp(&(b_service.rank(b), b_key));
+            a.port_address().cmp(&b.port_address()).then_with(by_rank)
+        });
+        let mut conflicts = BTreeSet::new();
+        claims.dedup_by(|(port, key, service), (first, (namespace, name), _)| {
+            let is_taken = port.port_address() == first.port_address();
+            if is_taken {
+                let message = format!(
+                    "Port {} is not open for this Service: the Service {namespace}/{name} has it. Choose another address or port.",
+                    host_ports::describe(port)
+                );
+                conflicts.insert(warning(key, &service.uid, "PortConflict", message));
+            }
+            is_taken
+        });
+        (claims.into_iter().map(|(port, ..)| port.clone()).collect(), conflicts)
     }
 
     /// The Services whose clients start pods, by their ports.
@@ -65,9 +87,31 @@ impl ServiceTable {
         all.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Health checks of load balancers.
-    pub(crate) fn health_checks(&self) -> BTreeMap<ObjectKey, HealthCheck> {
-        self.0.iter().filter_map(|(key, service)| Some((key.clone(), service.health?))).collect()
+    /// Health checks of load balancers, each with the uid of its Service.
+    pub(crate) fn health_checks(&self) -> BTreeMap<ObjectKey, (HealthCheck, &str)> {
+        self.0.iter().filter_map(|(key, service)| Some((key.clone(), (service.health?, &*service.uid)))).collect()
+    }
+
+    /// Warnings about Services whose aliases do not end. `domain` is that of the cluster.
+    pub(crate) fn alias_loops<'a>(&'a self, domain: &'a str) -> impl Iterator<Item = NewEvent> {
+        let alias_of = |key: &ObjectKey| self.0.get(key)?.external_name.as_deref();
+        self.0.iter().filter(|(_, service)| service.external_name.is_some()).filter_map(move |(key, service)| {
+            Some(warning(key, &service.uid, "ExternalNameLoop", aliases::endless(key, domain, alias_of)?))
+        })
+    }
+}
+
+/// A warning about a Service.
+fn warning((namespace, name): &ObjectKey, uid: &str, reason: &'static str, message: String) -> NewEvent {
+    NewEvent {
+        namespace: namespace.clone(),
+        kind: "Service",
+        name: name.clone(),
+        uid: uid.to_owned(),
+        field_path: None,
+        event_type: EventType::Warning,
+        reason: reason.into(),
+        message,
     }
 }
 

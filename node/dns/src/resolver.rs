@@ -19,7 +19,7 @@ use crate::name::Name;
 use crate::upstream::{Penalties, Upstreams};
 
 /// Most aliases that are followed for one question.
-const ALIASES_MAX: usize = 8;
+pub const ALIASES_MAX: usize = 8;
 /// Seconds for which clients remember an alias of the cluster.
 const ALIAS_TTL: u32 = 5;
 /// Most questions that wait for other servers.

@@ -18,8 +18,8 @@ use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
-use super::{HealthCheck, ObjectKey};
-use crate::events::{EventRecorder, EventType, NewEvent};
+use super::{HealthCheck, ObjectKey, warning};
+use crate::events::EventRecorder;
 
 /// Most connections of one server. Load balancers send a request every few seconds.
 const CONNECTIONS_MAX: usize = 64;
@@ -27,6 +27,8 @@ const CONNECTIONS_MAX: usize = 64;
 const REQUEST_MAX: Duration = Duration::from_secs(5);
 /// Wait after a failed accept (no free descriptors) before the next.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// Wait before a port is tried again on which the server cannot listen.
+const LISTEN_RETRY: Duration = Duration::from_secs(1);
 
 /// The running servers, by Service.
 #[derive(Debug)]
@@ -41,13 +43,12 @@ pub(crate) struct HealthServers {
 struct HealthServer {
     port: u16,
     endpoints: Arc<AtomicUsize>,
-    /// `None` if the port cannot be used.
-    task: Option<Task>,
+    task: Task,
 }
 
 impl Drop for HealthServer {
     fn drop(&mut self) {
-        self.task.iter().for_each(Task::abort);
+        self.task.abort();
     }
 }
 
@@ -56,40 +57,39 @@ impl HealthServers {
         Self { seam, events, servers: BTreeMap::new() }
     }
 
-    /// Starts and ends servers, so that exactly these checks are answered.
-    pub(crate) async fn apply(&mut self, checks: &BTreeMap<ObjectKey, HealthCheck>) {
-        self.servers.retain(|service, server| checks.get(service).is_some_and(|check| check.port == server.port));
-        for (service, check) in checks {
-            if let Some(server) = self.servers.get(service) {
-                server.endpoints.store(check.endpoints, Ordering::Relaxed);
-                continue;
+    /// Starts and ends servers, so that exactly these checks are answered. Each comes with the uid of its Service.
+    pub(crate) fn apply(&mut self, checks: &BTreeMap<ObjectKey, (HealthCheck, &str)>) {
+        self.servers.retain(|service, server| checks.get(service).is_some_and(|(check, _)| check.port == server.port));
+        for (service, (check, uid)) in checks {
+            match self.servers.get(service) {
+                Some(server) => server.endpoints.store(check.endpoints, Ordering::Relaxed),
+                None => drop(self.servers.insert(service.clone(), self.start(service.clone(), uid, *check))),
             }
-            let endpoints = Arc::new(AtomicUsize::new(check.endpoints));
-            let task = match listen(check.port).await {
-                Ok(listener) => {
-                    let serve = serve(self.seam.clone(), listener, service.clone(), Arc::clone(&endpoints));
-                    Some(self.seam.spawn("health check of a service", serve))
-                }
-                Err(error) => {
-                    self.record_failure(service, check.port, &error);
-                    None
-                }
-            };
-            self.servers.insert(service.clone(), HealthServer { port: check.port, endpoints, task });
         }
     }
 
-    fn record_failure(&self, (namespace, name): &ObjectKey, port: u16, error: &io::Error) {
-        self.events.record(NewEvent {
-            namespace: namespace.clone(),
-            kind: "Service",
-            name: name.clone(),
-            uid: String::new(),
-            field_path: None,
-            event_type: EventType::Warning,
-            reason: "FailedToStartServiceHealthcheck".into(),
-            message: format!("This node cannot serve the health check on port {port}: {error}"),
+    /// Starts a server, which waits for its port as long as the Service needs it.
+    fn start(&self, service: ObjectKey, uid: &str, HealthCheck { port, endpoints }: HealthCheck) -> HealthServer {
+        let endpoints = Arc::new(AtomicUsize::new(endpoints));
+        let (seam, events, uid, count) =
+            (self.seam.clone(), self.events.clone(), uid.to_owned(), Arc::clone(&endpoints));
+        let task = self.seam.spawn("health check of a service", async move {
+            let mut is_reported = false;
+            loop {
+                match listen(port).await {
+                    Ok(listener) => return serve(seam, listener, service, count).await,
+                    Err(error) if !std::mem::replace(&mut is_reported, true) => {
+                        let message = format!(
+                            "This node cannot serve the health check on port {port}: {error}. It does once the port is free."
+                        );
+                        events.record(warning(&service, &uid, "FailedToStartServiceHealthcheck", message));
+                    }
+                    Err(_) => {}
+                }
+                seam.sleep(LISTEN_RETRY).await;
+            }
         });
+        HealthServer { port, endpoints, task }
     }
 }
 

@@ -86,7 +86,8 @@ impl HostPorts {
     }
 }
 
-fn describe(port: &ServicePort) -> String {
+/// Address, number and protocol of a port.
+pub(super) fn describe(port: &ServicePort) -> String {
     let protocol = match port.protocol {
         Protocol::Tcp => "TCP",
         Protocol::Udp => "UDP",

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::{Service, ServicePort as Port, ServiceSpec};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use network::contract::{ExternalPolicy, Protocol, ServicePort};
 
+use super::aliases;
 use super::endpoints::{LocalNode, PortEndpoints};
 use super::parse_range;
 
@@ -22,6 +23,13 @@ const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ran
 /// The node's part in one Service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ServedService {
+    pub uid: String,
+    /// Time of its creation, in seconds since 1970.
+    pub created: i64,
+    /// The name for which it is an alias.
+    pub external_name: Option<String>,
+    /// Addresses that it has only by `externalIPs`.
+    pub external_ips: Vec<IpAddr>,
     /// Its ports, on each of its addresses and on the node.
     pub ports: Vec<ServicePort>,
     pub health: Option<HealthCheck>,
@@ -48,16 +56,22 @@ enum AddressKind {
 
 impl ServedService {
     pub(crate) fn new(service: &Service, slices: &[&EndpointSlice], node: &LocalNode) -> Self {
-        let Some(spec) = service.spec.as_ref().filter(|spec| spec.type_.as_deref() != Some("ExternalName")) else {
-            return Self::default();
+        let mut served = Self {
+            uid: service.metadata.uid.clone().unwrap_or_default(),
+            created: service.metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second()),
+            external_name: aliases::external_name(service).map(str::to_owned),
+            ..Self::default()
         };
+        let Some(spec) = service.spec.as_ref().filter(|_| served.external_name.is_none()) else { return served };
         let balancer = load_balancer_addresses(service);
         let addresses = addresses(spec, &balancer);
         let annotations = service.metadata.annotations.as_ref();
         let is_announced = annotations.and_then(|all| all.get(ANNOUNCED_BY)).is_some_and(|name| *name == node.name);
         let sources = source_ranges(service, spec);
         let is_on_demand = scale_from_zero::is_on_demand(service.metadata.labels.as_ref());
-        let mut served = Self { announced: if is_announced { balancer } else { Vec::new() }, ..Self::default() };
+        served.announced = if is_announced { balancer } else { Vec::new() };
+        let external_ips = addresses.iter().filter(|(_, kind)| *kind == AddressKind::External);
+        served.external_ips = external_ips.map(|(address, _)| *address).collect();
         let mut local = BTreeSet::new();
         for port in spec.ports.iter().flatten() {
             let (Some(protocol), Ok(number)) = (super::protocol(port.protocol.as_deref()), u16::try_from(port.port))
@@ -85,6 +99,12 @@ impl ServedService {
             .filter(|_| spec.external_traffic_policy.as_deref() == Some("Local"))
             .map(|port| HealthCheck { port, endpoints: local.len() });
         served
+    }
+
+    /// Rank of its claim to one of its ports; the lowest wins. Addresses that the cluster has assigned come before those
+    /// that anybody can name, and older Services before newer ones.
+    pub(super) fn rank(&self, port: &ServicePort) -> (bool, bool, i64) {
+        (port.external.is_some(), self.external_ips.contains(&port.address), self.created)
     }
 }
 

@@ -29,7 +29,7 @@ fn table(service: &Service, slices: &[EndpointSlice]) -> Vec<ServicePort> {
     let node = LocalNode { name: "n1".to_owned(), zone: Some("z1".to_owned()) };
     let mut table = ServiceTable::default();
     table.update(("ns".to_owned(), "web-app".to_owned()), Some(service), &slices.iter().collect::<Vec<_>>(), &node);
-    table.ports()
+    table.ports().0
 }
 
 fn text(endpoints: &[(IpAddr, u16)]) -> Vec<String> {
@@ -176,4 +176,29 @@ fn without_rules_for_services_containers_learn_the_address_of_the_server() {
     assert_eq!(value("KUBERNETES_SERVICE_HOST"), Some("127.0.0.1"));
     assert_eq!(value("KUBERNETES_SERVICE_PORT"), Some("6443"));
     assert_eq!(value("KUBERNETES_PORT"), Some("tcp://127.0.0.1:6443"));
+}
+
+#[test]
+fn a_port_of_two_services_stays_with_its_assigned_or_older_one() {
+    let mut table = ServiceTable::default();
+    for (name, year, address, external) in [
+        ("new", 2022, "10.96.0.1", json!(["192.0.2.7"])),
+        ("old", 2021, "10.96.0.2", json!(["192.0.2.7", "10.96.0.1"])),
+    ] {
+        let service = json!({"metadata": {"creationTimestamp": format!("{year}-01-01T00:00:00Z")},
+            "spec": {"clusterIP": address, "externalIPs": external, "ports": [{"name": "http", "port": 80}]}});
+        let slice = slice(json!([{"addresses": [format!("10.1.0.{}", year - 2000)]}]));
+        let service = serde_json::from_value(service).unwrap();
+        table.update(("ns".to_owned(), name.to_owned()), Some(&service), &[&slice], &LocalNode::default());
+    }
+    let (ports, conflicts) = table.ports();
+    let ports: Vec<_> = ports.iter().map(|port| format!("{} to {}", port.address, port.endpoints[0].0)).collect();
+    assert_eq!(ports, ["10.96.0.1 to 10.1.0.22", "10.96.0.2 to 10.1.0.21", "192.0.2.7 to 10.1.0.21"]);
+    let conflicts: Vec<_> = conflicts.iter().map(|event| format!("{}: {}", event.name, event.message)).collect();
+    let expected = |name: &str, address: &str, other: &str| {
+        format!(
+            "{name}: Port {address}:80/TCP is not open for this Service: the Service ns/{other} has it. Choose another address or port."
+        )
+    };
+    assert_eq!(conflicts, [expected("new", "192.0.2.7", "old"), expected("old", "10.96.0.1", "new")]);
 }
