@@ -131,7 +131,7 @@ impl Agent {
         tasks.push(endpoint.serve(&seam, client.clone(), config.node_name.clone(), endpoint_context));
         tasks.push(seam.spawn("runtime events", Arc::clone(&pods).handle_runtime_events(runtime_events)));
         let sandboxes = runtime.list_pod_sandboxes().await?;
-        tasks.extend(context.policies.start(&seam, &client, config.node_name.clone(), sandboxes));
+        tasks.extend(context.policies.start(&seam, &client, config.node_name.clone(), &config.dir, sandboxes));
         tasks.push(local_volumes::start(&context, client.clone()));
         let activity = Activity::default();
         tasks.extend(service_demand::start(&context, &client, &activity));

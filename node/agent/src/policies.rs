@@ -13,6 +13,7 @@ mod stream;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,22 +26,32 @@ use prometheus_client::metrics::family::Family;
 use runtime::contract::{Sandbox, SandboxOwner};
 use seam::{Metrics, Seam, Task};
 use serde_json::json;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use self::objects::{KnownPod, PolicyObjects, labels};
 use self::rules::{Labels, SelectablePod};
+use self::stream::PolicyStream;
 use crate::contract::{NetworkError, PodNetworking};
 use crate::pod;
+use crate::services::sync_metrics::SyncMetrics;
 
 /// Changes that come this close together are applied at once.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 /// Wait before refused rules are tried again.
 const RETRY: Duration = Duration::from_secs(1);
-/// Longest wait of a new pod for the cluster's policies. After that it starts, and reaches only its node.
+/// Longest wait of a new pod for the cluster's policies. See [`PolicyWatch::admit`] for what follows.
 const POLICIES_WAIT: Duration = Duration::from_secs(3);
 /// Interval at which the filter's counters are read, and its rules restored if somebody has removed them. New nodes may
 /// reach pods after this time, too.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The stream of policies has not reached a pod yet, so there may be policies for it that the node does not know.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the API server has not sent them within {POLICIES_WAIT:?}; the pod starts once it has. Check the node's connection to it"
+)]
+struct OutdatedPolicies;
+
 /// A pod with an address, which the API may not show yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LocalPod {
@@ -70,7 +81,10 @@ pub(crate) struct PolicyWatch {
     version: Arc<watch::Sender<u64>>,
     /// Locked while rules are computed and loaded, so that older ones never replace newer ones.
     turn: Arc<tokio::sync::Mutex<()>>,
+    /// Notifies that the stream is behind the pods, perhaps because its connection is dead.
+    outdated: Arc<Notify>,
     dropped: Family<[(&'static str, &'static str); 1], Counter>,
+    syncs: SyncMetrics,
 }
 
 impl PolicyWatch {
@@ -79,11 +93,19 @@ impl PolicyWatch {
         let dropped = Family::default();
         let help = "Packets of connections that network policies forbid, by direction as seen from the pod";
         metrics.register("bireme_network_policy_dropped_packets", help, dropped.clone());
-        Self { network, caches: Arc::default(), version: Arc::default(), turn: Arc::default(), dropped }
+        let (caches, version, turn, outdated) = Default::default();
+        Self { network, caches, version, turn, outdated, dropped, syncs: SyncMetrics::of_policies(metrics) }
     }
 
-    /// Follows the policies. `sandboxes` are the pods that run already.
-    pub(crate) fn start(&self, seam: &Seam, client: &Client, node: String, sandboxes: Vec<Sandbox>) -> [Task; 2] {
+    /// Follows the policies. `dir` is the agent's directory, and `sandboxes` are the pods that run already.
+    pub(crate) fn start(
+        &self,
+        seam: &Seam,
+        client: &Client,
+        node: String,
+        dir: &Path,
+        sandboxes: Vec<Sandbox>,
+    ) -> [Task; 2] {
         for config in sandboxes.into_iter().map(|sandbox| sandbox.config) {
             // Clients of the runtime's CRI manage their own pods.
             if config.netns.is_some() && config.owner == SandboxOwner::Agent {
@@ -92,17 +114,18 @@ impl PolicyWatch {
                 self.lock().local.insert(config.id.0.to_string(), pod);
             }
         }
-        let follow = stream::follow(self.clone(), seam.clone(), client.clone(), node);
+        let follow = PolicyStream::new(self.clone(), seam.clone(), client.clone(), node, dir).follow();
         [
             seam.spawn("watch network policies", follow),
             seam.spawn("apply network policies", self.clone().apply_changes(seam.clone())),
         ]
     }
 
-    /// Puts the policies of a pod in force before it starts.
+    /// Puts the policies of a pod in force before it starts. As long as this run of the agent has never got the policies,
+    /// the pod is isolated instead, so that a node can start without an API server.
     ///
     /// # Errors
-    /// If its rules cannot be loaded.
+    /// If the known policies are older than the pod, or its rules cannot be loaded.
     pub(crate) async fn admit(&self, seam: &Seam, pod: &Pod, addresses: &[IpAddr]) -> Result<(), NetworkError> {
         let uid = pod::uid(pod);
         let local = LocalPod::new(pod, addresses);
@@ -113,7 +136,12 @@ impl PolicyWatch {
         }
         let mut version = self.version.subscribe();
         let known = version.wait_for(|_| self.lock().knows(pod));
-        drop(seam.timeout(POLICIES_WAIT, known).await);
+        let is_late = seam.timeout(POLICIES_WAIT, known).await.is_err();
+        if is_late && self.lock().is_older_than(pod) {
+            self.outdated.notify_waiters();
+            let attempt = format!("cannot put the network policies of pod {} in force", pod::full_name(pod));
+            return Err(NetworkError { attempt, cause: Box::new(OutdatedPolicies) });
+        }
         let is_restricted = {
             let caches = self.lock();
             let is_restricted =
@@ -128,7 +156,7 @@ impl PolicyWatch {
                 );
                 self.network.isolate(addresses).await
             }
-            Some(true) => self.apply().await,
+            Some(true) => self.apply(seam).await,
             // Others may have rules about this pod.
             Some(false) => {
                 self.version.send_modify(|version| *version += 1);
@@ -168,7 +196,7 @@ impl PolicyWatch {
                 Err(_) => self.count_dropped().await,
             }
             version.borrow_and_update();
-            if let Err(error) = self.apply().await {
+            if let Err(error) = self.apply(&seam).await {
                 tracing::warn!(%error, "cannot apply network policies; retrying");
                 seam.sleep(RETRY).await;
                 version.mark_changed();
@@ -177,14 +205,15 @@ impl PolicyWatch {
     }
 
     /// Loads the rules for the present state, unless they are loaded.
-    async fn apply(&self) -> Result<(), NetworkError> {
+    async fn apply(&self, seam: &Seam) -> Result<(), NetworkError> {
         let _turn = self.turn.lock().await;
+        let started = seam.moment();
         let (node, others) = (self.network.node_addresses(), self.network.other_node_addresses());
         let rules = self.lock().rules(&node, &others);
-        match rules {
-            Some(rules) => self.network.set_policies(&rules).await,
-            None => Ok(()),
-        }
+        let Some(rules) = rules else { return Ok(()) };
+        let result = self.network.set_policies(&rules).await;
+        self.syncs.count(seam, started, result.is_ok());
+        result
     }
 
     /// Updates the metric of dropped packets.
@@ -246,6 +275,11 @@ impl PolicyCaches {
             objects.pod(pod::namespace(pod), pod::name(pod)).is_some_and(|pod| pod.uid.as_deref() == Some(uid))
         };
         !objects.is_served || pod::is_static(pod) || has_uid(pod::uid(pod))
+    }
+
+    /// Whether there are policies, but from before the pod was bound to the node.
+    fn is_older_than(&self, pod: &Pod) -> bool {
+        self.objects.is_some() && !self.knows(pod)
     }
 
     /// The rules for the pods of this node. `None` if the policies are not known yet. Given are the addresses of this node
