@@ -7,7 +7,7 @@ use crate::support::cluster::Cluster;
 use crate::support::images::{BUSYBOX, Images};
 use crate::support::kernel;
 use crate::support::kubectl::Kubectl;
-use crate::support::objects::{self, LIMIT, TIMEOUT, field};
+use crate::support::objects::{self, LIMIT, TIMEOUT, field, service};
 use crate::support::wait;
 use dns::message::{DnsAnswer, Query, Record, RecordType, ResponseCode};
 
@@ -36,11 +36,6 @@ fn serve_names() {
             socket.send_to(&query.respond(&answer, 0, None), client).unwrap();
         }
     });
-}
-
-/// Manifest of a Service.
-fn service(name: &str, spec: &str) -> String {
-    format!("apiVersion: v1\nkind: Service\nmetadata: {{name: {name}}}\nspec: {{{spec}}}\n")
 }
 
 /// Manifest of Services of several kinds, of two Wasm servers, and of a Linux client.

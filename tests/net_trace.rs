@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::support::BIREME;
 use crate::support::fixture::fixture;
 use crate::support::kubectl::Kubectl;
-use crate::support::objects::{TIMEOUT, pod};
+use crate::support::objects::{TIMEOUT, pod, service};
 
 /// Runs a trace in a namespace. Returns the exit code and what it prints.
 fn trace(kubectl: &Kubectl, arguments: &[&str]) -> (Option<i32>, String) {
@@ -25,6 +25,20 @@ fn check(kubectl: &Kubectl, arguments: &[&str], succeeds: bool, expected: &str) 
     assert!(text.contains(expected), "{arguments:?}: no {expected:?} in\n{text}");
 }
 
+/// Traces Services of type `ExternalName`. The Service `b` exists.
+fn check_aliases(kubectl: &Kubectl) {
+    let inside = |name: &str| format!("{name}.traced.svc.cluster.local");
+    for (name, target, succeeds, expected) in [
+        ("outside", "www.example.test".to_owned(), true, "www.example.test, outside the cluster"),
+        ("inside", inside("b"), true, "of pod b on node node"),
+        ("dangling", inside("absent"), false, "namespace traced has no Service absent"),
+        ("circle", inside("circle"), false, "in a circle (circle.traced -> circle.traced)"),
+    ] {
+        kubectl.create(&service(name, &format!("type: ExternalName, externalName: {target}")));
+        check(kubectl, &["pod/a", &format!("svc/{name}")], succeeds, expected);
+    }
+}
+
 #[test]
 fn a_trace_says_why_a_pod_reaches_a_service_or_not() {
     let fixture = fixture();
@@ -37,9 +51,8 @@ fn a_trace_says_why_a_pod_reaches_a_service_or_not() {
         images.busybox()
     );
     let service = |name: &str, app: &str| {
-        format!(
-            "---\napiVersion: v1\nkind: Service\nmetadata: {{name: {name}}}\nspec: {{selector: {{app: {app}}}, ports: [{{port: 80, targetPort: 8080}}]}}\n"
-        )
+        "---\n".to_owned()
+            + &service(name, &format!("selector: {{app: {app}}}, ports: [{{port: 80, targetPort: 8080}}]"))
     };
     let pods = [pod("a", &[&http], &[]), pod("b", &[&http], &[]), pod("slow", &[&unready], &[])].join("---\n");
     kubectl.create(&(pods + &service("b", "b") + &service("slow", "slow") + &service("typo", "bb")));
@@ -61,6 +74,7 @@ fn a_trace_says_why_a_pod_reaches_a_service_or_not() {
     check(&kubectl, &["pod/a", "svc/typo"], false, "no pod has the labels app=bb of the Service's selector");
     check(&kubectl, &["pod/a", "svc/slow"], false, "pod slow is not ready: container app runs, but its readiness");
     check(&kubectl, &["pod/a", "svc/absent"], false, "Error from server (NotFound)");
+    check_aliases(&kubectl);
     kubectl.create(
         "
 apiVersion: networking.k8s.io/v1

@@ -82,12 +82,24 @@ async fn read_objects(client: &Client, options: &TraceConnection) -> Result<Trac
         return Err(CommandError::Usage("connections begin at pods: give pod/NAME first".to_owned()));
     }
     let namespace = |object: &NetworkObject| object.namespace.clone().unwrap_or_else(|| client.namespace.clone());
-    let (own, other) = (namespace(from), namespace(to));
+    let (own, mut other, mut name) = (namespace(from), namespace(to), to.name.clone());
     let pod = get(client, &format!("/api/v1/namespaces/{own}/pods/{}", from.name)).await?;
-    let target = read_target(client, to, &other).await?;
+    let mut target = read_target(client, to, &other).await?;
+    let mut aliases = Vec::new();
+    while let Some(next) = target.aliased_service(CLUSTER_DOMAIN).filter(|_| aliases.len() < TracedObjects::ALIASES_MAX)
+    {
+        let service = match get(client, &format!("/api/v1/namespaces/{}/services/{}", next.0, next.1)).await {
+            Err(error) if error.is_not_found() => break,
+            service => TraceTarget::Service(Box::new(service?)),
+        };
+        if let TraceTarget::Service(alias) = std::mem::replace(&mut target, service) {
+            aliases.push(*alias);
+        }
+        (other, name) = next;
+    }
     let (mut slices, mut pods) = (Vec::new(), Vec::new());
     if let TraceTarget::Service(_) = &target {
-        let selector = format!("labelSelector=kubernetes.io%2Fservice-name%3D{}", to.name);
+        let selector = format!("labelSelector=kubernetes.io%2Fservice-name%3D{name}");
         slices =
             list(client, &format!("/apis/discovery.k8s.io/v1/namespaces/{other}/endpointslices?{selector}")).await?;
         pods = list(client, &format!("/api/v1/namespaces/{other}/pods")).await?;
@@ -105,7 +117,7 @@ async fn read_objects(client: &Client, options: &TraceConnection) -> Result<Trac
         namespaces.push(known.unwrap_or_else(|| unknown().unwrap_or_default()));
     }
     let domain = CLUSTER_DOMAIN.to_owned();
-    Ok(TracedObjects { client: pod, target, slices, pods, nodes, namespaces, policies, domain })
+    Ok(TracedObjects { client: pod, aliases, target, slices, pods, nodes, namespaces, policies, domain })
 }
 
 /// Reads the object to which the connection goes. Without a kind, it is a Service if there is one of the name.

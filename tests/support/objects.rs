@@ -23,6 +23,11 @@ pub(crate) fn pod(name: &str, containers: &[&str], fields: &[&str]) -> String {
     )
 }
 
+/// Manifest of a Service; the fields of its specification are YAML of one line.
+pub(crate) fn service(name: &str, spec: &str) -> String {
+    format!("apiVersion: v1\nkind: Service\nmetadata: {{name: {name}}}\nspec: {{{spec}}}\n")
+}
+
 /// Value of a field of an object, which a `JSONPath` selects.
 #[track_caller]
 pub(crate) fn field(kubectl: &Kubectl, object: &str, path: &str) -> String {

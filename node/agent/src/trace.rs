@@ -2,6 +2,7 @@
 //!
 //! Pure. It computes from the objects of the API the same rules that nodes load, by the same functions.
 
+mod aliases;
 mod pods;
 mod policies;
 mod service;
@@ -26,6 +27,8 @@ const NAMED_MAX: usize = 5;
 pub struct TracedObjects {
     /// The pod that opens it.
     pub client: Pod,
+    /// Services of type `ExternalName` that lead to the target, beginning with the one that the client names.
+    pub aliases: Vec<Service>,
     /// Its target.
     pub target: TraceTarget,
     /// Slices of the Service.
@@ -85,8 +88,9 @@ pub fn trace(objects: &TracedObjects, port: Option<&TracePort>) -> Vec<TraceChec
     let policies = PolicyTrace::new(objects);
     let destination = match &objects.target {
         TraceTarget::Service(service) => {
-            checks.push(name_check(objects, service, &policies));
-            service::follow(objects, service, port, &mut checks)
+            checks.push(name_check(objects, objects.aliases.first().unwrap_or(service), &policies));
+            aliases::follow(objects, service, &mut checks)
+                .and_then(|service| service::follow(objects, service, port, &mut checks))
         }
         TraceTarget::Pod(pod) => pods::follow(objects, pod, port, &mut checks),
     };

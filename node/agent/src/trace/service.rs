@@ -25,11 +25,6 @@ pub(super) fn follow<'a>(
 ) -> Option<Destination<'a>> {
     let name = service.metadata.name.as_deref().unwrap_or_default();
     let spec = service.spec.as_ref()?;
-    if spec.type_.as_deref() == Some("ExternalName") {
-        let target = spec.external_name.as_deref().unwrap_or_default();
-        checks.push(check("service", Ok(format!("ExternalName: the name leads to {target}, outside the cluster"))));
-        return None;
-    }
     let port = match choose(name, spec, port) {
         Ok(port) => port,
         Err(problem) => {

@@ -29,6 +29,7 @@ fn objects() -> TracedObjects {
         "selector": {"app": "b"}, "ports": [{"name": "http", "port": 80, "targetPort": "http"}, {"name": "admin", "port": 81, "targetPort": "admin"}]}});
     TracedObjects {
         client: pod("a", "n1", "10.1.0.2"),
+        aliases: Vec::new(),
         target: TraceTarget::Service(parse(service)),
         slices: vec![parse(json!({"metadata": {}, "addressType": "IPv4", "ports": [{"name": "http", "port": 8080}],
             "endpoints": [{"addresses": ["10.1.1.2"], "nodeName": "n2", "conditions": {"ready": true}}]}))],
