@@ -61,6 +61,7 @@ mod services;
 mod soak;
 mod startup;
 mod streams;
+mod traffic;
 mod volumes;
 mod wasm_exports;
 mod wasm_files;

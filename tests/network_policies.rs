@@ -1,40 +1,29 @@
 //! Network policies, with connections from the network namespaces of real pods.
 
-use std::fs::File;
 use std::net::{SocketAddr, TcpStream};
-use std::os::fd::OwnedFd;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::support::fixture::fixture;
 use crate::support::kubectl::Kubectl;
+use crate::support::netns::Netns;
 use crate::support::objects::{LIMIT, TIMEOUT, field, pod, wait_for_field_where};
 use crate::support::testbed::Testbed;
 use crate::support::wait;
-use nix::sched::{CloneFlags, setns};
 
 /// Time after which a connection counts as blocked.
 const BLOCKED_AFTER: Duration = Duration::from_millis(500);
 
 /// The network namespace of a pod.
-struct PodNetns(PathBuf);
+struct PodNetns(Netns);
 
 impl PodNetns {
     fn of(kubectl: &Kubectl, pod: &str) -> Self {
-        let uid = field(kubectl, &format!("pod/{pod}"), ".metadata.uid");
-        let instances = std::fs::read_dir("/run/bireme").unwrap().flatten();
-        let mut pins = instances.map(|instance| instance.path().join("network/netns").join(&uid));
-        Self(pins.find(|pin| pin.exists()).unwrap_or_else(|| panic!("{pod} has no network namespace")))
+        Self(Netns::of_pod(kubectl, pod))
     }
 
     /// Whether a connection from the pod is accepted.
     fn reaches(&self, server: SocketAddr) -> bool {
-        let namespace: OwnedFd = File::open(&self.0).unwrap().into();
-        let connect = move || {
-            setns(namespace, CloneFlags::CLONE_NEWNET).unwrap();
-            TcpStream::connect_timeout(&server, BLOCKED_AFTER).is_ok()
-        };
-        std::thread::spawn(connect).join().unwrap()
+        self.0.enter(|| TcpStream::connect_timeout(&server, BLOCKED_AFTER).is_ok())
     }
 
     /// Waits until exactly these connections are accepted.

@@ -11,12 +11,12 @@ use crate::support::images::Images;
 use crate::support::kubectl::Kubectl;
 use crate::support::objects::{field, pod};
 use crate::support::testbed::{GATEWAY, Testbed};
-use crate::support::{BIREME, leftovers, wait};
+use crate::support::{BIREME, kernel, leftovers, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 /// A `bireme node` on its own machine.
-struct Node {
+pub(crate) struct Node {
     folder: tempfile::TempDir,
     /// Command that runs others on the machine.
     launcher: Vec<String>,
@@ -24,9 +24,15 @@ struct Node {
 }
 
 impl Node {
-    fn new(launcher: &[String]) -> Self {
+    pub(crate) fn new(launcher: &[String]) -> Self {
         let folder = tempfile::Builder::new().prefix("bireme-test-").tempdir().unwrap();
         Self { folder, launcher: launcher.to_vec(), parent: None }
+    }
+
+    /// Gives it a configuration file.
+    pub(crate) fn configure(&self, settings: &str) {
+        let text = format!("apiVersion: bireme.dev/v1alpha1\nkind: UpConfiguration\n{settings}");
+        fs::write(self.folder.path().join("settings.yaml"), text).unwrap();
     }
 
     fn command(&self, verb: &str) -> Command {
@@ -49,7 +55,7 @@ impl Node {
 
     /// Starts the node and waits until it is ready.
     #[track_caller]
-    fn start(&mut self, options: &[&str]) {
+    pub(crate) fn start(&mut self, options: &[&str]) {
         self.spawn(options);
         let ready = wait::poll(LIMIT, || {
             let ended = self.parent.as_mut().unwrap().try_wait().unwrap().is_some();
@@ -73,6 +79,13 @@ impl Node {
         kill(Pid::from_raw(i32::try_from(parent.id()).unwrap()), Signal::SIGINT).unwrap();
         let status = wait::poll(LIMIT, || parent.try_wait().unwrap());
         assert!(status.is_some_and(|status| status.success()), "the node ended with {status:?}\n{}", self.logs());
+    }
+
+    /// Kills the agent with SIGKILL, after which its parent exits.
+    pub(crate) fn crash(&mut self) {
+        let parent = Pid::from_raw(i32::try_from(self.parent.as_ref().unwrap().id()).unwrap());
+        kill(Pid::from_raw(kernel::child_of(parent, "node-role").0), Signal::SIGKILL).unwrap();
+        assert!(!self.parent.take().unwrap().wait().unwrap().success(), "{}", self.logs());
     }
 
     fn data(&self) -> PathBuf {
@@ -122,11 +135,7 @@ fn a_node_joins_by_token_and_survives_the_loss_of_api_servers() {
     let images = Images::serve_at(GATEWAY);
     let (machine, launcher) = testbed.add_machine();
     let mut node = Node::new(&launcher);
-    let settings = format!(
-        "apiVersion: bireme.dev/v1alpha1\nkind: UpConfiguration\nregistries: {{'{}': {{plainHTTP: true}}}}\n",
-        images.address()
-    );
-    fs::write(node.folder.path().join("settings.yaml"), settings).unwrap();
+    node.configure(&format!("registries: {{'{}': {{plainHTTP: true}}}}\n", images.address()));
     let first = testbed.control_plane.members[0].address.clone();
     node.start(&["--join", &first, "--token", &testbed.control_plane.token(&["--nodes-only"])]);
     node.stop();

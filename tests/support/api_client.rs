@@ -216,6 +216,14 @@ impl ApiClient {
         Ok(())
     }
 
+    /// Changes an object (`kind/name`) by a merge patch.
+    pub(crate) fn patch(&self, object: &str, patch: &Value, namespace: &str) -> Result<(), String> {
+        let (kind, name) = object.split_once('/').unwrap();
+        let request = Request::patch(format!("{}/{name}", self.collection(kind, namespace)?));
+        let request = request.header("content-type", "application/merge-patch+json");
+        self.request(request.body(patch.to_string().into_bytes()).unwrap()).map(drop)
+    }
+
     /// Value of a field of an object (`kind/name`), or of the list of a `kind`, as `kubectl get -o jsonpath` prints it.
     pub(crate) fn field(&self, object: &str, path: &str, namespace: &str) -> Result<String, String> {
         let (kind, name) = object.split_once('/').unwrap_or((object, ""));

@@ -136,6 +136,14 @@ impl Member {
         self
     }
 
+    /// Gives a member with a node a configuration file.
+    pub(crate) fn with_settings(mut self, settings: &str) -> Self {
+        let file = self.folder.path().join("settings.yaml");
+        fs::write(&file, format!("apiVersion: bireme.dev/v1alpha1\nkind: UpConfiguration\n{settings}")).unwrap();
+        self.subcommand.push(format!("--config={}", file.display()));
+        self
+    }
+
     /// Starts the member and waits until it is ready.
     #[track_caller]
     pub(crate) fn start(&mut self, options: &[&str]) {

@@ -7,6 +7,7 @@ use nix::sys::signal::{Signal, kill};
 
 use super::control_plane::{ControlPlane, Member};
 use super::images::write_busybox;
+use super::netns::Netns;
 use super::wait;
 
 /// Members in network namespaces, between which packets can be dropped.
@@ -22,7 +23,7 @@ pub(crate) struct Testbed {
 struct Machine(Child);
 
 #[track_caller]
-fn run(command: &str) {
+pub(super) fn run(command: &str) {
     let words: Vec<&str> = command.split(' ').collect();
     let output = Command::new(words[0]).args(&words[1..]).output().unwrap();
     assert!(output.status.success(), "{command}: {output:?}");
@@ -44,6 +45,16 @@ impl Testbed {
     /// The same, where each member runs a node too: `node0`, `node1` and so on.
     pub(crate) fn with_nodes(members: usize) -> Self {
         Self::start(members, |member, nth| member.with_node(&format!("node{nth}")))
+    }
+
+    /// The same with one member, which has these settings.
+    pub(crate) fn configured(settings: &str) -> Self {
+        Self::start(1, |member, _| member.with_node("node0").with_settings(settings))
+    }
+
+    /// The network namespace of a machine.
+    pub(crate) fn netns(&self, nth: usize) -> Netns {
+        Netns(format!("/proc/{}/ns/net", self.machines[nth].0.id()).into())
     }
 
     fn start(members: usize, prepare: impl Fn(Member, usize) -> Member) -> Self {

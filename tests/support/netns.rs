@@ -1,0 +1,44 @@
+//! Network namespaces of pods and machines, in which tests open sockets.
+
+use std::fs::File;
+use std::path::PathBuf;
+
+use nix::sched::{CloneFlags, setns};
+
+use super::kubectl::Kubectl;
+use super::objects::field;
+
+/// A network namespace, by a file that refers to it.
+#[derive(Clone, Debug)]
+pub(crate) struct Netns(pub(super) PathBuf);
+
+impl Netns {
+    /// The namespace of a running pod.
+    #[track_caller]
+    pub(crate) fn of_pod(kubectl: &Kubectl, pod: &str) -> Self {
+        let uid = field(kubectl, &format!("pod/{pod}"), ".metadata.uid");
+        let instances = std::fs::read_dir("/run/bireme").unwrap().flatten();
+        let mut pins = instances.map(|instance| instance.path().join("network/netns").join(&uid));
+        Self(pins.find(|pin| pin.exists()).unwrap_or_else(|| panic!("{pod} has no network namespace")))
+    }
+
+    /// The namespace of the calling thread.
+    pub(crate) fn of_thread() -> Self {
+        Self(format!("/proc/self/task/{}/ns/net", nix::unistd::gettid()).into())
+    }
+
+    /// Calls a function in the namespace. Sockets that it returns stay there.
+    pub(crate) fn enter<T: Send>(&self, function: impl FnOnce() -> T + Send) -> T {
+        let within = || {
+            setns(File::open(&self.0).unwrap(), CloneFlags::CLONE_NEWNET).unwrap();
+            function()
+        };
+        std::thread::scope(|scope| scope.spawn(within).join().unwrap())
+    }
+
+    /// Runs a command in the namespace; its words are separated by spaces.
+    #[track_caller]
+    pub(crate) fn run(&self, command: &str) {
+        self.enter(|| super::testbed::run(command));
+    }
+}
