@@ -269,9 +269,10 @@ pub(crate) fn annotation<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
     pod.metadata.annotations.as_ref()?.get(name).map(String::as_str)
 }
 
-/// Whether a pod is static: it runs without the API.
+/// Whether a pod is static: it runs without the API. Any user can set the annotation, but pods of the API have a revision.
 pub(crate) fn is_static(pod: &Pod) -> bool {
-    annotation(pod, CONFIG_SOURCE).is_some_and(|source| source != "api") && !is_mirror(pod)
+    let is_of_node = annotation(pod, CONFIG_SOURCE).is_some_and(|source| source != "api");
+    is_of_node && pod.metadata.resource_version.is_none() && !is_mirror(pod)
 }
 
 /// Whether a pod of the API is a mirror pod of a static one.

@@ -94,6 +94,8 @@ fn parse_pod(
     let metadata = &mut object["metadata"];
     metadata["name"] = format!("{name}-{}", node.to_lowercase()).into();
     metadata["namespace"] = namespace.into();
+    // A manifest that was saved from the API has one.
+    metadata.as_object_mut().and_then(|fields| fields.remove("resourceVersion"));
     metadata["uid"] = hash.clone().into();
     metadata["creationTimestamp"] = crate::time::to_api_time(read_at).0.to_string().into();
     metadata["annotations"][CONFIG_SOURCE] = source.into();

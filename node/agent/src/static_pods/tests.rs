@@ -33,6 +33,9 @@ fn a_manifest_becomes_a_pod_of_the_node() {
     assert_eq!(spec.restart_policy.as_deref(), Some("Always"), "the API's defaults hold");
     assert_eq!(spec.tolerations.unwrap()[0].operator.as_deref(), Some("Exists"));
     assert!(is_static(&pod) && !is_mirror(&pod));
+    let mut of_a_user = pod.clone();
+    of_a_user.metadata.resource_version = Some("7".into());
+    assert!(!is_static(&of_a_user), "the annotations alone make no pod static");
     assert_eq!(pod::uid(&one(WEB)), pod::uid(&pod), "an unchanged manifest keeps its uid");
     assert_ne!(pod::uid(&one(&WEB.replace("image: i", "image: j"))), pod::uid(&pod));
 }
