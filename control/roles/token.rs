@@ -83,7 +83,10 @@ async fn list(client: &Client, format: Option<ReportFormat>, now: Timestamp) -> 
     let tokens = api::json::items(&secrets, "/items").iter().filter_map(BootstrapToken::from_secret);
     let is_member = |token: &BootstrapToken| token.groups.iter().any(|group| group == JOINING_MEMBERS);
     if format == Some(ReportFormat::Json) {
-        let describe = |token: BootstrapToken| json!({"id": token.id, "expires": token.expiration.map(api::time::format), "joinsAsMember": is_member(&token)});
+        let describe = |token: BootstrapToken| {
+            let expires = token.expiration.map(api::time::format);
+            json!({"id": token.id, "expires": expires, "joinsAsMember": is_member(&token)})
+        };
         return Ok(output::line(&format!("{:#}", tokens.map(describe).collect::<Value>()))?);
     }
     let mut rows = vec![["TOKEN", "ENDS IN", "JOINS AS"].map(str::to_owned).to_vec()];

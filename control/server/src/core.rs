@@ -264,7 +264,7 @@ pub(crate) enum PendingObject {
 }
 
 impl PendingObject {
-    /// That of a command which stores the object.
+    /// The pending object of a command that stores it.
     pub(crate) fn stored(kind: &Kind, object: Value) -> Self {
         if conversion::needs_webhook(kind) { Self::Converted(object) } else { Self::Record }
     }

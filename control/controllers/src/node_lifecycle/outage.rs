@@ -1,5 +1,5 @@
-//! The reaction to nodes that are silent or not ready, by their number: a single node has probably failed, but if no node at all is heard,
-//! the fault is probably on the side of the control plane, and its pods go on working.
+//! The reaction to nodes that are silent or not ready, by their number: a single node has probably failed, but if no node
+//! at all is heard, the fault is probably on the side of the control plane, and its pods go on working.
 
 use std::sync::Arc;
 

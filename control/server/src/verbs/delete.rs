@@ -82,17 +82,10 @@ impl Core {
             if next_state == old && !can_be_removed {
                 return Ok(Deleted::Marked(Object::Stored(record)));
             }
-            let mut admission = AdmissionResult::default();
-            if needed == DeletionReview::Needed {
-                let review = Review {
-                    operation: Operation::Delete,
-                    old: Some(&old),
-                    delete_options: Some(options),
-                    ..Review::of_create(self, request, &view)
-                };
-                admission = admit::admit(&review, &mut Value::Null).await?;
-                request_notes::warn(std::mem::take(&mut admission.warnings));
-            }
+            let admission = match needed {
+                DeletionReview::Needed => self.admit_deletion(request, options, &view, &old).await?,
+                DeletionReview::Done => AdmissionResult::default(),
+            };
             let uid = record.header.uid.clone();
             let takes_no_time = !request.kind.flags.graceful && old["metadata"].get("deletionTimestamp").is_none();
             // The last state does not mention a deletion that takes no time.
@@ -134,6 +127,24 @@ impl Core {
             return Ok(Deleted::Gone(Object::Unstored(last), uid));
         }
         Err(Status::modified(&request.kind.resource(), request.name))
+    }
+
+    async fn admit_deletion(
+        &self,
+        request: &WriteRequest<'_>,
+        options: &DeleteOptions,
+        view: &View,
+        old: &Value,
+    ) -> Result<AdmissionResult, Status> {
+        let review = Review {
+            operation: Operation::Delete,
+            old: Some(old),
+            delete_options: Some(options),
+            ..Review::of_create(self, request, view)
+        };
+        let mut admission = admit::admit(&review, &mut Value::Null).await?;
+        request_notes::warn(std::mem::take(&mut admission.warnings));
+        Ok(admission)
     }
 }
 
