@@ -44,8 +44,9 @@ export function removeLoadBalancer(name) {
   ask('DELETE', `/load-balancers/${name}`);
 }
 
-// The machines are in one network with the pods.
-export function setRoutes() {}
+export function setRoutes(nodes) {
+  ask('PUT', '/routes', Object.fromEntries(nodes.map(({ name, podRanges }) => [name, podRanges])));
+}
 
 export function listPools() {
   return ask('GET', '/pools').map(({ name, size, min, max, cpus, memory }) => {

@@ -40,9 +40,8 @@ class WitWorld(wit_world.WitWorld):
     def remove_load_balancer(self, name: str) -> None:
         ask("DELETE", f"/load-balancers/{name}")
 
-    # The machines are in one network with the pods.
     def set_routes(self, nodes: list[Node]) -> None:
-        pass
+        ask("PUT", "/routes", {node.name: node.pod_ranges for node in nodes})
 
     def list_pools(self) -> list[Pool]:
         def describe(pool) -> Pool:

@@ -27,6 +27,7 @@ class Cloud:
         }
         self.machines = {}
         self.balancers = {}
+        self.routes = {}
 
     def grow(self, pool, size):
         """Starts machines until the pool has this size."""
@@ -132,6 +133,10 @@ class Handler(BaseHTTPRequestHandler):
             case "DELETE", ["load-balancers", name]:
                 for listener in cloud.balancers.pop(name, {"listeners": {}})["listeners"].values():
                     listener.close()
+            case "GET", ["routes"]:
+                return 200, cloud.routes
+            case "PUT", ["routes"]:
+                cloud.routes = body
             case _:
                 return 404, {"error": "not found"}
         return 200, None

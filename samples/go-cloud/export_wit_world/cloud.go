@@ -86,8 +86,14 @@ func RemoveLoadBalancer(name string) wit.Result[wit.Unit, string] {
 	return result(wit.Unit{}, ask("DELETE", "/load-balancers/"+name, nil, nil))
 }
 
-// SetRoutes does nothing: the machines are in one network with the pods.
-func SetRoutes([]Node) wit.Result[wit.Unit, string] { return result(wit.Unit{}, nil) }
+// SetRoutes replaces all routes to pods.
+func SetRoutes(nodes []Node) wit.Result[wit.Unit, string] {
+	routes := fields{}
+	for _, node := range nodes {
+		routes[node.Name] = node.PodRanges
+	}
+	return result(wit.Unit{}, ask("PUT", "/routes", routes, nil))
+}
 
 // ListPools lists the groups of machines that the host may change.
 func ListPools() wit.Result[[]Pool, string] {

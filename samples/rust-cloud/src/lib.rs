@@ -89,9 +89,9 @@ impl Guest for SimulatedCloud {
         ask("DELETE", &format!("/load-balancers/{name}"), &Value::Null).map(drop)
     }
 
-    // The machines are in one network with the pods.
-    fn set_routes(_nodes: Vec<Node>) -> Result<(), String> {
-        Ok(())
+    fn set_routes(nodes: Vec<Node>) -> Result<(), String> {
+        let routes = nodes.into_iter().map(|node| (node.name, json!(node.pod_ranges)));
+        ask("PUT", "/routes", &Value::Object(routes.collect())).map(drop)
     }
 
     fn list_pools() -> Result<Vec<Pool>, String> {
