@@ -112,7 +112,7 @@ async fn start(launch: &ServerLaunch) -> anyhow::Result<Running> {
     let (bound_server, store) = open(bound_server, launch, &seam).await?;
     let server = bound_server.serve(store.clone()).await?;
     let manager =
-        manager::run(server.verbs.clone(), api_kinds::all(), store.leadership(), seam.clone(), plugins.scheduling());
+        manager::run(server.verbs.clone(), api_kinds::all(), plugins.leadership(), seam.clone(), plugins.scheduling());
     let manager = seam.spawn("manager", async move {
         let _alive = alive_guard;
         manager.await;

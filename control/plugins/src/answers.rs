@@ -7,9 +7,9 @@ use serde_json::Value;
 use wasm::plugins::admission;
 use wasm::plugins::protocol::{Call, Reply};
 
-use crate::effects;
 use crate::follow::Plugins;
-use crate::plugin::Plugin;
+use crate::plugin::{OTHER_QUESTION, Plugin};
+use crate::{effects, validity};
 
 #[async_trait]
 impl AdmissionPlugins for Plugins {
@@ -26,10 +26,15 @@ impl AdmissionPlugins for Plugins {
 pub(crate) async fn review(plugin: &Plugin, request: &ReviewedRequest<'_>) -> Result<ReviewAnswer, String> {
     let json = |object: &Value| (!object.is_null()).then(|| object.to_string());
     let call = Call::Review { request: to_request(request), new: json(request.new), old: json(request.old) };
-    match plugin.call(&call).await? {
-        Reply::Effects(effects) => effects::apply(effects, request.new),
-        _ => Err("it returned the answer to another question".to_owned()),
-    }
+    let accept = |reply: Reply| {
+        let Reply::Effects(effects) = reply else { return Err(OTHER_QUESTION.to_owned()) };
+        let answer = effects::apply(effects, request.new)?;
+        if let (Some(changed), None) = (&answer.changed, &answer.refusal) {
+            validity::check(request, changed)?;
+        }
+        Ok(answer)
+    };
+    plugin.call(&call, accept).await
 }
 
 fn to_request(request: &ReviewedRequest<'_>) -> admission::Request {

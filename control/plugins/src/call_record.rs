@@ -53,8 +53,7 @@ impl CallRecord {
             self.failures_in_a_row.store(0, Ordering::Relaxed);
             return;
         };
-        self.errors.fetch_add(1, Ordering::Relaxed);
-        failure.clone_into(&mut self.last_failure.lock().unwrap_or_else(PoisonError::into_inner));
+        self.add_error(failure);
         if self.failures_in_a_row.fetch_add(1, Ordering::Relaxed) + 1 >= FAILURES_MAX {
             self.failures_in_a_row.store(0, Ordering::Relaxed);
             let mut paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
@@ -62,7 +61,13 @@ impl CallRecord {
         }
     }
 
-    /// The message of the last call that failed.
+    /// Counts an error that is no reason for a pause, such as a refused write.
+    pub(crate) fn add_error(&self, error: &str) {
+        error.clone_into(&mut self.last_failure.lock().unwrap_or_else(PoisonError::into_inner));
+        self.errors.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The message of the last error.
     pub(crate) fn last_failure(&self) -> String {
         self.last_failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -18,7 +18,7 @@ use seam::Seam;
 use wasm::plugins::cloud::{Instance, Pool};
 use wasm::plugins::protocol::{Call, CloudCall, CloudReply, Reply};
 
-use crate::plugin::Plugin;
+use crate::plugin::{OTHER_QUESTION, Plugin};
 use load_balancers::{BalancedService, Step};
 use pools::{IdleNode, idle_node};
 
@@ -91,11 +91,11 @@ impl Cloud {
         if failures.is_some_and(|(_, next)| next > now) {
             return None;
         }
-        let answer = match self.plugin.call(&Call::Cloud(call.clone())).await {
-            Ok(Reply::Cloud(answer)) => answer,
-            Ok(_) => Err("it returned the answer to another question".to_owned()),
-            Err(error) => Err(error),
-        };
+        let answer = self.plugin.call(&Call::Cloud(call.clone()), |reply| accept(&call, reply)).await;
+        // An error of the provider is no reason to pause the component.
+        let count_error =
+            |why: &String| self.plugin.record.add_error(&format!("the provider failed for {subject}: {why}"));
+        let answer = answer.and_then(|answer| answer.inspect_err(count_error));
         match answer {
             Ok(reply) => {
                 self.failures.remove(&subject);
@@ -103,7 +103,7 @@ impl Cloud {
                 Some(reply)
             }
             Err(why) => {
-                tracing::warn!(plugin = self.plugin.object.name, subject, "cloud provider failed: {why}");
+                tracing::warn!(plugin = self.plugin.object().name, subject, "cloud provider failed: {why}");
                 let count = failures.map_or(0, |(count, _)| count);
                 let wait = FIRST_WAIT.saturating_mul(1 << count.min(16)).min(LONGEST_WAIT);
                 self.settled.remove(&subject);
@@ -120,8 +120,13 @@ impl Cloud {
     async fn write(&self, changes: Vec<Change>) -> bool {
         let requester = Requester::component("cloud-controller-manager");
         let results = self.verbs.apply_changes(&requester, Some(self.epoch), changes).await;
-        let errors = results.into_iter().filter_map(Result::err);
-        errors.inspect(|error| tracing::debug!(%error, "cannot write what a cloud provider answered")).count() == 0
+        let errors: Vec<_> = results.into_iter().filter_map(Result::err).collect();
+        // Objects that have changed or gone are looked at again.
+        for error in errors.iter().filter(|error| ![404, 409].contains(&error.code)) {
+            tracing::warn!(plugin = self.plugin.object().name, %error, "cannot write what a cloud provider answered");
+            self.plugin.record.add_error(&format!("cannot write what the provider answered: {error}"));
+        }
+        errors.is_empty()
     }
 
     /// Writes what the provider knows about nodes, removes those that are gone, and sets the routes to their pods.
@@ -135,11 +140,6 @@ impl Cloud {
             repeat: INTERVAL,
         };
         if let Some(CloudReply::Instances(instances)) = self.ask(question).await {
-            if instances.len() != nodes.len() {
-                let (found, wanted) = (instances.len(), nodes.len());
-                tracing::warn!(plugin = self.plugin.object.name, "it returned {found} instances for {wanted} nodes");
-                return;
-            }
             let changes = nodes.iter().zip(&instances).flat_map(|(node, instance)| node.changes(instance.as_ref()));
             let changes: Vec<Change> = changes.collect();
             let known = nodes.iter().zip(instances);
@@ -224,7 +224,7 @@ impl Cloud {
             let pool = self.instances.get(&name).and_then(|one| pools.iter().find(|pool| pool.name == one.pool));
             let Some(pool) = pool else { continue };
             let since = self.idle.get(&name).copied().unwrap_or(now);
-            let limit = self.plugin.object.idle_limit;
+            let limit = self.plugin.object().idle_limit;
             let is_over = since.checked_add(limit).is_ok_and(|end| end <= now);
             let size = sizes.entry(&pool.name).or_default();
             match idle_node(&view, &node, is_over && *size > pool.min_size) {
@@ -244,6 +244,25 @@ impl Cloud {
         }
         self.idle = idle;
     }
+}
+
+/// Checks the reply to a call. The inner error is that of the provider.
+pub(crate) fn accept(call: &CloudCall, reply: Reply) -> Result<Result<CloudReply, String>, String> {
+    let Reply::Cloud(answer) = reply else { return Err(OTHER_QUESTION.to_owned()) };
+    match (call, &answer) {
+        (CloudCall::FindInstances(nodes), Ok(CloudReply::Instances(instances))) if instances.len() != nodes.len() => {
+            return Err(format!("it returned {} instances for {} nodes", instances.len(), nodes.len()));
+        }
+        (_, Ok(CloudReply::Pools(pools))) => {
+            let is_object =
+                |json: &str| serde_json::from_str(json).is_ok_and(|node: serde_json::Value| node.is_object());
+            if let Some(pool) = pools.iter().find(|pool| !is_object(&pool.node)) {
+                return Err(format!("the node of its pool {} is no JSON object", pool.name));
+            }
+        }
+        _ => {}
+    }
+    Ok(answer)
 }
 
 /// Returns when a node or a Service has changed since.

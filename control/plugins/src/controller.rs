@@ -1,6 +1,8 @@
 //! Runs a controller component on the leader: follows events, calls it for each object that is due, and writes its changes
 //! with the rights of its ServiceAccount.
 
+mod backoff;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +13,7 @@ use api::plugins::FINALIZER_PREFIX;
 use api::rbac::{Action, Target};
 use api::record::Record;
 use api::requester::Requester;
+use api::status::Status;
 use api::verbs::Verbs;
 use api::view::View;
 use seam::Seam;
@@ -18,17 +21,9 @@ use serde_json::json;
 use wasm::plugins::controller::Outcome;
 use wasm::plugins::protocol::{Call, Reply};
 
-use crate::plugin::Plugin;
-use crate::reconcile::{Resources, Snapshot, to_changes};
-
-/// Wait after the first failure of an object; doubles with each further one.
-const FIRST_WAIT: Duration = Duration::from_millis(100);
-/// Longest wait after a failure.
-const LONGEST_WAIT: Duration = Duration::from_secs(60);
-/// Changes of an object in a row after which it waits as after a failure: two plugins may revert each other.
-const TURNS_MAX: u32 = 10;
-/// Calls without a change after which such a row is over.
-const IDLE: Duration = Duration::from_secs(10);
+use crate::plugin::{OTHER_QUESTION, Plugin};
+use crate::reconcile::{ChangeError, Resources, Snapshot, to_changes};
+use backoff::{Backoff, after};
 
 /// A controller component with its state, which lasts as long as the leadership.
 pub(crate) struct Controller {
@@ -40,8 +35,8 @@ pub(crate) struct Controller {
     seam: Seam,
     /// Times at which objects are due.
     due: BTreeMap<Key, Timestamp>,
-    /// Failures in a row, or changes in a row with the time of the last.
-    turns: HashMap<Key, (u32, Timestamp)>,
+    /// Recent failures and changes of objects.
+    backoffs: HashMap<Key, Backoff>,
 }
 
 /// Result of one call.
@@ -53,25 +48,21 @@ enum ReconcileOutcome {
 }
 
 impl Controller {
-    /// Asks a loaded component for its resources.
-    pub(crate) async fn prepare(
+    /// `resources` are those that the plugin has declared.
+    pub(crate) fn new(
         plugin: Arc<Plugin>,
+        resources: Resources,
         verbs: Arc<dyn Verbs>,
         epoch: Epoch,
         seam: Seam,
-    ) -> Result<Self, String> {
-        let resources = match plugin.call(&Call::Declare).await? {
-            Reply::Resources(declaration) => Resources::of(&declaration)?,
-            _ => return Err("it returned the answer to another question".to_owned()),
-        };
-        let account = &plugin.object.account;
+    ) -> Self {
+        let account = &plugin.object().account;
         let groups = format!("system:serviceaccounts:{}", account.namespace);
         let requester = Requester::new(
             &format!("system:serviceaccount:{}:{}", account.namespace, account.name),
             &["system:serviceaccounts", &groups, "system:authenticated"],
         );
-        let (due, turns) = (BTreeMap::new(), HashMap::new());
-        Ok(Self { plugin, resources, requester, verbs, epoch, seam, due, turns })
+        Self { plugin, resources, requester, verbs, epoch, seam, due: BTreeMap::new(), backoffs: HashMap::new() }
     }
 
     /// Runs until it is dropped.
@@ -118,56 +109,74 @@ impl Controller {
         view.revision()
     }
 
-    /// Makes an object due after a time, unless it is due earlier. One that waits after failures keeps waiting.
+    /// Makes an object due after a time, unless it is due earlier.
     fn push(&mut self, key: Key, wait: Duration) {
-        let at = self.seam.now().checked_add(wait).unwrap_or(Timestamp::MAX);
-        let is_backing_off = self.turns.get(&key).is_some_and(|(turns, _)| *turns >= TURNS_MAX);
+        let at = after(self.seam.now(), wait);
         let due = self.due.entry(key).or_insert(at);
-        if !is_backing_off {
-            *due = at.min(*due);
-        }
+        *due = at.min(*due);
     }
 
-    /// Reconciles an object, and decides when it is due again.
+    /// Reconciles an object unless it has to wait, and decides when it is due again.
     async fn take_turn(&mut self, key: &Key) {
-        let now = self.seam.now();
-        let (turns, last) = self.turns.get(key).copied().unwrap_or((0, now));
-        let is_in_a_row =
-            now.as_millisecond() - last.as_millisecond() < i64::try_from(IDLE.as_millis()).unwrap_or(i64::MAX);
-        let turns = if is_in_a_row || turns >= TURNS_MAX { turns } else { 0 };
-        let wait = |failures: u32| FIRST_WAIT.saturating_mul(1 << failures.min(16)).min(LONGEST_WAIT);
-        match self.reconcile(key).await {
-            Ok(ReconcileOutcome::Settled) => drop(self.turns.remove(key)),
+        let view = self.verbs.view();
+        let Some(snapshot) = self.resources.snapshot(&view, key) else {
+            self.backoffs.remove(key);
+            return;
+        };
+        let mut backoff = self.backoffs.get(key).copied().unwrap_or_default();
+        if backoff.not_before > self.seam.now() {
+            self.due.insert(key.clone(), backoff.not_before);
+            return;
+        }
+        match self.reconcile(&view, &snapshot).await {
+            Ok(ReconcileOutcome::Settled) => backoff.settle(),
             Ok(ReconcileOutcome::Changed) => {
-                self.turns.insert(key.clone(), (turns + 1, now));
-                if turns + 1 >= TURNS_MAX {
-                    tracing::warn!(plugin = self.plugin.object.name, %key, "plugin changes an object again and again");
-                    self.push(key.clone(), wait(turns));
+                if backoff.change(self.seam.now()) {
+                    let why = format!("it changes {key} again and again, and is slowed down: look for what reverts it");
+                    self.warn(&snapshot.object, "ReconcileLoop", &self.count_error(why)).await;
                 }
             }
             Err(why) => {
-                tracing::warn!(plugin = self.plugin.object.name, %key, "plugin cannot reconcile an object: {why}");
-                self.turns.insert(key.clone(), (turns + 1, now));
-                self.push(key.clone(), wait(turns));
+                self.push(key.clone(), backoff.fail(self.seam.now()));
+                // Ever fewer events, because one missing role makes all objects fail.
+                if backoff.failures.is_power_of_two() {
+                    self.warn(&snapshot.object, "ReconcileFailed", &why).await;
+                }
             }
+        }
+        self.backoffs.insert(key.clone(), backoff);
+    }
+
+    /// Counts an error for the status of the Plugin. Failed calls are counted already.
+    fn count_error(&self, why: String) -> String {
+        self.plugin.record.add_error(&why);
+        why
+    }
+
+    /// Writes a warning to the log, and as an event of the object.
+    async fn warn(&self, object: &Record, reason: &'static str, why: &str) {
+        let (plugin, about) = (&self.plugin.object().name, object.key.clone());
+        tracing::warn!(plugin, key = %about, "plugin cannot reconcile an object: {why}");
+        let message = format!("plugin \"{plugin}\": {why}");
+        let event = Change::Event { about, uid: object.header.uid.clone(), warning: true, reason, message };
+        if let Some(error) = self.write_as_host(event).await {
+            tracing::debug!(plugin, %error, "cannot write an event of a controller plugin");
         }
     }
 
-    async fn reconcile(&mut self, key: &Key) -> Result<ReconcileOutcome, String> {
-        let view = self.verbs.view();
-        let Some(snapshot) = self.resources.snapshot(&view, key) else { return Ok(ReconcileOutcome::Settled) };
-        let finalizer = format!("{FINALIZER_PREFIX}{}", self.plugin.object.name);
+    async fn reconcile(&mut self, view: &View, snapshot: &Snapshot) -> Result<ReconcileOutcome, String> {
+        let finalizer = format!("{FINALIZER_PREFIX}{}", self.plugin.object().name);
         let finalizers = finalizers(&snapshot.object);
         let has_finalizer = finalizers.contains(&finalizer);
         let is_deleted = snapshot.object.header.deletion.is_some();
         if is_deleted && !has_finalizer {
             return Ok(ReconcileOutcome::Settled);
         }
+        // First, because a finalizer would keep an object for a plugin that may never see it.
+        self.check_reads(view, snapshot).map_err(|why| self.count_error(why))?;
         if self.resources.cleans_up && !is_deleted && !has_finalizer {
-            self.set_finalizers(&snapshot.object, [finalizers, vec![finalizer]].concat()).await?;
-            return Ok(ReconcileOutcome::Changed);
+            return self.set_finalizers(&snapshot.object, [finalizers, vec![finalizer]].concat()).await;
         }
-        self.check_reads(&view, &snapshot)?;
         let json = |record: &Arc<Record>| String::from_utf8_lossy(&record.to_bytes()).into_owned();
         let call = Call::Reconcile {
             object: json(&snapshot.object),
@@ -175,21 +184,24 @@ impl Controller {
             read: snapshot.read.iter().map(json).collect(),
             is_deleted,
         };
-        let Outcome { changes, again_after } = match self.plugin.call(&call).await? {
-            Reply::Outcome(outcome) => outcome,
-            _ => return Err("it returned the answer to another question".to_owned()),
+        let accept = |reply: Reply| {
+            let Reply::Outcome(Outcome { changes, again_after }) = reply else { return Err(OTHER_QUESTION.to_owned()) };
+            let is_empty = changes.is_empty() && again_after.is_none();
+            match to_changes(view, &self.resources, snapshot, changes) {
+                Err(ChangeError::Invalid(why)) => Err(why),
+                changes => Ok((changes, again_after, is_empty)),
+            }
         };
-        let is_empty = changes.is_empty() && again_after.is_none();
+        let (changes, again_after, is_empty) = self.plugin.call(&call, accept).await?;
         if let Some(seconds) = again_after {
-            self.push(key.clone(), Duration::from_secs(seconds.max(1).into()));
+            self.push(snapshot.object.key.clone(), Duration::from_secs(seconds.max(1).into()));
         }
-        let changes = to_changes(&view, &self.resources, &snapshot, changes)?;
+        let changes = changes.map_err(|error| self.count_error(error.to_string()))?;
         if is_deleted && is_empty {
             let others = finalizers.into_iter().filter(|other| *other != finalizer).collect();
-            self.set_finalizers(&snapshot.object, others).await?;
-            return Ok(ReconcileOutcome::Settled);
+            return self.set_finalizers(&snapshot.object, others).await;
         }
-        self.write(&view, changes).await
+        self.write(view, changes).await.map_err(|why| self.count_error(why))
     }
 
     /// Writes changes in order until one fails.
@@ -209,12 +221,21 @@ impl Controller {
     }
 
     /// Sets the finalizers of an object, which the host owns.
-    async fn set_finalizers(&self, object: &Record, finalizers: Vec<String>) -> Result<(), String> {
+    async fn set_finalizers(&self, object: &Record, finalizers: Vec<String>) -> Result<ReconcileOutcome, String> {
         let patch = json!({"metadata": {"finalizers": finalizers}});
         let change =
             Change::Patch { key: object.key.clone(), subresource: None, if_revision: Some(object.revision), patch };
+        match self.write_as_host(change).await {
+            // After a conflict, the event of the other write makes the object due again.
+            None | Some(Status { code: 404 | 409, .. }) => Ok(ReconcileOutcome::Changed),
+            Some(status) => Err(self.count_error(format!("cannot set the finalizers of {}: {status}", object.key))),
+        }
+    }
+
+    /// Writes with the rights of the host. Returns the refusal, if there is one.
+    async fn write_as_host(&self, change: Change) -> Option<Status> {
         let results = self.verbs.apply_changes(&Requester::component("plugins"), Some(self.epoch), vec![change]).await;
-        results.into_iter().find_map(Result::err).map_or(Ok(()), |status| Err(status.to_string()))
+        results.into_iter().find_map(Result::err)
     }
 
     fn check_reads(&self, view: &View, snapshot: &Snapshot) -> Result<(), String> {

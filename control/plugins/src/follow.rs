@@ -7,21 +7,14 @@ use std::time::Duration;
 use api::meta::{Epoch, Resource, Revision};
 use api::plugins::{GROUP, PLURAL, SchedulingPlugin};
 use api::verbs::Verbs;
-use api::view::View;
-use seam::{Seam, Task};
-use serde_json::Value;
+use seam::Seam;
 use tokio::sync::watch;
-use wasm::plugins::World;
 
-use crate::artifacts::ArtifactSource;
-use crate::cloud::Cloud;
-use crate::controller::Controller;
-use crate::loader::{Loaded, PluginConfig, PluginLoader};
+use crate::follower::{Follower, plugin_objects};
+use crate::loader::{Loaded, PluginConfig};
 use crate::output_log::OutputLog;
-use crate::plugin::Plugin;
-use crate::plugin_spec::PluginObject;
-use crate::scheduling::SchedulerComponent;
-use crate::status::{PluginStatus, StatusWriter};
+use crate::scheduling;
+use crate::status::StatusWriter;
 
 /// Interval at which changes of objects are looked for while the cluster is busy.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -38,10 +31,11 @@ pub type SchedulingPlugins = Arc<[Arc<dyn SchedulingPlugin>]>;
 /// The plugins of this member.
 #[derive(Debug)]
 pub struct Plugins {
-    config: PluginConfig,
-    seam: Seam,
-    loaded: watch::Sender<HashMap<String, Loaded>>,
+    pub(crate) config: PluginConfig,
+    pub(crate) seam: Seam,
+    pub(crate) loaded: watch::Sender<HashMap<String, Loaded>>,
     scheduling: watch::Sender<SchedulingPlugins>,
+    leadership: watch::Sender<Option<Epoch>>,
     pub(crate) output: Arc<OutputLog>,
 }
 
@@ -50,7 +44,8 @@ impl Plugins {
     #[must_use]
     pub fn new(config: PluginConfig, seam: Seam) -> Self {
         let scheduling = watch::Sender::new(SchedulingPlugins::from([]));
-        Self { config, seam, loaded: watch::Sender::default(), scheduling, output: Arc::default() }
+        let (loaded, leadership) = (watch::Sender::default(), watch::Sender::default());
+        Self { config, seam, loaded, scheduling, leadership, output: Arc::default() }
     }
 
     /// The plugins that take part in scheduling.
@@ -59,11 +54,25 @@ impl Plugins {
         self.scheduling.subscribe()
     }
 
+    /// The terms in which this member leads. Each is announced once [`Plugins::scheduling`] has a rule for every Plugin
+    /// object, so that a new scheduler places no pod without them.
+    #[must_use]
+    pub fn leadership(&self) -> watch::Receiver<Option<Epoch>> {
+        self.leadership.subscribe()
+    }
+
     /// Returns a loaded plugin, and waits for one that is being loaded.
     pub(crate) async fn find(&self, name: &str) -> Loaded {
         let mut loaded = self.loaded.subscribe();
         let known = self.seam.timeout(LOAD_WAIT, loaded.wait_for(|loaded| loaded.contains_key(name))).await;
-        let known = known.map_err(|_| format!("it was not loaded within {LOAD_WAIT:?}"))?;
+        let Ok(known) = known else {
+            // Later requests need not wait as well.
+            let why = format!("it was not loaded within {LOAD_WAIT:?}");
+            self.loaded.send_modify(|loaded| {
+                loaded.entry(name.to_owned()).or_insert_with(|| Err(why.clone()));
+            });
+            return Err(why);
+        };
         let known = known.map_err(|_| "the server is stopping".to_owned())?;
         known.get(name).cloned().unwrap_or_else(|| Err("it was removed".to_owned()))
     }
@@ -73,13 +82,65 @@ impl Plugins {
     pub async fn run(
         self: Arc<Self>,
         verbs: Arc<dyn Verbs>,
+        revisions: watch::Receiver<Revision>,
+        leadership: watch::Receiver<Option<Epoch>>,
+        member: String,
+    ) {
+        let follower = Follower::new(Arc::clone(&self), StatusWriter::new(Arc::clone(&verbs), member));
+        // Side by side, because loading may wait for a registry.
+        tokio::select! {
+            () = self.publish_rules(&*verbs, revisions.clone(), leadership.clone()) => {}
+            () = Box::pin(self.load_plugins(follower, revisions, leadership)) => {}
+        }
+    }
+
+    /// Keeps the rules of the scheduler in line with the Plugin objects, whether these are loaded or not.
+    async fn publish_rules(
+        &self,
+        verbs: &dyn Verbs,
         mut revisions: watch::Receiver<Revision>,
         mut leadership: watch::Receiver<Option<Epoch>>,
-        member: String,
+    ) {
+        let resource = Resource::new(GROUP, PLURAL);
+        let mut loaded = self.loaded.subscribe();
+        let mut seen = None;
+        loop {
+            let epoch = *leadership.borrow_and_update();
+            let view = verbs.view();
+            let summary = Some(view.summary(&resource));
+            if std::mem::replace(&mut seen, summary) != summary {
+                let next = scheduling::rules(&plugin_objects(&view), &loaded.borrow_and_update());
+                self.scheduling.send_if_modified(|current| {
+                    let is_equal = current.iter().map(|rule| rule.version()).eq(next.iter().map(|rule| rule.version()));
+                    if !is_equal {
+                        *current = next;
+                    }
+                    !is_equal
+                });
+            }
+            drop(view);
+            self.leadership.send_if_modified(|current| std::mem::replace(current, epoch) != epoch);
+            let written = async {
+                self.seam.sleep(CHECK_INTERVAL).await;
+                revisions.changed().await
+            };
+            tokio::select! {
+                changed = written => if changed.is_err() { return },
+                changed = leadership.changed() => if changed.is_err() { return },
+                _ = loaded.changed() => seen = None,
+            }
+        }
+    }
+
+    /// Loads, replaces and unloads plugins, and reports their calls.
+    async fn load_plugins(
+        &self,
+        mut follower: Follower,
+        mut revisions: watch::Receiver<Revision>,
+        mut leadership: watch::Receiver<Option<Epoch>>,
     ) {
         // Secrets have credentials and settings.
         let resources = [Resource::new(GROUP, PLURAL), Resource::new("", "secrets")];
-        let mut follower = Follower::new(Arc::clone(&self), StatusWriter::new(verbs, member));
         let mut seen = None;
         let mut term = None;
         let mut report_at = self.seam.moment() + REPORT_INTERVAL;
@@ -119,190 +180,4 @@ impl Plugins {
             }
         }
     }
-}
-
-/// State of [`Plugins::run`].
-struct Follower {
-    plugins: Arc<Plugins>,
-    status: StatusWriter,
-    loader: PluginLoader,
-    /// Running cloud and controller components by name, with their versions and terms of leadership.
-    leading: HashMap<String, (u64, Epoch, Task)>,
-    /// Scheduler components by name, of the versions that run.
-    schedulers: HashMap<String, Arc<SchedulerComponent>>,
-}
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        self.leading.values().for_each(|(_, _, task)| task.abort());
-    }
-}
-
-impl Follower {
-    fn new(plugins: Arc<Plugins>, status: StatusWriter) -> Self {
-        let loader = PluginLoader::new(plugins.config.clone(), Arc::clone(&plugins.output));
-        Self { plugins, status, loader, leading: HashMap::new(), schedulers: HashMap::new() }
-    }
-
-    /// Brings the loaded plugins in line with the objects of a view.
-    async fn update(&mut self, view: &View, epoch: Option<Epoch>) {
-        let leads = epoch.is_some();
-        let objects = view.list(&Resource::new(GROUP, PLURAL), None);
-        let objects: Vec<Value> = objects.filter_map(|record| record.to_value().ok()).collect();
-        let mut scheduling: Vec<(i64, Arc<dyn SchedulingPlugin>)> = Vec::new();
-        for value in &objects {
-            let object = PluginObject::read(value, view);
-            let status = PluginStatus::of(value);
-            let current = self.current(&object.name);
-            let source = ArtifactSource::of(&object, view);
-            let resolved = match status.resolved_artifact() {
-                Some(resolved) => Ok(resolved),
-                None if leads => self.plugins.config.artifacts.resolve(&source).await,
-                // The leader resolves it, and the status changes.
-                None => continue,
-            };
-            let digest = resolved.as_ref().map(|resolved| resolved.digest.clone()).map_err(Clone::clone);
-            let rival = rival(&objects, value);
-            let loaded = match digest {
-                Ok(_) if rival.is_some() => Err(format!("the cloud plugin {} comes first", rival.unwrap_or_default())),
-                Ok(digest) => self.loader.load(&object, &source, digest, current.clone()).await,
-                Err(why) => Err(why),
-            };
-            if leads {
-                self.status.write_readiness(value, object.world, resolved.ok().as_ref(), loaded.as_ref().err()).await;
-            }
-            let next = match (loaded, current) {
-                (Ok(plugin), _) => Ok(plugin),
-                // A new version that cannot be loaded changes nothing.
-                (Err(_), Some(current)) => Ok(current),
-                (Err(why), None) => Err(why),
-            };
-            if let Ok(plugin) = &next
-                && plugin.object.world == World::Scheduler
-            {
-                match self.prepare_scheduler(plugin).await {
-                    Ok(component) => scheduling.push((api::json::integer(value, "/spec/order"), component)),
-                    Err(why) => {
-                        tracing::warn!(plugin = object.name, "cannot ask a scheduler plugin what it reads: {why}");
-                    }
-                }
-            }
-            let leading = next.as_ref().ok().filter(|_| rival.is_none()).cloned();
-            self.run_on_leader(&object.name, leading, epoch).await;
-            self.plugins.loaded.send_modify(|loaded| drop(loaded.insert(object.name.clone(), next)));
-        }
-        self.remove_missing(&objects);
-        self.loader.remove_unused_files(&self.loaded_as_wanted(&objects, view));
-        scheduling.sort_by_key(|(order, _)| *order);
-        self.publish_scheduling(scheduling.into_iter().map(|(_, component)| component).collect());
-    }
-
-    /// Returns the scheduler component of a plugin, which is asked what it reads once for each version.
-    async fn prepare_scheduler(&mut self, plugin: &Arc<Plugin>) -> Result<Arc<SchedulerComponent>, String> {
-        let name = &plugin.object.name;
-        if let Some(known) = self.schedulers.get(name).filter(|known| known.version() == plugin.code.number) {
-            return Ok(Arc::clone(known));
-        }
-        let component = Arc::new(SchedulerComponent::prepare(Arc::clone(plugin)).await?);
-        self.schedulers.insert(name.clone(), Arc::clone(&component));
-        Ok(component)
-    }
-
-    /// Runs a cloud or controller component while this member leads, and ends an earlier version.
-    async fn run_on_leader(&mut self, name: &str, plugin: Option<Arc<Plugin>>, epoch: Option<Epoch>) {
-        let wanted = plugin.filter(|plugin| matches!(plugin.object.world, World::Cloud | World::Controller)).zip(epoch);
-        let is_running = |running: &(u64, Epoch, Task)| {
-            wanted.as_ref().is_some_and(|(plugin, epoch)| (running.0, running.1) == (plugin.code.number, *epoch))
-        };
-        if self.leading.get(name).is_some_and(is_running) {
-            return;
-        }
-        if let Some((_, _, task)) = self.leading.remove(name) {
-            task.abort();
-            task.ended().await;
-        }
-        let Some((plugin, epoch)) = wanted else { return };
-        let (number, seam, verbs) = (plugin.code.number, &self.plugins.seam, self.status.verbs());
-        let task = if plugin.object.world == World::Cloud {
-            seam.spawn("cloud plugin", Cloud::new(plugin, verbs, epoch, seam.clone()).run())
-        } else {
-            match Controller::prepare(plugin, verbs, epoch, seam.clone()).await {
-                Ok(controller) => seam.spawn("controller plugin", controller.run()),
-                Err(why) => {
-                    tracing::warn!(plugin = name, "cannot ask a controller plugin for its resources: {why}");
-                    return;
-                }
-            }
-        };
-        self.leading.insert(name.to_owned(), (number, epoch, task));
-    }
-
-    /// Publishes scheduling plugins if any was replaced.
-    fn publish_scheduling(&self, next: Vec<Arc<dyn SchedulingPlugin>>) {
-        self.plugins.scheduling.send_if_modified(|current| {
-            let is_equal =
-                current.len() == next.len() && current.iter().zip(&next).all(|(a, b)| a.version() == b.version());
-            if !is_equal {
-                *current = next.into();
-            }
-            !is_equal
-        });
-    }
-
-    fn current(&self, name: &str) -> Option<Arc<Plugin>> {
-        self.plugins.loaded.borrow().get(name).and_then(|loaded| loaded.as_ref().ok().cloned())
-    }
-
-    /// Unloads the plugins whose objects are gone, and ends the process with the last one.
-    fn remove_missing(&mut self, objects: &[Value]) {
-        let exists = |name: &str| objects.iter().any(|object| object["metadata"]["name"] == *name);
-        self.plugins.loaded.send_if_modified(|loaded| {
-            let before = loaded.len();
-            loaded.retain(|name, _| exists(name));
-            loaded.len() < before
-        });
-        self.leading.retain(|name, (_, _, task)| {
-            let is_kept = exists(name);
-            if !is_kept {
-                task.abort();
-            }
-            is_kept
-        });
-        self.schedulers.retain(|name, _| exists(name));
-        self.plugins.output.retain(exists);
-        if objects.is_empty() {
-            self.loader.end_process();
-        }
-    }
-
-    /// The plugins that run as their objects demand. `None` if there are others.
-    fn loaded_as_wanted(&self, objects: &[Value], view: &View) -> Option<Vec<Arc<Plugin>>> {
-        let loaded = objects.iter().map(|object| PluginObject::read(object, view));
-        loaded.map(|wanted| self.current(&wanted.name).filter(|current| current.object == wanted)).collect()
-    }
-
-    /// Makes all plugins load again.
-    fn forget_process(&mut self) {
-        self.loader.end_process();
-        self.plugins.loaded.send_modify(HashMap::clear);
-    }
-
-    /// Writes the counts of calls.
-    async fn report(&mut self) {
-        let loaded: Vec<Arc<Plugin>> =
-            self.plugins.loaded.borrow().values().filter_map(|loaded| loaded.as_ref().ok().cloned()).collect();
-        for plugin in loaded {
-            self.status.write_counts(&plugin.object.name, &plugin.record).await;
-        }
-    }
-}
-
-/// The name of the cloud plugin that runs instead of this one: two would change the same load balancers.
-fn rival<'a>(objects: &'a [Value], object: &Value) -> Option<&'a str> {
-    fn rank(object: &Value) -> (i64, &str) {
-        (api::json::integer(object, "/spec/order"), api::json::text(object, "/metadata/name"))
-    }
-    let is_cloud = |object: &&Value| object["spec"]["cloud"].is_object();
-    let first = objects.iter().filter(is_cloud).map(rank).min().filter(|_| is_cloud(&object));
-    first.filter(|first| *first != rank(object)).map(|(_, name)| name)
 }

@@ -6,11 +6,13 @@
 
 mod answers;
 mod artifacts;
+mod blocking_channel;
 mod call_record;
 mod cloud;
 mod controller;
 mod effects;
 mod follow;
+mod follower;
 mod guests;
 mod loader;
 mod local;
@@ -21,6 +23,8 @@ mod process;
 mod reconcile;
 mod scheduling;
 mod status;
+mod validity;
+mod version;
 
 pub use artifacts::{ArtifactSource, Artifacts, ResolvedArtifact};
 pub use follow::{Plugins, SchedulingPlugins};

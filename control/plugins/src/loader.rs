@@ -4,14 +4,18 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use api::view::View;
+use serde_json::Value;
 use wasm::Cache;
 
-use crate::artifacts::{ArtifactSource, Artifacts, CompiledComponent, compile};
+use crate::artifacts::{ArtifactSource, Artifacts, compile};
 use crate::guests::Guests;
 use crate::output_log::OutputLog;
 use crate::plugin::Plugin;
 use crate::plugin_spec::PluginObject;
 use crate::process::PluginProcess;
+use crate::status::StoredVersion;
+use crate::version::PluginVersion;
 
 /// Program, directory and source of artifacts.
 #[derive(Clone, Debug)]
@@ -52,34 +56,32 @@ impl PluginLoader {
         Self { config, process: None, cache: None, kept: None, output }
     }
 
-    /// Loads a version of a plugin, unless it is the current one.
+    /// Loads a version of a Plugin object, unless it is among the running ones.
     pub(crate) async fn load(
         &mut self,
-        object: &PluginObject,
-        source: &ArtifactSource,
-        digest: String,
-        current: Option<Arc<Plugin>>,
-    ) -> Loaded {
-        if let Some(current) = current.as_ref().filter(|current| current.object == *object && current.digest == digest)
-        {
-            return Ok(Arc::clone(current));
+        plugin: &Value,
+        version: &StoredVersion,
+        view: &View,
+        running: &[Arc<PluginVersion>],
+    ) -> Result<Arc<PluginVersion>, String> {
+        let (object, digest) = (PluginObject::read(&version.object(plugin), view), version.digest());
+        if let Some(running) = running.iter().find(|running| running.object == object && running.digest == digest) {
+            return Ok(Arc::clone(running));
         }
         if let Err(missing) = &object.secrets {
             return Err(missing.clone());
         }
-        let (program, component) = (self.config.program.clone(), self.config.artifacts.fetch(source, &digest).await?);
-        let cache = self.open_cache()?;
+        let component = self.config.artifacts.fetch(&ArtifactSource::of(&object, view), digest).await?;
+        let (program, cache) = (self.config.program.clone(), self.open_cache()?);
         let compiled = tokio::task::spawn_blocking(move || compile(&cache, &program, &component)).await;
-        let CompiledComponent { world, digest: component, code } = compiled.map_err(|error| error.to_string())??;
-        if world != object.world {
-            return Err(format!("it is a component of {}, and the object has no settings for that", world.package()));
+        let compiled = compiled.map_err(|error| error.to_string())??;
+        if compiled.world != PluginObject::of(plugin).world {
+            let package = compiled.world.package();
+            return Err(format!("it is a component of {package}, and the object has no settings for that"));
         }
-        let code = Arc::new(self.start_process()?.load(object.loading(), &code).await?);
-        let record = current.as_ref().map(|current| Arc::clone(&current.record)).unwrap_or_default();
-        record.resume();
-        let last_good = current.filter(|_| Plugin::keeps_last_good(object)).map(|current| current.without_last_good());
-        tracing::info!(plugin = object.name, digest, "loaded plugin");
-        Ok(Arc::new(Plugin { object: object.clone(), digest, component, code, record, last_good }))
+        let loaded = PluginVersion::load(&self.start_process()?, object, digest.to_owned(), compiled).await?;
+        tracing::info!(plugin = loaded.object.name, digest, "loaded plugin");
+        Ok(Arc::new(loaded))
     }
 
     fn open_cache(&mut self) -> Result<Arc<Cache>, String> {
@@ -112,15 +114,14 @@ impl PluginLoader {
         self.process = None;
     }
 
-    /// Removes artifacts and code of all other versions from the disk. While the versions are not known, they stay.
-    pub(crate) fn remove_unused_files(&mut self, loaded: &Option<Vec<Arc<Plugin>>>) {
-        let Some(loaded) = loaded else { return };
-        let versions = || loaded.iter().flat_map(|plugin| [Some(plugin), plugin.last_good.as_ref()]).flatten();
-        let used: BTreeSet<String> = versions().map(|plugin| plugin.digest.clone()).collect();
+    /// Removes artifacts and code of all other versions from the disk.
+    pub(crate) fn remove_unused_files(&mut self, loaded: &[Arc<Plugin>]) {
+        let versions = || loaded.iter().flat_map(|plugin| plugin.versions());
+        let used: BTreeSet<String> = versions().map(|version| version.digest.clone()).collect();
         if self.kept.as_ref() == Some(&used) {
             return;
         }
-        let components = versions().map(|plugin| plugin.component).collect();
+        let components = versions().map(|version| version.component).collect();
         let mut remove = || {
             self.config.artifacts.retain(&used).map_err(|error| error.to_string())?;
             // A cluster that never had a plugin gets no cache.

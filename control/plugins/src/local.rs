@@ -1,7 +1,7 @@
 //! A component that runs without a cluster, for its author.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +12,14 @@ use wasm::plugins::World;
 use wasm::plugins::controller::Change;
 use wasm::plugins::protocol::{Call, CloudCall, CloudReply, Reply};
 
-use crate::answers;
-use crate::artifacts::{CompiledComponent, compile};
+use crate::artifacts::compile;
 use crate::guests::Guests;
-use crate::plugin::Plugin;
+use crate::plugin::{OTHER_QUESTION, Plugin};
 use crate::plugin_spec::{DEFAULT_MEMORY, FailurePolicy, NamespacedName, PluginObject};
 use crate::process::PluginProcess;
 use crate::scheduling::SchedulerComponent;
+use crate::version::PluginVersion;
+use crate::{answers, cloud};
 
 /// Longest call, as in a cluster by default.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,7 +37,29 @@ pub struct ReconcileAnswer {
 
 /// A component in a process of its own.
 #[derive(Debug)]
-pub struct LocalPlugin(Arc<Plugin>);
+pub struct LocalPlugin {
+    plugin: Arc<Plugin>,
+    host: Arc<LocalHost>,
+}
+
+/// The process of a component, and all that is needed to load it.
+#[derive(Debug)]
+struct LocalHost {
+    program: PathBuf,
+    component: PathBuf,
+    cache: Cache,
+    process: Arc<PluginProcess>,
+}
+
+impl LocalHost {
+    /// Loads the component as a cluster does, whatever world the object names.
+    async fn load(self: Arc<Self>, object: PluginObject) -> Result<LocalPlugin, String> {
+        let compiled = compile(&self.cache, &self.program, &self.component)?;
+        let object = PluginObject { world: compiled.world, ..object };
+        let version = PluginVersion::load(&self.process, object, String::new(), compiled).await?;
+        Ok(LocalPlugin { plugin: Arc::new(Plugin::new(Arc::new(version), None, Arc::default())), host: self })
+    }
+}
 
 impl LocalPlugin {
     /// Loads a component with the limits that a cluster sets by default. `program` is our own executable, and `directory`
@@ -54,6 +77,8 @@ impl LocalPlugin {
         let outgoing_hosts = only_server.map(|_| "*".to_owned()).into_iter().collect();
         let object = PluginObject {
             name: component.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
+            uid: String::new(),
+            generation: 0,
             artifact: component.display().to_string(),
             settings,
             timeout: TIMEOUT,
@@ -87,29 +112,34 @@ impl LocalPlugin {
         program: &Path,
         directory: &Path,
         component: &Path,
-        mut object: PluginObject,
+        object: PluginObject,
         only_server: Option<SocketAddr>,
     ) -> Result<Self, String> {
         let cache = Cache::open(directory).map_err(|error| error.to_string())?;
-        let CompiledComponent { world, digest, code } = compile(&cache, program, component)?;
-        object.world = world;
         let process = PluginProcess::start(program, Guests::with_only_server(only_server));
-        let process = process.map_err(|error| format!("cannot start a process: {error}"))?;
-        let code = Arc::new(Arc::new(process).load(object.loading(), &code).await?);
-        Ok(Self(Arc::new(Plugin {
-            object,
-            digest: String::new(),
-            component: digest,
-            code,
-            record: Arc::default(),
-            last_good: None,
-        })))
+        let process = Arc::new(process.map_err(|error| format!("cannot start a process: {error}"))?);
+        let host = LocalHost { program: program.to_owned(), component: component.to_owned(), cache, process };
+        Arc::new(host).load(object).await
+    }
+
+    /// Loads the component once more into the same process, from its compiled code.
+    ///
+    /// # Errors
+    /// The message for people.
+    pub async fn load_again(&self) -> Result<Self, String> {
+        Arc::clone(&self.host).load(self.plugin.object().clone()).await
+    }
+
+    /// Id of its process, while that runs.
+    #[must_use]
+    pub fn process_id(&self) -> Option<u32> {
+        self.host.process.id()
     }
 
     /// Its world.
     #[must_use]
     pub fn world(&self) -> World {
-        self.0.object.world
+        self.plugin.object().world
     }
 
     /// Asks an admission component about a request.
@@ -117,7 +147,7 @@ impl LocalPlugin {
     /// # Errors
     /// The reason why it did not answer.
     pub async fn review(&self, request: &ReviewedRequest<'_>) -> Result<ReviewAnswer, String> {
-        answers::review(&self.0, request).await
+        answers::review(&self.plugin, request).await
     }
 
     /// Asks a controller component about an object. `owned` and `read` are the other objects that it sees.
@@ -129,8 +159,8 @@ impl LocalPlugin {
         let is_deleted = object["metadata"]["deletionTimestamp"].is_string();
         let (owned_texts, read) = (texts(owned), texts(read));
         let call = Call::Reconcile { object: object.to_string(), owned: owned_texts, read, is_deleted };
-        let Reply::Outcome(outcome) = self.0.call(&call).await? else {
-            return Err("it returned the answer to another question".to_owned());
+        let Reply::Outcome(outcome) = self.plugin.call(&call, Ok).await? else {
+            return Err(OTHER_QUESTION.to_owned());
         };
         let mut answer = ReconcileAnswer::default();
         let parse = |json: &str| {
@@ -154,19 +184,16 @@ impl LocalPlugin {
     /// Calls a function of a cloud component.
     ///
     /// # Errors
-    /// Its error, or the reason why it did not answer.
-    pub async fn ask_provider(&self, call: CloudCall) -> Result<CloudReply, String> {
-        match self.0.call(&Call::Cloud(call)).await? {
-            Reply::Cloud(answer) => answer,
-            _ => Err("it returned the answer to another question".to_owned()),
-        }
+    /// The reason why it did not answer. The inner error is its own.
+    pub async fn ask_provider(&self, call: CloudCall) -> Result<Result<CloudReply, String>, String> {
+        self.plugin.call(&Call::Cloud(call.clone()), |reply| cloud::accept(&call, reply)).await
     }
 
     /// Returns a scheduler component as a rule of the scheduler.
     ///
     /// # Errors
-    /// The reason why it did not declare what it reads.
-    pub async fn scheduling(&self) -> Result<Arc<dyn SchedulingPlugin>, String> {
-        Ok(Arc::new(SchedulerComponent::prepare(Arc::clone(&self.0)).await?))
+    /// It has another world.
+    pub fn scheduling(&self) -> Result<Arc<dyn SchedulingPlugin>, String> {
+        Ok(Arc::new(SchedulerComponent::of(Arc::clone(&self.plugin))?))
     }
 }

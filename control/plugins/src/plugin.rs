@@ -1,74 +1,86 @@
 //! A loaded plugin, which is called by its failure policy.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
-use wasm::Digest;
-use wasm::plugins::protocol::{Call, CallError, Reply};
+use wasm::plugins::protocol::{Call, Reply};
 
 use crate::call_record::CallRecord;
-use crate::plugin_spec::{FailurePolicy, PluginObject};
-use crate::process::LoadedCode;
+use crate::plugin_spec::PluginObject;
+use crate::version::PluginVersion;
+
+/// Error of a component whose reply has another type; the process would have to be of another release.
+pub(crate) const OTHER_QUESTION: &str = "it returned the answer to another question";
+
+/// Number of the next plugin.
+static NUMBERS: AtomicU64 = AtomicU64::new(0);
 
 /// A plugin that runs.
 #[derive(Debug)]
 pub(crate) struct Plugin {
-    pub(crate) object: PluginObject,
-    /// Digest of its artifact.
-    pub(crate) digest: String,
-    /// Digest of its component.
-    pub(crate) component: Digest,
-    pub(crate) code: Arc<LoadedCode>,
+    /// Changes whenever one of its versions is replaced.
+    pub(crate) number: u64,
+    pub(crate) version: Arc<PluginVersion>,
+    /// The last version that worked, if it is to be called when this one fails.
+    last_good: Option<Arc<PluginVersion>>,
     pub(crate) record: Arc<CallRecord>,
-    /// The version before, if it is to be called when this one fails.
-    pub(crate) last_good: Option<Arc<Plugin>>,
 }
 
 impl Plugin {
-    /// Calls a function.
+    pub(crate) fn new(
+        version: Arc<PluginVersion>,
+        last_good: Option<Arc<PluginVersion>>,
+        record: Arc<CallRecord>,
+    ) -> Self {
+        Self { number: NUMBERS.fetch_add(1, Ordering::Relaxed), version, last_good, record }
+    }
+
+    pub(crate) fn object(&self) -> &PluginObject {
+        &self.version.object
+    }
+
+    /// The current version, and the last good one.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &Arc<PluginVersion>> {
+        std::iter::once(&self.version).chain(&self.last_good)
+    }
+
+    /// Calls a function. An answer that `accept` refuses is a failure, like a trap.
     ///
     /// # Errors
     /// The reason, if neither this version nor the last good one answers.
-    pub(crate) async fn call(&self, call: &Call) -> Result<Reply, String> {
+    pub(crate) async fn call<T>(&self, call: &Call, accept: impl Fn(Reply) -> Result<T, String>) -> Result<T, String> {
         let failure = match self.record.pause() {
             Some(pause) => pause,
             None => {
                 let started = Instant::now();
-                let reply = self.code.call(self.object.timeout, call.clone()).await;
-                match self.count(started.elapsed(), reply) {
-                    Ok(reply) => return Ok(reply),
+                let reply = self.version.call(call.clone()).await;
+                match self.count(started, reply.and_then(&accept)) {
+                    Ok(answer) => return Ok(answer),
                     Err(failure) => failure,
                 }
             }
         };
-        match &self.last_good {
-            Some(earlier) => {
-                let reply = earlier.code.call(earlier.object.timeout, call.clone()).await;
-                reply.map_err(|_| failure)
-            }
-            None => Err(failure),
-        }
+        let Some(earlier) = self.fallback() else { return Err(failure) };
+        earlier.call(call.clone()).await.and_then(accept).map_err(|_| failure)
     }
 
-    /// Counts a call, and converts its error to a message of one line. The backtrace of a trap is for our log.
-    pub(crate) fn count(&self, time: Duration, reply: Result<Reply, CallError>) -> Result<Reply, String> {
-        let reply = reply.map_err(|error| {
-            tracing::warn!(plugin = self.object.name, %error, "plugin failed");
-            error.to_string().lines().next().unwrap_or_default().to_owned()
-        });
-        self.record.add(time, reply.as_ref().err().map(String::as_str));
-        reply
+    /// Like [`Plugin::call`], for a caller that blocks. `ask` may call several functions, which count as one call.
+    pub(crate) fn call_blocking<T>(&self, ask: impl Fn(&PluginVersion) -> Result<T, String>) -> Result<T, String> {
+        let started = Instant::now();
+        let answer = self.record.pause().map_or_else(|| self.count(started, ask(&self.version)), Err);
+        answer.or_else(|failure| self.fallback().and_then(|earlier| ask(earlier).ok()).ok_or(failure))
     }
 
-    /// The same plugin, without the version that ran before it.
-    pub(crate) fn without_last_good(&self) -> Arc<Self> {
-        let (object, digest, component) = (self.object.clone(), self.digest.clone(), self.component);
-        let (code, record) = (Arc::clone(&self.code), Arc::clone(&self.record));
-        Arc::new(Self { object, digest, component, code, record, last_good: None })
+    /// The last good version, if it understands the questions for this one.
+    fn fallback(&self) -> Option<&PluginVersion> {
+        self.last_good.as_deref().filter(|earlier| earlier.declaration == self.version.declaration)
     }
 
-    /// Whether a version that is replaced by one of this object is kept.
-    pub(crate) fn keeps_last_good(object: &PluginObject) -> bool {
-        object.failure_policy == FailurePolicy::LastGood
+    fn count<T>(&self, started: Instant, answer: Result<T, String>) -> Result<T, String> {
+        let failure = answer.as_ref().err().map(String::as_str);
+        self.record.add(started.elapsed(), failure);
+        self.version.count(failure.is_some());
+        answer
     }
 }

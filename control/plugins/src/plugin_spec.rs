@@ -30,6 +30,9 @@ pub(crate) enum FailurePolicy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PluginObject {
     pub(crate) name: String,
+    pub(crate) uid: String,
+    /// Generation of the object that had this specification.
+    pub(crate) generation: i64,
     pub(crate) artifact: String,
     pub(crate) settings: Vec<(String, String)>,
     pub(crate) timeout: Duration,
@@ -86,6 +89,8 @@ impl PluginObject {
         let memory = Quantity::from_value(&spec["memory"]).ok().and_then(|memory| u64::try_from(memory.bytes()).ok());
         Self {
             name: text(object, "/metadata/name").to_owned(),
+            uid: text(object, "/metadata/uid").to_owned(),
+            generation: integer(object, "/metadata/generation"),
             artifact: text(spec, "/artifact").to_owned(),
             settings: entries(spec, "/settings")
                 .map(|(key, value)| (key.to_owned(), value.as_str().unwrap_or_default().to_owned()))

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::process::Stdio;
@@ -16,13 +16,14 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{oneshot, watch};
 use wasm::plugins::protocol::{Call, CallError, FromPlugins, PluginSpec, Reply, ToPlugins};
-use wasm::plugins::{CHILD_ROLE, FrameError, FrameReader, encode_frame, read_frame};
+use wasm::plugins::{CHILD_ROLE, FrameError, FrameReader, encode_frame};
 use wasm::worker::shared::StdioChannel;
 
+use crate::blocking_channel::BlockingChannel;
 use crate::guests::Guests;
 
 /// Time beyond a call's deadline after which the process counts as hanging.
-const GRACE: Duration = Duration::from_secs(1);
+pub(crate) const GRACE: Duration = Duration::from_secs(1);
 /// Longest time to load a plugin, whose code is compiled.
 const LOAD_MAX: Duration = Duration::from_secs(30);
 
@@ -99,7 +100,7 @@ pub(crate) struct PluginProcess {
     answers: Arc<Answers>,
     guests: Arc<Guests>,
     ended: watch::Receiver<bool>,
-    _child: tokio::process::Child,
+    child: tokio::process::Child,
 }
 
 impl PluginProcess {
@@ -124,7 +125,12 @@ impl PluginProcess {
         tokio::spawn(receive(receiver, Arc::clone(&answers), connector, end));
         let output = wasm::register_output(output)?;
         tokio::spawn(read_output(output, Arc::clone(&guests)));
-        Ok(Self { sender, answers, guests, ended, _child: child })
+        Ok(Self { sender, answers, guests, ended, child })
+    }
+
+    /// Its process id, while it runs.
+    pub(crate) fn id(&self) -> Option<u32> {
+        self.child.id()
     }
 
     /// Returns when the process has ended.
@@ -164,10 +170,11 @@ impl PluginProcess {
         answer.map_err(|_| CallError::Deadline(deadline))?.map_err(|_| CallError::NotCallable(ENDED.to_owned()))?
     }
 
-    async fn open_channel(&self) -> Result<BlockingChannel, FrameError> {
+    /// Opens a channel for calls that block.
+    pub(crate) async fn open_channel(&self) -> Result<BlockingChannel, FrameError> {
         let (own, other) = std::os::unix::net::UnixStream::pair()?;
         self.sender.send(&ToPlugins::Channel, Some(&File::from(OwnedFd::from(other)))).await?;
-        Ok(BlockingChannel(own))
+        Ok(BlockingChannel::new(own))
     }
 }
 
@@ -183,11 +190,6 @@ impl LoadedCode {
     pub(crate) async fn call(&self, deadline: Duration, call: Call) -> Result<Reply, CallError> {
         self.process.call(self.number, deadline, call).await
     }
-
-    /// Opens a channel for calls that block.
-    pub(crate) async fn open_channel(&self) -> Result<BlockingChannel, FrameError> {
-        self.process.open_channel().await
-    }
 }
 
 impl Drop for LoadedCode {
@@ -201,7 +203,7 @@ impl Drop for LoadedCode {
 }
 
 /// Reason of calls that were in progress.
-const ENDED: &str = "the process of plugins has ended";
+pub(crate) const ENDED: &str = "the process of plugins has ended";
 
 /// Connects for plugins, whose process stands in no network.
 #[derive(Clone)]
@@ -260,28 +262,6 @@ async fn read_output(output: AsyncFd<StdioChannel>, guests: Arc<Guests>) {
             Err(error) => {
                 tracing::debug!(%error, "cannot read the output of plugins");
                 return;
-            }
-        }
-    }
-}
-
-/// A channel for one call at a time, whose caller blocks: no other thread has to wake up for the answer.
-#[derive(Debug)]
-pub(crate) struct BlockingChannel(std::os::unix::net::UnixStream);
-
-impl BlockingChannel {
-    /// Calls a plugin. After an error of the channel, further calls fail as well.
-    pub(crate) fn call(&mut self, plugin: u64, deadline: Duration, call: Call) -> Result<Reply, CallError> {
-        let not_callable = |error: FrameError| CallError::NotCallable(error.to_string());
-        let message = ToPlugins::Call { number: 0, plugin, deadline, call: Box::new(call) };
-        let frame = encode_frame(&message).map_err(not_callable)?;
-        let socket = &mut self.0;
-        let exchanged = socket.set_read_timeout(Some(deadline + GRACE)).and_then(|()| socket.write_all(&frame));
-        exchanged.map_err(|error| not_callable(error.into()))?;
-        match read_frame(socket).map_err(not_callable)? {
-            FromPlugins::Answer { result, .. } => result,
-            FromPlugins::Loaded { .. } | FromPlugins::Connect { .. } => {
-                Err(CallError::NotCallable("an unexpected message".to_owned()))
             }
         }
     }

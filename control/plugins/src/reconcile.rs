@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api::change::{Change, Propagation};
 use api::json::text;
 use api::meta::{Key, Resource};
+use api::plugins::{GROUP, PLURAL};
 use api::record::Record;
 use api::view::View;
 use api_wire::patch::PatchType;
@@ -28,6 +29,34 @@ pub(crate) struct Snapshot {
     pub(crate) read: Vec<Arc<Record>>,
 }
 
+/// Reason why the changes of a component are not made.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ChangeError {
+    /// No cluster would accept them.
+    #[error("{0}")]
+    Invalid(String),
+    /// The component could not see that the name of an object is taken.
+    #[error("{0} exists and belongs to something else: delete or rename it")]
+    Taken(Key),
+}
+
+impl From<String> for ChangeError {
+    fn from(why: String) -> Self {
+        Self::Invalid(why)
+    }
+}
+
+/// Parses a declared resource. No plugin is called for those that are needed to repair a cluster.
+fn parse_declared(name: &str) -> Result<Resource, String> {
+    let resource = parse_resource(name)?;
+    match (&*resource.group, &*resource.plural) {
+        (GROUP, PLURAL) | ("rbac.authorization.k8s.io", _) | ("coordination.k8s.io", "leases") => {
+            Err(format!("it declares {name}, and no plugin is called for Plugins, RBAC objects or Leases"))
+        }
+        _ => Ok(resource),
+    }
+}
+
 /// Parses `deployments.apps` and the like.
 fn parse_resource(name: &str) -> Result<Resource, String> {
     let (plural, group) = name.split_once('.').unwrap_or((name, ""));
@@ -39,9 +68,9 @@ fn parse_resource(name: &str) -> Result<Resource, String> {
 
 impl Resources {
     pub(crate) fn of(declaration: &controller::Declaration) -> Result<Self, String> {
-        let all = |names: &[String]| names.iter().map(|name| parse_resource(name)).collect::<Result<Vec<_>, _>>();
+        let all = |names: &[String]| names.iter().map(|name| parse_declared(name)).collect::<Result<Vec<_>, _>>();
         Ok(Self {
-            reconciles: parse_resource(&declaration.reconciles)?,
+            reconciles: parse_declared(&declaration.reconciles)?,
             owns: all(&declaration.owns)?,
             reads: all(&declaration.reads)?,
             cleans_up: declaration.cleans_up,
@@ -96,7 +125,7 @@ pub(crate) fn to_changes(
     resources: &Resources,
     snapshot: &Snapshot,
     wanted: Vec<controller::Change>,
-) -> Result<Vec<Change>, String> {
+) -> Result<Vec<Change>, ChangeError> {
     let mut changes = Vec::new();
     for change in wanted {
         match change {
@@ -133,10 +162,10 @@ fn apply(
     resources: &Resources,
     snapshot: &Snapshot,
     wanted: &controller::OwnedObject,
-) -> Result<Option<Change>, String> {
+) -> Result<Option<Change>, ChangeError> {
     let resource = parse_resource(&wanted.resource)?;
     if !resources.owns.contains(&resource) {
-        return Err(format!("it creates {}, which its declaration does not own", wanted.resource));
+        return Err(format!("it creates {}, which its declaration does not own", wanted.resource).into());
     }
     let mut object = parse(&wanted.json, "an object")?;
     let owner = &snapshot.object;
@@ -149,9 +178,9 @@ fn apply(
         key.map_err(|error| format!("it creates an object of {} without a valid name: {error}", wanted.resource))?;
     if let Some(existing) = view.get(&key) {
         if existing.header.owners.iter().all(|other| other.uid != owner.header.uid) {
-            return Err(format!("{key} exists and belongs to something else"));
+            return Err(ChangeError::Taken(key));
         }
-        return patch(existing, None, object);
+        return Ok(patch(existing, None, object)?);
     }
     let described: Value = owner.decode().map_err(|error| error.to_string())?;
     if !namespace.is_empty() {

@@ -1,20 +1,85 @@
 //! Scheduler components, as rules of the scheduler.
 
+use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
 
+use api::json::integer;
 use api::plugins::{
     Column, FieldValue, NodeAnswer, NodeAnswers, NodeColumns, NodeField, PodField, SchedulingNeeds, SchedulingPlugin,
 };
+use serde_json::Value;
 use wasm::plugins::protocol::{Call, Reply};
-use wasm::plugins::scheduler;
+use wasm::plugins::{World, scheduler};
 
-use crate::plugin::Plugin;
-use crate::plugin_spec::FailurePolicy;
-use crate::process::BlockingChannel;
+use crate::follow::SchedulingPlugins;
+use crate::loader::Loaded;
+use crate::plugin::{OTHER_QUESTION, Plugin};
+use crate::plugin_spec::{FailurePolicy, PluginObject};
+use crate::version::{Declaration, PluginVersion};
 
 /// Highest score of a node.
 const SCORE_MAX: u8 = 100;
+/// Most ranks of pods that are kept. Beyond it, all are forgotten.
+const RANKS_MAX: usize = 4096;
+
+/// The rules for these Plugin objects, in their order. One that is not loaded takes part by its failure policy.
+pub(crate) fn rules(objects: &[Value], loaded: &HashMap<String, Loaded>) -> SchedulingPlugins {
+    let mut objects: Vec<&Value> = objects.iter().collect();
+    objects.sort_by_key(|object| integer(object, "/spec/order"));
+    let rule = |object: PluginObject| -> Option<Arc<dyn SchedulingPlugin>> {
+        let loaded = loaded.get(&object.name).cloned().unwrap_or_else(|| Err("it is being loaded".to_owned()));
+        match loaded.and_then(SchedulerComponent::of) {
+            Ok(component) => Some(Arc::new(component)),
+            Err(_) if object.failure_policy == FailurePolicy::Ignore => None,
+            Err(why) => {
+                let reason = format!("plugin \"{}\" is not loaded: {why}", object.name);
+                Some(Arc::new(MissingComponent { name: object.name, reason, needs: SchedulingNeeds::default() }))
+            }
+        }
+    };
+    objects
+        .into_iter()
+        .map(PluginObject::of)
+        .filter(|object| object.world == World::Scheduler)
+        .filter_map(rule)
+        .collect()
+}
+
+/// Refuses all nodes in place of a component that is not loaded.
+#[derive(Debug)]
+struct MissingComponent {
+    name: String,
+    reason: String,
+    needs: SchedulingNeeds,
+}
+
+impl SchedulingPlugin for MissingComponent {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn weight(&self) -> i64 {
+        0
+    }
+
+    fn version(&self) -> u64 {
+        // Loaded plugins count from zero, and never reach the highest bit.
+        BuildHasherDefault::<DefaultHasher>::default().hash_one(&self.reason) | (1 << 63)
+    }
+
+    fn needs(&self) -> &SchedulingNeeds {
+        &self.needs
+    }
+
+    fn evaluate(&self, _pod: &[FieldValue], nodes: NodeColumns) -> NodeAnswers {
+        NodeAnswers { answers: vec![NodeAnswer::Refused(self.reason.clone()); nodes.count], is_final: true }
+    }
+
+    fn order(&self, _pod: &[FieldValue]) -> i64 {
+        0
+    }
+}
 
 /// A scheduler component. The scheduler blocks while it answers, which takes microseconds: a switch to another thread and
 /// back would take longer.
@@ -24,50 +89,38 @@ pub(crate) struct SchedulerComponent {
     needs: SchedulingNeeds,
     filters: bool,
     scores: bool,
-    channel: Mutex<BlockingChannel>,
+    /// Ranks by the declared fields of pods. Most pods differ only in others.
+    ranks: Mutex<HashMap<Vec<FieldValue>, i64>>,
 }
 
 impl SchedulerComponent {
-    /// Asks a loaded component what it needs.
-    pub(crate) async fn prepare(plugin: Arc<Plugin>) -> Result<Self, String> {
-        let declaration = match plugin.call(&Call::Declare).await? {
-            Reply::Declaration(declaration) => declaration,
-            _ => return Err("it returned the answer to another question".to_owned()),
+    /// The rule of a loaded plugin.
+    pub(crate) fn of(plugin: Arc<Plugin>) -> Result<Self, String> {
+        let Declaration::Scheduler(declaration) = &plugin.version.declaration else {
+            return Err(format!("it is a component of {}", plugin.object().world.package()));
         };
-        let channel = plugin.code.open_channel().await.map_err(|error| error.to_string())?;
         let declares = |function| declaration.functions.contains(&function);
-        Ok(Self {
-            filters: declares(scheduler::Function::Filter),
-            scores: declares(scheduler::Function::Score),
-            needs: SchedulingNeeds {
-                orders_pods: declares(scheduler::Function::Order),
-                compares_nodes: declaration.compares_nodes,
-                node_fields: declaration.node_fields.into_iter().map(to_node_field).collect(),
-                pod_fields: declaration.pod_fields.into_iter().map(to_pod_field).collect(),
-            },
-            plugin,
-            channel: Mutex::new(channel),
-        })
+        let (filters, scores) = (declares(scheduler::Function::Filter), declares(scheduler::Function::Score));
+        let needs = SchedulingNeeds {
+            orders_pods: declares(scheduler::Function::Order),
+            compares_nodes: declaration.compares_nodes,
+            node_fields: declaration.node_fields.iter().cloned().map(to_node_field).collect(),
+            pod_fields: declaration.pod_fields.iter().cloned().map(to_pod_field).collect(),
+        };
+        Ok(Self { plugin, needs, filters, scores, ranks: Mutex::default() })
     }
 
-    fn call(&self, call: Call) -> Result<Reply, String> {
-        if let Some(pause) = self.plugin.record.pause() {
-            return Err(pause);
-        }
-        let started = Instant::now();
-        let mut channel = self.channel.lock().unwrap_or_else(PoisonError::into_inner);
-        let reply = channel.call(self.plugin.code.number, self.plugin.object.timeout, call);
-        self.plugin.count(started.elapsed(), reply)
-    }
-
-    fn try_evaluate(&self, pod: &[FieldValue], nodes: NodeColumns) -> Result<Vec<NodeAnswer>, String> {
-        let count = nodes.count;
+    fn ask(
+        &self,
+        version: &PluginVersion,
+        pod: &[scheduler::Value],
+        nodes: &scheduler::Nodes,
+    ) -> Result<NodeAnswers, String> {
+        let count = nodes.count as usize;
         let mut answers = vec![NodeAnswer::Accepted(0); count];
-        let pod: Vec<scheduler::Value> = pod.iter().map(to_value).collect();
-        let nodes = to_nodes(nodes);
         if self.scores {
-            let call = Call::Score { pod: pod.clone(), nodes: nodes.clone() };
-            let Reply::Scores(scores) = self.call(call)? else { return Err(OTHER_QUESTION.to_owned()) };
+            let call = Call::Score { pod: pod.to_vec(), nodes: nodes.clone() };
+            let Reply::Scores(scores) = version.call_blocking(call)? else { return Err(OTHER_QUESTION.to_owned()) };
             if scores.len() != count {
                 return Err(format!("it returned {} scores for {count} nodes", scores.len()));
             }
@@ -77,32 +130,29 @@ impl SchedulerComponent {
             answers = scores.into_iter().map(|score| NodeAnswer::Accepted(score.into())).collect();
         }
         if self.filters {
-            let Reply::Refusals(refusals) = self.call(Call::Filter { pod, nodes })? else {
-                return Err(OTHER_QUESTION.to_owned());
-            };
+            let call = Call::Filter { pod: pod.to_vec(), nodes: nodes.clone() };
+            let Reply::Refusals(refusals) = version.call_blocking(call)? else { return Err(OTHER_QUESTION.to_owned()) };
             for scheduler::Refusal { node, reason } in refusals {
                 let answer = answers.get_mut(node as usize);
                 *answer.ok_or_else(|| format!("it refused node {node} of {count}"))? = NodeAnswer::Refused(reason);
             }
         }
-        Ok(answers)
+        // Scores of the last good version must not be compared with later ones of the current version.
+        Ok(NodeAnswers { answers, is_final: std::ptr::eq(version, &*self.plugin.version) })
     }
 }
 
-/// Error of a component whose reply has another type; the process would have to be of another release.
-const OTHER_QUESTION: &str = "it returned the answer to another question";
-
 impl SchedulingPlugin for SchedulerComponent {
     fn name(&self) -> &str {
-        &self.plugin.object.name
+        &self.plugin.object().name
     }
 
     fn weight(&self) -> i64 {
-        self.plugin.object.weight
+        self.plugin.object().weight
     }
 
     fn version(&self) -> u64 {
-        self.plugin.code.number
+        self.plugin.number
     }
 
     fn needs(&self) -> &SchedulingNeeds {
@@ -111,32 +161,39 @@ impl SchedulingPlugin for SchedulerComponent {
 
     fn evaluate(&self, pod: &[FieldValue], nodes: NodeColumns) -> NodeAnswers {
         let count = nodes.count;
-        match self.try_evaluate(pod, nodes) {
-            Ok(answers) => NodeAnswers { answers, is_final: true },
-            Err(why) => {
-                let name = self.name();
-                tracing::warn!(plugin = name, "scheduler plugin failed: {why}");
-                let answer = match self.plugin.object.failure_policy {
-                    FailurePolicy::Ignore => NodeAnswer::Accepted(0),
-                    FailurePolicy::Fail | FailurePolicy::LastGood => {
-                        NodeAnswer::Refused(format!("plugin \"{name}\" failed: {why}"))
-                    }
-                };
-                NodeAnswers { answers: vec![answer; count], is_final: false }
-            }
-        }
+        let (pod, nodes) = (pod.iter().map(to_value).collect::<Vec<_>>(), to_nodes(nodes));
+        self.plugin.call_blocking(|version| self.ask(version, &pod, &nodes)).unwrap_or_else(|why| {
+            let name = self.name();
+            tracing::warn!(plugin = name, "scheduler plugin failed: {why}");
+            let answer = match self.plugin.object().failure_policy {
+                FailurePolicy::Ignore => NodeAnswer::Accepted(0),
+                FailurePolicy::Fail | FailurePolicy::LastGood => {
+                    NodeAnswer::Refused(format!("plugin \"{name}\" failed: {why}"))
+                }
+            };
+            NodeAnswers { answers: vec![answer; count], is_final: false }
+        })
     }
 
     fn order(&self, pod: &[FieldValue]) -> i64 {
-        let call = Call::Order { pods: vec![pod.iter().map(to_value).collect()] };
-        match self.call(call) {
-            Ok(Reply::Ranks(ranks)) => ranks.first().copied().unwrap_or_default(),
-            Ok(_) => 0,
-            Err(why) => {
-                tracing::warn!(plugin = self.name(), "scheduler plugin failed to order pods: {why}");
-                0
-            }
+        let mut ranks = self.ranks.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(rank) = ranks.get(pod) {
+            return *rank;
         }
+        let asked = self.plugin.call_blocking(|version| {
+            match version.call_blocking(Call::Order { pods: vec![pod.iter().map(to_value).collect()] })? {
+                Reply::Ranks(ranks) if ranks.len() == 1 => Ok(ranks[0]),
+                Reply::Ranks(ranks) => Err(format!("it returned {} ranks for one pod", ranks.len())),
+                _ => Err(OTHER_QUESTION.to_owned()),
+            }
+        });
+        let warn = |why: &String| tracing::warn!(plugin = self.name(), "scheduler plugin failed to order pods: {why}");
+        let Ok(rank) = asked.inspect_err(warn) else { return 0 };
+        if ranks.len() >= RANKS_MAX {
+            ranks.clear();
+        }
+        ranks.insert(pod.to_vec(), rank);
+        rank
     }
 }
 

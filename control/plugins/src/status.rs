@@ -5,20 +5,50 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::change::Change;
-use api::json::{entries, integer, text};
+use api::json::{entries, integer, items, text};
 use api::meta::{Key, Resource, Uid};
 use api::plugins::{GROUP, PLURAL};
 use api::requester::Requester;
 use api::verbs::Verbs;
 use api::view::View;
 use serde_json::{Value, json};
-use wasm::plugins::World;
 
 use crate::artifacts::ResolvedArtifact;
-use crate::call_record::{CallCounts, CallRecord};
+use crate::call_record::CallCounts;
+use crate::follower::Readiness;
+use crate::plugin::Plugin;
+use crate::plugin_spec::PluginObject;
+use crate::version::PluginVersion;
 
 /// Condition of a plugin that is loaded.
 const READY: &str = "Ready";
+
+/// An item of `status.versions`: all that a member needs to load a version again after the specification has changed.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredVersion(Value);
+
+impl StoredVersion {
+    /// The version for the present specification of an object.
+    pub(crate) fn new(object: &Value, ResolvedArtifact { digest, version }: &ResolvedArtifact) -> Self {
+        let generation = &object["metadata"]["generation"];
+        Self(json!({"generation": generation, "digest": digest, "version": version, "spec": object["spec"]}))
+    }
+
+    pub(crate) fn digest(&self) -> &str {
+        text(&self.0, "/digest")
+    }
+
+    /// Whether it has the present specification of the object.
+    pub(crate) fn is_of(&self, object: &Value) -> bool {
+        self.0["generation"] == object["metadata"]["generation"]
+    }
+
+    /// The object as it was with this version.
+    pub(crate) fn object(&self, object: &Value) -> Value {
+        let (name, uid) = (&object["metadata"]["name"], &object["metadata"]["uid"]);
+        json!({"metadata": {"name": name, "uid": uid, "generation": self.0["generation"]}, "spec": self.0["spec"]})
+    }
+}
 
 /// The part of the status that says which artifact runs.
 pub(crate) struct PluginStatus<'a>(&'a Value);
@@ -28,7 +58,7 @@ impl<'a> PluginStatus<'a> {
         Self(object)
     }
 
-    /// The artifact that the leader has resolved; `None` if the specification has changed since.
+    /// The artifact that the leader has loaded; `None` if the specification has changed since.
     pub(crate) fn resolved_artifact(&self) -> Option<ResolvedArtifact> {
         let status = &self.0["status"];
         let is_current = status["observedGeneration"] == self.0["metadata"]["generation"];
@@ -36,13 +66,29 @@ impl<'a> PluginStatus<'a> {
         (is_current && !digest.is_empty())
             .then(|| ResolvedArtifact { digest: digest.to_owned(), version: text(status, "/version").to_owned() })
     }
+
+    /// The version that the leader loaded last, and the last good one.
+    pub(crate) fn versions(&self) -> Vec<StoredVersion> {
+        items(self.0, "/status/versions").iter().cloned().map(StoredVersion).collect()
+    }
+
+    /// The reason why the leader could not load the present specification.
+    pub(crate) fn problem(&self) -> Option<&'a str> {
+        let ready = self.ready()?;
+        let is_current = ready["observedGeneration"] == self.0["metadata"]["generation"];
+        (is_current && ready["status"] == "False").then(|| text(ready, "/message"))
+    }
+
+    fn ready(&self) -> Option<&'a Value> {
+        items(self.0, "/status/conditions").iter().find(|condition| condition["type"] == READY)
+    }
 }
 
 /// Writes the status of Plugin objects.
 pub(crate) struct StatusWriter {
     verbs: Arc<dyn Verbs>,
     member: String,
-    /// The counts that were written last, by plugin.
+    /// The counts that were written last, by uid of the Plugin.
     written: HashMap<String, CallCounts>,
 }
 
@@ -59,57 +105,71 @@ impl StatusWriter {
         self.verbs.view()
     }
 
-    /// Writes which artifact runs, and whether there is a problem.
-    pub(crate) async fn write_readiness(
-        &self,
-        object: &Value,
-        world: World,
-        resolved: Option<&ResolvedArtifact>,
-        problem: Option<&String>,
-    ) {
-        let (status, reason) = if problem.is_some() { ("False", "NotLoaded") } else { ("True", "Loaded") };
-        let message = problem.cloned().unwrap_or_default();
-        let conditions = object["status"]["conditions"].as_array();
-        let known = conditions.into_iter().flatten().find(|condition| condition["type"] == READY);
-        let is_known = known.is_some_and(|known| known["status"] == status && known["message"] == *message);
-        if is_known && PluginStatus::of(object).resolved_artifact().as_ref() == resolved {
-            return;
-        }
-        let changed_at = match known.filter(|known| known["status"] == status) {
-            Some(known) => known["lastTransitionTime"].clone(),
-            None => api::time::format(api::meta::Timestamp::now()).into(),
-        };
-        let condition = json!({"type": READY, "status": status, "reason": reason, "message": message,
-            "lastTransitionTime": changed_at, "observedGeneration": object["metadata"]["generation"]});
-        let mut status = json!({"conditions": [condition]});
-        if let Some(ResolvedArtifact { digest, version }) = resolved {
-            status["world"] = world.package().into();
-            status["digest"] = digest.clone().into();
-            status["version"] = version.clone().into();
-            status["observedGeneration"] = object["metadata"]["generation"].clone();
-        }
-        let event = match (problem, resolved) {
-            (Some(problem), _) => Some(("NotLoaded", problem.clone())),
-            (None, Some(ResolvedArtifact { digest, version })) => {
-                Some(("Loaded", format!("Loaded {version} ({digest})")))
-            }
-            (None, None) => None,
-        };
-        self.write(object, status, event).await;
+    /// Forgets all plugins but those with some uids.
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
+        self.written.retain(|uid, _| is_kept(uid));
     }
 
-    /// Writes the counts of this member, and the sums of all members. Calls that failed since the last time are reported
-    /// in an event.
-    pub(crate) async fn write_counts(&mut self, name: &str, record: &CallRecord) {
-        let own = record.counts();
-        let written = self.written.get(name).copied().unwrap_or_default();
+    /// Whether the version that the leader loaded last was called, and works on all members that called it. `own` is
+    /// the version of this member, whose counts are newer than the status.
+    pub(crate) fn has_worked(&self, object: &Value, own: Option<&PluginVersion>) -> bool {
+        let generation = integer(object, "/status/versions/0/generation");
+        let own = own.filter(|own| own.object.generation == generation).and_then(PluginVersion::works);
+        let reports = entries(&object["status"], "/members")
+            .filter(|(member, report)| report["generation"] == generation && (own.is_none() || *member != self.member));
+        let verdicts: Vec<bool> = reports.filter_map(|(_, report)| report["works"].as_bool()).chain(own).collect();
+        !verdicts.is_empty() && !verdicts.contains(&false)
+    }
+
+    /// Writes which versions run, or the problem. The versions of before stay in that case, because they go on.
+    pub(crate) async fn write_readiness(&self, object: &Value, readiness: &Readiness) {
+        let known = PluginStatus::of(object);
+        let generation = &object["metadata"]["generation"];
+        let (value, reason, message) = match readiness {
+            Ok(_) => ("True", "Loaded", ""),
+            Err(why) => ("False", "NotLoaded", why.as_str()),
+        };
+        let changed_at = match known.ready().filter(|ready| ready["status"] == value) {
+            Some(ready) => ready["lastTransitionTime"].clone(),
+            None => api::time::format(api::meta::Timestamp::now()).into(),
+        };
+        let condition = json!({"type": READY, "status": value, "reason": reason, "message": message,
+            "lastTransitionTime": changed_at, "observedGeneration": generation});
+        let mut status = json!({"conditions": [condition], "world": PluginObject::of(object).world.package()});
+        let mut message = message.to_owned();
+        if let Ok(versions) = readiness
+            && let Some(first) = versions.first()
+        {
+            let version = text(&first.0, "/version");
+            status["digest"] = first.digest().into();
+            status["version"] = version.into();
+            status["versions"] = versions.iter().map(|version| version.0.clone()).collect();
+            status["observedGeneration"] = generation.clone();
+            message = format!("Loaded {version} ({})", first.digest());
+        }
+        if entries(&status, "").any(|(field, value)| object["status"][field] != *value) {
+            self.write(object, Some(status), Some((reason, message))).await;
+        }
+    }
+
+    /// Reports that this member cannot load a version that the leader has loaded.
+    pub(crate) async fn write_member_problem(&self, object: &Value, why: &str) {
+        self.write(object, None, Some(("NotLoaded", format!("member {} cannot load it: {why}", self.member)))).await;
+    }
+
+    /// Writes the counts of this member, and the sums of all members. The last error since the last time is reported in
+    /// the status and in an event.
+    pub(crate) async fn write_counts(&mut self, plugin: &Plugin) {
+        let PluginObject { name, uid, generation, .. } = plugin.object();
+        let own = plugin.record.counts();
+        let written = self.written.get(uid).copied().unwrap_or_default();
         if written == own {
             return;
         }
         let Some(object) = self.view().find(GROUP, PLURAL, "", name).and_then(|record| record.to_value().ok()) else {
             return;
         };
-        self.written.insert(name.to_owned(), own);
+        self.written.insert(uid.clone(), own);
         let mut sums = own;
         for (_, counts) in entries(&object["status"], "/members").filter(|(member, _)| *member != self.member) {
             let number = |pointer: &str| u64::try_from(integer(counts, pointer)).unwrap_or_default();
@@ -118,19 +178,29 @@ impl StatusWriter {
             sums.time += Duration::from_micros(number("/microseconds"));
         }
         let microseconds = u64::try_from(own.time.as_micros()).unwrap_or(u64::MAX);
-        let members = json!({&*self.member: {"calls": own.calls, "errors": own.errors, "microseconds": microseconds}});
-        let status = json!({"members": members, "calls": sums.calls, "errors": sums.errors, "latency": latency(sums)});
-        let event = (own.errors > written.errors).then(|| ("Failed", record.last_failure()));
-        self.write(&object, status, event).await;
+        let report = json!({"calls": own.calls, "errors": own.errors, "microseconds": microseconds,
+            "generation": generation, "works": plugin.version.works()});
+        let members = json!({&*self.member: report});
+        let mut status =
+            json!({"members": members, "calls": sums.calls, "errors": sums.errors, "latency": latency(sums)});
+        let error = (own.errors > written.errors).then(|| plugin.record.last_failure());
+        if let Some(error) = &error {
+            status["lastError"] = error.as_str().into();
+        }
+        self.write(&object, Some(status), error.map(|error| ("Failed", error))).await;
     }
 
     /// Writes fields of the status, and an event with its reason and message.
-    async fn write(&self, object: &Value, status: Value, event: Option<(&'static str, String)>) {
+    async fn write(&self, object: &Value, status: Option<Value>, event: Option<(&'static str, String)>) {
         let name = text(object, "/metadata/name");
         let Ok(key) = Key::new(&Resource::new(GROUP, PLURAL), "", name) else { return };
-        let patch = json!({"status": status});
-        let mut changes =
-            vec![Change::Patch { key: key.clone(), subresource: Some("status"), if_revision: None, patch }];
+        let mut changes = Vec::new();
+        changes.extend(status.map(|status| Change::Patch {
+            key: key.clone(),
+            subresource: Some("status"),
+            if_revision: None,
+            patch: json!({"status": status}),
+        }));
         changes.extend(event.map(|(reason, message)| Change::Event {
             about: key,
             uid: Uid::new(text(object, "/metadata/uid")),

@@ -98,7 +98,7 @@ impl Case {
 
     /// Calls the component, and checks its answer and requests.
     pub(super) async fn run(&self, plugin: &LocalPlugin, provider: &Provider) -> anyhow::Result<()> {
-        let ask = async || anyhow::Ok(plugin.ask_provider(self.call.parse()?).await);
+        let ask = async || anyhow::Ok(plugin.ask_provider(self.call.parse()?).await.flatten());
         let answer = ask().await?;
         let found = match (&answer, self.want.error.as_str()) {
             (Ok(reply), "") => difference(&describe(reply)?, &self.want.answer, ""),

@@ -13,7 +13,7 @@ use api::meta::{Key, Revision, Timestamp};
 use api::plugins::SchedulingPlugin;
 use api::record::Record;
 use api::view::{Event, View};
-use cli::arguments::ReplayPlugin;
+use cli::arguments::{ReplayPlugin, ReportFormat};
 use cli::client::empty_request;
 use cli::{Client, CommandError, output};
 use futures::AsyncBufReadExt;
@@ -40,10 +40,20 @@ const QUIET: Duration = Duration::from_secs(1);
 struct Difference {
     pod: Key,
     node: Arc<str>,
-    /// The score of that node, or why it is refused.
-    verdict: String,
+    /// The score of that node, or the rule that refuses it.
+    verdict: Result<i64, String>,
     better: Arc<str>,
     score: i64,
+}
+
+impl Difference {
+    fn to_json(&self) -> Value {
+        json!({
+            "namespace": self.pod.namespace(), "pod": self.pod.name(), "node": &*self.node,
+            "score": self.verdict.as_ref().ok(), "refusedBy": self.verdict.as_ref().err(),
+            "betterNode": &*self.better, "betterScore": self.score,
+        })
+    }
 }
 
 /// Runs the command.
@@ -61,7 +71,7 @@ pub(crate) async fn run(client: &Client, options: &ReplayPlugin, privileges: Pri
         "spec": {"settings": settings, "scheduling": {"weight": options.weight}, "timeoutMilliseconds": 30_000},
     });
     let plugin = load_object(&kept.join("compiled"), &options.component, &object).await.map_err(usage)?;
-    let plugin = plugin.scheduling().await.map_err(CommandError::Usage)?;
+    let plugin = plugin.scheduling().map_err(CommandError::Usage)?;
     // It replaces the one of its name.
     let others = load_scheduler_plugins(client, &kept).await;
     let others = others.iter().filter(|other| other.name() != plugin.name()).cloned();
@@ -72,11 +82,24 @@ pub(crate) async fn run(client: &Client, options: &ReplayPlugin, privileges: Pri
     // The scheduler blocks while a plugin answers.
     let replayed = tokio::task::spawn_blocking(move || history.replay(plugins)).await;
     let (count, differences) = replayed.map_err(|error| CommandError::Usage(format!("cannot replay: {error}")))?;
+    match options.output {
+        None => print_table(count, differences, reached),
+        Some(ReportFormat::Json) => {
+            let differences: Vec<Value> = differences.iter().map(Difference::to_json).collect();
+            let begins = reached.map(api::time::format);
+            let report = json!({"placed": count, "differences": differences, "historyBegins": begins});
+            Ok(output::line(&format!("{report:#}"))?)
+        }
+    }
+}
+
+fn print_table(count: usize, differences: Vec<Difference>, reached: Option<Timestamp>) -> Result<(), CommandError> {
     if !differences.is_empty() {
         let titles = ["POD", "NODE", "SCORE", "BETTER", "SCORE"].map(str::to_owned).to_vec();
         let row = |one: Difference| {
             let pod = format!("{}/{}", one.pod.namespace(), one.pod.name());
-            vec![pod, one.node.to_string(), one.verdict, one.better.to_string(), one.score.to_string()]
+            let verdict = one.verdict.map_or_else(|rule| format!("refused by {rule}"), |score| score.to_string());
+            vec![pod, one.node.to_string(), verdict, one.better.to_string(), one.score.to_string()]
         };
         let changed = differences.len();
         let rows: Vec<Vec<String>> = std::iter::once(titles).chain(differences.into_iter().map(row)).collect();
@@ -167,8 +190,8 @@ fn compare(pod: &Key, node: Arc<str>, nodes: &[NodeExplanation]) -> Option<Diffe
         return None;
     }
     let verdict = match &chosen.refused_by {
-        Some(rule) => format!("refused by {rule}"),
-        None => chosen.total().to_string(),
+        Some(rule) => Err(rule.to_string()),
+        None => Ok(chosen.total()),
     };
     Some(Difference { pod: pod.clone(), node, verdict, better: Arc::clone(&best.node), score: best.total() })
 }

@@ -51,8 +51,8 @@ impl Case {
     }
 
     /// Asks the component as the scheduler does, and checks its answers.
-    pub(super) async fn run(&self, plugin: &LocalPlugin) -> anyhow::Result<()> {
-        let rule = plugin.scheduling().await.map_err(anyhow::Error::msg)?;
+    pub(super) fn run(&self, plugin: &LocalPlugin) -> anyhow::Result<()> {
+        let rule = plugin.scheduling().map_err(anyhow::Error::msg)?;
         let names: Vec<&String> = self.nodes.keys().collect();
         let answers = self.ask(&rule, &names)?;
         self.check(&answers)?;

@@ -8,9 +8,9 @@ use std::process::ExitCode;
 use ::wasm::plugins::World;
 use anyhow::Context;
 use api_wire::yaml::read_config;
-use cli::arguments::TestPlugin;
+use cli::arguments::{ReportFormat, TestPlugin};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{admission_case, cloud_case, controller_case, load, scheduling_case, with_tasks};
 use crate::roles::wasm::project_name;
@@ -29,20 +29,25 @@ pub(super) fn run(options: &TestPlugin) -> anyhow::Result<ExitCode> {
     };
     anyhow::ensure!(component.is_file(), "{} is missing: run `bireme plugin build`", component.display());
     let cases = cases(&options.dir.join(CASES))?;
-    let failed = with_tasks(async |code| {
-        let mut failed = 0;
+    let results = with_tasks(async |code| {
+        let mut results = Vec::new();
         for case in &cases {
-            let outcome = run_case(code, &component, case).await;
-            let line = match &outcome {
-                Ok(()) => format!("{} ... ok", case.display()),
-                Err(error) => format!("{} ... FAILED\n  {error:#}", case.display()),
-            };
-            writeln!(std::io::stdout(), "{line}").context("print")?;
-            failed += usize::from(outcome.is_err());
+            let error = run_case(code, &component, case).await.err().map(|error| format!("{error:#}"));
+            if options.output.is_none() {
+                let verdict = error.as_ref().map_or_else(|| "ok".to_owned(), |error| format!("FAILED\n  {error}"));
+                writeln!(std::io::stdout(), "{} ... {verdict}", case.display()).context("print")?;
+            }
+            results.push(json!({"file": case.to_string_lossy(), "passed": error.is_none(), "error": error}));
         }
-        Ok(failed)
+        Ok(results)
     })?;
-    writeln!(std::io::stdout(), "{} passed, {failed} failed", cases.len() - failed).context("print")?;
+    let passed = results.iter().filter(|result| result["passed"] == true).count();
+    let failed = results.len() - passed;
+    let summary = match options.output {
+        None => format!("{passed} passed, {failed} failed"),
+        Some(ReportFormat::Json) => format!("{:#}", json!({"passed": passed, "failed": failed, "cases": results})),
+    };
+    writeln!(std::io::stdout(), "{summary}").context("print")?;
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -79,7 +84,7 @@ async fn run_case(code: &Path, component: &Path, case: &Path) -> anyhow::Result<
         World::Scheduler => {
             let case: scheduling_case::Case = parse(&text)?;
             let plugin = load(code, component, case.settings(), None).await?;
-            case.run(&plugin).await
+            case.run(&plugin)
         }
     }
 }

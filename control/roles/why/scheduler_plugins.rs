@@ -54,11 +54,14 @@ async fn list(client: &Client) -> Result<Value, CommandError> {
 /// Loads the version that the cluster runs.
 async fn load_one(object: &Value, dir: &Path) -> anyhow::Result<Arc<dyn SchedulingPlugin>> {
     let digest: Digest = text(object, "/status/digest").parse().context("the cluster has not loaded it")?;
+    // The present specification may name a version that the cluster could not load.
+    let spec = object.pointer("/status/versions/0/spec").unwrap_or(&object["spec"]);
+    let object = &serde_json::json!({"metadata": object["metadata"], "spec": spec});
     let reference: Reference = text(object, "/spec/artifact").parse()?;
     let pulled = tokio::time::timeout(PULL_MAX, pull(&reference.pinned(&digest), dir)).await;
     let component = pulled.with_context(|| format!("not pulled within {PULL_MAX:?}"))??;
     let code = dir.join("compiled");
     let plugin =
         LocalPlugin::load_object(Path::new(OWN_BINARY), &code, &component, object).await.map_err(anyhow::Error::msg)?;
-    plugin.scheduling().await.map_err(anyhow::Error::msg)
+    plugin.scheduling().map_err(anyhow::Error::msg)
 }

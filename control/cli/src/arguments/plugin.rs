@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{Build, KeptArtifacts, Language, Push, Target};
+use super::{Build, KeptArtifacts, Language, Push, ReportFormat, Target};
 
 /// Options of `plugin`.
 #[derive(Clone, Debug, Args)]
@@ -17,13 +17,13 @@ pub struct Plugin {
 /// Commands for the author of a plugin. Only `replay` needs a cluster.
 #[derive(Clone, Debug, Subcommand)]
 pub enum PluginCommand {
-    /// Make a small project in Rust, C, Python or JavaScript
+    /// Make a small project in Rust, C, Go, Python or JavaScript
     New(NewPlugin),
     /// Build a component from a project with the toolchain of its language
     Build(Build),
     /// Run the cases of a project, and check what a cluster relies on
     Test(TestPlugin),
-    /// Measure what calls cost
+    /// Measure the time to load a component, its memory, and what calls cost
     Bench(BenchPlugin),
     /// Push a component to a registry, from which clusters load it
     Push(Push),
@@ -66,6 +66,9 @@ pub struct TestPlugin {
     /// The component [default: DIR/NAME.wasm, as `plugin build` writes it]
     #[arg(long, value_name = "FILE")]
     pub component: Option<PathBuf>,
+    /// Format of the output; text by default
+    #[arg(short, long, value_enum)]
+    pub output: Option<ReportFormat>,
 }
 
 /// Options of `plugin bench`.
@@ -98,6 +101,9 @@ pub struct ReplayPlugin {
     /// Name of the Plugin object that it would replace [default: the name of the file]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
+    /// Format of the output; a table by default
+    #[arg(short, long, value_enum)]
+    pub output: Option<ReportFormat>,
     /// Directory for plugins
     #[command(flatten)]
     pub kept: KeptArtifacts,
