@@ -1,5 +1,5 @@
 #!/bin/sh
-# Rebuilds every committed guest. The results are committed so that building and testing Bireme needs none of this.
+# Rebuilds the committed guests. The results are committed so that building and testing Bireme needs none of this.
 #
 # Needs, on Debian 12 (rustc-web and rust-web-src are one source package, so their versions always agree; rustup's
 # toolchain has no standard library for WebAssembly unless it can download one):
@@ -12,6 +12,9 @@ set -eu
 cd "$(dirname "$0")"
 tools=${WASM_TOOLS:-wasm-tools}
 target=${GUEST_TARGET_DIR:-target}
+
+# First, because the variables below are not for them.
+sh build-plugins.sh
 
 # The linker of rustup's toolchain, asked for before RUSTC names Debian's compiler. RUSTC_BOOTSTRAP must not leak into the
 # main build, so these live only in this script.

@@ -1,11 +1,15 @@
 //! A cloud plugin, with the simulated cloud of the samples.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
+use registry_client::image_builder::{WasmComponent, wasm_artifact};
 use serde_json::{Value, json};
 
-use crate::plugins::apply;
+use crate::authors::Author;
+use crate::plugin_authors::make;
+use crate::plugins::{apply, wait_for_event};
 use crate::support::cluster::Cluster;
 use crate::support::images::Images;
 use crate::support::kubectl::{self, Kubectl};
@@ -39,6 +43,16 @@ END",
         let url = line.trim().rsplit(' ').next().unwrap().to_owned();
         Self { process, url }
     }
+
+    /// Reads a path of its API, and returns the response.
+    fn get(&self, path: &str) -> String {
+        let mut stream = TcpStream::connect(self.url.trim_start_matches("http://")).unwrap();
+        stream.set_read_timeout(Some(LIMIT)).unwrap();
+        write!(stream, "GET {path} HTTP/1.0\r\nauthorization: Bearer sesame\r\n\r\n").unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    }
 }
 
 impl Drop for SimulatedCloud {
@@ -70,19 +84,8 @@ fn spec(artifact: &str, cloud: &SimulatedCloud) -> Value {
     })
 }
 
-#[test]
-fn a_cloud_plugin_adds_machines_for_waiting_pods_and_makes_load_balancers() {
-    let images = Images::serve();
-    let cluster = Cluster::start();
-    let kubectl = cluster.kubectl();
-    let cloud = SimulatedCloud::start(&cluster);
-    let spec = spec(&images.guest("plugin-cloud"), &cloud);
-    assert_eq!(apply(&kubectl, "provider", &spec), "False the Secret kube-system/cloud is missing");
-    kubectl.ok(&["create", "secret", "generic", "cloud", "-n", "kube-system", "--from-literal=token=sesame"]);
-
-    // Each machine has room for one of these pods.
-    kubectl.create(
-        "
+/// Pods of which each machine has room for one.
+const BATCH: &str = "
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: batch}
@@ -94,28 +97,56 @@ spec:
     spec:
       nodeSelector: {node.kubernetes.io/instance-type: small}
       containers: [{name: main, image: none, resources: {requests: {cpu: 1500m}}}]
-",
-    );
+";
+
+#[test]
+fn a_cloud_plugin_adds_machines_for_waiting_pods_and_makes_load_balancers() {
+    let images = Images::serve();
+    let cluster = Cluster::start();
+    let kubectl = cluster.kubectl();
+    let cloud = SimulatedCloud::start(&cluster);
+    let mut spec = spec(&images.guest("plugin-cloud"), &cloud);
+    assert_eq!(apply(&kubectl, "provider", &spec), "False the Secret kube-system/cloud is missing");
+    kubectl.ok(&["create", "secret", "generic", "cloud", "-n", "kube-system", "--from-literal=token=wrong"]);
+    let author = Author::new();
+    let in_go = std::fs::read(make(&author, "go", "cloud")).unwrap();
+    wait_for_event(&kubectl, "provider Failed the provider failed for ");
+    kubectl.ok(&["patch", "secret", "cloud", "-n", "kube-system", "-p", r#"{"stringData": {"token": "sesame"}}"#]);
+
+    kubectl.create(BATCH);
     let nodes = ["get", "pods", "-l", "app=batch", "-o", "jsonpath={.items[*].spec.nodeName}"];
     let placed = wait_for(&cluster, &kubectl, &nodes, |nodes| nodes.matches("small-").count() == 3);
     let node = placed.split(' ').next().unwrap();
     let described = kubectl.ok(&["get", "node", node, "-o", "jsonpath={.spec.providerID} {.metadata.labels}"]);
     assert!(described.starts_with(&format!("sim://{node} ")), "{described}");
     assert!(described.contains("\"topology.kubernetes.io/region\":\"north\""), "{described}");
+    assert!(described.contains("\"topology.kubernetes.io/zone\":\"north-"), "{described}");
 
     let web = images.guest("http-cases");
-    kubectl.ok(&["run", "web", "--image", &web, "--port=8080", "--labels=app=web"]);
+    // The machines of the cloud run no pods.
+    let on_real_node = r#"--overrides={"spec": {"nodeName": "node"}}"#;
+    kubectl.ok(&["run", "web", "--image", &web, "--port=8080", "--labels=app=web", on_real_node]);
     kubectl.ok(&["expose", "pod", "web", "--type=LoadBalancer", "--port=8080"]);
     let address = wait_for_field_where(&cluster, &kubectl, "service/web", ".status.loadBalancer.ingress[0].ip", |ip| {
         ip.starts_with("127.64.0.")
     });
     let answered = wait::poll(LIMIT, || http::try_get(&address, 8080, "/").ok().filter(|text| text.contains("200 OK")));
     assert!(answered.is_some(), "{}", cluster.logs());
+
+    // The sample in Go takes over from the one in Rust.
+    let artifact = wasm_artifact(&images.blobs, &in_go, Some(WasmComponent::default())).unwrap();
+    spec["artifact"] = images.publish("go-cloud", &artifact).into();
+    assert_eq!(apply(&kubectl, "provider", &spec), "True ");
+    let route = format!("\"node\": [\"{}\"", field(&kubectl, "node/node", ".spec.podCIDR"));
+    let routed = wait::poll(LIMIT, || cloud.get("/routes").contains(&route).then_some(()));
+    assert!(routed.is_some(), "{}", cloud.get("/routes"));
     kubectl.ok(&["delete", "service", "web"]);
     assert!(http::try_get(&address, 8080, "/").is_err(), "the load balancer is still there");
 
     // Machines without pods go, and those that the provider has lost.
     kubectl.ok(&["delete", "deployment", "batch"]);
+    kubectl.create("{apiVersion: v1, kind: Node, metadata: {name: lost}, spec: {providerID: 'sim://lost'}}");
+    wait_for_event(&kubectl, "Deleting node lost because its machine does not exist any more");
     // No kubelet ends them.
     kubectl.ok(&["delete", "pods", "-l", "app=batch", "--force", "--grace-period=0"]);
     let left = wait_for(&cluster, &kubectl, &["get", "nodes", "-o", "name"], |nodes| !nodes.contains("small-"));

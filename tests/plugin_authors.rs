@@ -9,7 +9,7 @@ use crate::support::{BIREME, kubectl, repository};
 
 /// Makes a project, builds it and runs its cases; returns the path of its component.
 #[track_caller]
-fn make(author: &Author, language: &str, world: &str) -> String {
+pub(crate) fn make(author: &Author, language: &str, world: &str) -> String {
     let name = format!("{language}-{world}");
     let project = author.folder(&name);
     let next = author.tool.plugin(&["new", "--language", language, "--world", world, &project]);
@@ -24,11 +24,14 @@ fn make(author: &Author, language: &str, world: &str) -> String {
 #[test]
 fn plugins_in_c_are_built_tested_and_measured() {
     let author = Author::new();
-    make(&author, "c", "controller");
-    for (world, measured) in [("admission", "review of a pod:"), ("scheduler", "50 nodes:")] {
-        let component = make(&author, "c", world);
+    let cloud = repository("samples/fixtures/plugin-cloud.wasm").display().to_string();
+    let worlds = [("admission", "review of a pod:"), ("controller", "reconcile of"), ("scheduler", "50 nodes:")];
+    let made = worlds.map(|(world, measured)| (make(&author, "c", world), measured));
+    for (component, measured) in made.into_iter().chain([(cloud, "list-pools")]) {
         let costs = author.tool.plugin(&["bench", "--nodes", "50", &component]);
-        assert!(costs.contains(measured), "{costs}");
+        for line in ["load from a warm cache:", "memory with one instance:", measured] {
+            assert!(costs.contains(line), "{costs}");
+        }
     }
 }
 
@@ -36,7 +39,6 @@ fn plugins_in_c_are_built_tested_and_measured() {
 fn plugins_in_go_are_built_tested_and_measured() {
     let author = Author::new();
     make(&author, "go", "controller");
-    make(&author, "go", "cloud");
     for (world, measured) in [("admission", "review of a pod:"), ("scheduler", "1000 nodes:")] {
         let component = make(&author, "go", world);
         // Many calls, in whose arguments Go collects garbage.
@@ -73,6 +75,13 @@ fn a_case_that_fails_says_what_differs() {
             "{output:?}"
         );
     }
+    let output = author.tool.command_of("plugin", &["test", &project, "--output", "json"]).output().unwrap();
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(
+        output.status.code() == Some(1) && report["failed"] == 1 && report["cases"][0]["file"] == case,
+        "{report:#}"
+    );
+    assert!(report["cases"][0]["error"].as_str().unwrap().contains("wanted"), "{report:#}");
 }
 
 /// Runs the commands of the page, but for the start of the cluster.

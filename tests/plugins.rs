@@ -1,5 +1,9 @@
 //! Plugins of the control plane: components that review writes and take part in scheduling.
 
+mod admission;
+mod controller;
+mod scheduler;
+
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use registry_client::BlobStore;
@@ -28,6 +32,28 @@ pub(crate) fn apply(kubectl: &Kubectl, name: &str, spec: &Value) -> String {
             .then(|| format!("{} {}", condition["status"].as_str().unwrap(), condition["message"].as_str().unwrap()))
     });
     settled.unwrap_or_else(|| panic!("{plugin:#}"))
+}
+
+/// Waits until the output of a command contains a text.
+#[track_caller]
+pub(crate) fn wait_for_output(kubectl: &Kubectl, command: &[&str], wanted: &str) {
+    let mut output = String::new();
+    let found = wait::poll(LIMIT, || {
+        output = kubectl.ok(command);
+        output.contains(wanted).then_some(())
+    });
+    assert!(
+        found.is_some(),
+        "want {wanted:?} of {command:?}, got {output}\n{}",
+        kubectl.ok(&["get", "plugins", "-oyaml"])
+    );
+}
+
+/// Waits for an event in the default namespace: a part of the name of its object, its reason and its message.
+#[track_caller]
+pub(crate) fn wait_for_event(kubectl: &Kubectl, wanted: &str) {
+    let lines = "jsonpath={range .items[*]}{.involvedObject.name} {.reason} {.message}\n{end}";
+    wait_for_output(kubectl, &["get", "events", "-o", lines], wanted);
 }
 
 fn reviews_config_maps(artifact: &str) -> Value {
@@ -92,7 +118,7 @@ fn a_plugin_that_misbehaves_is_stopped_and_harms_nobody_else() {
         kubectl.ok(&["create", "configmap", &format!("after-{name}")]);
     }
     let events = ["get", "events", "-o", "jsonpath={range .items[*]}{.involvedObject.name} {.type} {.message}\n{end}"];
-    wait_until(&control_plane, &kubectl, &events, |events| events.contains("cases Warning it "));
+    wait_until(&control_plane, &kubectl, &events, |events| events.contains("cases Warning it"));
     let logs = || control_plane.members[0].bireme(&["logs", "plugin/cases"]).stdout;
     let printed =
         wait::poll(LIMIT, || String::from_utf8(logs()).unwrap().contains("Z reviewed after-trap\n").then_some(()));
@@ -184,6 +210,10 @@ fn a_plugin_changes_where_pods_go() {
     let differences = String::from_utf8_lossy(&output.stdout);
     let summary = format!("4 pods were placed since then, {elsewhere} of them would have a better node.");
     assert!(elsewhere > 0 && differences.contains(&summary), "{output:?}");
+    let output = control_plane.members[0].bireme(&[&replay[..], &["--output", "json"]].concat());
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    let better: Vec<&Value> = api::json::items(&report, "/differences").iter().map(|one| &one["betterNode"]).collect();
+    assert_eq!((&report["placed"], better), (&json!(4), vec![&json!("b"); elsewhere]), "{report:#}");
 
     let spec = json!({"artifact": images.guest("plugin-scheduler"), "scheduling": {"weight": 100}});
     assert_eq!(apply(&kubectl, "ratings", &spec), "True ");
@@ -228,7 +258,7 @@ fn a_controller_component_keeps_objects_as_they_should_be_within_its_rights() {
     let kubectl = control_plane.members[0].kubectl();
     kubectl.create(RIGHTS);
     let account = json!({"namespace": "kube-system", "name": "isolation"});
-    let spec = json!({"artifact": images.guest("plugin-controller"), "controller": {"serviceAccount": account}});
+    let mut spec = json!({"artifact": images.guest("plugin-controller"), "controller": {"serviceAccount": account}});
     assert_eq!(apply(&kubectl, "isolation", &spec), "True ");
     kubectl.ok(&["create", "namespace", "shop"]);
     kubectl.ok(&["label", "namespace", "shop", "isolated=yes"]);
@@ -251,4 +281,11 @@ fn a_controller_component_keeps_objects_as_they_should_be_within_its_rights() {
     wait_until(&control_plane, &kubectl, &types, |types| types == "Ingress");
     kubectl.ok(&["label", "namespace", "shop", "isolated-"]);
     wait_until(&control_plane, &kubectl, &policies, str::is_empty);
+
+    // The sample in Rust, for version 1.1 of the world, replaces the one in C, for 1.0.
+    kubectl.ok(&["label", "namespace", "shop", "closed=yes"]);
+    spec["artifact"] = images.guest("plugin-rust-controller").into();
+    spec["settings"] = json!({"label": "closed"});
+    assert_eq!(apply(&kubectl, "isolation", &spec), "True ");
+    wait_until(&control_plane, &kubectl, &policies, |uids| !uids.is_empty());
 }
