@@ -54,9 +54,14 @@ subsets: [{addresses: [{ip: 192.0.2.99}], ports: [{port: 5432}]}]
 fn services_get_endpoints_and_addresses_of_a_pool() {
     let control_plane = ControlPlane::single();
     let kubectl = control_plane.members[0].kubectl();
+    let (api, lease) = (kubectl.api(), "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: worker}}");
+    api.create(lease, "kube-node-lease").unwrap();
     let wait_for = |arguments: &[&str], expected: &str| {
         let mut last = String::new();
         let reached = wait::poll(LIMIT, || {
+            // No agent renews it, and the node should not fail during the test.
+            let now = api::time::format_micro(api::meta::Timestamp::now());
+            api.patch("lease/worker", &serde_json::json!({"spec": {"renewTime": now}}), "kube-node-lease").unwrap();
             last = kubectl.run(arguments).stdout;
             (last == expected).then_some(())
         });
@@ -67,14 +72,6 @@ fn services_get_endpoints_and_addresses_of_a_pool() {
     kubectl.create(OBJECTS);
     let pool = "--from-literal=office=192.0.2.10-192.0.2.10";
     kubectl.ok(&["create", "configmap", "load-balancer-pools", "-n", "kube-system", pool]);
-    // No agent renews it, and the node should not fail during the test.
-    let lease = "
-apiVersion: coordination.k8s.io/v1
-kind: Lease
-metadata: {name: worker}
-spec: {renewTime: '2200-01-01T00:00:00.000000Z'}
-";
-    kubectl.run_with(&["create", "-n", "kube-node-lease", "-f", "-"], lease).ok();
     let set_status = |object: &str, status: &str| {
         let status = format!("{{\"status\": {status}}}");
         kubectl.ok(&["patch", object, "--subresource=status", "--type=merge", "-p", &status]);

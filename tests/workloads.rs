@@ -98,3 +98,29 @@ fn an_autoscaler_adds_pods_when_they_use_more_than_their_target() {
     let limited = ".status.conditions[?(@.type==\"ScalingLimited\")].reason";
     wait_for_field(&fixture.cluster, &kubectl, "hpa/web", limited, "TooManyReplicas");
 }
+
+#[test]
+fn a_replication_controller_counts_its_pods_and_a_finished_job_expires() {
+    let fixture = fixture();
+    let (cluster, image) = (&fixture.cluster, fixture.images.busybox());
+    let kubectl = cluster.kubectl().in_new_namespace("older-kinds");
+    let pod = format!(
+        "terminationGracePeriodSeconds: 0, containers: [{{name: main, image: '{image}', args: [sleep, '1000']}}]"
+    );
+    let template = format!("template: {{metadata: {{labels: {{app: old}}}}, spec: {{{pod}}}}}");
+    create(
+        &kubectl,
+        &format!(
+            "{{apiVersion: v1, kind: ReplicationController, metadata: {{name: old}}, spec: {{replicas: 2, {template}}}}}"
+        ),
+    );
+    wait_for_field(cluster, &kubectl, "replicationcontroller/old", ".status.readyReplicas", "2");
+    kubectl.ok(&["scale", "rc", "old", "--replicas=1"]);
+    wait_for_field(cluster, &kubectl, "replicationcontroller/old", ".status.replicas", "1");
+
+    kubectl.ok(&["create", "job", "once", "--image", &image, "--", "sh", "-c", "exit 0"]);
+    kubectl.ok(&["wait", "--for=condition=Complete", "job/once", TIMEOUT]);
+    kubectl.ok(&["patch", "job", "once", "--type=merge", "--patch", r#"{"spec": {"ttlSecondsAfterFinished": 1}}"#]);
+    let is_gone = || kubectl.ok(&["get", "jobs", "-o", "name"]).is_empty().then_some(());
+    assert!(wait::poll(control_plane::LIMIT, is_gone).is_some(), "{}", cluster.logs());
+}

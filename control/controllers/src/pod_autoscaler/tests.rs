@@ -267,3 +267,23 @@ fn metrics_of_other_servers_are_read_if_one_is_registered() {
     let expected = "SuccessfulRescale: New size: 4; reason: external metric queue(nil) above target";
     assert_eq!(web.conclude(assessment)[0], expected);
 }
+
+#[test]
+fn a_configured_tolerance_and_a_single_container_count() {
+    let replicas = |spec: Value, usage: i32| {
+        let mut web = Case::new(2, &spec);
+        web.run(&[usage, usage]);
+        web.replicas
+    };
+    assert_eq!(replicas(json!({}), 54), 2);
+    assert_eq!(
+        replicas(
+            json!({"behavior": {"scaleUp": {"tolerance": "0.05", "policies": [{"type": "Pods", "value": 4, "periodSeconds": 15}]}}}),
+            54
+        ),
+        3
+    );
+    let target = json!({"type": "Utilization", "averageUtilization": 50});
+    let of_container = |name: &str| json!({"metrics": [{"type": "ContainerResource", "containerResource": {"name": "cpu", "container": name, "target": target}}]});
+    assert_eq!([replicas(of_container("c"), 100), replicas(of_container("absent"), 100)], [4, 2]);
+}

@@ -97,3 +97,44 @@ fn the_first_pod_with_affinity_to_its_own_group_finds_a_node() {
     let refused = "lonely: 0/3 nodes are available: 3 node(s) didn't match pod affinity rules.";
     check(nodes().into_iter().chain([lonely]), &[refused]);
 }
+
+#[test]
+fn a_spread_counts_the_domains_that_its_policies_name() {
+    // Nodes `a` and `b` have a pod each, and `b` is full. Whether `c` counts decides whether `a` may have another.
+    let is_placed = |options: Value, c: Value, selector: Value| {
+        let labels = json!({"app": "web"});
+        let mut constraint = json!({"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule",
+            "labelSelector": {"matchLabels": labels}});
+        super::merge(&mut constraint, options);
+        let spec = json!({"topologySpreadConstraints": [constraint], "nodeSelector": selector});
+        let web = || json!({"metadata": {"labels": labels}});
+        let pool = || json!({"metadata": {"labels": {"pool": "main"}}});
+        let nodes = [node("a", "8", pool()), node("b", "1", pool()), node("c", "8", c)];
+        let new = pod("p", "1", json!({"metadata": {"labels": labels}, "spec": spec}));
+        let pods = [running("x", "1", "a", web()), running("y", "1", "b", web()), new];
+        World::new(nodes.into_iter().chain(pods)).place() == ["p on a"]
+    };
+    let tainted = || json!({"spec": {"taints": [{"key": "other", "effect": "NoSchedule"}]}});
+    assert!(!is_placed(json!({}), tainted(), json!({})));
+    assert!(is_placed(json!({"nodeTaintsPolicy": "Honor"}), tainted(), json!({})));
+    let main = || json!({"pool": "main"});
+    assert!(is_placed(json!({}), json!({}), main()));
+    assert!(!is_placed(json!({"nodeAffinityPolicy": "Ignore"}), json!({}), main()));
+    assert!(!is_placed(json!({"minDomains": 3}), json!({}), main()));
+}
+
+#[test]
+fn affinity_finds_pods_in_the_namespaces_that_it_selects() {
+    let term = json!([{"topologyKey": "zone", "labelSelector": {"matchLabels": {"app": "db"}},
+        "namespaceSelector": {"matchLabels": {"team": "data"}}}]);
+    let namespace = |name: &str| json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": {"team": name}}});
+    let db = |namespace: &str, node: &str| {
+        running(namespace, "4", node, json!({"metadata": {"namespace": namespace, "labels": {"app": "db"}}}))
+    };
+    let affinity = json!({"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": term}});
+    let others = [namespace("data"), namespace("other"), db("data", "b"), db("other", "c")];
+    check(
+        nodes().into_iter().chain(others).chain([pod("p", "1", json!({"spec": {"affinity": affinity}}))]),
+        &["p on b"],
+    );
+}

@@ -123,3 +123,14 @@ fn a_disk_is_mounted_by_one_pod_of_a_node() {
     let conflict = "second: 0/1 nodes are available: 1 node(s) had no available disk.";
     check([node("a", "4", json!({})), first, pod("second", "100m", disk)], &[conflict]);
 }
+
+#[test]
+fn a_pod_stays_in_the_zones_of_its_volume() {
+    let zone = |name: &str| json!({"metadata": {"labels": {"topology.kubernetes.io/zone": name}}});
+    let bound = json!({"metadata": {"annotations": {BIND_COMPLETED: "yes"}}, "spec": {"volumeName": "v"},
+        "status": {"phase": "Bound"}});
+    let mut volume = local("v", zone("north__east"));
+    volume["spec"].as_object_mut().unwrap().remove("nodeAffinity");
+    let nodes = vec![node("a", "4", zone("south")), node("b", "1", zone("east"))];
+    check([nodes, pod_with_claim("p", "c", "manual", bound).to_vec(), vec![volume]].concat(), &["p on b"]);
+}
