@@ -105,7 +105,7 @@ fn a_replication_controller_counts_its_pods_and_a_finished_job_expires() {
     let (cluster, image) = (&fixture.cluster, fixture.images.busybox());
     let kubectl = cluster.kubectl().in_new_namespace("older-kinds");
     let pod = format!(
-        "terminationGracePeriodSeconds: 0, containers: [{{name: main, image: '{image}', args: [sleep, '1000']}}]"
+        "terminationGracePeriodSeconds: 0, containers: [{{name: main, image: '{image}', args: [sh, -c, 'exec sleep 1000']}}]"
     );
     let template = format!("template: {{metadata: {{labels: {{app: old}}}}, spec: {{{pod}}}}}");
     create(
