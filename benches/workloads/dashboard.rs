@@ -7,9 +7,9 @@ use anyhow::Context;
 use serde_json::json;
 
 use super::cluster::Cluster;
-use super::load::{drive, send};
+use super::load::drive;
 use super::nodes::{Nodes, Starting};
-use super::pods::{PODS, create_pod, delete};
+use super::pods::{PODS, create_pod, delete_all};
 use super::progress;
 use super::sizes::Sizes;
 use super::support::page::{DashboardCommand, Page};
@@ -47,8 +47,7 @@ pub(crate) async fn measure(
     table.times(&format!("dashboard with {} pods, until the first rows are painted", sizes.pods), &first, "300 ms");
     table.times("- until it has all", &all, "");
     table.size("- its files", size, "300 kB");
-    let mut connection = cluster.target.connect_http1().await?;
-    send(&mut connection, delete(PODS)?).await?;
+    delete_all(cluster, PODS).await?;
     nodes.wait_for("all pods to be deleted", |pods| pods.existing == 0).await
 }
 

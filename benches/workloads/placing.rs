@@ -5,9 +5,9 @@ use std::time::Instant;
 use serde_json::json;
 
 use super::cluster::Cluster;
-use super::load::{drive, send};
+use super::load::drive;
 use super::nodes::{Nodes, Starting};
-use super::pods::{PODS, create_pod, delete};
+use super::pods::{PODS, create_pod, delete_all};
 use super::sizes::Sizes;
 use super::support::images::Images;
 use super::table::Table;
@@ -61,7 +61,6 @@ async fn measure_with(
     table.rate(&label, sizes.pods, took, goal);
     table.rate(&format!("{prefix}- creating them alone"), sizes.pods, created.took, "");
     cluster.add_expense(before, sizes.pods, nodes, table).await?;
-    let mut connection = cluster.target.connect_http1().await?;
-    send(&mut connection, delete(PODS)?).await?;
+    delete_all(cluster, PODS).await?;
     nodes.wait_for("all pods to be deleted", |pods| pods.existing == 0).await
 }

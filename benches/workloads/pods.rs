@@ -51,6 +51,18 @@ pub(crate) fn delete(path: &str) -> anyhow::Result<Request> {
     request(Method::DELETE, path, JSON, options.to_string())
 }
 
+/// Deletes all objects of a path. kube-apiserver gives up on thousands after half a minute, so it is asked again.
+pub(crate) async fn delete_all(cluster: &Cluster, path: &str) -> anyhow::Result<()> {
+    const ATTEMPTS_MAX: usize = 20;
+    let attempt = async || send(&mut cluster.target.connect_http1().await?, delete(path)?).await.map(drop);
+    for _ in 1..ATTEMPTS_MAX {
+        if attempt().await.is_ok() {
+            return Ok(());
+        }
+    }
+    attempt().await
+}
+
 /// Runs one pod, so that all components have started.
 pub(crate) async fn warm_up(cluster: &Cluster, nodes: &Nodes) -> anyhow::Result<()> {
     nodes.set_starting(Starting::AtOnce);

@@ -6,9 +6,9 @@ use http::Method;
 use serde_json::json;
 
 use super::cluster::Cluster;
-use super::load::{drive, send};
+use super::load::drive;
 use super::nodes::{Nodes, Starting};
-use super::pods::{DEPLOYMENTS, MERGE_PATCH, VERSION, create_deployment, delete};
+use super::pods::{DEPLOYMENTS, MERGE_PATCH, VERSION, create_deployment, delete_all};
 use super::progress;
 use super::sizes::Sizes;
 use super::table::Table;
@@ -43,8 +43,7 @@ pub(crate) async fn measure(sizes: Sizes, cluster: &Cluster, nodes: &Nodes, tabl
     let goal = if prefix.is_empty() { "half of Kubernetes" } else { "" };
     table.times(&format!("{prefix}all of them rolled out at once"), &[started.elapsed()], goal);
     cluster.add_expense(before, pods, nodes, table).await?;
-    let mut connection = cluster.target.connect_http1().await?;
-    send(&mut connection, delete(DEPLOYMENTS)?).await?;
+    delete_all(cluster, DEPLOYMENTS).await?;
     nodes.wait_for("all pods of the Deployments to end", |counts| counts.existing == 0).await
 }
 

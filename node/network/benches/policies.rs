@@ -72,6 +72,8 @@ async fn measure(config: NetworkConfig) {
     let address = SocketAddr::new(server.addresses[0], PORT);
     let listener = inside(&server, move || TcpListener::bind(address).unwrap());
     thread::spawn(move || listener.incoming().for_each(drop));
+    // Closed connections would keep their ports for a minute, and the client has fewer than it makes connections.
+    inside(&client, || std::fs::write("/proc/sys/net/ipv4/tcp_max_tw_buckets", "0").unwrap());
     let filter = PolicyFilter::new(config.name);
     let (none, policies) = (PolicyRules::default(), rules(client.addresses[0], address.ip()));
     connect(&client, address);
