@@ -46,7 +46,8 @@ class Browser:
 
     def eval(self, script):
         result = self.call("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
-        return result["result"].get("value", result.get("exceptionDetails"))
+        # A page that is being loaded again gives no result.
+        return result.get("result", {}).get("value", result.get("exceptionDetails"))
 
     def size(self, width, height, is_dark):
         self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=width < 600)
