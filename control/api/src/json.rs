@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 /// Returns the value at a JSON pointer. [`Value::pointer`] copies each part of it, which takes longer than the search.
-fn at<'a>(object: &'a Value, pointer: &str) -> Option<&'a Value> {
+pub(crate) fn at<'a>(object: &'a Value, pointer: &str) -> Option<&'a Value> {
     let Some(path) = pointer.strip_prefix('/').filter(|path| !path.contains('~')) else {
         return object.pointer(pointer);
     };

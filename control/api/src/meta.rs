@@ -90,7 +90,7 @@ impl Resource {
     /// Returns the common prefix of this resource's keys: `group/plural/`.
     #[must_use]
     pub fn prefix(&self) -> String {
-        format!("{}/{}/", self.group, self.plural)
+        [&self.group, "/", &self.plural, "/"].concat()
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::facts::Amounts;
-use crate::json::{boolean, entries, is_empty, items, text};
+use crate::json::{at, boolean, entries, is_empty, items, text};
 use crate::quantity::Quantity;
 
 /// Quality of service class, which decides which pods are evicted first when memory is low.
@@ -33,7 +33,7 @@ impl QosClass {
 
 /// The quantity at a JSON pointer, or zero if it is missing or malformed.
 pub fn quantity_at(object: &Value, pointer: &str) -> Quantity {
-    object.pointer(pointer).and_then(|amount| Quantity::from_value(amount).ok()).unwrap_or(Quantity::ZERO)
+    at(object, pointer).and_then(|amount| Quantity::from_value(amount).ok()).unwrap_or(Quantity::ZERO)
 }
 
 /// Resources that scheduling always counts. Requests for others are placement constraints.
@@ -86,8 +86,8 @@ fn pod_request(spec: &Value, status: &Value, resource: &str) -> Quantity {
 }
 
 fn pod_request_with_default(spec: &Value, status: &Value, resource: &str, default: Quantity) -> Quantity {
-    let overhead = quantity_at(spec, &format!("/overhead/{resource}"));
-    total(spec, status, &format!("requests/{resource}"), default) + overhead
+    let overhead = quantity_at(&spec["overhead"], &["/", resource].concat());
+    total(spec, status, &["/requests/", resource].concat(), default) + overhead
 }
 
 /// Sums of the `requests` or `limits` of a pod by resource, without overhead. Resources that no container names are
@@ -95,7 +95,7 @@ fn pod_request_with_default(spec: &Value, status: &Value, resource: &str, defaul
 #[must_use]
 pub fn totals(spec: &Value, status: &Value, list: &str) -> BTreeMap<String, Quantity> {
     let names: BTreeSet<&str> = named_resources(spec, list).collect();
-    let amount = |name: &str| total(spec, status, &format!("{list}/{}", escape(name)), Quantity::ZERO);
+    let amount = |name: &str| total(spec, status, &format!("/{list}/{}", escape(name)), Quantity::ZERO);
     names.into_iter().map(|name| (name.to_owned(), amount(name))).collect()
 }
 
@@ -111,11 +111,11 @@ fn escape(name: &str) -> String {
     name.replace('~', "~0").replace('/', "~1")
 }
 
-/// Amount of a resource for the whole pod; `resource` includes the list, as in `limits/cpu`. Containers without an
+/// Amount of a resource for the whole pod; `resource` is a pointer such as `/limits/cpu`. Containers without an
 /// amount count with `default`.
 fn total(spec: &Value, status: &Value, resource: &str, default: Quantity) -> Quantity {
     // Pod-level resources replace those of the containers (KEP-2837).
-    if spec.pointer(&format!("/resources/{resource}")).is_some() {
+    if at(&spec["resources"], resource).is_some() {
         return reserved(spec, status, status, resource);
     }
     sum_containers(spec, status, resource, default)
@@ -123,12 +123,11 @@ fn total(spec: &Value, status: &Value, resource: &str, default: Quantity) -> Qua
 
 /// Request of all containers together, without overhead.
 pub fn container_requests(spec: &Value, resource: &str) -> Quantity {
-    sum_containers(spec, &Value::Null, &format!("requests/{resource}"), Quantity::ZERO)
+    sum_containers(spec, &Value::Null, &format!("/requests/{resource}"), Quantity::ZERO)
 }
 
 fn sum_containers(spec: &Value, status: &Value, resource: &str, default: Quantity) -> Quantity {
-    let pointer = format!("/resources/{resource}");
-    let amount = |container: &Value, current: &Value| match container.pointer(&pointer) {
+    let amount = |container: &Value, current: &Value| match at(&container["resources"], resource) {
         Some(_) => reserved(container, current, status, resource),
         None => reserved(container, current, status, resource).max(default),
     };
@@ -152,13 +151,13 @@ fn sum_containers(spec: &Value, status: &Value, resource: &str, default: Quantit
 
 /// Amount of a resource that is reserved for a container or pod. A resize that the node reported as infeasible does not count.
 fn reserved(spec: &Value, current: &Value, status: &Value, resource: &str) -> Quantity {
-    let desired = quantity_at(spec, &format!("/resources/{resource}"));
+    let desired = quantity_at(&spec["resources"], resource);
     if current["resources"].is_null() {
         return desired;
     }
-    let actual = quantity_at(current, &format!("/resources/{resource}"));
+    let actual = quantity_at(&current["resources"], resource);
     // Only requests are allocated.
-    let allocated = resource.strip_prefix("requests/").map(|name| format!("/allocatedResources/{name}"));
+    let allocated = resource.strip_prefix("/requests/").map(|name| format!("/allocatedResources/{name}"));
     let actual = allocated.map_or(actual, |allocated| actual.max(quantity_at(current, &allocated)));
     let infeasible = |condition: &Value| condition["type"] == "PodResizePending" && condition["reason"] == "Infeasible";
     if items(status, "/conditions").iter().any(infeasible) { actual } else { desired.max(actual) }

@@ -25,7 +25,7 @@ pub fn parse(text: &str) -> Option<Timestamp> {
 /// Reads the timestamp at a JSON pointer such as `/metadata/creationTimestamp`; `None` if it is absent or malformed.
 #[must_use]
 pub fn at(object: &Value, pointer: &str) -> Option<Timestamp> {
-    object.pointer(pointer).and_then(Value::as_str).and_then(parse)
+    crate::json::at(object, pointer).and_then(Value::as_str).and_then(parse)
 }
 
 /// Formats the time since `then` as in an Age column: `<unknown>` if there is no such time.
