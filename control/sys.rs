@@ -39,6 +39,19 @@ impl RoleAllocator {
     }
 }
 
+// The bindings have it only with a feature that needs another crate.
+unsafe extern "C" {
+    fn mi_collect(force: bool);
+}
+
+/// Gives memory back to the system that has been free for a second. mimalloc does so by itself only while it is busy.
+pub(crate) fn release_free_memory() {
+    if ALLOCATOR.is_mimalloc() {
+        // SAFETY: any thread may call it at any time.
+        unsafe { mi_collect(false) }
+    }
+}
+
 /// Whether this process is the server. Allocates nothing.
 fn is_server() -> bool {
     let mut line = [0_u8; COMMAND_LINE_MAX];

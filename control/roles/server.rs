@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use api::plugins::AdmissionPlugins;
@@ -30,6 +31,9 @@ const MANAGED: [&str; 2] = ["scheduler", "controller-manager"];
 /// others when clients keep the server busy; a look costs a microsecond.
 const TASKS_PER_POLL: u32 = 4;
 
+/// Time between two attempts to give free memory back to the system.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(2);
+
 /// Exit code of a member that was removed from its cluster; the parent prints a message for it.
 pub(crate) const REMOVED: i32 = 3;
 
@@ -51,6 +55,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
             Err(error) => return parent_pipe::write(&Report::<()>::from(Err(error))).map_err(Into::into),
         };
         parent_pipe::write(&Report::from(running.report(&launch).await))?;
+        tokio::spawn(release_free_memory());
         loop {
             tokio::select! {
                 request = report_requests.recv() => match request {
@@ -68,6 +73,13 @@ pub(crate) fn run() -> anyhow::Result<()> {
     // After a failure, a read of standard input may still be waiting, and may never end.
     runtime.shutdown_background();
     outcome
+}
+
+async fn release_free_memory() {
+    loop {
+        tokio::time::sleep(RELEASE_INTERVAL).await;
+        crate::sys::release_free_memory();
+    }
 }
 
 struct Running {

@@ -101,7 +101,7 @@ impl View {
     /// Returns the object of that resource, namespace (empty if cluster-scoped) and name.
     #[must_use]
     pub fn find(&self, group: &str, plural: &str, namespace: &str, name: &str) -> Option<&Arc<Record>> {
-        self.objects.get(format!("{group}/{plural}/{namespace}/{name}").as_str())
+        self.objects.get([group, plural, namespace, name].join("/").as_str())
     }
 
     /// Returns the number and the last change of a resource's objects.
@@ -119,7 +119,7 @@ impl View {
         let mut prefix = resource.prefix();
         // Each write asks for several kinds that most clusters do not use.
         let has_objects = self.summaries.get(prefix.as_str()).is_some_and(|summary| summary.count > 0);
-        if let Some(namespace) = namespace {
+        if let Some(namespace) = namespace.filter(|_| has_objects) {
             prefix.push_str(namespace);
             prefix.push('/');
         }
@@ -236,6 +236,26 @@ impl View {
         }
     }
 
+    /// Returns objects to their state at an earlier revision. The view is complete once it has got all events since, in any
+    /// portions.
+    pub fn undo(&mut self, events: &[Event], revision: Revision) {
+        for event in events {
+            let Some(key) = event.key() else { continue };
+            match &event.before {
+                Some(before) if before.revision <= revision => drop(self.put(Arc::clone(before))),
+                None if self.get(key).is_some_and(|record| record.revision > revision) => {
+                    self.remove(key, revision);
+                }
+                // Another event is the first of this object.
+                _ => continue,
+            }
+            if let Some(summary) = self.summaries.get_mut_cow(key.resource_prefix()) {
+                summary.revision = revision;
+            }
+        }
+        self.revision = revision;
+    }
+
     fn index(&mut self, record: &Record, before: Option<&Record>) {
         if Grants::concerns(&record.key) {
             self.grants.put(record);
@@ -287,7 +307,7 @@ fn node_of(record: &Record) -> Option<&Arc<str>> {
 
 /// Returns the index term of a label. Label keys may contain `/`, but values cannot contain `=`.
 fn label_term(group: &str, plural: &str, namespace: &str, key: &str, value: &str) -> Arc<str> {
-    format!("{group}/{plural}/{namespace}/{key}={value}").into()
+    [group, "/", plural, "/", namespace, "/", key, "=", value].concat().into()
 }
 
 #[cfg(test)]

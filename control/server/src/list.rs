@@ -48,7 +48,7 @@ pub(crate) async fn read(core: &Core, selection: &Selection, query: &Query) -> R
     }
     let view = match token.revision {
         None => core.view_for(VersionConstraint::Newest).await?,
-        Some(revision) => core.store.view_at(revision).ok_or_else(|| token.expired())?,
+        Some(revision) => core.store.view_at(revision).await.ok_or_else(|| token.expired())?,
     };
     let start = format!("{}{}", selection.prefix(), token.start);
     Ok(page(&view, selection, &start, limit))

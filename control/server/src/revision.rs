@@ -120,7 +120,7 @@ impl Core {
             }
             VersionConstraint::Exact(revision) => {
                 self.wait_for_revision(revision).await?;
-                self.store.view_at(revision).ok_or_else(gone)
+                self.store.view_at(revision).await.ok_or_else(gone)
             }
         }
     }

@@ -1,16 +1,17 @@
-//! Background maintenance: writes a checkpoint about once a second and purges the log.
+//! Background maintenance: writes a checkpoint about once a second, purges the log, and frees memory.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant, RaftMetrics};
-use seam::{Seam, Worker};
+use seam::{Moment, Seam, Worker};
 use tokio::sync::{Notify, oneshot};
 
 use crate::checkpoint::CheckpointRequest;
 use crate::log::LogReader;
 use crate::raft::{Raft, Types};
+use crate::shared_state::SharedState;
 
 /// Time between two checkpoints. It limits what a restart replays, as do the 32 MiB of events after which a checkpoint
 /// is written at once.
@@ -29,12 +30,43 @@ const LAGGING_ENTRIES_FACTOR: usize = 8;
 /// The log is not kept for members that have not answered for this long.
 const AWAY_MAX: Duration = Duration::from_secs(30);
 
+/// Size of the events of one interval, in bytes, below which the history is compressed. Above it, the processor is left to
+/// the writers, and the limit of the history bounds the memory.
+const CALM_BYTES: u64 = 4 << 20;
+
+/// Segments of the history that are compressed in one interval: a quarter of a second of work.
+const SEGMENTS_MAX: usize = 128;
+
+/// Frees the memory of the past.
+pub(crate) struct MemoryCompactor {
+    shared: Arc<SharedState>,
+    compressor: Worker<()>,
+}
+
+impl MemoryCompactor {
+    /// Starts the worker that compresses the history.
+    pub(crate) fn start(seam: &Seam, shared: Arc<SharedState>) -> std::io::Result<Self> {
+        let state = Arc::clone(&shared);
+        let compressor = seam.worker("history", 1, move |_| state.compress_history(SEGMENTS_MAX))?;
+        Ok(Self { shared, compressor })
+    }
+
+    fn compact(&self, now: Moment) {
+        self.shared.earlier_views().drop_idle(now);
+        if self.shared.pending_bytes() < CALM_BYTES {
+            // A worker that is still busy has enough to do.
+            self.compressor.try_send(()).ok();
+        }
+    }
+}
+
 /// Runs until the checkpoint worker or openraft ends. A log of more than `log_bytes` is purged, since it is kept in
 /// memory and read completely at start. `due` requests a checkpoint before its time.
 pub(crate) async fn run(
     seam: Seam,
     checkpoint: Worker<CheckpointRequest>,
     checkpoint_due: Arc<Notify>,
+    memory: MemoryCompactor,
     log: LogReader,
     log_bytes: u64,
     raft: Raft,
@@ -42,6 +74,7 @@ pub(crate) async fn run(
     loop {
         // Both a timeout and a notification are reasons for a checkpoint.
         seam.timeout(CHECKPOINT_INTERVAL, checkpoint_due.notified()).await.ok();
+        memory.compact(seam.moment());
         let (request, response) = oneshot::channel();
         // The worker logs a failure itself, and stops the member.
         if checkpoint.send(request).await.is_err() || response.await.is_err() {

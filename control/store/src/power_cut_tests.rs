@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use seam::sim::{SimDisk, Simulation};
-use seam::{EncryptionKeys, Moment, Random};
+use seam::{EncryptionKeys, Random};
 
 use crate::checkpoint::Checkpoint;
 use crate::format::{self, Entry, LOG_ENTRY, Payload, Position, Summary};
@@ -57,7 +57,7 @@ fn apply(shared: &SharedState, sealed: &[u8], after: u64) -> std::io::Result<()>
     let Payload::Command(encoded) = entry.payload else { return Ok(()) };
     if entry.at.index > after {
         let command = format::decode_command(&encoded)?;
-        drop(shared.apply(Moment::default(), std::iter::once((entry.at, EntryAction::Command(&command)))));
+        drop(shared.apply(std::iter::once((entry.at, EntryAction::Command(&command)))));
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! The state machine of this member as its threads share it: one applies, all read, and the checkpoint takes the
 //! changes.
 
-use std::sync::{Mutex, PoisonError, RwLock};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
 use api::meta::{Epoch, Revision};
 use api::verbs::RevisionTooOld;
@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use crate::command::{AppliedCommand, Command, CommandError};
 use crate::format::{Members, Position};
 use crate::full_state::FullState;
+use crate::history::{Excerpt, Segment};
 use crate::state_machine;
 use crate::views::Views;
 
@@ -22,6 +23,9 @@ const CHECKPOINT_BYTES: u64 = 32 << 20;
 /// Size of events not yet in the checkpoint, in bytes, at which applying waits for one. It limits memory when the disk
 /// is slow.
 const PENDING_BYTES_MAX: u64 = 4 * CHECKPOINT_BYTES;
+
+/// Approximate number of events that one read of the history returns; revisions are kept whole.
+const EVENTS_MAX: usize = 4_096;
 
 /// Effect of a log entry on the state machine.
 #[derive(Clone, Copy, Debug)]
@@ -133,22 +137,55 @@ impl SharedState {
         self.view.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn view_at(&self, revision: Revision) -> Option<View> {
-        let newest = self.view();
-        if newest.revision() == revision {
-            return Some(newest);
-        }
-        let views = self.views.lock().unwrap_or_else(PoisonError::into_inner);
-        self.read(|inner| views.at(revision, &inner.full_state.state.history))
+    pub(crate) fn earlier_views(&self) -> MutexGuard<'_, Views> {
+        self.views.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn events(&self, after: Revision, max: usize) -> Result<Vec<Event>, RevisionTooOld> {
+    /// The view at exactly this revision, if the history reaches back to it.
+    pub(crate) async fn view_at(&self, now: Moment, revision: Revision) -> Option<View> {
+        let kept = self.earlier_views().at(revision);
+        let mut view = kept.unwrap_or_else(|| self.view());
+        let (mut undone, through) = (revision, view.revision());
+        while undone < through {
+            let events = self.events(undone).await.ok()?;
+            undone = events.last()?.revision;
+            view.undo(&events, revision);
+        }
+        let view = Some(view).filter(|view| view.revision() == revision)?;
+        self.earlier_views().keep(now, &view);
+        Some(view)
+    }
+
+    /// The next events after a revision, in whole revisions.
+    pub(crate) async fn events(&self, after: Revision) -> Result<Vec<Event>, RevisionTooOld> {
         // The history grows a moment before the view is published. A controller must find an event in the view, or it
         // would decide without it and not be notified again.
         let published = self.view().revision();
-        let mut events = self.read(|inner| inner.full_state.state.history.after(after, max))?;
+        let excerpt = self.read(|inner| inner.full_state.state.history.after(after, EVENTS_MAX))?;
+        if matches!(excerpt, Excerpt::Segment(..)) {
+            // A reader of the whole history would otherwise occupy its thread for a second.
+            tokio::task::yield_now().await;
+        }
+        let mut events = excerpt.read();
         events.truncate(events.partition_point(|event| event.revision <= published));
         Ok(events)
+    }
+
+    pub(crate) fn unchanged_until(&self, resource_prefix: &str, after: Revision) -> Revision {
+        self.read(|inner| inner.full_state.state.history.unchanged_until(resource_prefix, after))
+    }
+
+    /// Compresses at most this many segments of the history. Writes go on meanwhile.
+    pub(crate) fn compress_history(&self, segments_max: usize) {
+        let next = || Segment::compress(self.read(|inner| inner.full_state.state.history.due_for_compression()));
+        for segment in std::iter::from_fn(next).take(segments_max) {
+            self.change(|inner| inner.full_state.state.history.insert(segment));
+        }
+    }
+
+    /// Size of the events since the last checkpoint, in bytes.
+    pub(crate) fn pending_bytes(&self) -> u64 {
+        self.read(|inner| inner.pending.bytes)
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<Revision> {
@@ -187,7 +224,6 @@ impl SharedState {
     /// Applies entries in order, then publishes the result to all readers at once.
     pub(crate) fn apply<'a>(
         &self,
-        now: Moment,
         entries: impl Iterator<Item = (Position, EntryAction<'a>)>,
     ) -> (Vec<Option<Result<AppliedCommand, CommandError>>>, Urgency) {
         let (outcomes, urgency, view) = self.change(|inner| {
@@ -199,23 +235,22 @@ impl SharedState {
             };
             (outcomes, urgency, inner.full_state.state.view.clone())
         });
-        self.publish(now, view);
+        self.publish(view);
         (outcomes, urgency)
     }
 
     /// Replaces the whole state.
-    pub(crate) fn replace(&self, now: Moment, full_state: FullState) {
+    pub(crate) fn replace(&self, full_state: FullState) {
         let view = full_state.state.view.clone();
         self.change(|inner| {
             inner.full_state = full_state;
             inner.pending = PendingChanges { replaced: true, dirty: true, ..PendingChanges::default() };
         });
-        self.publish(now, view);
+        self.publish(view);
     }
 
-    fn publish(&self, now: Moment, view: View) {
+    fn publish(&self, view: View) {
         let revision = view.revision();
-        self.views.lock().unwrap_or_else(PoisonError::into_inner).keep_if_due(now, &view);
         *self.view.write().unwrap_or_else(PoisonError::into_inner) = view;
         self.revision.send_if_modified(|newest| std::mem::replace(newest, revision) != revision);
     }
@@ -226,7 +261,7 @@ impl SharedState {
             let Inner { full_state: FullState { state, applied, members }, pending, .. } = inner;
             let PendingChanges { events, replaced, dirty, bytes: _ } = std::mem::take(pending);
             let contents = if replaced {
-                DeltaContents::Everything(state.view.clone(), state.history.iter().cloned().collect())
+                DeltaContents::Everything(state.view.clone(), state.history.iter().collect())
             } else {
                 DeltaContents::Events(events)
             };
@@ -287,8 +322,8 @@ mod tests {
     use crate::state_machine::State;
     use crate::testing::{command, put, text};
 
-    #[test]
-    fn an_event_is_visible_only_once_the_view_contains_it() {
+    #[tokio::test]
+    async fn an_event_is_visible_only_once_the_view_contains_it() {
         let state = State::new(HistoryLimits { bytes: 1 << 20, events: 100 }, 100);
         let shared = SharedState::new(FullState { state, applied: None, members: Members::default() });
         let write = command(1, vec![], vec![put("a", "new")]);
@@ -298,9 +333,9 @@ mod tests {
             assert!(matches!(outcome, Some(Ok(_))), "{outcome:?}");
             inner.full_state.state.view.clone()
         });
-        assert!(shared.events(Revision::ZERO, 10).unwrap().is_empty());
-        shared.publish(Moment::default(), view);
-        let events = shared.events(Revision::ZERO, 10).unwrap();
+        assert!(shared.events(Revision::ZERO).await.unwrap().is_empty());
+        shared.publish(view);
+        let events = shared.events(Revision::ZERO).await.unwrap();
         assert_eq!((events.len(), text(&shared.view(), "a").as_deref()), (1, Some("new")));
     }
 }

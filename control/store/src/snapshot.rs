@@ -36,7 +36,7 @@ pub(crate) fn messages(full_state: &FullState) -> impl Iterator<Item = Vec<Snaps
         let row = SnapshotRow::Object(record.key.clone(), StoredRecord::new(record));
         (record.body.len(), row)
     });
-    let past = state.history.iter().filter_map(|event| Some((size_before(event), to_row(event)?)));
+    let past = state.history.iter().filter_map(|event| Some((size_before(&event), to_row(&event)?)));
     let requests = state.requests.starting_at(0).map(|(_, request, revision)| {
         let row = SnapshotRow::Request(StoredRequest { request: request.0, revision });
         (0, row)

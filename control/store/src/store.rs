@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use api::meta::{Epoch, Revision};
+use api::meta::{Epoch, Resource, Revision};
 use api::verbs::RevisionTooOld;
 use api::view::{Event, View};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -38,7 +38,7 @@ pub struct StoreConfig {
     pub address: String,
     /// Connections to and from other members; `None` for a single member.
     pub transport: Option<Arc<dyn Transport>>,
-    /// Maximum size of the watch history, in bytes of memory. All members must trim alike, so this limit and the next
+    /// Maximum size of the watch history, in bytes before compression. All members must trim alike, so this limit and the next
     /// two are fixed when the cluster is created; later values are ignored.
     pub history_bytes: u64,
     /// Maximum number of events in the watch history.
@@ -92,9 +92,6 @@ const COMMAND_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of proposals in flight; further ones wait. It limits the memory of the log's queues.
 const IN_FLIGHT_MAX: usize = 4_096;
-
-/// Approximate number of events that one call of [`Store::events`] returns; revisions are kept whole.
-const EVENTS_MAX: usize = 4_096;
 
 /// Time limit for the last writes of a store that is closed. Files are synced for the last time, which can take half a
 /// minute on a disk that others keep busy.
@@ -164,10 +161,9 @@ impl Store {
         self.member.shared.view()
     }
 
-    /// The state at exactly this revision, if it is recent enough. Used for the next page of a list.
-    #[must_use]
-    pub fn view_at(&self, revision: Revision) -> Option<View> {
-        self.member.shared.view_at(revision)
+    /// The state at exactly this revision, if the history reaches back to it. Used for the next page of a list.
+    pub async fn view_at(&self, revision: Revision) -> Option<View> {
+        self.member.shared.view_at(self.member.seam.moment(), revision).await
     }
 
     /// A backup of all objects as of now, encrypted if the store is. Later writes are not included.
@@ -214,11 +210,18 @@ impl Store {
     pub async fn events(&self, after: Revision) -> Result<Vec<Event>, RevisionTooOld> {
         let mut newest = self.subscribe();
         loop {
-            let events = self.member.shared.events(after, EVENTS_MAX)?;
+            let events = self.member.shared.events(after).await?;
             if !events.is_empty() || newest.wait_for(|newest| *newest > after).await.is_err() {
                 return Ok(events);
             }
         }
+    }
+
+    /// A revision up to which no object of a resource has changed after the given one. A watch that is far behind goes on
+    /// from there, and need not read the events of other resources.
+    #[must_use]
+    pub fn unchanged_until(&self, resource: &Resource, after: Revision) -> Revision {
+        self.member.shared.unchanged_until(&resource.prefix(), after)
     }
 
     /// Publishes the newest applied revision.

@@ -1,4 +1,7 @@
-//! Recent views, so that a paged list continues at the revision where it began.
+//! Views of earlier revisions that paged lists are reading.
+//!
+//! Such a view is made from the newest one, by undoing the events of the history. It is kept only while it is in use,
+//! because it holds on to every object and every node of the trees that has changed since.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,50 +10,53 @@ use api::meta::Revision;
 use api::view::View;
 use seam::Moment;
 
-use crate::history::History;
+/// Maximum number of views. A list whose view was dropped makes it again.
+const VIEWS_MAX: usize = 32;
 
-/// Maximum number of views. Neighbouring views share everything that has not changed between them.
-const VIEWS_MAX: usize = 256;
+/// Time after its last use at which a view is dropped. Clients ask for the next page as soon as they have read one.
+const IDLE_MAX: Duration = Duration::from_secs(10);
 
-/// Maximum age of a view: the time that Kubernetes API servers allow between the first and the last page of a list.
-const AGE_MAX: Duration = Duration::from_secs(300);
-
-/// A view is kept at least once in this many revisions. It limits the events that are applied to reach a revision in
-/// between.
-const STRIDE: u64 = 1_000;
-
-/// A view is kept at least once in this time while there are writes. With [`VIEWS_MAX`] views it covers more than
-/// [`AGE_MAX`].
-const INTERVAL: Duration = Duration::from_secs(2);
-
-/// The kept views, oldest first.
+/// The kept views with the time of their last use, the longest unused first.
 #[derive(Debug, Default)]
 pub(crate) struct Views {
     kept: VecDeque<(Moment, View)>,
 }
 
 impl Views {
-    /// Keeps the newest view if one is due, and drops old ones.
-    pub(crate) fn keep_if_due(&mut self, now: Moment, view: &View) {
-        let due = self.kept.back().is_none_or(|(time, last)| {
-            now.since(*time) >= INTERVAL || view.revision().0.saturating_sub(last.revision().0) >= STRIDE
-        });
-        if due {
-            self.kept.push_back((now, view.clone()));
-        }
-        while self.kept.len() > VIEWS_MAX || self.kept.front().is_some_and(|(time, _)| now.since(*time) > AGE_MAX) {
+    /// Keeps a view that was used just now.
+    pub(crate) fn keep(&mut self, now: Moment, view: &View) {
+        self.kept.retain(|(_, kept)| kept.revision() != view.revision());
+        self.kept.push_back((now, view.clone()));
+        if self.kept.len() > VIEWS_MAX {
             self.kept.pop_front();
         }
     }
 
-    /// The view at exactly this revision: the last kept one before it, plus the events since.
-    pub(crate) fn at(&self, revision: Revision, history: &History) -> Option<View> {
-        let before = self.kept.partition_point(|(_, view)| view.revision() <= revision).checked_sub(1)?;
-        let mut view = self.kept.get(before)?.1.clone();
-        // Every revision has an event, so applying them reaches the revision. None are needed if its view was kept.
-        if view.revision() < revision {
-            history.between(view.revision(), revision).ok()?.for_each(|event| view.apply(event));
+    /// The kept view of exactly this revision.
+    pub(crate) fn at(&self, revision: Revision) -> Option<View> {
+        self.kept.iter().map(|(_, view)| view).find(|view| view.revision() == revision).cloned()
+    }
+
+    /// Drops the views that are no longer used.
+    pub(crate) fn drop_idle(&mut self, now: Moment) {
+        self.kept.retain(|(used, _)| now.since(*used) < IDLE_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_view_stays_as_long_as_it_is_used() {
+        let at = |seconds| Moment::new(Duration::from_secs(seconds));
+        let mut views = Views::default();
+        for (seconds, revision) in [(0, 1), (0, 2), (9, 1)] {
+            let mut view = View::new();
+            view.advance(Revision(revision));
+            views.keep(at(seconds), &view);
         }
-        (view.revision() == revision).then_some(view)
+        views.drop_idle(at(12));
+        assert_eq!([1, 2].map(|revision| views.at(Revision(revision)).is_some()), [true, false]);
     }
 }

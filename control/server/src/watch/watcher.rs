@@ -173,6 +173,7 @@ impl Watcher {
 
     /// A chunk of the history up to this revision.
     async fn read_history(&mut self, through: Revision) -> Bytes {
+        self.after = self.core.store.unchanged_until(&self.selection.resource, self.after).min(through).max(self.after);
         if self.after >= through {
             self.catch_up_to = None;
             return Bytes::new();

@@ -212,7 +212,7 @@ pub fn restore(config: &StoreConfig, source: impl Read, seam: &Seam) -> Result<M
         let requests = AppliedRequests::new(config.requests, 0);
         let state = State::from_parts(view, history, requests, Epoch::default());
         let shared = SharedState::new(empty);
-        shared.replace(seam.moment(), FullState { state, applied: None, members: Members::default() });
+        shared.replace(FullState { state, applied: None, members: Members::default() });
         checkpoint.write(&shared)
     };
     write().map_err(io_error("write the state"))?;

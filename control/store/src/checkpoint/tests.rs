@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use seam::Moment;
 use seam::sim::Simulation;
 
 use super::Checkpoint;
@@ -27,7 +26,7 @@ fn commands() -> Vec<Command> {
 
 fn apply(shared: &SharedState, at: u64, command: &Command) {
     let at = Position { term: 1, index: at };
-    drop(shared.apply(Moment::default(), std::iter::once((at, EntryAction::Command(command)))));
+    drop(shared.apply(std::iter::once((at, EntryAction::Command(command)))));
 }
 
 fn open(world: &Simulation) -> (Checkpoint, FullState) {
@@ -77,7 +76,7 @@ fn a_replaced_state_is_checkpointed_completely() {
     for (at, command) in (1..).zip(commands()) {
         apply(&other, at, &command);
     }
-    shared.replace(Moment::default(), other.full_state());
+    shared.replace(other.full_state());
     checkpoint.write(&shared).unwrap();
     drop(checkpoint);
     assert_eq!(describe(&open(&world).1), describe(&other.full_state()));

@@ -71,7 +71,7 @@ impl StateMachine {
             (entry.log_id.into(), action)
         });
         let started = self.seam.moment();
-        let (outcomes, urgency) = self.shared.apply(started, actions);
+        let (outcomes, urgency) = self.shared.apply(actions);
         self.timing.record(started, self.seam.moment());
         let to_entry_outcome = |outcome: Option<_>| outcome.map_or(EntryOutcome::NoCommand, EntryOutcome::Command);
         (outcomes.into_iter().map(to_entry_outcome).collect(), urgency)
@@ -121,7 +121,7 @@ impl RaftStateMachine<Types> for StateMachine {
         let full_state =
             snapshot.ok_or_else(|| io::Error::other("a snapshot without its state cannot be installed"))?;
         let full_state = FullState { applied: meta.last_log_id.map(Position::from), ..*full_state };
-        self.shared.replace(self.seam.moment(), full_state);
+        self.shared.replace(full_state);
         drop(self.checkpoint_now().await?);
         Ok(())
     }

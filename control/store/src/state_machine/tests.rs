@@ -108,7 +108,7 @@ fn the_history_drops_whole_revisions_and_reports_the_oldest() {
         apply(&mut state, &command(request, vec![], vec![put("a", "x"), put("b", "x")])).0.unwrap();
     }
     assert_eq!(state.history.floor(), Revision(3));
-    assert_eq!(state.history.after(Revision(3), 1).unwrap().len(), 2, "a revision is not split");
+    assert_eq!(state.history.after(Revision(3), 1).unwrap().read().len(), 2, "a revision is not split");
     assert_eq!(state.history.after(Revision(2), 9).unwrap_err().oldest, Revision(3));
     assert_eq!(state.requests.find(RequestId(3)), None, "a request is forgotten with its outcome");
     assert_eq!(state.requests.find(RequestId(4)), Some(Revision(4)));

@@ -12,7 +12,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use super::{BackgroundTasks, FIRST_MEMBER, IN_FLIGHT_MAX, OpenFiles, Start, Store, StoreConfig, StoreInner};
 use crate::barrier::ReadBarrier;
 use crate::checkpoint::Checkpoint;
-use crate::compaction;
+use crate::compaction::{self, MemoryCompactor};
 use crate::dir::{self, StoreDir};
 use crate::error::OpenError;
 use crate::format::Summary;
@@ -54,6 +54,9 @@ pub(super) async fn open(config: StoreConfig, seam: Seam) -> Result<Store, OpenE
     let checkpoint = start_checkpoint_worker(&seam, checkpoint, Arc::clone(&shared), metrics.checkpoint.clone())
         .map_err(|error| dir.error(dir::STATE, "start the thread of the checkpoint", error))?;
 
+    let memory = MemoryCompactor::start(&seam, Arc::clone(&shared))
+        .map_err(|error| dir.error(dir::STATE, "start the thread that compresses the history", error))?;
+
     let not_started = |what| OpenError::NotStarted { dir: config.dir.clone(), what };
     let checkpoint_due = Arc::new(Notify::new());
     let machine = StateMachine::new(
@@ -82,7 +85,8 @@ pub(super) async fn open(config: StoreConfig, seam: Seam) -> Result<Store, OpenE
             raft::watch_leadership(raft.clone(), leadership.clone(), metrics.leader_changes.clone()),
         ),
     );
-    let compaction = compaction::run(seam.clone(), checkpoint.clone(), checkpoint_due, reader, config.log_bytes, raft);
+    let compaction =
+        compaction::run(seam.clone(), checkpoint.clone(), checkpoint_due, memory, reader, config.log_bytes, raft);
     tasks.0.push(seam.spawn("compaction", compaction));
     register_state_metrics(&seam, &dir, observer, leadership.subscribe());
     // From now on, writes wait while the disk is full.

@@ -110,10 +110,10 @@ async fn a_paged_list_continues_at_its_first_revision() {
         write(&store, "a", &value.to_string()).await;
     }
     for value in 1..=5 {
-        let view = store.view_at(Revision(value)).unwrap();
+        let view = store.view_at(Revision(value)).await.unwrap();
         assert_eq!((view.revision(), text(&view, "a")), (Revision(value), Some(value.to_string())));
     }
-    assert!(store.view_at(Revision(6)).is_none());
+    assert!(store.view_at(Revision(6)).await.is_none());
     store.close().await.unwrap();
 }
 
