@@ -5,4 +5,4 @@ pub(super) mod daemon_set;
 pub(super) mod deployment;
 pub(super) mod replica_set;
 pub(super) mod stateful_set;
-mod status;
+pub(super) mod status;

@@ -27,13 +27,13 @@ pub(crate) fn validate_template(template: &Field<'_>) -> Errors {
     errors
 }
 
-/// Validates a template whose pods get a volume for each of `claims`, which replaces a volume of the same name.
+/// Validates a template whose pods get a volume for each of `claims`, which replaces a volume of the same name, and
+/// whose `hostname` and `subdomain` are replaced too.
 pub(crate) fn validate_template_with_claims(path: &Field<'_>, claims: &[Value]) -> Errors {
-    if claims.is_empty() {
-        return validate_template(path);
-    }
     let mut filled = path.value.clone();
     if let Some(spec) = filled.get_mut("spec").and_then(Value::as_object_mut) {
+        spec.remove("hostname");
+        spec.remove("subdomain");
         let names: Vec<&str> = claims.iter().filter_map(|claim| claim["metadata"]["name"].as_str()).collect();
         let template_volumes = spec.get("volumes").and_then(Value::as_array).into_iter().flatten();
         let template_volumes =
@@ -84,14 +84,16 @@ pub(crate) fn validate_runs_forever(template: &Field<'_>, kind: &str) -> Errors 
     errors
 }
 
-/// Validates `selector` and `template` of a `kind` whose pods run forever.
-pub(crate) fn validate_selector_and_template(spec: &Field<'_>, kind: &str) -> Errors {
-    let selector_field = spec.at("selector");
-    let template_field = spec.at("template");
-    let mut errors =
-        validate_selector(&selector_field, &format!("empty selector is invalid for {}", kind.to_lowercase()));
-    errors.extend(validate_selector_matches(selector_field.value, &template_field));
-    errors.extend(validate_template(&template_field));
-    errors.extend(validate_runs_forever(&template_field, kind));
+/// Validates `selector` and `template` of a Deployment or ReplicaSet. Kubernetes has the same messages for both.
+pub(crate) fn validate_selector_and_template(spec: &Field<'_>) -> Errors {
+    let selector = spec.at("selector");
+    let template = spec.at("template");
+    let mut errors = validate_selector(&selector, "empty selector is invalid for deployment");
+    if LabelSelector::from_value(selector.value).is_err() {
+        errors.push(selector.invalid("invalid label selector"));
+    }
+    errors.extend(validate_selector_matches(selector.value, &template));
+    errors.extend(validate_template(&template));
+    errors.extend(validate_runs_forever(&template, "ReplicaSet"));
     errors
 }

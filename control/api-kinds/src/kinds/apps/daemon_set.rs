@@ -155,10 +155,18 @@ fn set_template_generation(object: &mut Value, generation: i64) {
 fn validate_update_strategy(strategy: &Field<'_>) -> Errors {
     let kind = strategy.at("type");
     let rolling = strategy.at("rollingUpdate");
-    let mut errors: Errors = kind.must_be_one_of(&["RollingUpdate", "OnDelete"]).into_iter().collect();
-    if kind.text() != "RollingUpdate" {
-        return errors;
+    match kind.text() {
+        "RollingUpdate" => {}
+        "OnDelete" => return Errors::new(),
+        _ => {
+            return vec![FieldError::not_supported_value(
+                strategy.path(),
+                strategy.value,
+                &["RollingUpdate", "OnDelete"],
+            )];
+        }
     }
+    let mut errors = Errors::new();
     let unavailable = rolling.at("maxUnavailable");
     let surge = rolling.at("maxSurge");
     errors.extend([&unavailable, &surge].into_iter().flat_map(int_or_percent::validate));
@@ -247,7 +255,7 @@ mod tests {
             &DaemonSet,
             &with_fields(valid_object(), "spec", &json!({"updateStrategy": {"type": "x"}})),
             &expect![[
-                r#"spec.updateStrategy.type: Unsupported value: "x": supported values: "RollingUpdate", "OnDelete""#
+                r#"spec.updateStrategy: Unsupported value: {"type":"x"}: supported values: "RollingUpdate", "OnDelete""#
             ]],
         );
     }

@@ -24,6 +24,9 @@ const COLUMNS: &[Column] = &[
     wide("Selector", "string", "Labels of its pods."),
 ];
 
+/// Values of `strategy.type`.
+const STRATEGIES: &[&str] = &["Recreate", "RollingUpdate"];
+
 pub(in crate::kinds) fn kind() -> Kind {
     Kind {
         short_names: names(&["deploy"]),
@@ -63,11 +66,20 @@ impl Strategy for Deployment {
         json::set(object, "status", json!({}));
     }
 
+    /// Annotations are copied to the ReplicaSets, so clients have to be able to wait until new ones were observed.
+    fn prepare_update(&self, object: &mut Value, old: &Value) {
+        if !json::entries(object, "/metadata/annotations").eq(json::entries(old, "/metadata/annotations"))
+            && let Some(metadata) = object.get_mut("metadata")
+        {
+            json::set(metadata, "generation", json::integer(old, "/metadata/generation").saturating_add(1));
+        }
+    }
+
     fn validate(&self, object: &Value) -> Vec<FieldError> {
         let spec = Field::root(object).at("spec");
         let mut errors = Errors::new();
         errors.extend(spec.at("replicas").not_negative());
-        errors.extend(pod_spec::validate_selector_and_template(&spec, "Deployment"));
+        errors.extend(pod_spec::validate_selector_and_template(&spec));
         errors.extend(validate_strategy(&spec.at("strategy")));
         errors.extend(spec.at("minReadySeconds").not_negative());
         errors.extend(spec.at("revisionHistoryLimit").not_negative());
@@ -120,7 +132,9 @@ fn validate_strategy(strategy: &Field<'_>) -> Errors {
     let kind = strategy.at("type");
     let rolling = strategy.at("rollingUpdate");
     let mut errors = Errors::new();
-    errors.extend(kind.must_be_one_of(&["Recreate", "RollingUpdate"]));
+    if !STRATEGIES.contains(&kind.text()) {
+        errors.push(FieldError::not_supported_value(strategy.path(), strategy.value, STRATEGIES));
+    }
     if kind.text() == "Recreate" && rolling.is_set() {
         errors.push(rolling.forbidden("may not be specified when strategy `type` is 'Recreate'"));
     }
@@ -195,7 +209,7 @@ mod tests {
             spec.selector: Invalid value: {}: empty selector is invalid for deployment
             spec.template.spec.containers: Required value
             spec.template.spec.restartPolicy: Unsupported value: "Never": supported values: "Always"
-            spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in Deployment is not Supported
+            spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in ReplicaSet is not Supported
             spec.strategy.rollingUpdate.maxUnavailable: Invalid value: "x%": a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')
             spec.strategy.rollingUpdate.maxSurge: Invalid value: -1: must be greater than or equal to 0
             spec.progressDeadlineSeconds: Invalid value: 5: must be greater than minReadySeconds"#]].assert_eq(&error_lines(&Deployment.validate(&deployment(&bad))));

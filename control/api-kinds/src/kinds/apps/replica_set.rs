@@ -55,7 +55,7 @@ impl Strategy for ReplicaSet {
         let mut errors = Errors::new();
         errors.extend(spec.at("replicas").not_negative());
         errors.extend(spec.at("minReadySeconds").not_negative());
-        errors.extend(pod_spec::validate_selector_and_template(&spec, "ReplicaSet"));
+        errors.extend(pod_spec::validate_selector_and_template(&spec));
         errors
     }
 

@@ -4,6 +4,7 @@ use api::field::{Errors, Field};
 use api::field_error::FieldError;
 use api::kind::{Column, Kind, Strategy, Subresource};
 use api::meta::Timestamp;
+use api::selector::LabelSelector;
 use api::{json, name};
 use serde_json::{Map, Value, json};
 
@@ -105,6 +106,9 @@ impl Strategy for StatefulSet {
         let selector = spec.at("selector");
         let template = spec.at("template");
         errors.extend(pod_spec::validate_selector(&selector, "empty selector is invalid for statefulset"));
+        if LabelSelector::from_value(selector.value).is_err() {
+            errors.push(selector.invalid(""));
+        }
         errors.extend(pod_spec::validate_selector_matches(selector.value, &template));
         errors.extend(pod_spec::validate_template_with_claims(
             &template,

@@ -1,12 +1,11 @@
 //! Validation of replica counts in the status of workloads.
 
 use api::field::{Errors, Field};
-use api::json;
 use serde_json::Value;
 
 /// Validates the counts `names` in a status: none is negative, and none of `parts` exceeds `replicas`.
 /// `too_many_available` is the message if more pods are available than ready.
-pub(super) fn validate_counts(
+pub(in crate::kinds) fn validate_counts(
     object: &Value,
     old: &Value,
     names: &[&str],
@@ -15,19 +14,16 @@ pub(super) fn validate_counts(
 ) -> Errors {
     let status = Field::root(object).at("status");
     let mut errors = status.none_negative(names);
-    let all = status.at("replicas").integer().unwrap_or_default();
-    for part in parts.iter().map(|name| status.at(name)) {
-        if part.integer().is_some_and(|number| number > all) {
-            errors.push(part.invalid("cannot be greater than status.replicas"));
-        }
-    }
+    // Counts that are missing are zero.
     let number = |name: &str| status.at(name).integer().unwrap_or_default();
+    let invalid = |name: &str, detail: &str| status.at(name).invalid_part(number(name), detail);
+    let too_large = parts.iter().filter(|part| number(part) > number("replicas"));
+    errors.extend(too_large.map(|part| invalid(part, "cannot be greater than status.replicas")));
     if parts.contains(&"availableReplicas") && number("availableReplicas") > number("readyReplicas") {
-        errors.push(status.at("availableReplicas").invalid(too_many_available));
+        errors.push(invalid("availableReplicas", too_many_available));
     }
-    let collisions = status.at("collisionCount");
-    if collisions.integer().unwrap_or_default() < json::integer(old, "/status/collisionCount") {
-        errors.push(collisions.invalid_part(collisions.integer().unwrap_or_default(), "cannot be decremented"));
+    if old["status"]["collisionCount"].as_i64().is_some_and(|before| number("collisionCount") < before) {
+        errors.push(invalid("collisionCount", "cannot be decremented"));
     }
     errors
 }

@@ -1,6 +1,6 @@
 //! ReplicationController: keeps a number of equal pods running; the predecessor of ReplicaSet.
 
-use api::field::{Errors, Field};
+use api::field::Field;
 use api::field_error::FieldError;
 use api::json;
 use api::kind::{Column, Flags, Kind, Strategy, Subresource};
@@ -8,6 +8,7 @@ use api::meta::Timestamp;
 use api::selector::LabelSelector;
 use serde_json::{Value, json};
 
+use crate::kinds::apps::status;
 use crate::kinds::{AGE, NAME, base, cells, column, names, wide};
 use crate::pod_spec;
 
@@ -81,18 +82,10 @@ impl Strategy for ReplicationController {
         errors
     }
 
-    fn validate_status(&self, object: &Value, _old: &Value) -> Vec<FieldError> {
-        let status = Field::root(object).at("status");
+    fn validate_status(&self, object: &Value, old: &Value) -> Vec<FieldError> {
         let parts = ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"];
-        let mut errors: Errors =
-            status.none_negative(&["replicas", parts[0], parts[1], parts[2], "observedGeneration"]);
-        let number = |name: &str| status.at(name).integer().unwrap_or_default();
-        let over = parts.iter().filter(|part| number(part) > number("replicas"));
-        errors.extend(over.map(|part| status.at(part).invalid("cannot be greater than status.replicas")));
-        if number("availableReplicas") > number("readyReplicas") {
-            errors.push(status.at("availableReplicas").invalid("cannot be greater than readyReplicas"));
-        }
-        errors
+        let names = [&["replicas"][..], &parts, &["observedGeneration"]].concat();
+        status::validate_counts(object, old, &names, &parts, "cannot be greater than readyReplicas")
     }
 
     fn warnings(&self, object: &Value) -> Vec<String> {
