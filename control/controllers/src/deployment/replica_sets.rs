@@ -1,18 +1,17 @@
 //! The ReplicaSets of a Deployment, distinguished by template.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::facts::ReplicaSetFacts;
-use api::json::{items, text};
+use api::json::{integer, items, text};
+use api::meta::Timestamp;
 use api::record::Record;
 use api::view::View;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 
-use super::{DESIRED_REPLICAS, DeploymentInfo, REVISION, TEMPLATE_HASH};
+use super::{DESIRED_REPLICAS, DeploymentInfo, MAX_REPLICAS, REVISION, TEMPLATE_HASH};
 use crate::decision::DecodeError;
-use crate::objects::{decode, managed_by};
+use crate::objects::{decode, managed_by, pods_resource};
 use crate::replica_set::FAILURE;
 
 /// One ReplicaSet.
@@ -24,23 +23,23 @@ pub(super) struct ReplicaSetInfo {
     pub(super) revision: i64,
     /// Replicas of the Deployment when it last scaled this set.
     pub(super) desired: Option<i32>,
+    /// Replicas that the Deployment then allowed over all sets.
+    pub(super) allowed: Option<i32>,
+    pub(super) min_ready_seconds: i64,
+    /// Reason and message of its condition `ReplicaFailure`.
+    pub(super) failure: Option<(String, String)>,
     /// `status.terminatingReplicas`, which is absent until the set's controller has counted.
     pub(super) terminating: Option<i32>,
-    /// Whether any pod of the set exists, whatever its state.
+    /// Whether any pod of the set has not ended, even one that is being deleted.
     pub(super) has_pods: bool,
-    created: String,
+    /// `metadata.creationTimestamp`, seconds since 1970.
+    pub(super) created: i64,
+    /// Its template without the hash label.
     template: Value,
     annotations: Value,
 }
 
 impl ReplicaSetInfo {
-    /// Reason and message of its condition `ReplicaFailure`.
-    pub(super) fn failure(&self) -> Option<(String, String)> {
-        let set: Value = self.record.decode().ok()?;
-        let failure = items(&set, "/status/conditions").iter().find(|condition| condition["type"] == FAILURE)?;
-        Some((text(failure, "/reason").to_owned(), text(failure, "/message").to_owned()))
-    }
-
     pub(super) fn annotation(&self, name: &str) -> Option<&str> {
         self.annotations.get(name).and_then(Value::as_str)
     }
@@ -65,9 +64,10 @@ impl ReplicaSets {
         let value: Value = decode(deployment.record)?;
         let template = value.pointer("/spec/template").cloned().unwrap_or_default();
         let mut sets = records.iter().map(|record| read_replica_set(view, record)).collect::<Result<Vec<_>, _>>()?;
-        sets.sort_by(|a, b| (&a.created, a.record.key.name()).cmp(&(&b.created, b.record.key.name())));
+        sets.sort_by(|a, b| (a.created, a.record.key.name()).cmp(&(b.created, b.record.key.name())));
         // Of several sets with this template, the oldest is the current one, so that duplicates don't alternate.
-        let new = sets.iter().position(|set| set.template == template).map(|at| sets.remove(at));
+        let wanted = without_hash(template.clone());
+        let new = sets.iter().position(|set| set.template == wanted).map(|at| sets.remove(at));
         Ok(Self { template, new, old: sets })
     }
 
@@ -75,21 +75,35 @@ impl ReplicaSets {
         self.old.iter().chain(&self.new)
     }
 
-    /// Revision number for a new template.
-    pub(super) fn next_revision(&self) -> i64 {
-        self.all().map(|set| set.revision).max().unwrap_or(0) + 1
+    /// The sets that should have pods.
+    pub(super) fn active(&self) -> impl Iterator<Item = &ReplicaSetInfo> {
+        self.all().filter(|set| set.replicas > 0)
     }
+
+    /// Revision number that the current template has, or will get.
+    pub(super) fn current_revision(&self) -> i64 {
+        let next = self.old.iter().map(|set| set.revision).max().unwrap_or(0).saturating_add(1);
+        self.new.as_ref().map_or(next, |new| new.revision.max(next))
+    }
+}
+
+fn without_hash(mut template: Value) -> Value {
+    if let Some(metadata) = template.get_mut("metadata") {
+        // A template without labels equals one with nothing but the hash.
+        let mut labels = metadata["labels"].as_object().cloned().unwrap_or_default();
+        labels.remove(TEMPLATE_HASH);
+        metadata["labels"] = labels.into();
+    }
+    template
 }
 
 fn read_replica_set(view: &View, record: &Arc<Record>) -> Result<ReplicaSetInfo, DecodeError> {
     let value: Value = decode(record)?;
-    let mut template = value.pointer("/spec/template").cloned().unwrap_or_default();
-    if let Some(labels) = template.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
-        labels.remove(TEMPLATE_HASH);
-    }
+    let template = without_hash(value.pointer("/spec/template").cloned().unwrap_or_default());
     let annotations = value.pointer("/metadata/annotations").cloned().unwrap_or_default();
     let annotation = |name: &str| annotations.get(name)?.as_str();
-    let created = value.pointer("/metadata/creationTimestamp").and_then(Value::as_str).unwrap_or_default();
+    let failure = items(&value, "/status/conditions").iter().find(|condition| condition["type"] == FAILURE);
+    let has_not_ended = |pod: &Arc<Record>| pod.header.facts.pod().is_some_and(|facts| !facts.phase.is_terminal());
     let facts = record.header.facts.replica_set().copied().unwrap_or_default();
     Ok(ReplicaSetInfo {
         record: Arc::clone(record),
@@ -97,14 +111,13 @@ fn read_replica_set(view: &View, record: &Arc<Record>) -> Result<ReplicaSetInfo,
         facts,
         revision: annotation(REVISION).and_then(|text| text.parse().ok()).unwrap_or(0),
         desired: annotation(DESIRED_REPLICAS).and_then(|text| text.parse().ok()),
+        allowed: annotation(MAX_REPLICAS).and_then(|text| text.parse().ok()),
+        min_ready_seconds: integer(&value, "/spec/minReadySeconds"),
+        failure: failure.map(|failure| (text(failure, "/reason").to_owned(), text(failure, "/message").to_owned())),
         terminating: value["status"]["terminatingReplicas"].as_i64().and_then(|count| count.try_into().ok()),
-        has_pods: managed_by(view, record, &crate::objects::pods_resource()).next().is_some(),
-        created: created.to_owned(),
+        has_pods: managed_by(view, record, &pods_resource()).any(has_not_ended),
+        created: api::time::at(&value, "/metadata/creationTimestamp").map_or(0, Timestamp::as_second),
         template,
         annotations: annotations.clone(),
     })
-}
-
-pub(super) fn annotations(metadata: &ObjectMeta) -> BTreeMap<String, String> {
-    metadata.annotations.clone().unwrap_or_default()
 }

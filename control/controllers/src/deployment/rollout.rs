@@ -6,9 +6,9 @@ use super::DeploymentInfo;
 use super::replica_sets::{ReplicaSetInfo, ReplicaSets};
 use crate::objects::scaled_value;
 
-/// Pods that a rolling update may have in addition; 0 if the strategy is `Recreate`.
-pub(super) fn max_surge(deployment: &DeploymentInfo<'_>) -> i32 {
-    surge_and_unavailable(deployment).0
+/// Most replicas of all ReplicaSets together: those of the Deployment, and the surge of a rolling update.
+pub(super) fn max_replicas(deployment: &DeploymentInfo<'_>) -> i32 {
+    deployment.replicas.saturating_add(surge_and_unavailable(deployment).0)
 }
 
 /// Pods that may be unavailable during a rolling update.
@@ -39,49 +39,32 @@ fn recreates(deployment: &DeploymentInfo<'_>) -> bool {
 
 /// Initial size of a new ReplicaSet.
 pub(super) fn initial_size(deployment: &DeploymentInfo<'_>, sets: &ReplicaSets) -> i32 {
-    if recreates(deployment) {
-        return if sets.old.iter().all(idle) { deployment.replicas } else { 0 };
-    }
     scaled_up_size(deployment, sets, 0)
 }
 
-fn idle(set: &ReplicaSetInfo) -> bool {
-    set.replicas == 0 && !set.has_pods
+/// Whether the strategy is `Recreate`, and pods of an old template may still run.
+pub(super) fn waits_for_old_pods(deployment: &DeploymentInfo<'_>, sets: &ReplicaSets) -> bool {
+    recreates(deployment) && sets.old.iter().any(|set| set.replicas > 0 || set.has_pods || set.facts.behind > 0)
 }
 
-fn total(sets: &ReplicaSets) -> i32 {
-    sets.all().map(|set| set.replicas).sum()
+/// Replicas of all ReplicaSets.
+pub(super) fn total(sets: &ReplicaSets) -> i32 {
+    sets.all().map(|set| set.replicas).fold(0, i32::saturating_add)
 }
 
 /// Size of the new ReplicaSet, which has `now` replicas, scaled up as far as the surge allows.
 fn scaled_up_size(deployment: &DeploymentInfo<'_>, sets: &ReplicaSets, now: i32) -> i32 {
-    let headroom = (deployment.replicas + max_surge(deployment) - total(sets)).max(0);
+    let headroom = (max_replicas(deployment) - total(sets)).max(0);
     now + headroom.min((deployment.replicas - now).max(0))
 }
 
 /// Returns the ReplicaSets to scale with their new sizes. First the new one is scaled; the old ones shrink once it has
 /// reached its size.
-pub(super) fn sizes<'a>(
-    deployment: &DeploymentInfo<'_>,
-    sets: &'a ReplicaSets,
-    paused: bool,
-) -> Vec<(&'a ReplicaSetInfo, i32)> {
-    let active: Vec<&ReplicaSetInfo> = sets.all().filter(|set| set.replicas > 0).collect();
-    if let [only] = active.as_slice()
-        && (paused || sets.new.as_ref().is_some_and(|new| new.record.key == only.record.key))
-    {
-        return only_changed(vec![(*only, deployment.replicas)]);
-    }
-    if paused || is_rescaled(deployment, &active) {
-        // Also sets that keep their size, whose annotations have to follow: otherwise this would be repeated for ever.
-        return proportional_sizes(deployment, &active);
+pub(super) fn next_sizes<'a>(deployment: &DeploymentInfo<'_>, sets: &'a ReplicaSets) -> Vec<(&'a ReplicaSetInfo, i32)> {
+    if waits_for_old_pods(deployment, sets) {
+        return only_changed(sets.old.iter().map(|set| (set, 0)).collect());
     }
     let Some(new) = &sets.new else { return Vec::new() };
-    if recreates(deployment) {
-        let old: Vec<(&ReplicaSetInfo, i32)> = sets.old.iter().map(|set| (set, 0)).collect();
-        let waiting = !sets.old.iter().all(idle);
-        return only_changed(if waiting { old } else { vec![(new, deployment.replicas)] });
-    }
     let size = if new.replicas > deployment.replicas {
         deployment.replicas
     } else {
@@ -123,32 +106,53 @@ fn scaled_down_sizes<'a>(
     sizes
 }
 
-/// Whether the Deployment was scaled while several ReplicaSets are active: the replicas in their annotations then
-/// differ from the current ones.
-fn is_rescaled(deployment: &DeploymentInfo<'_>, active: &[&ReplicaSetInfo]) -> bool {
-    active.len() > 1 && active.iter().any(|set| set.desired.is_some_and(|desired| desired != deployment.replicas))
+/// Whether the Deployment was scaled since it last scaled one of its active ReplicaSets.
+pub(super) fn is_rescaled(deployment: &DeploymentInfo<'_>, sets: &ReplicaSets) -> bool {
+    sets.active().any(|set| set.desired.is_some_and(|desired| desired != deployment.replicas))
 }
 
-/// Distributes the replicas over the active ReplicaSets in proportion to their sizes, so that a paused rollout scales
-/// as a whole.
+/// Returns the sizes that follow the Deployment's replicas without advancing a rollout. Sets that keep their size are
+/// among them, since their annotations have to follow: otherwise this would be repeated for ever.
+pub(super) fn scaled_sizes<'a>(
+    deployment: &DeploymentInfo<'_>,
+    sets: &'a ReplicaSets,
+) -> Vec<(&'a ReplicaSetInfo, i32)> {
+    let active: Vec<&ReplicaSetInfo> = sets.active().collect();
+    let wanted = deployment.replicas;
+    let is_saturated =
+        |new: &ReplicaSetInfo| new.desired == Some(wanted) && new.replicas == wanted && new.facts.available == wanted;
+    match active.as_slice() {
+        [] => {
+            let latest = sets.new.as_ref().or_else(|| sets.old.iter().max_by_key(|set| set.revision));
+            only_changed(latest.map(|set| (set, wanted)).into_iter().collect())
+        }
+        [only] => vec![(*only, wanted)],
+        _ if sets.new.as_ref().is_some_and(is_saturated) => only_changed(sets.old.iter().map(|set| (set, 0)).collect()),
+        _ => proportional_sizes(deployment, active, total(sets)),
+    }
+}
+
+/// Distributes the replicas over the active ReplicaSets, which have `now` together, in proportion to their sizes, so
+/// that a rollout scales as a whole.
 fn proportional_sizes<'a>(
     deployment: &DeploymentInfo<'_>,
-    active: &[&'a ReplicaSetInfo],
+    mut order: Vec<&'a ReplicaSetInfo>,
+    now: i32,
 ) -> Vec<(&'a ReplicaSetInfo, i32)> {
-    let now: i32 = active.iter().map(|set| set.replicas).sum();
-    let max_replicas = if deployment.replicas > 0 { deployment.replicas + max_surge(deployment) } else { 0 };
-    let mut remaining = max_replicas - now;
-    if now == 0 || remaining == 0 {
-        return active.iter().map(|set| (*set, set.replicas)).collect();
+    let allowed = if deployment.replicas > 0 { max_replicas(deployment) } else { 0 };
+    let mut remaining = allowed - now;
+    // Larger sets get their share first; the remainder from rounding goes to the largest. Of equal ones, the newer
+    // grows and the older shrinks.
+    order.sort_by_key(|set| (set.created, set.revision));
+    if remaining > 0 {
+        order.reverse();
     }
-    // Larger sets get their share first; the remainder from rounding goes to the largest.
-    let mut order: Vec<&ReplicaSetInfo> = active.to_vec();
     order.sort_by_key(|set| std::cmp::Reverse(set.replicas));
     let mut sizes: Vec<(&ReplicaSetInfo, i32)> = Vec::new();
     for set in order {
-        let exact = i64::from(max_replicas - now) * i64::from(set.replicas);
-        let half = i64::from(now) / 2 * exact.signum();
-        let share = i32::try_from((exact + half) / i64::from(now)).unwrap_or(0);
+        let before = i64::from(set.allowed.filter(|allowed| *allowed > 0).unwrap_or(now));
+        let size = (i64::from(set.replicas) * i64::from(allowed) + before / 2) / before;
+        let share = i32::try_from(size).unwrap_or(i32::MAX) - set.replicas;
         let share = if remaining > 0 { share.clamp(0, remaining) } else { share.clamp(remaining, 0) };
         remaining -= share;
         sizes.push((set, (set.replicas + share).max(0)));

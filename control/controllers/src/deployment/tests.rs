@@ -50,9 +50,13 @@ fn set(name: &str, image: &str, replicas: i32, available: i32) -> Value {
     })
 }
 
+fn decide(objects: Vec<Value>) -> crate::Decision {
+    super::decide(&view(objects), &key("apps", "deployments", "default", "web"), at(NOW)).unwrap()
+}
+
 /// Compares the scaling events and deletions of a decision.
 fn check(objects: Vec<Value>, expected: &[&str]) {
-    let decision = super::decide(&view(objects), &key("apps", "deployments", "default", "web"), at(NOW)).unwrap();
+    let decision = decide(objects);
     let events: Vec<String> =
         decision.steps.iter().filter_map(|step| Some(step.event.as_ref()?.on_success.as_ref()?.1.clone())).collect();
     let deleted = lines(&decision).into_iter().filter(|line| line.starts_with("delete"));
@@ -62,7 +66,7 @@ fn check(objects: Vec<Value>, expected: &[&str]) {
 #[test]
 fn a_new_deployment_gets_a_replica_set_of_full_size() {
     let objects = vec![deployment(json!({}), json!({}))];
-    let decision = super::decide(&view(objects), &key("apps", "deployments", "default", "web"), at(NOW)).unwrap();
+    let decision = decide(objects);
     let created = lines(&decision);
     assert_eq!(created[0], "create replicasets.apps web");
     let api::change::Change::Create { object, .. } = &decision.steps[0].change else { panic!("{created:?}") };
@@ -129,7 +133,7 @@ fn the_oldest_sets_beyond_the_history_limit_are_deleted() {
 
 /// The patch of the ReplicaSet `web-r2`, if there is one.
 fn patch_of_set(objects: Vec<Value>) -> Option<Value> {
-    let decision = super::decide(&view(objects), &key("apps", "deployments", "default", "web"), at(NOW)).unwrap();
+    let decision = decide(objects);
     decision.steps.into_iter().find_map(|step| match step.change {
         api::change::Change::Patch { key, patch, .. } if key.name() == "web-r2" => Some(patch),
         _ => None,
@@ -224,4 +228,71 @@ fn a_deployment_that_lost_a_pod_long_after_its_rollout_has_no_deadline() {
     let view = view(vec![deployment(json!({}), status), set("r2", "v2", 4, 3)]);
     let decision = super::decide(&view, &key("apps", "deployments", "default", "web"), at(NOW)).unwrap();
     assert_eq!(decision.requeue_at, None, "it would be checked without a pause");
+}
+
+/// A set that was last scaled when the Deployment had so many replicas, and allowed so many.
+fn scaled_at(mut set: Value, desired: i32, allowed: i32) -> Value {
+    set["metadata"]["annotations"][super::DESIRED_REPLICAS] = json!(desired.to_string());
+    set["metadata"]["annotations"][super::MAX_REPLICAS] = json!(allowed.to_string());
+    set
+}
+
+#[test]
+fn of_equal_sets_the_newer_grows_and_the_older_shrinks() {
+    let objects = |replicas: i32| {
+        let web = deployment(json!({"replicas": replicas, "strategy": {"rollingUpdate": {"maxSurge": 2}}}), json!({}));
+        vec![web, scaled_at(set("r1", "v1", 3, 3), 4, 6), scaled_at(set("r2", "v2", 3, 0), 4, 6)]
+    };
+    check(objects(5), &["Scaled up replica set web-r2 from 3 to 4"]);
+    check(objects(3), &["Scaled down replica set web-r1 from 3 to 2"]);
+}
+
+#[test]
+fn scaling_comes_before_a_rollout() {
+    let objects = vec![deployment(json!({}), json!({})), scaled_at(set("r1", "v1", 2, 2), 2, 3)];
+    check(objects, &["Scaled up replica set web-r1 from 2 to 4"]);
+}
+
+#[test]
+fn a_deployment_that_is_being_deleted_only_counts_its_pods() {
+    let mut web = deployment(json!({}), json!({}));
+    web["metadata"]["deletionTimestamp"] = json!(time(NOW));
+    let changes = lines(&decide(vec![web, set("r1", "v1", 2, 2)]));
+    assert!(changes.len() == 1 && changes[0].contains(r#""readyReplicas":2"#), "{changes:?}");
+}
+
+#[test]
+fn a_hash_label_in_the_template_makes_no_difference() {
+    let mut web = deployment(json!({}), json!({}));
+    web["spec"]["template"]["metadata"]["labels"]["pod-template-hash"] = json!("copied");
+    check(vec![web, set("r2", "v2", 4, 4)], &[]);
+}
+
+#[test]
+fn sets_whose_template_is_always_changed_are_not_created_without_end() {
+    let (mut collisions, mut sets) = (0, Vec::new());
+    for turn in 1..20 {
+        let web = deployment(json!({"replicas": 0}), json!({"collisionCount": collisions}));
+        match &decide([vec![web], sets.clone()].concat()).steps[0].change {
+            api::change::Change::Create { object, .. } => {
+                let mut changed = set(&format!("r{turn}"), "other", 0, 0);
+                changed["metadata"]["name"] = object["metadata"]["name"].clone();
+                sets.push(changed);
+            }
+            api::change::Change::Patch { patch, .. } => {
+                collisions = patch["status"]["collisionCount"].as_i64().unwrap_or(collisions);
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+    assert_eq!((sets.len(), collisions), (3, 2));
+}
+
+#[test]
+fn the_name_of_a_set_begins_with_the_whole_name_of_its_deployment() {
+    let name = "w".repeat(63);
+    let mut web = deployment(json!({}), json!({}));
+    web["metadata"]["name"] = json!(name);
+    let decision = super::decide(&view(vec![web]), &key("apps", "deployments", "default", &name), at(NOW)).unwrap();
+    assert_eq!(lines(&decision), [format!("create replicasets.apps {name}")]);
 }
