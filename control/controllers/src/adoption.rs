@@ -64,9 +64,7 @@ impl Adoption {
         let (owned, released): (Vec<_>, Vec<_>) =
             managed_by(view, owner, &self.resource).partition(|object| selector.matches_record(object));
         for object in released.into_iter().filter(|object| object.header.deletion.is_none()) {
-            let remaining =
-                owner_references(object.header.owners.iter().filter(|reference| reference.uid != owner.header.uid));
-            decision.change(self.transfer(object, &remaining, false));
+            decision.change(self.transfer(object, &other_owners(object, owner), false));
         }
         if owner.header.deletion.is_some() {
             return owned;
@@ -76,7 +74,8 @@ impl Adoption {
         };
         for object in selectable_objects(view, &self.resource, owner.key.namespace(), selector).filter(adoptable) {
             if selector.matches_record(object) {
-                let mut owners = owner_references(object.header.owners.iter());
+                // It may name this owner already, though not as its controller.
+                let mut owners = other_owners(object, owner);
                 if let Some(owners) = owners.as_array_mut() {
                     owners.push(controller_reference(owner, self.kind.0, self.kind.1));
                 }
@@ -96,6 +95,11 @@ impl Adoption {
         }
         patch(object, None, json!({"metadata": metadata}))
     }
+}
+
+/// The owner references of an object, except that to `owner`.
+fn other_owners(object: &Record, owner: &Record) -> Value {
+    owner_references(object.header.owners.iter().filter(|reference| reference.uid != owner.header.uid))
 }
 
 /// The selector of an owner; `None` if it would match everything.

@@ -84,7 +84,7 @@ pub(crate) fn decide(kind: SetKind, view: &View, key: &Key, now: Timestamp) -> R
             delete_pods(view, record, active.clone(), difference.min(BURST), &mut decision);
             "FailedDelete"
         };
-        if let Some(first) = decision.steps.first_mut().filter(|_| items(&set, "/status/conditions").is_empty()) {
+        if let Some(first) = decision.steps.first_mut().filter(|_| !has_failure(&set)) {
             let since = api::time::format(now);
             let condition = json!({"type": FAILURE, "status": "True", "reason": reason, "lastTransitionTime": since});
             first.failure = Some(FailureCondition { about: key.clone(), condition });
@@ -103,6 +103,10 @@ pub(crate) fn decide(kind: SetKind, view: &View, key: &Key, now: Timestamp) -> R
     Ok(decision)
 }
 
+fn has_failure(set: &Value) -> bool {
+    items(set, "/status/conditions").iter().any(|condition| condition["type"] == FAILURE)
+}
+
 /// An active pod: neither finished nor being deleted.
 #[derive(Clone, Debug)]
 struct ActivePod<'a> {
@@ -118,7 +122,9 @@ impl<'a> ActivePod<'a> {
 
     /// Time at which the pod becomes available, in seconds since 1970; `None` while it is not ready.
     fn available_at(&self, min_ready_seconds: i64) -> Option<i64> {
-        self.facts.ready.then(|| self.facts.ready_since.saturating_add(min_ready_seconds))
+        // Without a wait, the clock of its node does not matter.
+        let at = if min_ready_seconds == 0 { 0 } else { self.facts.ready_since.saturating_add(min_ready_seconds) };
+        self.facts.ready.then_some(at)
     }
 }
 
@@ -144,13 +150,11 @@ fn create_pods(view: &View, set: &Record, object: &Value, kind: SetKind, count: 
 
 /// Deletes surplus pods.
 fn delete_pods(view: &View, set: &Record, mut active: Vec<ActivePod<'_>>, count: usize, decision: &mut Decision) {
-    // Those of all sets of a Deployment count, so that it stays spread during a rollout.
-    let sets: Vec<&Record> = match set.controller() {
-        Some(owner) => view.owned_by(&owner.uid).map(AsRef::as_ref).collect(),
-        None => vec![set],
-    };
+    // Those of all sets of a Deployment count, so that it stays spread during a rollout. As in Kubernetes, a set
+    // without an owner does not look at nodes.
+    let sets = set.controller().into_iter().flat_map(|owner| view.owned_by(&owner.uid));
     let mut pods_on_node: HashMap<&str, usize> = HashMap::new();
-    for pod in sets.into_iter().flat_map(|set| view.owned_by(&set.header.uid)).filter_map(ActivePod::active) {
+    for pod in sets.flat_map(|set| view.owned_by(&set.header.uid)).filter_map(ActivePod::active) {
         *pods_on_node.entry(pod.facts.node.as_deref().unwrap_or_default()).or_default() += 1;
     }
     active.sort_by_cached_key(|pod| {
@@ -217,8 +221,9 @@ fn update_status(
         status["terminatingReplicas"] = terminating.into();
     }
     let replicas = object.pointer("/spec/replicas").and_then(Value::as_u64).unwrap_or(1);
-    if active.len() as u64 == replicas && !items(&old, "/conditions").is_empty() {
-        status["conditions"] = Value::Null;
+    if active.len() as u64 == replicas && has_failure(object) {
+        let others: Vec<&Value> = items(&old, "/conditions").iter().filter(|one| one["type"] != FAILURE).collect();
+        status["conditions"] = if others.is_empty() { Value::Null } else { json!(others) };
     }
     let differs =
         status.as_object().into_iter().flatten().any(|(name, value)| old.get(name).unwrap_or(&Value::Null) != value);

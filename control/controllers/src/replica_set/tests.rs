@@ -189,3 +189,30 @@ fn pods_that_are_being_deleted_are_counted_until_they_have_ended() {
     let lines = lines(&super::decide(super::REPLICA_SET, &view(objects), &key, at(NOW)).unwrap());
     assert!(lines[0].ends_with(r#""replicas":1,"terminatingReplicas":1}}"#), "{lines:?}");
 }
+
+#[test]
+fn only_sets_with_an_owner_thin_out_crowded_nodes() {
+    let pods = [pod("a", Some("full"), Some(50)), pod("b", Some("full"), Some(40)), pod("young", Some("n"), Some(5))];
+    let mut web = set(2);
+    check([&[web.clone()][..], &pods].concat(), &["delete pods young Background"]);
+    web["metadata"]["ownerReferences"] =
+        json!([{"apiVersion": "apps/v1", "kind": "Deployment", "name": "all", "uid": "uid-all", "controller": true}]);
+    check([&[web][..], &pods].concat(), &["delete pods b Background"]);
+}
+
+#[test]
+fn a_pod_is_available_although_the_clock_of_its_node_is_ahead() {
+    let view = view(vec![set(1), pod("a", Some("n"), Some(-60))]);
+    let decision = super::decide(super::REPLICA_SET, &view, &key("apps", "replicasets", "default", "web"), at(NOW));
+    let changes = lines(&decision.unwrap());
+    assert!(changes[0].contains(r#""availableReplicas":1"#), "{changes:?}");
+}
+
+#[test]
+fn an_adopted_pod_names_its_owner_once() {
+    let mut orphan = pod("orphan", Some("n"), Some(5));
+    orphan["metadata"]["ownerReferences"][0]["controller"] = json!(false);
+    let view = view(vec![set(1), orphan]);
+    let decision = super::decide(super::REPLICA_SET, &view, &key("apps", "replicasets", "default", "web"), at(NOW));
+    assert_eq!(lines(&decision.unwrap())[0].matches("uid-web").count(), 1);
+}
