@@ -87,6 +87,24 @@ fn create(set: &StatefulSetInfo<'_>, template: &Value, name: &str, pod: &str, de
     decision.change_with_event(Change::Create { resource: Resource::new("", CLAIMS), object }, event);
 }
 
+/// Warns of the claims of a pod that the retention policy would delete, if somebody else did not control them.
+pub(super) fn report_conflicts(set: &StatefulSetInfo<'_>, ordinal: i64, decision: &mut Decision) {
+    if !deletes_when_scaled(set) && !deletes_when_deleted(set) {
+        return;
+    }
+    let is_foreign = |claim: &&Arc<Record>| claim.controller().is_some_and(|owner| owner.uid != set.record.header.uid);
+    for claim in set.claims.iter().filter_map(|template| find(set, template, ordinal)).filter(is_foreign) {
+        // Spelled as in Kubernetes.
+        let message = format!(
+            "PersistentVolumeClaim {} has a conflicting OwnerReference that acts as a manging controller, \
+             the retention policy is ignored for this claim",
+            claim.key.name()
+        );
+        let (about, uid) = (set.record.key.clone(), set.record.header.uid.clone());
+        decision.change(Change::Event { about, uid, warning: true, reason: "ConflictingController", message });
+    }
+}
+
 fn deletes_when_scaled(set: &StatefulSetInfo<'_>) -> bool {
     let policy = set.spec.persistent_volume_claim_retention_policy.as_ref();
     policy.and_then(|policy| policy.when_scaled.as_deref()) == Some("Delete")

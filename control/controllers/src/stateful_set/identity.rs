@@ -30,6 +30,8 @@ pub(super) fn new_pod(set: &StatefulSetInfo<'_>, revision: &TemplateRevision, or
     pod["spec"]["hostname"] = json!(name);
     if let Some(service) = set.spec.service_name.as_deref().filter(|service| !service.is_empty()) {
         pod["spec"]["subdomain"] = json!(service);
+    } else if let Some(spec) = pod["spec"].as_object_mut() {
+        spec.remove("subdomain");
     }
     let claims = set.claims.iter().map(|template| {
         let claim = json!({"claimName": claims::claim_name(set, template, ordinal)});

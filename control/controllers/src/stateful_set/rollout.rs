@@ -55,7 +55,7 @@ fn keep_pod(set: &StatefulSetInfo<'_>, pod: &StatefulPod<'_>, decision: &mut Dec
 fn create_pod(set: &StatefulSetInfo<'_>, rollout: &Rollout<'_>, ordinal: i64, decision: &mut Decision) {
     let name = identity::pod_name(set, ordinal);
     match claims::create_missing(set, ordinal, decision) {
-        ClaimState::Ready => {}
+        ClaimState::Ready => claims::report_conflicts(set, ordinal, decision),
         ClaimState::Waiting => return,
         ClaimState::Terminating(claim) => {
             let message = format!("{} failed error: pvc {claim} is being deleted", describe(set, "create", &name));
@@ -64,12 +64,26 @@ fn create_pod(set: &StatefulSetInfo<'_>, rollout: &Rollout<'_>, ordinal: i64, de
             return;
         }
     }
-    // Below the partition, pods keep the template that they had.
-    let is_outdated = ordinal - set.start() < partition(set);
+    let is_outdated = ordinal - set.start() < keeping_template(set, rollout);
     let revision = if is_outdated { rollout.current } else { rollout.update };
     let object = identity::new_pod(set, revision, ordinal);
     let change = Change::Create { resource: pods_resource(), object };
     decision.change_with_event(change, event(set, "create", &name));
+}
+
+/// Number of pods, from the first ordinal on, that come back with the template that they had: those below the
+/// partition, or without `rollingUpdate` as many as still have that template.
+fn keeping_template(set: &StatefulSetInfo<'_>, rollout: &Rollout<'_>) -> i64 {
+    let strategy = set.spec.update_strategy.as_ref();
+    let has_no_partition = strategy.is_some_and(|strategy| {
+        strategy.type_.as_deref() == Some("RollingUpdate") && strategy.rolling_update.is_none()
+    });
+    if !has_no_partition || rollout.current.name == rollout.update.name {
+        return partition(set);
+    }
+    let current =
+        set.pods.values().filter(|pod| !pod.is_terminating() && pod.revision() == Some(&*rollout.current.name));
+    i64::try_from(current.count()).unwrap_or(i64::MAX)
 }
 
 fn has_surplus(set: &StatefulSetInfo<'_>) -> bool {
