@@ -54,8 +54,10 @@ impl Changes {
     fn refuse(&mut self, record: &Arc<Record>, message: &str, nominated: Option<&str>, now: Timestamp) {
         let Ok(object) = record.decode::<Value>() else { return };
         let conditions = items(&object, "/status/conditions");
-        let is_known =
-            conditions.iter().any(|condition| condition["type"] == SCHEDULED && condition["message"] == message);
+        let generation = integer(&object, "/metadata/generation");
+        let known =
+            conditions.iter().find(|condition| condition["type"] == SCHEDULED && condition["message"] == message);
+        let is_known = known.is_some_and(|known| integer(known, "/observedGeneration") == generation);
         let is_nominated = text(&object, "/status/nominatedNodeName") == nominated.unwrap_or_default();
         if is_known && is_nominated {
             return;
@@ -69,7 +71,6 @@ impl Changes {
             "type": SCHEDULED, "status": "False", "reason": "Unschedulable", "message": message,
             "lastProbeTime": null, "lastTransitionTime": since,
         });
-        let generation = integer(&object, "/metadata/generation");
         if generation > 0 {
             condition["observedGeneration"] = generation.into();
         }

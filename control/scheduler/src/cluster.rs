@@ -363,6 +363,7 @@ impl Cluster {
             priority: facts.priority,
             rank,
             created: facts.created,
+            started: None,
             stage,
             node,
             is_ending,

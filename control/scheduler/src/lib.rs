@@ -20,6 +20,7 @@ mod retries;
 mod rules;
 mod scheduler;
 mod search;
+mod storage_capacity;
 mod verdict_cache;
 mod verdicts;
 mod volume_limits;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::facts::Amounts;
 use api::host_ports::{HostPort, host_ports};
 use api::json::{items, text};
+use api::meta::Uid;
 use api::pod_requests::{extended_requests, scored_requests};
 use api::record::Record;
 use api::storage::claims_of_pod;
@@ -40,6 +41,8 @@ pub(crate) struct PodNeeds {
     pub(crate) disks: Vec<Disk>,
     /// Names of the pod's claims, and whether each belongs to an `ephemeral` volume of the pod.
     pub(crate) claims: Vec<(String, bool)>,
+    /// Name and UID of a pod with `ephemeral` volumes, which must own their claims.
+    pub(crate) claim_owner: Option<Box<(String, Uid)>>,
     pub(crate) spread: Vec<SpreadConstraint>,
     pub(crate) pod_terms: PodTerms,
     /// `kind` and name of the controller, whose selector says which pods belong together.
@@ -83,6 +86,7 @@ impl DecodedPod {
         let facts = record.header.facts.pod()?;
         let StoredPod { spec, status } = record.decode().ok()?;
         let claims = if items(&spec, "/volumes").is_empty() { Vec::new() } else { claims(record.key.name(), &spec) };
+        let has_own_claims = claims.iter().any(|(_, is_own)| *is_own);
         let selector = spec["nodeSelector"].as_object().into_iter().flatten();
         let selector = selector.map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().to_owned()));
         let containers = items(&spec, "/initContainers").iter().chain(items(&spec, "/containers"));
@@ -101,6 +105,7 @@ impl DecodedPod {
             images: images.collect(),
             ports: host_ports(&spec),
             disks: disks(&spec),
+            claim_owner: has_own_claims.then(|| Box::new((record.key.name().to_owned(), record.header.uid.clone()))),
             claims,
             spread: items(&spec, "/topologySpreadConstraints").iter().map(SpreadConstraint::of).collect(),
             pod_terms: PodTerms::of(affinity, record.key.namespace()),

@@ -29,6 +29,8 @@ pub(crate) struct Pod {
     pub(crate) rank: i64,
     /// Seconds since 1970.
     pub(crate) created: i64,
+    /// `status.startTime`, in seconds since 1970. Only preemption needs it, and reads it then.
+    pub(crate) started: Option<i64>,
     pub(crate) stage: Stage,
     /// Name of its node, unless it is pending.
     pub(crate) node: Option<Arc<str>>,

@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 
 use api::json::{entries, integer};
 use api::meta::{Key, Resource};
+use api::record::Record;
 use api::selector::LabelSelector;
 use api::view::View;
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
@@ -97,7 +99,8 @@ impl Preemptor<'_> {
     /// Returns the fewest pods of a node that have to go, or the reasons for which even all would not suffice.
     fn select_victims(&mut self, node: usize, budgets: &[Budget]) -> Result<Victims, Vec<Refusal>> {
         let start = self.cluster.position();
-        let less_important = self.less_important_pods(node);
+        let mut less_important = self.less_important_pods(node);
+        self.sort_by_importance(&mut less_important);
         if less_important.is_empty() {
             return Err(vec![Refusal::lasting(NO_VICTIMS)]);
         }
@@ -138,32 +141,57 @@ impl Preemptor<'_> {
         self.verdicts.refusals(node, self.cluster, self.claims).map(|(_, refusals)| refusals)
     }
 
-    /// Placed pods that are less important than the new one, the most important first.
+    /// Placed pods that are less important than the new one.
     fn less_important_pods(&self, node: usize) -> Vec<Key> {
         let Some(node) = self.cluster.node(node).filter(|node| node.has_pod_below(self.priority)) else {
             return Vec::new();
         };
-        let pods = node.pods.iter().filter_map(|key| Some((key, self.cluster.pods.get(key)?)));
-        let mut pods: Vec<(&Key, &Pod)> =
-            pods.filter(|(_, pod)| pod.priority < self.priority && pod.stage != Stage::Nominated).collect();
-        pods.sort_by_key(|(_, pod)| importance(pod));
-        pods.into_iter().map(|(key, _)| key.clone()).collect()
+        let is_below = |pod: &Pod| pod.priority < self.priority && pod.stage != Stage::Nominated;
+        node.pods.iter().filter(|key| self.cluster.pods.get(*key).is_some_and(is_below)).cloned().collect()
+    }
+
+    /// Sorts pods, the most important first.
+    fn sort_by_importance(&mut self, keys: &mut [Key]) {
+        for key in &*keys {
+            if let Some(pod) = self.cluster.pods.get_mut(key).filter(|pod| pod.started.is_none()) {
+                pod.started = self.view.get(key).and_then(|record| start_time(record));
+            }
+        }
+        keys.sort_by_cached_key(|key| self.cluster.pods.get(key).map(importance));
     }
 }
 
-/// Order of pods from the most important to the least: by priority, then by age.
-fn importance(pod: &Pod) -> (Reverse<i32>, i64) {
-    (Reverse(pod.priority), pod.created)
+/// Time at which the node of a pod started it, in seconds since 1970.
+fn start_time(pod: &Record) -> Option<i64> {
+    /// The decoded part of a stored pod.
+    #[derive(Deserialize)]
+    struct StoredPod {
+        status: Value,
+    }
+    let StoredPod { status } = pod.decode().ok()?;
+    api::time::at(&status, "/startTime").map(|time| time.as_second())
+}
+
+/// Position of a pod from the one that has run longest to those that have not started, then by creation.
+type Seniority = (i64, i64);
+
+fn seniority(pod: &Pod) -> Seniority {
+    (pod.started.unwrap_or(i64::MAX), pod.created)
+}
+
+/// Order of pods from the most important to the least.
+fn importance(pod: &Pod) -> (Reverse<i32>, Seniority) {
+    (Reverse(pod.priority), seniority(pod))
 }
 
 /// Compares the harm of deletions: protected pods, then the highest priority, the sum of priorities, the number of pods,
-/// and last the age of the most important.
-fn harm(victims: &Victims, cluster: &Cluster) -> (usize, i32, i64, usize, Reverse<i64>) {
+/// and last the seniority of the most important.
+fn harm(victims: &Victims, cluster: &Cluster) -> (usize, i32, i64, usize, Reverse<Seniority>) {
     let pods: Vec<&Pod> = victims.pods.iter().filter_map(|key| cluster.pods.get(key)).collect();
     let highest = pods.iter().map(|pod| pod.priority).max().unwrap_or(i32::MIN);
     // Shifted, so that each pod adds to the sum even if its priority is negative.
     let sum = pods.iter().map(|pod| i64::from(pod.priority) - i64::from(i32::MIN)).sum();
-    let oldest = pods.iter().filter(|pod| pod.priority == highest).map(|pod| pod.created).min();
+    let oldest = pods.iter().filter(|pod| pod.priority == highest).map(|pod| seniority(pod)).min();
     (victims.violations, highest, sum, pods.len(), Reverse(oldest.unwrap_or_default()))
 }
 
@@ -179,7 +207,7 @@ struct Budget {
 
 fn budgets(view: &View) -> Vec<Budget> {
     let records = view.list(&Resource::new("policy", "poddisruptionbudgets"), None);
-    let budget = |record: &std::sync::Arc<api::record::Record>| {
+    let budget = |record: &std::sync::Arc<Record>| {
         let object: Value = record.decode().ok()?;
         Some(Budget {
             namespace: record.key.namespace().to_owned(),

@@ -3,7 +3,7 @@
 
 pub(crate) mod affinity;
 mod images;
-mod labels;
+pub(crate) mod labels;
 mod resources;
 pub(crate) mod spread;
 mod taints;

@@ -294,7 +294,7 @@ impl Scheduler {
 fn concerns_volumes(key: &Key) -> bool {
     key.is_resource("", "persistentvolumeclaims")
         || key.is_resource("", "persistentvolumes")
-        || ["storageclasses", "csinodes", "volumeattachments"]
+        || ["storageclasses", "csinodes", "csidrivers", "csistoragecapacities", "volumeattachments"]
             .iter()
             .any(|plural| key.is_resource("storage.k8s.io", plural))
 }

@@ -1,5 +1,6 @@
 //! The verdict of all rules about each node for one kind of pod, kept up to date with the cluster's journal.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::view::View;
@@ -10,7 +11,7 @@ use crate::node::Node;
 use crate::placement::ReasonCounts;
 use crate::plugins::PluginVerdicts;
 use crate::profiles::Weights;
-use crate::rules::{Comparison, RULE_COUNT, RULES, Refusal, Rule, SCORE_MAX, Scale, Scope};
+use crate::rules::{Comparison, RULE_COUNT, RULES, Refusal, Rule, SCORE_MAX, Scale, Scope, labels};
 use crate::volumes::PodClaims;
 
 /// Raw scores of one rule that are scaled once the accepted nodes are known.
@@ -205,8 +206,16 @@ impl Verdicts {
         {
             return message.clone();
         }
+        let named = labels::named_nodes(&self.needs);
+        if named.as_ref().is_some_and(BTreeSet::is_empty) {
+            return format!("0/{} nodes are available: {}.", cluster.node_count(), labels::CONTRADICTION);
+        }
         let mut reasons = ReasonCounts::default();
-        for (index, _) in cluster.existing_nodes() {
+        for (index, node) in cluster.existing_nodes() {
+            if named.as_ref().is_some_and(|named| !named.contains(&*node.name)) {
+                reasons.add(labels::NOT_NAMED, 1);
+                continue;
+            }
             for refusal in self.refusals(index, cluster, claims).into_iter().flat_map(|(_, refusals)| refusals) {
                 reasons.add(&refusal.reason, 1);
             }

@@ -15,6 +15,7 @@ use crate::needs::PodNeeds;
 use crate::node::Node;
 use crate::pod::Stage;
 use crate::rules::Refusal;
+use crate::storage_capacity::StorageCapacity;
 use crate::volume_limits::VolumeLimits;
 
 /// Access mode for volumes that a single pod uses exclusively (KEP-2485).
@@ -26,6 +27,10 @@ const ZONE_LABELS: [(&str, &str); 2] = [
 ];
 /// Separates the zones in such a label.
 const ZONE_SEPARATOR: &str = "__";
+/// Reason for nodes that have no volume for a claim, and get none.
+const NO_VOLUME: &str = "node(s) didn't find available persistent volumes to bind";
+/// Reason for nodes on which the driver has no room for a new volume.
+const NO_ROOM: &str = "node(s) did not have enough free storage";
 
 /// A pod fits no node because of its claims. The messages are kube-scheduler's.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +65,7 @@ struct UnboundClaim<'v> {
     class: StorageClass,
     /// Available volumes that match, the best first.
     suitable: Vec<(&'v Record, Volume)>,
+    capacity: StorageCapacity,
 }
 
 /// Source of a claim's volume.
@@ -74,19 +80,11 @@ impl<'v> PodClaims<'v> {
     /// Reads the claims of a pod.
     pub(crate) fn of(view: &'v View, cluster: &Cluster, pod: &PodNeeds) -> Result<Self, ClaimError> {
         let mut claims = Self { limits: VolumeLimits::of(view, cluster, pod)?, ..Self::default() };
-        for (name, is_own) in &pod.claims {
-            let record = view.find("", "persistentvolumeclaims", &pod.namespace, name);
-            let record = record.ok_or_else(|| {
-                ClaimError::Claim(match is_own {
-                    true => {
-                        format!("waiting for ephemeral volume controller to create the persistentvolumeclaim {name:?}")
-                    }
-                    false => format!("persistentvolumeclaim {name:?} not found"),
-                })
-            })?;
-            let claim = Claim::of(&record.decode()?);
+        // A claim that is unusable is a better reason than one that is only not bound yet.
+        let usable = pod.claims.iter().map(|(name, is_own)| usable_claim(view, pod, name, *is_own));
+        for (record, claim) in usable.collect::<Result<Vec<_>, _>>()? {
             if claim.modes.contains(EXCLUSIVE) {
-                claims.exclusive_users.extend(users(cluster, &pod.namespace, name));
+                claims.exclusive_users.extend(users(cluster, &pod.namespace, &claim.name));
             }
             claims.add(view, record, claim)?;
         }
@@ -94,15 +92,6 @@ impl<'v> PodClaims<'v> {
     }
 
     fn add(&mut self, view: &'v View, record: &'v Record, claim: Claim) -> Result<(), ClaimError> {
-        let reject = |message: String| Err(ClaimError::Claim(message));
-        let name = &claim.name;
-        if claim.phase == "Lost" {
-            let volume = &claim.volume;
-            return reject(format!("persistentvolumeclaim {name:?} bound to non-existent persistentvolume {volume:?}"));
-        }
-        if claim.is_deleting {
-            return reject(format!("persistentvolumeclaim {name:?} is being deleted"));
-        }
         if claim.is_bind_completed && claim.phase == "Bound" {
             match view.find("", "persistentvolumes", "", &claim.volume) {
                 Some(volume) => self.bound.push(Volume::of(&volume.decode()?)),
@@ -113,10 +102,11 @@ impl<'v> PodClaims<'v> {
         match StorageClass::find(view, claim.class_name())? {
             Some(class) if class.waits_for_consumer && claim.volume.is_empty() => {
                 let suitable = storage::matching_volumes(view, &claim)?;
-                self.unbound.push(UnboundClaim { record, claim, class, suitable });
+                let capacity = StorageCapacity::of(view, &claim, &class)?;
+                self.unbound.push(UnboundClaim { record, claim, class, suitable, capacity });
                 Ok(())
             }
-            _ => reject("pod has unbound immediate PersistentVolumeClaims".to_owned()),
+            _ => Err(ClaimError::Claim("pod has unbound immediate PersistentVolumeClaims".to_owned())),
         }
     }
 
@@ -136,9 +126,7 @@ impl<'v> PodClaims<'v> {
         if self.bound.iter().any(|volume| !volume.is_accessible_from(&*node.record)) {
             refusals.push(Refusal::lasting("node(s) didn't match PersistentVolume's node affinity"));
         }
-        if self.bindings(node).is_none() {
-            refusals.push(Refusal::lasting("node(s) didn't find available persistent volumes to bind"));
-        }
+        refusals.extend(self.bindings(node).err().map(Refusal::lasting));
         if self.has_lost_volume {
             let reason = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)";
             refusals.push(Refusal::lasting(reason));
@@ -192,14 +180,14 @@ impl<'v> PodClaims<'v> {
         self.unbound.iter().zip(bindings).filter_map(request).collect()
     }
 
-    /// Finds a volume for each unbound claim on the node; `None` if one of them gets none.
-    fn bindings(&self, node: &Node) -> Option<Vec<VolumeBinding<'_, 'v>>> {
+    /// Finds a volume for each unbound claim on the node, or the reason why one of them gets none.
+    fn bindings(&self, node: &Node) -> Result<Vec<VolumeBinding<'_, 'v>>, &'static str> {
         let mut assigned: Vec<&str> = Vec::new();
         let mut bindings = Vec::with_capacity(self.unbound.len());
         for claim in &self.unbound {
             // The volume is being provisioned for another node.
             if claim.claim.node.as_deref().is_some_and(|name| name != &*node.name) {
-                return None;
+                return Err(NO_VOLUME);
             }
             let is_free = |(_, volume): &&(&Record, Volume)| {
                 volume.is_accessible_from(&*node.record) && !assigned.contains(&volume.name.as_str())
@@ -209,12 +197,46 @@ impl<'v> PodClaims<'v> {
                     assigned.push(&volume.1.name);
                     bindings.push(VolumeBinding::Existing(volume));
                 }
-                None if claim.class.allows_node(&*node.record) => bindings.push(VolumeBinding::Provision),
-                None => return None,
+                None if !claim.class.allows_node(&*node.record) => return Err(NO_VOLUME),
+                None if !claim.capacity.has_room_on(node) => return Err(NO_ROOM),
+                None => bindings.push(VolumeBinding::Provision),
             }
         }
-        Some(bindings)
+        Ok(bindings)
     }
+}
+
+/// Reads a claim of a pod. `is_own` says whether it is that of an `ephemeral` volume.
+fn usable_claim<'v>(
+    view: &'v View,
+    pod: &PodNeeds,
+    name: &str,
+    is_own: bool,
+) -> Result<(&'v Record, Claim), ClaimError> {
+    let reject = |message: String| Err(ClaimError::Claim(message));
+    let namespace = &pod.namespace;
+    let Some(record) = view.find("", "persistentvolumeclaims", namespace, name) else {
+        return reject(match is_own {
+            true => format!("waiting for ephemeral volume controller to create the persistentvolumeclaim {name:?}"),
+            false => format!("persistentvolumeclaim {name:?} not found"),
+        });
+    };
+    let claim = Claim::of(&record.decode()?);
+    if claim.phase == "Lost" {
+        let volume = &claim.volume;
+        return reject(format!("persistentvolumeclaim {name:?} bound to non-existent persistentvolume {volume:?}"));
+    }
+    if claim.is_deleting {
+        return reject(format!("persistentvolumeclaim {name:?} is being deleted"));
+    }
+    if let Some((owner, uid)) = pod.claim_owner.as_deref().filter(|_| is_own)
+        && record.controller().is_none_or(|controller| controller.uid != *uid)
+    {
+        return reject(format!(
+            "PVC {namespace}/{name} was not created for pod {namespace}/{owner} (pod is not owner)"
+        ));
+    }
+    Ok((record, claim))
 }
 
 /// Placed pods that use a claim, with their nodes.

@@ -96,8 +96,8 @@ fn validate_pod_term(term: &Field<'_>) -> Errors {
     errors
 }
 
-/// Validates `matchLabelKeys` and `mismatchLabelKeys` (KEP-3633).
-fn validate_match_label_keys(term: &Field<'_>, selector: &Field<'_>) -> Errors {
+/// Validates `matchLabelKeys` and `mismatchLabelKeys` of an affinity term or a spread constraint (KEP-3633, KEP-3243).
+pub(super) fn validate_match_label_keys(term: &Field<'_>, selector: &Field<'_>) -> Errors {
     let same = term.at("matchLabelKeys");
     let different = term.at("mismatchLabelKeys");
     let mut errors = Errors::new();

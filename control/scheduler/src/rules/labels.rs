@@ -1,12 +1,33 @@
 //! Nodes that the pod selects by their labels, and by the sandboxes that they have.
 
+use std::collections::BTreeSet;
+
+use api::json::items;
 use api::node_affinity;
 use api::runtime_class;
+use serde_json::Value;
 
 use super::Refusal;
 use crate::cluster::Cluster;
 use crate::needs::PodNeeds;
 use crate::node::Node;
+
+/// Reason in events for nodes other than those that a pod names.
+pub(crate) const NOT_NAMED: &str = "node(s) didn't satisfy plugin(s) [NodeAffinity]";
+/// Reason in events for a pod that demands several names of one node.
+pub(crate) const CONTRADICTION: &str = "pod affinity terms conflict";
+
+/// The only nodes that a pod can get, if each term of its required affinity names one, as with the pods of DaemonSets.
+pub(crate) fn named_nodes(pod: &PodNeeds) -> Option<BTreeSet<&str>> {
+    let terms = items(&pod.node_affinity, "/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms");
+    let mut all = BTreeSet::new();
+    for term in terms {
+        let demands = items(term, "/matchFields").iter().filter(|field| field["operator"] == "In");
+        let names = demands.map(|field| items(field, "/values").iter().filter_map(Value::as_str).collect());
+        all.extend(names.reduce(|common: BTreeSet<&str>, names| &common & &names)?);
+    }
+    (!terms.is_empty()).then_some(all)
+}
 
 pub(super) fn refuse_unselected(pod: &PodNeeds, node: &Node, _: &Cluster) -> Vec<Refusal> {
     if is_selected(pod, node) { Vec::new() } else { vec![Refusal::lasting(node_affinity::MISMATCH)] }

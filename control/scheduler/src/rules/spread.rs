@@ -44,12 +44,14 @@ impl SpreadConstraint {
     /// Reads a constraint of a pod.
     pub(crate) fn of(constraint: &Value) -> Self {
         let selector = Some(&constraint["labelSelector"]).filter(|selector| !selector.is_null());
+        let selector = selector.and_then(|selector| LabelSelector::from_value(selector).ok());
         Self {
             topology_key: text(constraint, "/topologyKey").to_owned(),
             max_skew: integer(constraint, "/maxSkew"),
             is_required: text(constraint, "/whenUnsatisfiable") != "ScheduleAnyway",
             min_domains: usize::try_from(integer(constraint, "/minDomains")).unwrap_or_default().max(1),
-            selector: selector.and_then(|selector| LabelSelector::from_value(selector).ok()),
+            // Unlike elsewhere, an empty selector selects no pod.
+            selector: selector.filter(|selector| !selector.is_empty()),
             honors_affinity: text(constraint, "/nodeAffinityPolicy") != "Ignore",
             honors_taints: text(constraint, "/nodeTaintsPolicy") == "Honor",
         }

@@ -91,3 +91,20 @@ fn the_place_of_the_victims_is_reserved() {
     world.put(pod("urgent", "1", priority(10)));
     assert_eq!(world.place()[0], "urgent on a without [old] instead of [p]");
 }
+
+#[test]
+fn the_pod_that_has_run_shortest_leaves() {
+    let times = |created: u8, started: Option<u8>| {
+        let time = |hour: u8| format!("2026-11-23T{hour:02}:00:00Z");
+        json!({"metadata": {"creationTimestamp": time(created)}, "status": {"startTime": started.map(time)}})
+    };
+    for started in [Some(9), None] {
+        let pods = |other_node: &str| {
+            let late = running("late", "1", "a", times(1, started));
+            [late, running("early", "1", other_node, times(2, Some(3))), pod("p", "1", priority(1))]
+        };
+        check([node("a", "2", json!({}))].into_iter().chain(pods("a")), &["p on a without [late]"]);
+        let nodes = ["a", "b"].map(|name| node(name, "1", json!({})));
+        check(nodes.into_iter().chain(pods("b")), &["p on a without [late]"]);
+    }
+}
