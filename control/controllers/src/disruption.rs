@@ -48,9 +48,14 @@ pub(crate) fn decide(view: &View, kinds: &[Arc<Kind>], key: &Key, now: Timestamp
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
     let budget: Value = decode(record)?;
-    let pods = protected_pods(view, record, disruption::pod_selector(&budget).as_ref());
+    let selector = disruption::pod_selector(&budget);
+    let pods = protected_pods(view, record, selector.as_ref());
     let status = match expected::expected_pods(view, kinds, &budget, &pods)? {
         Ok(expected) => {
+            if expected::needs_controllers(&budget) && pods.iter().any(|pod| pod.controller().is_none()) {
+                let message = unmanaged_message(&selector.unwrap_or_default());
+                add_event(record, true, "UnmanagedPods", message, &mut decision);
+            }
             let disrupted = disrupted_pods(&budget, &pods, now, &mut decision);
             new_status(&budget, &pods, &expected, &disrupted, now)
         }
@@ -74,6 +79,14 @@ pub(crate) fn decide(view: &View, kinds: &[Arc<Kind>], key: &Key, now: Timestamp
 
 fn failure_message(reason: &str) -> String {
     format!("Failed to calculate the number of expected pods: {reason}")
+}
+
+fn unmanaged_message(selector: &LabelSelector) -> String {
+    format!(
+        "Pods selected by this PodDisruptionBudget (selector: {selector}) were found to be unmanaged. As a result, the status \
+        of the PDB cannot be calculated correctly, which may result in undefined behavior. To account for these pods please \
+        set \".spec.minAvailable\" field of the PDB to an integer value."
+    )
 }
 
 /// The pods that a budget selects.

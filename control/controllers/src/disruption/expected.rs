@@ -46,6 +46,11 @@ pub(super) fn expected_pods(
     })
 }
 
+/// Whether the numbers of a budget follow from the sizes of controllers, so that pods without one are not counted.
+pub(super) fn needs_controllers(budget: &Value) -> bool {
+    !budget["spec"]["maxUnavailable"].is_null() || budget["spec"]["minAvailable"].is_string()
+}
+
 fn to_i32(pods: i64) -> i32 {
     i32::try_from(pods).unwrap_or(i32::MAX)
 }
@@ -95,7 +100,7 @@ fn controller_replicas(
 fn custom_replicas(view: &View, dependent: &Record, controller: &OwnerRef) -> Result<ControllerReplicas, DecodeError> {
     let group = controller.api_version.split_once('/').map_or("", |(group, _)| group);
     let Some((resource, scope)) = custom_definition::find_by_kind(view, group, &controller.kind) else {
-        return Ok(Ok(None));
+        return Ok(Err(format!("no matches for kind {:?} in version {:?}", controller.kind, controller.api_version)));
     };
     let namespace = if scope == Scope::Cluster { "" } else { dependent.key.namespace() };
     let Some(owner) = find_owner(view, &resource, namespace, controller) else { return Ok(Ok(None)) };

@@ -44,6 +44,14 @@ impl Strategy for PodDisruptionBudget {
         json::set(object, "status", COUNTS.iter().map(|name| ((*name).to_owned(), json!(0))).collect::<Value>());
     }
 
+    fn prepare_status(&self, object: &mut Value, _old: &Value) {
+        // The schema calls them optional, but Kubernetes writes them even if they are zero.
+        let Some(status) = json::object_entry(object, "status") else { return };
+        for name in COUNTS {
+            status.entry(name).or_insert(json!(0));
+        }
+    }
+
     fn validate(&self, object: &Value) -> Vec<FieldError> {
         let spec = Field::root(object).at("spec");
         let shares = ["minAvailable", "maxUnavailable"].map(|name| spec.at(name));
