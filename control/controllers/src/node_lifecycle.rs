@@ -3,6 +3,7 @@
 
 mod outage;
 mod pods;
+mod registration;
 
 use api::meta::{Key, Resource, Timestamp};
 use api::view::{Event, View};
@@ -55,6 +56,8 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Health {
     Ready,
+    /// The node is new, and its agent has not reported yet.
+    Unreported,
     /// The agent says so.
     NotReady,
     /// The Lease is fresh, and the agent is about to replace the conditions that were set while it was away.
@@ -68,7 +71,8 @@ fn health_of(node: &Node) -> Health {
     match ready.map(|condition| condition.status.as_str()) {
         Some("True") => Health::Ready,
         Some("Unknown") => Health::Returning,
-        _ => Health::NotReady,
+        Some(_) => Health::NotReady,
+        None => Health::Unreported,
     }
 }
 
@@ -80,6 +84,16 @@ fn is_of_health(taint: &Taint) -> bool {
     [UNREACHABLE, NOT_READY].contains(&taint.key.as_str())
 }
 
+/// Whether this controller sets and removes a taint. The same key with another effect is an administrator's.
+fn is_managed(taint: &Taint) -> bool {
+    let is_of_condition = || CONDITION_TAINTS.iter().any(|(_, key)| *key == taint.key);
+    match taint.effect.as_str() {
+        "NoSchedule" => is_of_health(taint) || taint.key == UNSCHEDULABLE || is_of_condition(),
+        "NoExecute" => is_of_health(taint),
+        _ => false,
+    }
+}
+
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
@@ -87,7 +101,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
     let deadline = outage::last_heard(view, record)?.saturating_add(GRACE_SECONDS);
     let health = if now.as_second() >= deadline { Health::Unreachable } else { health_of(&node) };
     let reaction = match health {
-        Health::Ready | Health::Returning => None,
+        Health::Ready | Health::Unreported | Health::Returning => None,
         // Most such nodes are new, and they may be thousands, of which each would look at all others.
         Health::NotReady if view.on_node(key.name()).next().is_none() => Some(Reaction::Evict),
         Health::NotReady | Health::Unreachable => Some(outage::react(view, record, now)?),
@@ -100,17 +114,25 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
     times.flat_map(Timestamp::from_second).for_each(|time| decision.requeue(time));
     let taints = taints(&node, health, reaction == Some(Reaction::Evict), now);
     let old = node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
+    let mut changes = json!({});
     if taints != old {
-        decision.change(patch(record, None, json!({"spec": {"taints": taints}})));
+        changes["spec"] = json!({"taints": taints});
+    }
+    for (label, value) in registration::outdated_labels(record) {
+        changes["metadata"]["labels"][label] = value.into();
+    }
+    if !api::json::is_empty(&changes) {
+        decision.change(patch(record, None, changes));
     }
     if health == Health::Unreachable && health_of(&node) != Health::Returning {
         let status = json!({"status": {"conditions": unknown_conditions(&node, now)}});
+        let news = ("NodeNotReady", format!("Node {} status is now: NodeNotReady", key.name()));
         decision.change_with_event(
             patch(record, Some("status"), status),
             EventTemplate {
                 about: key.clone(),
                 uid: record.header.uid.clone(),
-                on_success: Some(("NodeNotReady", format!("Node {} status is now: NodeNotReady", key.name()))),
+                on_success: (health_of(&node) == Health::Ready).then_some(news),
                 warning: false,
                 on_failure: None,
             },
@@ -118,6 +140,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
     }
     let is_isolated = health == Health::Unreachable && !matches!(reaction, Some(Reaction::Wait(_)));
     pods::decide_pods(view, key, (&taints, is_isolated), now, &mut decision)?;
+    registration::announce(view, record, &node, now, &mut decision)?;
     Ok(decision)
 }
 
@@ -149,11 +172,12 @@ fn taints(node: &Node, health: Health, evicts: bool, now: Timestamp) -> Vec<Tain
     let cordoned = node.spec.as_ref().and_then(|spec| spec.unschedulable).unwrap_or(false);
     let of_failure = |key| [(key, "NoSchedule")].into_iter().chain(evicts.then_some((key, "NoExecute"))).collect();
     let wanted: Vec<(&str, &str)> = match health {
-        Health::Ready => Vec::new(),
+        Health::Ready | Health::Unreported => Vec::new(),
         Health::NotReady => of_failure(NOT_READY),
         Health::Unreachable => of_failure(UNREACHABLE),
         Health::Returning => {
-            old.iter().filter(|taint| is_of_health(taint)).map(|taint| (&*taint.key, &*taint.effect)).collect()
+            let kept = old.iter().filter(|taint| is_of_health(taint)).map(|taint| (&*taint.key, &*taint.effect));
+            kept.chain([(UNREACHABLE, "NoSchedule")]).collect()
         }
     };
     let is_true =
@@ -162,11 +186,6 @@ fn taints(node: &Node, health: Health, evicts: bool, now: Timestamp) -> Vec<Tain
         CONDITION_TAINTS.into_iter().filter(|(kind, _)| is_true(kind)).map(|(_, key)| (key, "NoSchedule"));
     let cordon = cordoned.then_some((UNSCHEDULABLE, "NoSchedule"));
     let wanted: Vec<(&str, &str)> = wanted.into_iter().chain(from_conditions).chain(cordon).collect();
-    let is_managed = |taint: &Taint| {
-        let key = taint.key.as_str();
-        [UNREACHABLE, NOT_READY, UNSCHEDULABLE].contains(&key)
-            || CONDITION_TAINTS.iter().any(|(_, managed)| *managed == key)
-    };
     let matches = |taint: &Taint, (key, effect): (&str, &str)| taint.key == key && taint.effect == effect;
     let mut taints: Vec<Taint> = old
         .iter()

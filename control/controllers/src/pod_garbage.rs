@@ -1,4 +1,5 @@
-//! Deletes pods whose node no longer exists or is out of service, because no agent will confirm their termination.
+//! Deletes pods whose node no longer exists or is out of service, and ends deleted ones that never had a node, because no
+//! agent will confirm their termination.
 //!
 //! A deleted Node whose machine still runs is registered again within seconds, and keeps its pods. So they are only made
 //! not ready at first; that condition also has the time since when the node is missing.
@@ -35,10 +36,13 @@ fn is_stranded(view: &View, pod: &Record) -> bool {
     node.is_some_and(|node| view.find("", "nodes", "", node).is_none())
 }
 
-/// Whether a pod is being deleted on a node that is out of service.
+/// Whether a pod is being deleted on a node that is out of service, or has no node that would report its end.
 fn waits_in_vain(view: &View, pod: &Record) -> bool {
-    let node = || view.find("", "nodes", "", pod.header.facts.pod()?.node.as_deref()?);
-    pod.header.deletion.is_some() && node().is_some_and(|node| is_out_of_service(node))
+    let Some(facts) = pod.header.facts.pod().filter(|_| pod.header.deletion.is_some()) else { return false };
+    match &facts.node {
+        Some(node) => view.find("", "nodes", "", node).is_some_and(|node| is_out_of_service(node)),
+        None => !facts.phase.is_terminal(),
+    }
 }
 
 fn is_out_of_service(node: &Record) -> bool {
@@ -49,7 +53,7 @@ fn is_out_of_service(node: &Record) -> bool {
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     if let Some(record) = view.get(key).filter(|pod| waits_in_vain(view, pod)) {
-        remove(record, &json!({"phase": "Failed"}), &mut decision);
+        remove(record, &decode(record)?, &mut decision);
         return Ok(decision);
     }
     let Some(record) = view.get(key).filter(|pod| is_stranded(view, pod)) else { return Ok(decision) };
@@ -70,13 +74,16 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         return Ok(decision);
     }
     eviction::set_disruption_target(&mut pod, Disruption::LostNode, now);
-    remove(record, &json!({"phase": "Failed", "conditions": pod["status"]["conditions"]}), &mut decision);
+    remove(record, &pod, &mut decision);
     Ok(decision)
 }
 
-/// Deletes a pod without waiting for its node. One that has not ended gets this status first, which its Job counts.
-fn remove(pod: &Record, status: &Value, decision: &mut Decision) {
+/// Deletes a pod without waiting for its node. One that has not ended fails first, with the conditions of `object`, which
+/// its Job counts.
+fn remove(pod: &Record, object: &Value, decision: &mut Decision) {
     if !pod.header.facts.pod().is_some_and(|facts| facts.phase.is_terminal()) {
+        let (conditions, generation) = (&object["status"]["conditions"], &object["metadata"]["generation"]);
+        let status = json!({"phase": "Failed", "conditions": conditions, "observedGeneration": generation});
         decision.change(patch(pod, Some("status"), json!({"status": status})));
     }
     decision.change(Change::Delete {

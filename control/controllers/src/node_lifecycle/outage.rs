@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use api::disruption::find_condition;
+use api::json::items;
 use api::meta::{Resource, Timestamp};
 use api::record::Record;
 use api::view::View;
@@ -38,7 +40,8 @@ pub(super) enum Reaction {
     Evict,
 }
 
-/// Time at which a node was last heard: the renewal of its Lease, or else its creation. In seconds since 1970.
+/// Time at which a node was last heard: the renewal of its Lease, or else the last heartbeat in its status, or its
+/// creation. In seconds since 1970.
 ///
 /// The time in the Lease is that of the node's clock, which may be wrong, so that of the write counts.
 pub(super) fn last_heard(view: &View, node: &Record) -> Result<i64, DecodeError> {
@@ -48,8 +51,18 @@ pub(super) fn last_heard(view: &View, node: &Record) -> Result<i64, DecodeError>
             return Ok(last_written(&lease).unwrap_or(renewed).as_second());
         }
     }
-    let node: Node = decode(node)?;
-    Ok(node.metadata.creation_timestamp.map_or(0, |time| time.0.as_second()))
+    let node: Value = decode(node)?;
+    let heard = last_heartbeat(&node).or_else(|| api::time::at(&node, "/metadata/creationTimestamp"));
+    Ok(heard.map_or(0, |time| time.as_second()))
+}
+
+/// Time of the last write by whoever sets the heartbeat in the condition `Ready`.
+fn last_heartbeat(node: &Value) -> Option<Timestamp> {
+    const HEARTBEAT: &str = r#"/fieldsV1/f:status/f:conditions/k:{"type":"Ready"}/f:lastHeartbeatTime"#;
+    // An unknown status was written by this controller.
+    find_condition(items(node, "/status/conditions"), "Ready").filter(|ready| ready["status"] != "Unknown")?;
+    let writers = items(node, "/metadata/managedFields").iter().filter(|fields| fields.pointer(HEARTBEAT).is_some());
+    writers.filter_map(|fields| api::time::at(fields, "/time")).max()
 }
 
 /// Decides about the pods of a node that is unreachable or not ready, by the state of the other nodes. Nodes of a zone are

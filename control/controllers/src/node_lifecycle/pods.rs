@@ -80,18 +80,11 @@ fn evicted_at(record: &Record, no_execute: &[&Taint], now: Timestamp) -> Result<
 /// Time at which a pod with these tolerations is evicted because of the taint, in seconds since 1970; `None` for
 /// never. `since` is the time from which the pod has been on a node with this taint.
 fn eviction_time(taint: &Taint, tolerations: &[Toleration], since: i64) -> Option<i64> {
-    let matching: Vec<&Toleration> = tolerations
-        .iter()
-        .filter(|toleration| api::taints::tolerates(toleration_of(toleration), taint_of(taint)))
-        .collect();
-    if matching.is_empty() {
-        return Some(since);
+    // Only the first toleration that matches counts.
+    match tolerations.iter().find(|toleration| api::taints::tolerates(toleration_of(toleration), taint_of(taint))) {
+        Some(toleration) => toleration.toleration_seconds.map(|seconds| since.saturating_add(seconds)),
+        None => Some(since),
     }
-    matching
-        .iter()
-        .filter_map(|toleration| toleration.toleration_seconds)
-        .min()
-        .map(|seconds| since.saturating_add(seconds))
 }
 
 fn toleration_of(toleration: &Toleration) -> api::taints::Toleration<'_> {

@@ -239,3 +239,41 @@ fn only_conditions_of_the_agent_become_unknown() {
     ];
     assert_eq!(conditions.iter().map(words).collect::<Vec<_>>(), expected);
 }
+
+#[test]
+fn heartbeats_in_the_status_keep_a_node_without_a_lease_alive() {
+    let objects = |ready: &str, age: i64| {
+        let mut node = node(ready, json!([]));
+        let fields = json!({"f:status": {"f:conditions": {r#"k:{"type":"Ready"}"#: {"f:lastHeartbeatTime": {}}}}});
+        node["metadata"]["managedFields"] = json!([{"time": time(NOW - age), "fieldsV1": fields}, {"time": time(NOW)}]);
+        [node].into_iter().chain(other_node("other", "", 100, 5)).collect()
+    };
+    check(objects("True", 10), &[], Some(NOW + 40));
+    check(objects("True", 50), &["patch nodes n", "patch nodes/status n"], None);
+    check(objects("Unknown", 10), &["patch nodes n"], None);
+}
+
+#[test]
+fn only_the_loss_of_a_ready_node_is_an_event() {
+    for (ready, expected) in [("True", true), ("False", false)] {
+        let objects = vec![node(ready, json!([])), lease(50)];
+        let decision = super::decide(&view(objects), &key("", "nodes", "", "n"), at(NOW)).unwrap();
+        let mut events = decision.steps.iter().filter_map(|step| step.event.as_ref());
+        assert_eq!(events.any(|event| event.on_success.is_some()), expected);
+    }
+}
+
+#[test]
+fn a_new_node_is_announced_once() {
+    let objects = |age: i64, announced_uid: &str| {
+        let mut node = node("True", json!([]));
+        node["metadata"]["creationTimestamp"] = time(NOW - age).into();
+        let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "n.1", "namespace": "default"},
+            "reason": "RegisteredNode", "involvedObject": {"kind": "Node", "name": "n", "uid": announced_uid}});
+        vec![node, lease(0), event]
+    };
+    let event = "event RegisteredNode Node n event: Registered Node n in Controller";
+    check(objects(0, "of-its-predecessor"), &[event], Some(NOW + 50));
+    check(objects(0, "uid-n"), &[], Some(NOW + 50));
+    check(objects(60, "of-its-predecessor"), &[], Some(NOW + 50));
+}
