@@ -45,10 +45,7 @@ struct HorizontalPodAutoscaler;
 
 impl Strategy for HorizontalPodAutoscaler {
     fn set_defaults(&self, object: &mut Value) {
-        // Go writes an empty list as null.
-        if let Some(status) = object.get_mut("status").and_then(Value::as_object_mut) {
-            status.entry("currentMetrics").or_insert(Value::Null);
-        }
+        default_status(object);
         let Some(spec) = json::value_entry(object, "spec") else { return };
         json::set_default(spec, "minReplicas", 1);
         if json::is_empty(&spec["metrics"]) {
@@ -71,6 +68,10 @@ impl Strategy for HorizontalPodAutoscaler {
 
     fn prepare_create(&self, object: &mut Value) {
         json::set(object, "status", json!({"desiredReplicas": 0, "currentMetrics": null}));
+    }
+
+    fn prepare_status(&self, object: &mut Value, _old: &Value) {
+        default_status(object);
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
@@ -126,6 +127,13 @@ impl Strategy for HorizontalPodAutoscaler {
     }
 }
 
+/// Go writes an empty list of metrics as null.
+fn default_status(object: &mut Value) {
+    if let Some(status) = object.get_mut("status").and_then(Value::as_object_mut) {
+        status.entry("currentMetrics").or_insert(Value::Null);
+    }
+}
+
 /// Sets the defaults of `scaleUp` or `scaleDown`.
 fn default_scaling_rules(rules: &mut Value, policies: &[Value]) {
     json::set_default(rules, "selectPolicy", "Max");
@@ -150,13 +158,16 @@ fn validate_target_version(object: &Value) -> Option<FieldError> {
     let version = target.at("apiVersion");
     let text = version.text();
     let group = text.split_once('/').map_or("", |(group, _)| group);
-    if text.matches('/').count() > 1 {
-        Some(version.invalid_part(text, format!("unexpected GroupVersion string: {text}")))
-    } else if group.is_empty() && target.at("kind").text() != "ReplicationController" {
-        Some(version.invalid_part(text, "apiVersion must specify API group"))
-    } else {
-        None
-    }
+    let lacks_group = group.is_empty() && target.at("kind").text() != "ReplicationController";
+    validate_version(&version)
+        .or_else(|| lacks_group.then(|| version.invalid_part(text, "apiVersion must specify API group")))
+}
+
+/// Validates the form of an `apiVersion`.
+pub(super) fn validate_version(version: &Field<'_>) -> Option<FieldError> {
+    let text = version.text();
+    (text.matches('/').count() > 1)
+        .then(|| version.invalid_part(text, format!("unexpected GroupVersion string: {text}")))
 }
 
 fn validate_scaling_rules(rules: &Field<'_>) -> Errors {

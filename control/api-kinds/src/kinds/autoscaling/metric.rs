@@ -6,8 +6,8 @@ use api::name;
 use api::quantity::Quantity;
 use serde_json::Value;
 
-use super::horizontal_pod_autoscaler::validate_reference;
-use crate::pod_spec;
+use super::horizontal_pod_autoscaler::{validate_reference, validate_version};
+use crate::{pod_spec, resource_name};
 
 /// Types of metrics, in the order of error messages.
 const TYPES: &[&str] = &["ContainerResource", "External", "Object", "Pods", "Resource"];
@@ -68,12 +68,16 @@ fn validate_source(source: &Field<'_>) -> Errors {
     match kind {
         "object" => {
             errors.extend(validate_reference(&source.at("describedObject")));
+            errors.extend(validate_version(&source.at("describedObject").at("apiVersion")));
             errors.extend(validate_identifier(&source.at("metric")));
         }
         "external" | "pods" => errors.extend(validate_identifier(&source.at("metric"))),
         _ => errors.extend(name.is_empty().then(|| name.required("must specify a resource name"))),
     }
     if kind == "containerResource" {
+        if !name.is_empty() {
+            errors.extend(resource_name::validate_for_container(&name, name.text()));
+        }
         let container = source.at("container");
         if container.is_empty() {
             errors.push(container.required("must specify a container"));

@@ -52,7 +52,7 @@ impl Strategy for CronJob {
         if let Some(template) = json::value_entry(spec, "jobTemplate") {
             json::object_entry(template, "metadata");
             if let Some(job) = json::value_entry(template, "spec") {
-                pod_spec::default_template(job);
+                job_spec::default_parts(job);
             }
         }
     }

@@ -55,7 +55,6 @@ struct Job;
 impl Strategy for Job {
     fn set_defaults(&self, object: &mut Value) {
         if let Some(spec) = json::value_entry(object, "spec") {
-            pod_spec::default_template(spec);
             job_spec::default(spec);
         }
     }

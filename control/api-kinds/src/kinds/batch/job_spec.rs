@@ -18,23 +18,33 @@ const FAILURES_OF_MANY: i64 = 10_000;
 /// Maximum length of `managedBy`.
 const MANAGER_MAX: usize = 63;
 
-/// Sets the defaults of a Job's `spec`. In the template of a CronJob only those of the pod are set.
+/// Sets the defaults of a Job's `spec`.
 pub(super) fn default(spec: &mut Value) {
+    default_parts(spec);
     if spec["completions"].is_null() && spec["parallelism"].is_null() {
         json::set_default(spec, "completions", 1);
     }
     json::set_default(spec, "parallelism", 1);
     let backoff = if spec["backoffLimitPerIndex"].is_null() { BACKOFF } else { i64::from(i32::MAX) };
     json::set_default(spec, "backoffLimit", backoff);
-    json::set_default(spec, "completionMode", "NonIndexed");
     json::set_default(spec, "suspend", false);
     json::set_default(spec, "manualSelector", false);
+    let replacement = if spec["podFailurePolicy"].is_null() { "TerminatingOrFailed" } else { "Failed" };
+    for (name, value) in [("completionMode", "NonIndexed"), ("podReplacementPolicy", replacement)] {
+        // An empty text is no omission here, but an invalid value.
+        if spec[name].is_null() {
+            json::set_default(spec, name, value);
+        }
+    }
+}
+
+/// Sets the defaults that the template of a CronJob also gets: those of the pod and of the failure policy.
+pub(super) fn default_parts(spec: &mut Value) {
+    pod_spec::default_template(spec);
     let rules = spec.pointer_mut("/podFailurePolicy/rules").and_then(Value::as_array_mut);
     for condition in rules.into_iter().flatten().flat_map(|rule| json::items_mut(rule, "onPodConditions")) {
         json::set_default(condition, "status", "True");
     }
-    let replacement = if spec["podFailurePolicy"].is_null() { "TerminatingOrFailed" } else { "Failed" };
-    json::set_default(spec, "podReplacementPolicy", replacement);
 }
 
 /// Warnings about a Job's `spec`.
