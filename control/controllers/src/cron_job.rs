@@ -102,6 +102,16 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
     let due = schedule.due_time(last, spec.starting_deadline_seconds, now);
     if let Some(next) = schedule.next(now) {
         decision.requeue(next);
+    } else {
+        // Such as 30 February. The reason is the one that Kubernetes gives.
+        let why = "time difference between two schedules is less than 1 second";
+        add_event(
+            record,
+            true,
+            "InvalidSchedule",
+            format!("invalid schedule: {} : {why}", spec.schedule),
+            &mut decision,
+        );
     }
     if let Some(due) = due {
         start(view, record, &spec, &schedule, &due, &jobs, now, &mut decision)?;
@@ -119,7 +129,7 @@ fn update_status(
 ) -> bool {
     let latest = |old: &Option<Time>, new: Option<Timestamp>| old.clone().max(new.map(Time));
     let active: Vec<ObjectReference> =
-        jobs.iter().filter(|job| job.is_active()).map(|job| reference(job.record)).collect();
+        jobs.iter().filter(|job| job.is_active()).map(|job| reference(job.record, status)).collect();
     let succeeded = jobs.iter().filter(|job| job.outcome.as_deref() == Some("Complete"));
     let new = CronJobStatus {
         last_schedule_time: latest(&status.last_schedule_time, jobs.iter().filter_map(|job| job.scheduled).max()),
@@ -149,16 +159,18 @@ fn update_status(
     false
 }
 
-/// A reference to a Job. It leaves out the revision, which changes with every write.
-fn reference(job: &Record) -> ObjectReference {
-    ObjectReference {
+/// A reference to a Job. It keeps the revision at which the status first listed it.
+fn reference(job: &Record, status: &CronJobStatus) -> ObjectReference {
+    let listed = status.active.iter().flatten().find(|active| active.uid.as_deref() == Some(job.header.uid.as_str()));
+    listed.cloned().unwrap_or_else(|| ObjectReference {
         api_version: Some("batch/v1".to_owned()),
         kind: Some("Job".to_owned()),
         name: Some(job.key.name().to_owned()),
         namespace: Some(job.key.namespace().to_owned()),
         uid: Some(job.header.uid.to_string()),
+        resource_version: Some(job.revision.to_string()),
         ..ObjectReference::default()
-    }
+    })
 }
 
 /// Deletes the oldest finished Jobs beyond the limits of the history.

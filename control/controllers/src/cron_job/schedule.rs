@@ -1,5 +1,6 @@
 //! The time of a schedule that is due.
 
+use std::iter::successors;
 use std::time::Duration;
 
 use api::cron_schedule::{self, CronSchedule};
@@ -7,8 +8,8 @@ use api::meta::Timestamp;
 use k8s_openapi::api::batch::v1::CronJobSpec;
 use k8s_openapi::jiff::tz::TimeZone;
 
-/// Number of missed times about which the CronJob gets a warning.
-const MISSED_MAX: i64 = 100;
+/// Number of missed times beyond which the CronJob gets a warning.
+const MISSED_MAX: usize = 100;
 
 /// A schedule in its time zone.
 pub(super) struct Schedule {
@@ -46,18 +47,26 @@ impl Schedule {
         let window = deadline.and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs);
         let earliest = window.and_then(|window| now.checked_sub(window).ok()).map_or(last, |start| start.max(last));
         let first = self.next(earliest).filter(|first| *first <= now)?;
-        let Some(second) = self.next(first).filter(|second| *second <= now) else {
-            return Some(DueTime { time: first, missed_many: false });
-        };
-        // Goes on near the end, since there may be very many.
-        let interval = (second.as_second() - first.as_second()).max(1);
-        let missed = (now.as_second() - first.as_second()) / interval;
-        let near_end = first.as_second() + (missed - 1).max(0) * interval - 1;
-        let mut time = first;
-        let mut candidate = Timestamp::from_second(near_end.max(first.as_second())).ok()?;
-        while let Some(next) = self.next(candidate).filter(|next| *next <= now) {
-            (time, candidate) = (next, next);
+        let times = successors(Some(first), |time| self.next(*time));
+        let missed_many = times.take_while(|time| *time <= now).nth(MISSED_MAX).is_some();
+        Some(DueTime { time: self.latest(first, now)?, missed_many })
+    }
+
+    /// The last of the times from `first` until `now`. There may be very many, at uneven distances.
+    fn latest(&self, first: Timestamp, now: Timestamp) -> Option<Timestamp> {
+        if let CronSchedule::Every(seconds) = self.times {
+            let overdue = (now.as_second() - first.as_second()).checked_rem(i64::try_from(seconds).ok()?)?;
+            return Timestamp::from_second(now.as_second() - overdue).ok();
         }
-        Some(DueTime { time, missed_many: missed > MISSED_MAX })
+        // A binary search: no time lies between `end` and now.
+        let (mut latest, mut end) = (first, now.as_second());
+        while self.next(latest).is_some_and(|next| next <= now) {
+            let middle = latest.as_second().midpoint(end);
+            match self.next(Timestamp::from_second(middle).ok()?).filter(|next| *next <= now) {
+                Some(next) => latest = next,
+                None => end = middle,
+            }
+        }
+        Some(latest)
     }
 }

@@ -70,7 +70,7 @@ fn a_job_is_created_when_its_time_has_come() {
 #[test]
 fn the_status_follows_the_jobs_before_anything_else_happens() {
     let status = format!(
-        r#"patch cronjobs/status x {{"status":{{"active":[{{"apiVersion":"batch/v1","kind":"Job","name":"x-{0}","namespace":"default","uid":"uid-x-{0}"}}],"lastScheduleTime":"2026-11-23T12:00:00Z"}}}}"#,
+        r#"patch cronjobs/status x {{"status":{{"active":[{{"apiVersion":"batch/v1","kind":"Job","name":"x-{0}","namespace":"default","resourceVersion":"2","uid":"uid-x-{0}"}}],"lastScheduleTime":"2026-11-23T12:00:00Z"}}}}"#,
         NOW / 60
     );
     check(vec![with_status(cron_job(json!({})), 600, &[]), job(0, None)], NOW, &[&status]);
@@ -117,6 +117,27 @@ fn missed_times_are_made_up_for_once_within_the_deadline() {
     check(missed(json!({"suspend": true})), NOW + 60, &[]);
     let warning = "event TooManyMissedTimes too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew";
     check(vec![with_status(cron_job(json!({})), 1_000_000, &[])], NOW, &[warning, "create jobs.batch x"]);
+}
+
+#[test]
+fn of_missed_times_only_the_latest_is_due() {
+    const DAY: i64 = 86_400;
+    for schedule in ["0,1 0 * * *", "0 0 1-5 * *", "0 9 * * 1-4", "*/7 3,4 * * *", "0 2 * * *", "@every 7h1s"] {
+        let spec = cron_job(json!({"schedule": schedule, "timeZone": "Europe/Berlin"}))["spec"].take();
+        let times = super::Schedule::of(&serde_json::from_value(spec).unwrap()).unwrap();
+        for (last, now) in [(NOW - DAY, NOW), (NOW - 9 * DAY, NOW + 3 * DAY), (NOW - 70 * DAY, NOW + 5 * DAY + 1)] {
+            let all = std::iter::successors(times.next(at(last)), |time| times.next(*time));
+            let all: Vec<_> = all.take_while(|time| *time <= at(now)).collect();
+            let expected = all.last().map(|time| super::DueTime { time: *time, missed_many: all.len() > 100 });
+            assert_eq!(times.due_time(at(last), None, at(now)), expected, "{schedule} from {last} to {now}");
+        }
+    }
+}
+
+#[test]
+fn a_schedule_that_is_never_due_is_reported() {
+    let event = "event InvalidSchedule invalid schedule: 0 0 30 2 * : time difference between two schedules is less than 1 second";
+    check(vec![cron_job(json!({"schedule": "0 0 30 2 *"}))], NOW, &[event]);
 }
 
 #[test]
