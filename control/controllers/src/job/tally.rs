@@ -61,7 +61,9 @@ impl<'a> Tally<'a> {
             let counts = action != Some(Action::Ignore) && pod.earlier_failures().0 >= limit;
             job.has_failed(pod) && (counts || action == Some(Action::FailIndex))
         };
-        let failed = tracked().filter(has_failed_for_good).filter_map(|pod| pod.index);
+        // The pods that a Job ends itself do not fail their indexes.
+        let failed = tracked().filter(|pod| job.outcome().is_none() && has_failed_for_good(pod));
+        let failed = failed.filter_map(|pod| pod.index);
         let failed = stored(&job.status.failed_indexes).with(failed);
         let active = job.active().filter_map(|pod| pod.index);
         let settled = self.completed_indexes.union(&failed).with(active);
