@@ -120,7 +120,7 @@ impl Workload<'_> {
     /// The proposal for a value that all pods share. `name` gets whether the target is an average for each pod.
     fn total(self, target: &Value, value: i64, name: impl Fn(bool) -> String) -> Result<Proposal, String> {
         let (wanted, replicas) = (number(self.scale, "/spec/replicas"), integer(self.scale, "/status/replicas"));
-        if let Some(average) = milli(&target["averageValue"]) {
+        if let Some(average) = shared_average(target) {
             let ratio = float(value) / (float(average) * float(replicas));
             let proposed = if self.tolerance.contains(ratio) {
                 number(self.scale, "/status/replicas")
@@ -144,14 +144,28 @@ impl Workload<'_> {
     }
 }
 
+/// The target for each pod of a value that all share. The type decides if there is also one for the whole.
+fn shared_average(target: &Value) -> Option<i64> {
+    let is_for_whole = target["type"] == "Value" && !target["value"].is_null();
+    milli(&target["averageValue"]).filter(|_| !is_for_whole)
+}
+
 /// The message of a failure, as the summary of all metrics has it.
 pub(super) fn describe_failure(metric: &Value, message: &str) -> String {
     let source = match text(metric, "/type") {
         "Resource" => format!("{} resource", text(metric, "/resource/name")),
-        "ContainerResource" => format!("{} container", text(metric, "/containerResource/name")),
+        "ContainerResource" => format!("{} container", text(metric, "/containerResource/container")),
+        "External" => format!("{} external", text(metric, "/external/metric/name")),
         other => other.to_lowercase(),
     };
-    format!("failed to get {source} metric value: {message}")
+    let field = text(metric, "/type").to_lowercase();
+    let name = text(&metric[&field], "/metric/name");
+    let attempt = match (field.as_str(), shared_average(&metric[&field]["target"])) {
+        ("object" | "external", Some(_)) => format!("failed to get {name} {field} metric: "),
+        ("external", None) => format!("failed to get external metric {name}: "),
+        _ => String::new(),
+    };
+    format!("failed to get {source} metric value: {attempt}{message}")
 }
 
 /// A quantity in thousandths.

@@ -287,3 +287,56 @@ fn a_configured_tolerance_and_a_single_container_count() {
     let of_container = |name: &str| json!({"metrics": [{"type": "ContainerResource", "containerResource": {"name": "cpu", "container": name, "target": target}}]});
     assert_eq!([replicas(of_container("c"), 100), replicas(of_container("absent"), 100)], [4, 2]);
 }
+
+#[test]
+fn conditions_say_what_holds_the_replicas() {
+    let target = json!({"type": "AverageValue", "averageValue": "10"});
+    let metrics = json!([{"type": "External", "external": {"metric": {"name": "queue"}, "target": target}}]);
+    let at_once = json!({"scaleDown": {"stabilizationWindowSeconds": 0}});
+    let disabled = json!({"scaleDown": {"stabilizationWindowSeconds": 0, "selectPolicy": "Disabled"}});
+    let slowly = json!({"scaleUp": {"policies": [{"type": "Pods", "value": 1, "periodSeconds": 600}]}});
+    let later = json!({"scaleUp": {"stabilizationWindowSeconds": 600}});
+    for (mut spec, value, replicas, able, limited) in [
+        (json!({}), "50", 5, "ReadyForNewScale", "False DesiredWithinRange"),
+        (json!({}), "21", 2, "ReadyForNewScale", "False DesiredWithinRange"),
+        (json!({}), "1", 2, "ScaleDownStabilized", "False DesiredWithinRange"),
+        (json!({"maxReplicas": 3}), "50", 3, "ReadyForNewScale", "True TooManyReplicas"),
+        (json!({"behavior": at_once}), "1", 1, "ReadyForNewScale", "False DesiredWithinRange"),
+        (json!({"behavior": at_once, "minReplicas": 2}), "1", 2, "ReadyForNewScale", "True TooFewReplicas"),
+        (json!({"behavior": disabled}), "1", 2, "ReadyForNewScale", "True ScaleDownLimit"),
+        (json!({"behavior": slowly}), "90", 3, "ReadyForNewScale", "True ScaleUpLimit"),
+        (json!({"behavior": later}), "50", 2, "ScaleUpStabilized", "False DesiredWithinRange"),
+    ] {
+        spec["metrics"] = metrics.clone();
+        let mut web = Case::new(2, &spec);
+        let mut lines = Vec::new();
+        for _ in 0..3 {
+            let assessment = web.assess(&[Ok(json!({"items": [{"value": value}]}))]);
+            lines = web.conclude(assessment);
+            web.now += 15;
+        }
+        let expected = [
+            format!("AbleToScale True {able}"),
+            "ScalingActive True ValidMetricFound".into(),
+            format!("ScalingLimited {limited}"),
+        ];
+        assert_eq!((web.replicas, lines), (replicas, expected.to_vec()), "{spec} with {value}");
+    }
+}
+
+#[test]
+fn the_summary_of_failures_names_the_metric() {
+    let (whole, each) = (json!({"type": "Value", "value": "1"}), json!({"type": "AverageValue", "averageValue": "1"}));
+    let both = json!({"type": "Value", "value": "1", "averageValue": "1"});
+    for (kind, target, expected) in [
+        ("External", &whole, "failed to get m external metric value: failed to get external metric m: why"),
+        ("External", &each, "failed to get m external metric value: failed to get m external metric: why"),
+        ("Object", &whole, "failed to get object metric value: why"),
+        ("Object", &both, "failed to get object metric value: why"),
+        ("Object", &each, "failed to get object metric value: failed to get m object metric: why"),
+        ("Pods", &each, "failed to get pods metric value: why"),
+    ] {
+        let metric = json!({"type": kind, kind.to_lowercase(): {"metric": {"name": "m"}, "target": target}});
+        assert_eq!(super::metrics::describe_failure(&metric, "why"), expected);
+    }
+}
