@@ -52,7 +52,7 @@ pub(crate) fn allows_overcommit(name: &str) -> bool {
 /// Whether a quota can limit it.
 pub(crate) fn is_quota_resource(name: &str) -> bool {
     [CONTAINER_RESOURCES, QUOTA_RESOURCES, COUNTED_RESOURCES].iter().any(|names| names.contains(&name))
-        || name.strip_prefix("requests.").is_some_and(is_huge_pages)
+        || is_huge_pages(name.strip_prefix("requests.").unwrap_or(name))
 }
 
 /// Returns all errors in an entry's key as the name of any resource.
@@ -61,7 +61,7 @@ pub(crate) fn validate(entry: &Field<'_>, name: &str) -> Errors {
     if !errors.is_empty() {
         return errors.into_iter().map(|message| entry.invalid_part(name, message)).collect();
     }
-    let is_known = name.contains('/') || name == "storage" || is_huge_pages(name) || is_quota_resource(name);
+    let is_known = name.contains('/') || name == "storage" || is_quota_resource(name);
     let message = "must be a standard resource type or fully qualified";
     (!is_known).then(|| entry.invalid_part(name, message)).into_iter().collect()
 }

@@ -18,8 +18,8 @@ use crate::selector::Requirement;
 use crate::view::View;
 
 pub use scope::is_terminating;
-pub use usage::usage;
-use usage::{counted_resource, missing_amounts};
+pub use usage::is_counted;
+use usage::{counted_resource, missing_amounts, usage};
 
 /// Amounts by the name that quotas give to the resource, such as `requests.cpu` or `count/secrets`.
 pub type ResourceList = BTreeMap<String, Quantity>;
@@ -58,16 +58,32 @@ impl Quota {
         }
     }
 
+    /// Names of the limits for which anything counts. The others have no total.
+    fn counted_names(&self) -> impl Iterator<Item = &String> {
+        self.hard.keys().filter(|name| counted_resource(name).is_some())
+    }
+
     /// Whether the running total covers every limit.
     #[must_use]
     pub fn has_total(&self) -> bool {
-        self.hard.keys().all(|name| self.used.contains_key(name))
+        self.counted_names().all(|name| self.used.contains_key(name))
     }
 
     /// Whether objects of this resource count for any limit.
     #[must_use]
     pub fn counts(&self, resource: &Resource) -> bool {
         self.hard.keys().any(|name| counted_resource(name).as_ref() == Some(resource))
+    }
+
+    /// Measures what an object consumes of the limited resources: nothing if it is outside the scopes.
+    #[must_use]
+    pub fn share(&self, resource: &Resource, object: &Value, now: Timestamp) -> ResourceList {
+        if !scope::includes(&self.scopes, resource, object) {
+            return ResourceList::new();
+        }
+        let mut used = usage(resource, object, now);
+        used.retain(|name, _| self.hard.contains_key(name));
+        used
     }
 
     /// Calculates what a write consumes in addition, among the limited resources: nothing if the quota does not apply.
@@ -85,13 +101,11 @@ impl Quota {
                 return Err(format!("failed quota: {}: must specify {missing}", self.name));
             }
         }
-        let mut requested = usage(resource, object, now);
-        if let Some(old) = old.filter(|old| scope::includes(&self.scopes, resource, old)) {
-            for (name, amount) in usage(resource, old, now) {
-                requested.entry(name).and_modify(|requested| *requested = *requested - amount);
-            }
+        let mut requested = self.share(resource, object, now);
+        for (name, amount) in old.into_iter().flat_map(|old| self.share(resource, old, now)) {
+            requested.entry(name).and_modify(|requested| *requested = *requested - amount);
         }
-        requested.retain(|name, amount| self.hard.contains_key(name) && *amount > Quantity::ZERO);
+        requested.retain(|_, amount| *amount > Quantity::ZERO);
         Ok(requested)
     }
 
@@ -125,16 +139,13 @@ impl Quota {
         now: Timestamp,
         decode: impl Fn(&Record) -> Result<Value, E>,
     ) -> Result<ResourceList, E> {
-        let mut used: ResourceList = self.hard.keys().map(|name| (name.clone(), Quantity::ZERO)).collect();
+        let mut used: ResourceList = self.counted_names().map(|name| (name.clone(), Quantity::ZERO)).collect();
         let resources: BTreeSet<Resource> = self.hard.keys().filter_map(|name| counted_resource(name)).collect();
         for resource in &resources {
             for record in view.list(resource, Some(namespace)) {
                 // Most kinds are only counted.
                 let object = if usage::depends_on_object(resource) { decode(record)? } else { Value::Null };
-                if !scope::includes(&self.scopes, resource, &object) {
-                    continue;
-                }
-                for (name, amount) in usage(resource, &object, now) {
+                for (name, amount) in self.share(resource, &object, now) {
                     used.entry(name).and_modify(|sum| *sum = *sum + amount);
                 }
             }

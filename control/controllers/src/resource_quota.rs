@@ -2,9 +2,11 @@
 //!
 //! The server adds to the total whenever it writes an object that consumes more (see `api::resource_quota`).
 
+use std::cell::LazyCell;
+
 use api::meta::{Key, Resource, Timestamp};
 use api::record::Record;
-use api::resource_quota::{Quota, ResourceList, usage};
+use api::resource_quota::{Quota, ResourceList};
 use api::view::{Event, View};
 use serde_json::{Map, Value, json};
 
@@ -25,36 +27,26 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
         return Vec::new();
     }
     let quotas = view.list(&Resource::new("", "resourcequotas"), Some(key.namespace()));
-    let mut quotas = quotas.filter(|quota| is_affected(quota, event)).peekable();
-    // Most namespaces have no quota, and the usage is only calculated for the others.
-    if quotas.peek().is_none() || !changes_usage(event) {
-        return Vec::new();
-    }
-    quotas.map(|quota| quota.key.clone()).collect()
+    let resource = key.resource();
+    // A new object was charged in its transaction, unless the quota was created at the same time.
+    let quotas = quotas.filter(|quota| event.before.is_some() || quota.revision < event.revision);
+    let quotas = quotas.filter_map(|record| Some((record, Quota::of(&record.decode().ok()?))));
+    // Most namespaces have no quota, and the object is only decoded for the others.
+    let states = LazyCell::new(|| {
+        let (before, after) = event.before.as_ref().zip(event.after.as_ref())?;
+        before.decode::<Value>().ok().zip(after.decode::<Value>().ok())
+    });
+    let is_affected = |quota: &Quota| {
+        let share = |object: &Value| quota.share(&resource, object, Timestamp::UNIX_EPOCH);
+        states.as_ref().is_none_or(|(before, after)| share(before) != share(after))
+    };
+    let affected = quotas.filter(|(_, quota)| quota.counts(&resource) && is_affected(quota));
+    affected.map(|(record, _)| record.key.clone()).collect()
 }
 
 /// Whether the status covers exactly the limits of the spec.
 fn is_complete(quota: &Value) -> bool {
     quota["spec"]["hard"] == quota["status"]["hard"] && Quota::of(quota).has_total()
-}
-
-/// Whether a quota counts the object and may have a wrong total now. A new object was charged in its transaction, unless
-/// the quota was created at the same time.
-fn is_affected(quota: &Record, event: &Event) -> bool {
-    let resource = event.key().map(Key::resource);
-    let is_charged = event.before.is_none() && quota.revision >= event.revision;
-    !is_charged
-        && quota
-            .decode::<Value>()
-            .is_ok_and(|object| resource.is_some_and(|resource| Quota::of(&object).counts(&resource)))
-}
-
-/// Whether an object consumes something else than before.
-fn changes_usage(event: &Event) -> bool {
-    let (Some(before), Some(after)) = (&event.before, &event.after) else { return true };
-    let resource = after.key.resource();
-    let measure = |record: &Record| Some(usage(&resource, &record.decode::<Value>().ok()?, Timestamp::UNIX_EPOCH));
-    measure(before) != measure(after)
 }
 
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {

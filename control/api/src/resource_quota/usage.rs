@@ -27,11 +27,17 @@ const DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
 /// Devices that a claim for all can get.
 const ALL_DEVICES: i64 = 32;
 
+/// Whether quotas can count the objects of a resource. Events come and go too often.
+#[must_use]
+pub fn is_counted(resource: &Resource) -> bool {
+    !matches!((&*resource.group, &*resource.plural), ("" | "events.k8s.io", "events"))
+}
+
 /// The resource whose objects a limit counts.
 pub(super) fn counted_resource(name: &str) -> Option<Resource> {
     if let Some(resource) = name.strip_prefix("count/") {
         let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
-        return Some(Resource::new(group, plural));
+        return Some(Resource::new(group, plural)).filter(is_counted);
     }
     if COUNTED_BY_NAME.contains(&name) {
         return Some(Resource::new("", name));
@@ -62,8 +68,7 @@ pub(super) fn depends_on_object(resource: &Resource) -> bool {
 }
 
 /// Measures what an object consumes, under every name that a quota can have for it.
-#[must_use]
-pub fn usage(resource: &Resource, object: &Value, now: Timestamp) -> ResourceList {
+pub(super) fn usage(resource: &Resource, object: &Value, now: Timestamp) -> ResourceList {
     let mut used = ResourceList::from([(format!("count/{resource}"), count(1))]);
     if resource.group.is_empty() && COUNTED_BY_NAME.contains(&&*resource.plural) {
         used.insert(resource.plural.to_string(), count(1));

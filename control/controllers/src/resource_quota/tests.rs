@@ -63,7 +63,9 @@ fn due_after(before: Option<Value>, after: Option<Value>, quota_revision: u64) -
         view.iter().next().map(Arc::clone)
     };
     let mut view = View::new();
-    put(&mut view, quota(json!({"pods": "5"}), json!({"pods": "1"})), quota_revision);
+    let mut quota = quota(json!({"pods": "5"}), json!({"pods": "1"}));
+    quota["spec"]["scopes"] = json!(["NotTerminating"]);
+    put(&mut view, quota, quota_revision);
     let event = Event {
         revision: Revision(REVISION),
         before: before.and_then(|object| record(object, 1)),
@@ -78,6 +80,9 @@ fn a_quota_is_measured_when_objects_consume_less() {
     assert_eq!(due_after(running(), None, 1), 1, "deleted");
     assert_eq!(due_after(running(), None, 11), 1, "deleted before the quota was charged again");
     assert_eq!(due_after(running(), Some(pod("a", "1", "Succeeded")), 1), 1, "ended");
+    let mut with_deadline = pod("a", "1", "Running");
+    with_deadline["spec"]["activeDeadlineSeconds"] = json!(60);
+    assert_eq!(due_after(running(), Some(with_deadline), 1), 1, "left the scope");
     let mut labelled = pod("a", "1", "Running");
     labelled["metadata"]["labels"] = json!({"a": "b"});
     assert_eq!(due_after(running(), Some(labelled), 1), 0, "other change");

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use api::kind::Subresource;
 use api::meta::{Resource, Timestamp};
 use api::record::Record;
-use api::resource_quota::{Consumer, Quota, ResourceList, is_terminating};
+use api::resource_quota::{Consumer, Quota, ResourceList, is_counted, is_terminating};
 use api::status::Status;
 use api::view::View;
 use serde_json::{Map, Value};
@@ -23,8 +23,6 @@ use api::operation::Operation;
 
 /// Queues for turns. Namespaces may share one.
 const QUEUES: usize = 64;
-/// Objects that come and go too often to be counted.
-const NOT_COUNTED: [(&str, &str); 2] = [("", "events"), ("events.k8s.io", "events")];
 
 /// Lets charged writes of a namespace happen one after the other.
 #[derive(Debug)]
@@ -70,10 +68,10 @@ fn quotas<'v>(view: &'v View, namespace: &str) -> impl Iterator<Item = &'v Arc<R
 /// Whether a write can consume something. Most updates cannot.
 fn consumes(review: &Review<'_>, object: &Value) -> bool {
     let resource = review.request.kind.stored_resource();
-    let resource = (&*resource.group, &*resource.plural);
-    if review.request.namespace.is_empty() || NOT_COUNTED.contains(&resource) {
+    if review.request.namespace.is_empty() || !is_counted(&resource) {
         return false;
     }
+    let resource = (&*resource.group, &*resource.plural);
     match (review.operation, review.subresource) {
         (Operation::Create, None) => true,
         (Operation::Update, Some(Subresource::Resize)) => resource == ("", "pods"),
