@@ -3,9 +3,10 @@
 use api::change::Change;
 use api::meta::{Key, Resource, Timestamp};
 use api::view::{Event, View};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
+use crate::objects::{decode, patch};
 
 const NAME: &str = "kube-root-ca.crt";
 /// Annotation with a text for people, and the text.
@@ -16,7 +17,7 @@ pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
     if key.is_resource("", "namespaces") {
         vec![key.clone()]
-    } else if key.is_resource("", "configmaps") && key.name() == NAME && event.after.is_none() {
+    } else if key.is_resource("", "configmaps") && key.name() == NAME {
         Key::new(&Resource::new("", "namespaces"), "", key.namespace()).into_iter().collect()
     } else {
         Vec::new()
@@ -25,9 +26,15 @@ pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
 
 pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
-    let is_active = view.get(key).is_some_and(|namespace| namespace.header.deletion.is_none());
-    if is_active && view.find("", "configmaps", key.name(), NAME).is_none() {
-        let (annotation, text) = DESCRIPTION;
+    if view.get(key).is_none_or(|namespace| namespace.header.deletion.is_some()) {
+        return Ok(decision);
+    }
+    let (annotation, text) = DESCRIPTION;
+    if let Some(record) = view.find("", "configmaps", key.name(), NAME) {
+        if decode::<Value>(record)?["metadata"]["annotations"][annotation].is_null() {
+            decision.change(patch(record, None, json!({"metadata": {"annotations": {annotation: text}}})));
+        }
+    } else {
         // The server adds the certificate, which only it knows.
         let metadata = json!({"name": NAME, "namespace": key.name(), "annotations": {annotation: text}});
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
@@ -47,11 +54,13 @@ mod tests {
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "team"}});
         let mut ending = namespace.clone();
         ending["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-        let map = json!({"apiVersion": "v1", "kind": "ConfigMap",
+        let mut map = json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": super::NAME, "namespace": "team"}});
         let decide =
             |objects| lines(&super::decide(&view(objects), &key("", "namespaces", "", "team"), at(NOW)).unwrap());
         assert_eq!(decide(vec![namespace.clone()]), ["create configmaps kube-root"]);
+        assert_eq!(decide(vec![namespace.clone(), map.clone()]).len(), 1, "the description comes back");
+        map["metadata"]["annotations"] = json!({super::DESCRIPTION.0: "another text"});
         assert_eq!(decide(vec![namespace, map]), [] as [&str; 0]);
         assert_eq!(decide(vec![ending]), [] as [&str; 0]);
     }

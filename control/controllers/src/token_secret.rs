@@ -1,4 +1,5 @@
-//! Secrets with a token of a service account: requests their token, and deletes them with their account.
+//! Secrets with a token of a service account: requests their token, and deletes them with their account. An account
+//! stops listing one that is deleted.
 
 use api::meta::{Key, Resource, Timestamp};
 use api::record::Record;
@@ -19,7 +20,8 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     if key.is_resource("", "serviceaccounts") {
         return token_secrets(view, Some(key.namespace()));
     }
-    event.after.iter().filter(|record| is_token_secret(record)).map(|record| record.key.clone()).collect()
+    let latest = event.after.as_ref().or(event.before.as_ref());
+    latest.filter(|record| is_token_secret(record)).map(|_| key.clone()).into_iter().collect()
 }
 
 pub(crate) fn all(view: &View) -> Vec<Key> {
@@ -38,7 +40,10 @@ fn is_token_secret(record: &Record) -> bool {
 
 pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
-    let Some(record) = view.get(key).filter(|record| record.header.deletion.is_none()) else { return Ok(decision) };
+    let Some(record) = view.get(key) else { return remove_references(view, key) };
+    if record.header.deletion.is_some() {
+        return Ok(decision);
+    }
     let secret: Value = decode(record)?;
     let annotation = |name: &str| secret["metadata"]["annotations"][name].as_str().unwrap_or_default();
     let known_uid = annotation(ACCOUNT_UID);
@@ -53,6 +58,20 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
         // The server adds the token, which only it can sign, once the Secret names the account's uid.
         let uid = account.header.uid.as_str();
         decision.change(patch(record, None, json!({"metadata": {"annotations": {ACCOUNT_UID: uid}}})));
+    }
+    Ok(decision)
+}
+
+/// Removes a Secret that is gone from the lists of accounts.
+fn remove_references(view: &View, secret: &Key) -> Result<Decision, DecodeError> {
+    let mut decision = Decision::nothing();
+    for record in view.list(&Resource::new("", "serviceaccounts"), Some(secret.namespace())) {
+        let account: Value = decode(record)?;
+        let listed = api::json::items(&account, "/secrets");
+        let others: Vec<&Value> = listed.iter().filter(|one| one["name"] != secret.name()).collect();
+        if others.len() < listed.len() {
+            decision.change(patch(record, None, json!({"secrets": (!others.is_empty()).then_some(others)})));
+        }
     }
     Ok(decision)
 }
