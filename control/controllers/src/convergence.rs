@@ -1,9 +1,11 @@
-//! All controllers together, while users change workloads at random, other writers come in between, and the leader crashes.
+//! All controllers together, while users change workloads at random, other writers come in between, views are stale, and the
+//! leader crashes.
 //!
 //! No limit may be exceeded at any time, and afterwards the cluster must reach what the specifications say. A run
 //! follows from its seed. The first runs have few changes, so that the history of a fault is short; `SEED=7` repeats one run,
 //! and `RUNS=1000` makes more of them.
 
+mod cron_jobs;
 mod goals;
 mod limits;
 mod manager;
@@ -13,7 +15,7 @@ mod server;
 mod users;
 
 use crate::Controller;
-use crate::test_support::NOW;
+use crate::test_support::{NOW, time};
 use limits::Limits;
 use manager::Manager;
 use random::Random;
@@ -28,6 +30,10 @@ const CHANGES_MAX: u64 = 12;
 const ROUNDS: usize = 2;
 /// Manager, which reads, decides and writes, and nodes.
 const ACTORS: usize = 4;
+/// The one of them that reads events.
+const READER: usize = 0;
+/// Most steps for which it stalls, so that decisions see an ever older view.
+const STALL_MAX: usize = 30;
 /// Most steps of these between two changes by users.
 const STEPS_MAX: usize = 40;
 /// Steps after which the cluster never settles.
@@ -47,6 +53,10 @@ struct Run<'a> {
     changes: Changes,
     limits: Limits,
     history: Vec<String>,
+    /// Steps for which the manager reads no events.
+    stall: usize,
+    /// Decisions from a view that lacked writes, and that changed something.
+    stale_decisions: usize,
 }
 
 impl<'a> Run<'a> {
@@ -55,7 +65,7 @@ impl<'a> Run<'a> {
         nodes::join(&mut server);
         let manager = Manager::start(controllers, &mut server);
         let (random, limits, history) = (Random::new(seed), Limits::default(), Vec::new());
-        Self { seed, random, server, manager, controllers, changes, limits, history }
+        Self { seed, random, server, manager, controllers, changes, limits, history, stall: 0, stale_decisions: 0 }
     }
 
     /// Lets users make changes while everything else goes on, then waits until the cluster has settled.
@@ -65,6 +75,11 @@ impl<'a> Run<'a> {
                 let change = users::change(&mut self.server, &mut self.random, self.changes);
                 self.history.push(format!("users: {change}"));
                 self.server.now += i64::from(self.random.is_one_in(3));
+                if self.changes == Changes::Schedules && self.random.is_one_in(2) {
+                    let end = self.server.now + cron_jobs::pause(&mut self.random);
+                    self.history.push(format!("the time is {}", time(end)));
+                    self.pass_time(end);
+                }
                 for _ in 0..self.random.below(STEPS_MAX) {
                     self.step();
                 }
@@ -79,15 +94,31 @@ impl<'a> Run<'a> {
 
     /// Lets one of the actors do something. Returns whether anybody had anything to do.
     fn step(&mut self) -> bool {
-        let first = self.random.below(ACTORS);
-        (first..first + ACTORS).any(|nth| self.act(nth % ACTORS))
+        self.stall = match self.stall {
+            0 if self.random.is_one_in(STALL_MAX) => self.random.below(STALL_MAX),
+            steps => steps.saturating_sub(1),
+        };
+        let (first, is_stalled) = (self.random.below(ACTORS), self.stall > 0);
+        let actors = (first..first + ACTORS).map(|nth| nth % ACTORS);
+        actors.filter(|actor| !is_stalled || *actor != READER).any(|actor| self.act(actor)) || is_stalled
+    }
+
+    /// Moves the clock on. No view is stale for as long as that, so the manager sees the new leases.
+    fn pass_time(&mut self, end: i64) {
+        self.server.now = end;
+        nodes::renew_leases(&mut self.server);
+        self.manager.read_events(&mut self.server, usize::MAX);
     }
 
     fn act(&mut self, actor: usize) -> bool {
         let Self { random, server, manager, .. } = self;
         let what = match actor {
-            0 => return manager.read_events(server, random.below(8) + 1),
-            1 => return manager.decide(server, random),
+            READER => return manager.read_events(server, random.below(8) + 1),
+            1 => {
+                let has_changes = manager.decide(server, random);
+                self.stale_decisions += usize::from(has_changes == Some(true) && !server.events.is_empty());
+                return has_changes.is_some();
+            }
             2 => manager.write(server, random),
             _ => nodes::act(server, random),
         };
@@ -112,12 +143,12 @@ impl<'a> Run<'a> {
             let next = self.manager.next().unwrap_or(i64::MAX);
             if next > end {
                 goals::check(&self.server);
+                self.limits.cron_jobs.check_goals(&self.server);
                 let unfinished = self.manager.unfinished(&self.server.view, self.server.now);
                 assert_eq!(unfinished, [""; 0], "controllers are not done");
                 return self.limits.settle(&self.server);
             }
-            self.server.now = next;
-            nodes::renew_leases(&mut self.server);
+            self.pass_time(next);
         }
         panic!("the cluster never settles: {:?}", self.manager.due(self.server.now));
     }
@@ -140,9 +171,13 @@ fn number(variable: &str) -> Option<u64> {
 fn check(changes: Changes) {
     let controllers = crate::table(api_kinds::all());
     let seeds = number("SEED").map_or(0..number("RUNS").unwrap_or(RUNS), |seed| seed..seed + 1);
+    let mut stale_decisions = 0;
     for seed in seeds {
-        Run::new(seed, changes, &controllers).play(1 + seed % CHANGES_MAX);
+        let mut run = Run::new(seed, changes, &controllers);
+        run.play(1 + seed % CHANGES_MAX);
+        stale_decisions += run.stale_decisions;
     }
+    assert!(stale_decisions > 0, "every decision saw all writes");
 }
 
 #[test]
@@ -153,4 +188,9 @@ fn workloads_reach_their_goals_after_any_changes() {
 #[test]
 fn rollouts_keep_enough_pods_available() {
     check(Changes::Templates);
+}
+
+#[test]
+fn each_time_of_a_schedule_gets_at_most_one_job() {
+    check(Changes::Schedules);
 }

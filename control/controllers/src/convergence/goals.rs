@@ -39,7 +39,7 @@ pub(super) fn check(server: &Server) {
 }
 
 /// The objects of a resource that an owner manages.
-fn owned<'a>(server: &'a Server, owner: &Record, plural: &str) -> Vec<&'a Arc<Record>> {
+pub(super) fn owned<'a>(server: &'a Server, owner: &Record, plural: &str) -> Vec<&'a Arc<Record>> {
     let uid = &owner.header.uid;
     let is_managed = |record: &&Arc<Record>| record.controller().is_some_and(|controller| controller.uid == *uid);
     server.view.owned_by(uid).filter(|record| record.key.plural() == plural).filter(is_managed).collect()
@@ -112,17 +112,22 @@ fn check_daemon_set(server: &Server, record: &Record) {
     assert_counts(&object, &counts, i64::try_from(NODES.len()).unwrap());
 }
 
+/// The condition with which a Job has finished.
+pub(super) fn outcome(job: &Value) -> Option<&'static str> {
+    let conditions = items(job, "/status/conditions");
+    ["Complete", "Failed"]
+        .into_iter()
+        .find(|kind| conditions.iter().any(|one| one["type"] == *kind && one["status"] == "True"))
+}
+
 fn check_job(server: &Server, record: &Record) {
     let object = server.read(&record.key);
     let pods = owned(server, record, "pods");
     assert!(pods.iter().all(|pod| is_active(pod).is_none()), "{} still has pods", record.key);
     assert!(pods.iter().all(|pod| !pod.header.finalizers), "a pod of {} is not counted", record.key);
-    let holds = |kind: &str| {
-        items(&object, "/status/conditions").iter().any(|one| one["type"] == kind && one["status"] == "True")
-    };
     let is_waiting = object["spec"]["suspend"] == json!(true) || integer(&object, "/spec/parallelism") == 0;
-    assert!(is_waiting || holds("Complete") || holds("Failed"), "{object}");
-    if holds("Complete") {
+    assert!(is_waiting || outcome(&object).is_some(), "{object}");
+    if outcome(&object) == Some("Complete") {
         assert_eq!(integer(&object, "/status/succeeded"), integer(&object, "/spec/completions"), "{object}");
     }
 }

@@ -11,6 +11,7 @@ use api::resource_quota::Quota;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::Value;
 
+use super::cron_jobs::CronJobLimits;
 use super::nodes::NODES;
 use super::server::Server;
 use super::users;
@@ -35,6 +36,7 @@ pub(super) struct Limits {
     creators: HashMap<Uid, Option<Uid>>,
     /// Workloads that had all their pods when the cluster last settled.
     complete: BTreeSet<Uid>,
+    pub(super) cron_jobs: CronJobLimits,
 }
 
 pub(super) fn is_active(pod: &Record) -> Option<&PodFacts> {
@@ -104,6 +106,7 @@ impl Limits {
             }
         }
         self.check_quota(server);
+        self.cron_jobs.check(server);
     }
 
     fn check_quota(&mut self, server: &Server) {

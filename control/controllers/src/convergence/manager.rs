@@ -1,12 +1,16 @@
 //! The manager of the test: like the real one it queues keys, decides, and writes, but in a random order, so that other writers
 //! come in between. It forgets everything when its process ends.
+//!
+//! Its view has only the events that it has read. All that a decision may rely on is what the real manager guarantees: the
+//! view has the writes of earlier decisions about the same key.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::discriminant;
+use std::sync::Arc;
 
 use api::change::Change;
 use api::meta::{Key, Revision};
-use api::view::View;
+use api::view::{Event, View};
 
 use super::random::Random;
 use super::server::{Refusal, Server};
@@ -19,6 +23,9 @@ const DENIED_WAIT: i64 = 1;
 /// Controllers with their queue and unfinished writes.
 pub(super) struct Manager<'a> {
     controllers: &'a [Controller],
+    view: View,
+    /// Revisions that the view needs before keys get their next decision.
+    awaited: BTreeMap<(usize, Key), Revision>,
     /// Due times of keys, by controller.
     queue: BTreeMap<(usize, Key), i64>,
     work: Vec<Work>,
@@ -42,7 +49,7 @@ impl<'a> Manager<'a> {
             (controller.all)(&server.view).into_iter().map(move |key| (index, key))
         };
         let queue = controllers.iter().enumerate().flat_map(keys_of).map(|item| (item, server.now)).collect();
-        Self { controllers, queue, work: Vec::new() }
+        Self { controllers, view: server.view.clone(), awaited: BTreeMap::new(), queue, work: Vec::new() }
     }
 
     fn enqueue(&mut self, item: (usize, Key), time: i64) {
@@ -50,42 +57,53 @@ impl<'a> Manager<'a> {
         *due = time.min(*due);
     }
 
-    /// Reads events, at most `max`. Returns whether there was any.
+    /// Reads events: at most `max`, and the others of the last transaction. Returns whether there was any.
     pub(super) fn read_events(&mut self, server: &mut Server, max: usize) -> bool {
-        let count = max.min(server.events.len());
-        for event in server.events.drain(..count) {
+        let Some(last) = server.events.iter().take(max).map(|event| event.revision).max() else { return false };
+        let count = server.events.partition_point(|event| event.revision <= last);
+        let events: Vec<Event> = server.events.drain(..count).collect();
+        for event in &events {
+            match (&event.after, event.key()) {
+                (Some(record), _) => self.view.put(Arc::clone(record)),
+                (None, key) => self.view.remove(key.unwrap(), event.revision),
+            };
+        }
+        self.awaited.retain(|_, revision| *revision > last);
+        for event in events {
             for (index, controller) in self.controllers.iter().enumerate() {
-                for key in (controller.due)(&server.view, &event) {
+                for key in (controller.due)(&self.view, &event) {
                     let due = self.queue.entry((index, key)).or_insert(server.now);
                     *due = server.now.min(*due);
                 }
             }
         }
-        count > 0
+        true
     }
 
-    /// Decides about a key that is due. Returns whether there was one.
-    pub(super) fn decide(&mut self, server: &Server, random: &mut Random) -> bool {
-        let is_free = |item: &(usize, Key)| self.work.iter().all(|work| work.item != *item);
+    /// Decides about a key that is due. Returns whether there is anything to write; `None` if no key is due.
+    pub(super) fn decide(&mut self, server: &Server, random: &mut Random) -> Option<bool> {
+        let is_free =
+            |item: &(usize, Key)| !self.awaited.contains_key(item) && self.work.iter().all(|work| work.item != *item);
         let due: Vec<_> = self
             .queue
             .iter()
             .filter(|(item, time)| **time <= server.now && is_free(item))
             .map(|(item, _)| item)
             .collect();
-        let Some(item) = random.choose(&due).map(|item| (*item).clone()) else { return false };
+        let item = (*random.choose(&due)?).clone();
         self.queue.remove(&item);
         let controller = &self.controllers[item.0];
-        let decision = (controller.decide)(&server.view, &item.1, at(server.now)).unwrap();
+        let decision = (controller.decide)(&self.view, &item.1, at(server.now)).unwrap();
         if let Some(time) = decision.requeue_at {
             // A time within a second is over at its end.
             let end = time.as_second() + i64::from(time.subsec_nanosecond() > 0);
             self.enqueue(item.clone(), end);
         }
-        if !decision.steps.is_empty() {
+        let has_changes = !decision.steps.is_empty();
+        if has_changes {
             self.work.push(Work { item, steps: decision.steps.into(), written: BTreeMap::new(), retry_at: None });
         }
-        true
+        Some(has_changes)
     }
 
     /// Writes one change of a decision. Returns it with its result; `None` if there is none.
@@ -113,6 +131,7 @@ impl<'a> Manager<'a> {
         if work.steps.is_empty() {
             let Work { item, retry_at, .. } = self.work.swap_remove(at);
             retry_at.into_iter().for_each(|time| self.enqueue(item.clone(), time));
+            self.awaited.extend(server.events.back().map(|event| (item, event.revision)));
         }
         Some(match result {
             Ok(_) => text,

@@ -4,6 +4,7 @@ use api::change::Propagation;
 use api::meta::{Key, Resource};
 use serde_json::{Value, json};
 
+use super::cron_jobs;
 use super::random::Random;
 use super::server::Server;
 use crate::objects::pods_resource;
@@ -28,7 +29,7 @@ pub(super) fn quota() -> Key {
     key("", "resourcequotas", "default", "quota")
 }
 
-fn containers(image: &str) -> Value {
+pub(super) fn containers(image: &str) -> Value {
     json!([{"name": "c", "image": image}])
 }
 
@@ -39,10 +40,20 @@ pub(super) enum Changes {
     All,
     /// Only other templates, so that no pod ends but those that controllers end.
     Templates,
+    /// Changes of a CronJob and of what its Jobs need, while minutes pass.
+    Schedules,
 }
 
 /// Makes one change, and returns its description.
 pub(super) fn change(server: &mut Server, random: &mut Random, changes: Changes) -> String {
+    match changes {
+        // Without pods a Job is still running when the next one is due.
+        Changes::Schedules if random.is_one_in(4) => return limit_pods(server, 0),
+        Changes::Schedules if random.is_one_in(8) => return change_pod(server, random),
+        Changes::Schedules => return cron_jobs::change(server, random),
+        Changes::All if random.is_one_in(10) => return cron_jobs::change(server, random),
+        Changes::All | Changes::Templates => {}
+    }
     let (group, plural, name) = *random.choose(&WORKLOADS[..if changes == Changes::All { 6 } else { 3 }]).unwrap();
     let workload = key(group, plural, "default", name);
     if server.view.get(&workload).is_none() {
@@ -57,14 +68,9 @@ pub(super) fn change(server: &mut Server, random: &mut Random, changes: Changes)
     }
     match random.below(8) {
         0..3 => scale(server, random, &workload),
-        3 => {
-            let policies = [Propagation::Background, Propagation::Foreground, Propagation::Orphan];
-            let policy = *random.choose(&policies).unwrap();
-            server.delete(&workload, None, None, policy, None).unwrap();
-            format!("delete {plural} {name} {policy:?}")
-        }
+        3 => delete(server, random, &workload),
         4..6 => change_pod(server, random),
-        6 => limit_pods(server, random),
+        6 => limit_pods(server, random.below(12)),
         _ => patch(
             server,
             &key("apps", "deployments", "default", "web"),
@@ -73,8 +79,15 @@ pub(super) fn change(server: &mut Server, random: &mut Random, changes: Changes)
     }
 }
 
+/// Deletes a workload with any policy.
+pub(super) fn delete(server: &mut Server, random: &mut Random, workload: &Key) -> String {
+    let policy = *random.choose(&[Propagation::Background, Propagation::Foreground, Propagation::Orphan]).unwrap();
+    server.delete(workload, None, None, policy, None).unwrap();
+    format!("delete {} {} {policy:?}", workload.plural(), workload.name())
+}
+
 /// Applies a patch, if the object exists.
-fn patch(server: &mut Server, key: &Key, patch: &Value) -> String {
+pub(super) fn patch(server: &mut Server, key: &Key, patch: &Value) -> String {
     let is_known = server.view.get(key).is_some_and(|record| record.header.deletion.is_none());
     if is_known {
         server.patch(key, None, None, patch).unwrap();
@@ -104,8 +117,8 @@ fn change_pod(server: &mut Server, random: &mut Random) -> String {
 }
 
 /// Limits the pods of the namespace, or lifts the limit.
-fn limit_pods(server: &mut Server, random: &mut Random) -> String {
-    let hard = json!({"hard": {"pods": random.below(12).to_string()}});
+fn limit_pods(server: &mut Server, most: usize) -> String {
+    let hard = json!({"hard": {"pods": most.to_string()}});
     if server.view.get(&quota()).is_some() {
         return patch(server, &quota(), &json!({"spec": hard}));
     }
