@@ -39,7 +39,7 @@ pub(crate) async fn read(core: &Core, selection: &Selection, query: &Query) -> R
     // Only watches have a timeout of their own, but Kubernetes checks it in every list.
     query.number("timeoutSeconds")?;
     let Some(token) = query.get("continue") else {
-        let view = core.view_for(constraint).await?;
+        let view = core.view_for_list(&selection.resource, constraint).await?;
         return Ok(page(&view, selection, "", limit));
     };
     let token = ContinueToken::decode(token)?;
@@ -48,7 +48,7 @@ pub(crate) async fn read(core: &Core, selection: &Selection, query: &Query) -> R
     }
     let view = match token.revision {
         None => core.view_for(VersionConstraint::Newest).await?,
-        Some(revision) => core.store.view_at(revision).await.ok_or_else(|| token.expired())?,
+        Some(revision) => core.store.view_at(&selection.resource, revision).await.ok_or_else(|| token.expired())?,
     };
     let start = format!("{}{}", selection.prefix(), token.start);
     Ok(page(&view, selection, &start, limit))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::field_error::FieldError;
-use api::meta::Revision;
+use api::meta::{Resource, Revision};
 use api::status::{Cause, Details, Status};
 use api::view::View;
 
@@ -105,7 +105,7 @@ pub(crate) fn parse_number(text: &str) -> Result<Revision, Status> {
 }
 
 impl Core {
-    /// Returns a view that meets the constraint, and waits for it if necessary.
+    /// Returns a view that is as new as the constraint demands, and waits for it if necessary.
     pub(crate) async fn view_for(&self, constraint: VersionConstraint) -> Result<View, Status> {
         match constraint {
             VersionConstraint::Any => Ok(self.store.view()),
@@ -114,14 +114,23 @@ impl Core {
                 barrier.map_err(|error| Status::unavailable(error.to_string(), 1))?;
                 Ok(self.store.view())
             }
-            VersionConstraint::NotOlderThan(revision) => {
+            VersionConstraint::NotOlderThan(revision) | VersionConstraint::Exact(revision) => {
                 self.wait_for_revision(revision).await?;
                 Ok(self.store.view())
             }
-            VersionConstraint::Exact(revision) => {
-                self.wait_for_revision(revision).await?;
-                self.store.view_at(revision).await.ok_or_else(gone)
-            }
+        }
+    }
+
+    /// Returns a view in which the objects of a resource meet the constraint, also an exact one, which only lists can have.
+    pub(crate) async fn view_for_list(
+        &self,
+        resource: &Resource,
+        constraint: VersionConstraint,
+    ) -> Result<View, Status> {
+        let view = self.view_for(constraint).await?;
+        match constraint {
+            VersionConstraint::Exact(revision) => self.store.view_at(resource, revision).await.ok_or_else(gone),
+            _ => Ok(view),
         }
     }
 

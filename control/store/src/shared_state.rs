@@ -3,7 +3,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
-use api::meta::{Epoch, Revision};
+use api::meta::{Epoch, Resource, Revision};
 use api::verbs::RevisionTooOld;
 use api::view::{Event, View};
 use seam::Moment;
@@ -141,18 +141,20 @@ impl SharedState {
         self.views.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The view at exactly this revision, if the history reaches back to it.
-    pub(crate) async fn view_at(&self, now: Moment, revision: Revision) -> Option<View> {
-        let kept = self.earlier_views().at(revision);
+    /// See [`crate::Store::view_at`].
+    pub(crate) async fn view_at(&self, now: Moment, resource: &Resource, revision: Revision) -> Option<View> {
+        let kept = self.earlier_views().at(resource, revision);
         let mut view = kept.unwrap_or_else(|| self.view());
-        let (mut undone, through) = (revision, view.revision());
+        let (prefix, mut undone, through) = (resource.prefix(), revision, view.revision());
         while undone < through {
-            let events = self.events(undone).await.ok()?;
-            undone = events.last()?.revision;
+            undone = self.unchanged_until(&prefix, undone);
+            let mut events = self.events(undone).await.ok()?;
+            undone = events.last().map_or(through, |event| event.revision);
+            events.retain(|event| event.key().is_some_and(|key| key.resource_prefix() == prefix));
             view.undo(&events, revision);
         }
         let view = Some(view).filter(|view| view.revision() == revision)?;
-        self.earlier_views().keep(now, &view);
+        self.earlier_views().keep(now, resource, &view);
         Some(view)
     }
 

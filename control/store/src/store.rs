@@ -161,9 +161,10 @@ impl Store {
         self.member.shared.view()
     }
 
-    /// The state at exactly this revision, if the history reaches back to it. Used for the next page of a list.
-    pub async fn view_at(&self, revision: Revision) -> Option<View> {
-        self.member.shared.view_at(self.member.seam.moment(), revision).await
+    /// A view with the objects of a resource at exactly this revision, if the history reaches back to it. Those of other
+    /// resources may be newer. Used for the next page of a list.
+    pub async fn view_at(&self, resource: &Resource, revision: Revision) -> Option<View> {
+        self.member.shared.view_at(self.member.seam.moment(), resource, revision).await
     }
 
     /// A backup of all objects as of now, encrypted if the store is. Later writes are not included.

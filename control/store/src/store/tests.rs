@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::meta::{Epoch, Revision};
+use api::meta::{Epoch, Resource, Revision};
 use openraft::async_runtime::watch::WatchReceiver;
 use seam::sim::SimDisk;
 use seam::{EncryptionKeys, Random, Seam};
@@ -110,10 +110,35 @@ async fn a_paged_list_continues_at_its_first_revision() {
         write(&store, "a", &value.to_string()).await;
     }
     for value in 1..=5 {
-        let view = store.view_at(Revision(value)).await.unwrap();
+        let view = store.view_at(&key("a").resource(), Revision(value)).await.unwrap();
         assert_eq!((view.revision(), text(&view, "a")), (Revision(value), Some(value.to_string())));
     }
-    assert!(store.view_at(Revision(6)).await.is_none());
+    assert!(store.view_at(&key("a").resource(), Revision(6)).await.is_none());
+    store.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_and_watches_reach_back_into_the_compressed_history_also_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let content = |value: u64| format!("{value} {}", "x".repeat(100_000));
+    let mut store = open(dir.path()).await;
+    for value in 1..=30 {
+        write(&store, "a", &content(value)).await;
+    }
+    for _ in 0..2 {
+        let compressed = async {
+            // Only compressed events can be skipped.
+            while store.unchanged_until(&Resource::new("", "others"), Revision::ZERO) == Revision::ZERO {
+                store.member.seam.sleep(Duration::from_millis(50)).await;
+            }
+        };
+        store.member.seam.timeout(Duration::from_secs(120), compressed).await.unwrap();
+        let view = store.view_at(&key("a").resource(), Revision(2)).await.unwrap();
+        assert!(text(&view, "a") == Some(content(2)));
+        assert_eq!(store.events(Revision(1)).await.unwrap()[0].after.as_ref(), view.get(&key("a")));
+        store.close().await.unwrap();
+        store = open(dir.path()).await;
+    }
     store.close().await.unwrap();
 }
 
