@@ -88,3 +88,25 @@ fn replicas_spread_over_nodes_and_important_pods_take_the_room_of_others() {
     });
     assert!(why(&[]).starts_with("pod/urgent has the node c."));
 }
+
+#[test]
+fn a_profile_packs_pods_and_why_knows_its_weights() {
+    let control_plane = ControlPlane::single();
+    let kubectl = control_plane.members[0].kubectl();
+    for name in ["a", "b"] {
+        add_node(&kubectl, name, "2");
+    }
+    let profile = "--from-literal=pack=NodeResourcesFit=-10, NodeResourcesBalancedAllocation=0";
+    kubectl.ok(&["create", "configmap", "scheduler-profiles", "--namespace=kube-system", profile]);
+    let pod = |name: &str, field: &str| POD.replace("NAME", name).replace("priorityClassName: CLASS", field);
+    kubectl.create(&pod("first", "nodeName: b"));
+    kubectl.create(&pod("packed", "schedulerName: pack"));
+    let node = ["get", "pod", "packed", "-o", "jsonpath={.spec.nodeName}"];
+    assert_eq!(wait_until(&control_plane, &kubectl, &node, |node| !node.is_empty()), "b");
+
+    let why = |pod: &str| String::from_utf8(control_plane.members[0].bireme(&["why", pod]).stdout).unwrap();
+    let text = why("pod/packed");
+    assert!(text.find("\nb ").unwrap() < text.find("\na ").unwrap(), "the best node comes first:\n{text}");
+    kubectl.create(&pod("large", "schedulerName: pack").replace("800m", "3"));
+    assert!(why("pod/large").starts_with("pod/large has no node: 0 of 2 fit."), "{}", why("pod/large"));
+}

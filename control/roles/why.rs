@@ -12,7 +12,7 @@ use cli::client::empty_request;
 use cli::{Client, CommandError, output};
 use http::Method;
 use runtime::privileges::Privileges;
-use scheduler::{Explanation, NodeExplanation, Scheduler};
+use scheduler::{Explanation, NodeExplanation, PROFILES, Scheduler};
 use serde_json::{Value, json};
 
 use super::object_view;
@@ -34,6 +34,14 @@ pub(crate) const RESOURCES: [(&str, &str); 11] = [
 ];
 /// Number of the first [`RESOURCES`], of which all objects count.
 const CLUSTER_WIDE: usize = 6;
+/// Further ones, which few pods depend on, so that users may lack the right to read them.
+const OPTIONAL_RESOURCES: [(&str, &str); 5] = [
+    ("storage.k8s.io", "csidrivers"),
+    ("storage.k8s.io", "csinodes"),
+    ("storage.k8s.io", "csistoragecapacities"),
+    ("storage.k8s.io", "volumeattachments"),
+    ("", "persistentvolumeclaims"),
+];
 /// Beginning of reasons that kube-scheduler words for several nodes.
 const SEVERAL_NODES: &str = "node(s) ";
 
@@ -47,6 +55,8 @@ pub(crate) async fn run(client: &Client, options: &Why, privileges: Privileges) 
         let namespace = (index >= CLUSTER_WIDE).then_some(client.namespace.as_str());
         load(client, &mut view, group, plural, namespace).await?;
     }
+    load_optional(client, &mut view).await?;
+    let has_profile = has_profile(&view, text(&pod, "/spec/schedulerName"));
     let key = Key::parse(&format!("/pods/{}/{name}", client.namespace))
         .map_err(|error| CommandError::Usage(error.to_string()))?;
     let kept = kept_dir(&options.kept, privileges).map_err(|error| CommandError::Usage(format!("{error:#}")))?;
@@ -60,13 +70,31 @@ pub(crate) async fn run(client: &Client, options: &Why, privileges: Privileges) 
         let report = to_json(&pod, explanation.as_ref());
         return Ok(output::line(&format!("{report:#}"))?);
     }
-    output::line(&summary(&pod, explanation.as_ref()))?;
+    output::line(&summary(&pod, has_profile, explanation.as_ref()))?;
     let tables = explanation.iter().flat_map(|explanation| [refused(explanation), accepted(explanation)]);
     for rows in tables.filter(|rows| rows.len() > 1) {
         output::line("")?;
         output::table(&rows).iter().try_for_each(|line| output::line(line))?;
     }
     Ok(())
+}
+
+/// Adds the profiles and the [`OPTIONAL_RESOURCES`] to a view, as far as the user may read them.
+pub(crate) async fn load_optional(client: &Client, view: &mut View) -> Result<(), CommandError> {
+    let optional = OPTIONAL_RESOURCES.map(|(group, plural)| (group, plural, None));
+    for (group, plural, namespace) in optional.into_iter().chain([("", "configmaps", Some(PROFILES.0))]) {
+        match load(client, view, group, plural, namespace).await {
+            Err(CommandError::Server { code: 403, .. }) => {}
+            loaded => loaded?,
+        }
+    }
+    Ok(())
+}
+
+/// Whether pods with this `schedulerName` are placed by our scheduler.
+fn has_profile(view: &View, name: &str) -> bool {
+    let profiles = view.find("", "configmaps", PROFILES.0, PROFILES.1).and_then(|record| record.to_value().ok());
+    ["", "default-scheduler"].contains(&name) || profiles.is_some_and(|profiles| profiles["data"].get(name).is_some())
 }
 
 /// Adds all objects of a resource to a view.
@@ -89,7 +117,7 @@ async fn load(
 }
 
 /// The state of the pod, in a sentence.
-fn summary(pod: &Value, explanation: Option<&Explanation>) -> String {
+fn summary(pod: &Value, has_profile: bool, explanation: Option<&Explanation>) -> String {
     let name = format!("pod/{}", text(pod, "/metadata/name"));
     let gates: Vec<&str> = items(pod, "/spec/schedulingGates").iter().map(|gate| text(gate, "/name")).collect();
     let scheduler = text(pod, "/spec/schedulerName");
@@ -101,7 +129,7 @@ fn summary(pod: &Value, explanation: Option<&Explanation>) -> String {
     if !gates.is_empty() {
         return format!("{name} is not placed before its scheduling gates are removed: {}.", gates.join(", "));
     }
-    if !["", "default-scheduler"].contains(&scheduler) {
+    if !has_profile {
         return format!("{name} waits for another scheduler, {scheduler}. Here it would be placed as follows:");
     }
     if let Some(obstacle) = &explanation.obstacle {

@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use super::load_object;
 use crate::roles::object_view;
 use crate::roles::wasm::kept_dir;
-use crate::roles::why::{RESOURCES, load_scheduler_plugins};
+use crate::roles::why::{RESOURCES, load_optional, load_scheduler_plugins};
 
 /// Code of answers about a revision that is no longer kept.
 const GONE: u16 = 410;
@@ -129,6 +129,8 @@ impl History {
         let end = revision(&now);
         let (start, reached) = find_start(client, begin, end).await?;
         let (mut view, mut events) = (View::new(), Vec::new());
+        // These count as they are now.
+        load_optional(client, &mut view).await?;
         for (group, plural) in RESOURCES {
             let Some(kind) = api_kinds::find_stored(group, plural) else { continue };
             let root = if group.is_empty() { "/api" } else { "/apis" };

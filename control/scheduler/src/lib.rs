@@ -28,6 +28,7 @@ mod volumes;
 
 pub use explain::{Explanation, NodeExplanation, RuleScore};
 pub use placement::Placement;
+pub use profiles::CONFIG as PROFILES;
 pub use scheduler::Scheduler;
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::rules::{RULE_COUNT, RULES, Rule};
 /// The profile of pods that request none.
 pub(crate) const DEFAULT: &str = "default-scheduler";
 /// Namespace and name of the `ConfigMap` with further profiles.
-pub(crate) const CONFIG: (&str, &str) = ("kube-system", "scheduler-profiles");
+pub const CONFIG: (&str, &str) = ("kube-system", "scheduler-profiles");
 /// Largest weight, of either sign. More would only hide all other rules.
 const WEIGHT_MAX: i64 = 100;
 
