@@ -24,10 +24,12 @@ pub struct EventTemplate {
 /// A condition that an object gets if a change for it is rejected. The error becomes its message.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FailureCondition {
-    /// The object, whose other conditions it replaces.
+    /// The object.
     pub about: Key,
     /// The condition.
     pub condition: Value,
+    /// The conditions that the object has so far. Those of other types stay.
+    pub present: Vec<Value>,
 }
 
 /// One change with its event.

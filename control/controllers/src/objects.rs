@@ -83,15 +83,24 @@ pub(crate) fn pod_from_template(owner: &Record, kind: (&str, &str), template: &V
 }
 
 /// Order in which surplus pods are deleted, as in Kubernetes: unbound, pending, not ready, of low cost, with many
-/// neighbours of the same owner on their node, young.
+/// neighbours of the same owner on their node, ready for a short time, often restarted, young.
 pub(crate) fn removal_rank(pod: &Record, facts: &PodFacts, cost: i32, neighbours: usize) -> impl Ord + use<> {
     let phase = match facts.phase {
         Phase::Pending => 0,
         Phase::Unknown => 1,
         Phase::Running | Phase::Succeeded | Phase::Failed => 2,
     };
-    let youth = Reverse(if facts.ready { facts.ready_since } else { facts.created });
+    // Of thousands of ready pods none is decoded: their times tell them apart.
+    let restarts = if facts.ready || facts.phase != Phase::Running { 0 } else { most_restarts(pod) };
+    let youth = Reverse((facts.ready.then_some(facts.ready_since), restarts, facts.created));
     (facts.node.is_some(), phase, facts.ready, cost, Reverse(neighbours), youth, pod.key.clone())
+}
+
+/// Restarts of the container that has the most.
+fn most_restarts(pod: &Record) -> i64 {
+    let pod: Value = pod.decode().unwrap_or_default();
+    let containers = api::json::items(&pod, "/status/containerStatuses").iter();
+    containers.map(|container| api::json::integer(container, "/restartCount")).max().unwrap_or(0)
 }
 
 /// Time of the last write that set a field of an object, by the clock of the server; `None` if it has no managers.

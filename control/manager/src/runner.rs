@@ -373,9 +373,11 @@ pub(crate) async fn execute(verbs: &dyn Verbs, epoch: Epoch, name: &'static str,
 }
 
 fn to_condition(failure: controllers::FailureCondition, status: &Status) -> Option<Change> {
-    let controllers::FailureCondition { about, mut condition } = failure;
+    let controllers::FailureCondition { about, mut condition, present: mut conditions } = failure;
     condition["message"] = status.to_string().into();
-    let patch = json!({"status": {"conditions": [condition]}});
+    conditions.retain(|other| other["type"] != condition["type"]);
+    conditions.push(condition);
+    let patch = json!({"status": {"conditions": conditions}});
     let is_rejected = status.class() != ErrorClass::Conflict && status.code != 404;
     is_rejected.then_some(Change::Patch { key: about, subresource: Some("status"), if_revision: None, patch })
 }
@@ -467,11 +469,16 @@ mod tests {
     fn a_rejection_becomes_a_condition() {
         let sets = Resource::new("apps", "replicasets");
         let about = Key::new(&sets, "default", "web").unwrap();
-        let failure = || controllers::FailureCondition { about: about.clone(), condition: json!({"type": "T"}) };
+        let present = || vec![json!({"type": "T", "message": "old"}), json!({"type": "Other"})];
+        let failure = || controllers::FailureCondition {
+            about: about.clone(),
+            condition: json!({"type": "T"}),
+            present: present(),
+        };
         let rejection = Status::forbidden(&Resource::new("", "pods"), "p", "quota");
         let Some(Change::Patch { patch, .. }) = to_condition(failure(), &rejection) else { panic!() };
         let condition = json!({"type": "T", "message": "pods \"p\" is forbidden: quota"});
-        assert_eq!(patch, json!({"status": {"conditions": [condition]}}));
+        assert_eq!(patch, json!({"status": {"conditions": [{"type": "Other"}, condition]}}));
         assert_eq!(to_condition(failure(), &Status::modified(&sets, "web")), None);
     }
 

@@ -91,7 +91,8 @@ fn validate_requests_cover_containers(spec: &Field<'_>, resources: &Field<'_>) -
     let mut errors = Errors::new();
     for (name, sum) in sums {
         let entry = resources.at("requests").entry(name);
-        let request = Quantity::from_value(entry.value).unwrap_or(Quantity::ZERO);
+        // Without a request of the pod, those of its containers count.
+        let Ok(request) = Quantity::from_value(entry.value) else { continue };
         if sum > request {
             let detail = format!("must be greater than or equal to aggregate container requests of {sum}");
             errors.push(entry.invalid_part(request.to_string(), detail));

@@ -140,7 +140,7 @@ pub(super) fn update(deployment: &DeploymentInfo<'_>, sets: &ReplicaSets, now: T
 }
 
 /// The condition in case that the new ReplicaSet is rejected; `None` if the Deployment has it. It comes with nothing
-/// but the error, and in the place of the other conditions: the next attempt completes the status.
+/// but the error: the next attempt completes the status.
 pub(super) fn creation_failure(
     deployment: &DeploymentInfo<'_>,
     sets: &ReplicaSets,
@@ -154,7 +154,8 @@ pub(super) fn creation_failure(
         let time = format_seconds(now);
         let condition = json!({"type": PROGRESSING, "status": "False", "reason": CREATE_ERROR,
             "lastUpdateTime": time, "lastTransitionTime": time});
-        let failure = FailureCondition { about: deployment.record.key.clone(), condition };
+        let present = conditions.list.iter().map(|condition| json!(condition)).collect();
+        let failure = FailureCondition { about: deployment.record.key.clone(), condition, present };
         return (deadline(deployment) != NO_DEADLINE).then_some(failure);
     }
     note_availability(deployment, sets, &mut conditions);

@@ -79,6 +79,12 @@ fn surplus_pods_are_deleted_in_the_order_of_kubernetes() {
         vec![set(1), pod("old", Some("n"), Some(50)), pod("young", Some("n"), Some(5))],
         &["delete pods young Background"],
     );
+    let restarted = |name: &str, count: i32| {
+        let mut pod = pod(name, Some("n"), None);
+        pod["status"] = json!({"phase": "Running", "containerStatuses": [{"name": "c", "restartCount": count}]});
+        pod
+    };
+    check(vec![set(1), restarted("a-once", 1), restarted("b-often", 9)], &["delete pods b-often Background"]);
 }
 
 #[test]

@@ -8,6 +8,7 @@ use api::kind::Subresource;
 use api::meta::Key;
 use api::requester::Requester;
 use api::status::Status;
+use api_kinds::metadata::SUFFIX_LENGTH;
 use serde_json::{Value, json};
 use store::{Precondition, Write};
 
@@ -110,7 +111,9 @@ fn check_mirror(review: &Review<'_>, pod: &Value) -> Result<(), Status> {
 fn forbidden(review: &Review<'_>, pod: &Value, why: &str) -> Status {
     let prefix = system_fields::meta_text(pod, "generateName");
     let name = system_fields::meta_text(pod, "name");
-    let name = if review.old.is_none() && !prefix.is_empty() && name.starts_with(prefix) { prefix } else { name };
+    let is_generated =
+        !prefix.is_empty() && name.strip_prefix(prefix).is_some_and(|suffix| suffix.len() == SUFFIX_LENGTH);
+    let name = if review.old.is_none() && is_generated { prefix } else { name };
     Status::forbidden(&review.request.kind.resource(), name, why)
 }
 
