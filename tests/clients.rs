@@ -8,7 +8,19 @@ mod play;
 mod fixture;
 mod transcript;
 
-use play::{HELMS, KUBECTLS, OLDEST_AND_NEWEST, PYTHON, play};
+use fixture::Fixture;
+use play::{Client, HELMS, KUBECTLS, OLDEST_AND_NEWEST, PYTHON};
+pub(crate) use play::{Playground, SCENARIO_KUBECTL, play_on};
+
+/// Plays a transcript on the cluster that all of them share.
+#[track_caller]
+fn play(name: &str, clients: &[Client]) {
+    let fixture = Fixture::shared();
+    let variables = vec![("IMAGE", fixture.image.clone()), ("WEB", fixture.web.clone())];
+    let playground =
+        Playground { kubectl: fixture.cluster.kubectl(), homes: fixture.cluster.folder().into(), variables };
+    play_on(&playground, "clients", name, clients);
+}
 
 /// Defines a test for each transcript.
 macro_rules! transcripts {

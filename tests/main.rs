@@ -56,6 +56,7 @@ mod pressure;
 mod registry;
 mod rootless;
 mod sandbox;
+mod scenarios;
 mod scheduling;
 mod services;
 mod soak;

@@ -6,14 +6,18 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use super::expectation::matches;
-use super::fixture::Fixture;
 use super::transcript::{Step, Transcript, Version};
-use crate::support::{kubectl, repository, tool};
+use crate::support::kubectl::{self, Kubectl};
+use crate::support::{repository, tool, wait};
 
 /// Longest run of one command, in seconds; `timeout` ends it with exit code 124.
 const LIMIT: &str = "120";
+
+/// Longest time for which a command is repeated.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Messages that clients print at random, whatever the server does. client-go sometimes reads on from a watch that it has
 /// cancelled itself ("context canceled"), and complains about a watch that its own timeout of a second ended. kubectl 1.30 may
@@ -47,6 +51,8 @@ pub(crate) const KUBECTLS: [Client; 5] = [
 ];
 /// The ends of that range.
 pub(crate) const OLDEST_AND_NEWEST: [Client; 2] = [KUBECTLS[0], KUBECTLS[4]];
+/// The version with which scenarios are played.
+pub(crate) const SCENARIO_KUBECTL: Client = KUBECTLS[3];
 /// Supported versions of helm.
 pub(crate) const HELMS: [Client; 2] = [
     Client { name: "helm", version: Version(3, 8), tools: &["helm-3.8/helm", "kubectl-1.37/kubectl"] },
@@ -66,13 +72,22 @@ struct Difference {
     seen: String,
 }
 
-/// Runs `tests/clients/NAME.md` with all versions at once, and reports all differences.
+/// The cluster on which transcripts are played.
+#[derive(Debug)]
+pub(crate) struct Playground {
+    pub(crate) kubectl: Kubectl,
+    /// Folder of the clients' home directories, in which they cache what they learn about the cluster.
+    pub(crate) homes: PathBuf,
+    /// Environment variables of commands besides `NAMESPACE`.
+    pub(crate) variables: Vec<(&'static str, String)>,
+}
+
+/// Runs `tests/FOLDER/NAME.md` with all versions at once, and reports all differences.
 #[track_caller]
-pub(crate) fn play(name: &str, clients: &[Client]) {
-    let text = fs::read_to_string(repository(&format!("tests/clients/{name}.md"))).unwrap();
+pub(crate) fn play_on(playground: &Playground, folder: &str, name: &str, clients: &[Client]) {
+    let text = fs::read_to_string(repository(&format!("tests/{folder}/{name}.md"))).unwrap();
     let transcript = Transcript::parse(&text).unwrap_or_else(|error| panic!("{name}.md: {error}"));
-    let fixture = Fixture::shared();
-    let sessions: Vec<_> = clients.iter().map(|client| Session::new(&fixture, name, *client)).collect();
+    let sessions: Vec<_> = clients.iter().map(|client| Session::new(playground, name, *client)).collect();
     let mut differences: BTreeMap<Difference, Vec<Version>> = BTreeMap::new();
     std::thread::scope(|threads| {
         let runs: Vec<_> = sessions.iter().map(|session| threads.spawn(|| session.run(&transcript))).collect();
@@ -86,7 +101,7 @@ pub(crate) fn play(name: &str, clients: &[Client]) {
     for (Difference { line, command, expected, seen }, versions) in &differences {
         let versions: Vec<_> = versions.iter().map(|Version(major, minor)| format!("{major}.{minor}")).collect();
         let versions = versions.join(" ");
-        writeln!(report, "tests/clients/{name}.md:{line} ({versions}) $ {command}").unwrap();
+        writeln!(report, "tests/{folder}/{name}.md:{line} ({versions}) $ {command}").unwrap();
         writeln!(report, "--- expected\n{expected}--- seen\n{seen}").unwrap();
     }
     assert!(differences.is_empty(), "{} differences\n{report}", differences.len());
@@ -103,21 +118,23 @@ struct Session {
 }
 
 impl Session {
-    fn new(fixture: &Fixture, name: &str, client: Client) -> Self {
+    fn new(playground: &Playground, name: &str, client: Client) -> Self {
         let Version(major, minor) = client.version;
         let namespace = format!("{}-{major}-{minor}", name.replace('_', "-"));
-        fixture.cluster.kubectl().create_namespace(&namespace);
+        // Pods need the account, which a controller creates.
+        let account = playground.kubectl.in_new_namespace(&namespace);
+        account.wait_for_field("serviceaccount/default", ".metadata.name", PATIENCE, |_| true).unwrap();
         let folder = tempfile::tempdir().unwrap();
-        let kubeconfig = fs::read_to_string(fixture.cluster.kubeconfig()).unwrap();
+        let kubeconfig = fs::read_to_string(&playground.kubectl.kubeconfig).unwrap();
         let mut kubeconfig: serde_json::Value = serde_yaml_ng::from_str(&kubeconfig).unwrap();
         kubeconfig["contexts"][0]["context"]["namespace"] = namespace.clone().into();
         let file = folder.path().join(".kubeconfig");
         fs::write(&file, kubeconfig.to_string()).unwrap();
         // helm warns about a kubeconfig that others may read.
         fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
-        let home = fixture.cluster.folder().join(format!("{}-{major}.{minor}", client.name));
+        let home = playground.homes.join(format!("{}-{major}.{minor}", client.name));
         fs::create_dir_all(&home).unwrap();
-        let variables = vec![("NAMESPACE", namespace), ("IMAGE", fixture.image.clone()), ("WEB", fixture.web.clone())];
+        let variables = [vec![("NAMESPACE", namespace)], playground.variables.clone()].concat();
         Self { client, folder, variables, home, transcripts: repository("tests/clients") }
     }
 
@@ -128,7 +145,18 @@ impl Session {
             fs::write(path, self.expand(&file.text)).unwrap();
         }
         let steps = transcript.steps.iter().filter(|step| step.is_for(self.client.version));
-        steps.filter_map(|step| self.run_step(step).err()).collect()
+        let mut differences = Vec::new();
+        for step in steps {
+            // After one difference, the state that later commands wait for may never come.
+            let patience = if step.is_repeated && differences.is_empty() { PATIENCE } else { Duration::ZERO };
+            let mut outcome = Ok(());
+            wait::poll(patience, || {
+                outcome = self.run_step(step);
+                outcome.as_ref().ok().copied()
+            });
+            differences.extend(outcome.err());
+        }
+        differences
     }
 
     /// Replaces names of variables by their values.

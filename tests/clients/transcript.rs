@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! $ kubectl get configmap absent          a shell command; `> ` begins its further lines
+//! ~ kubectl get pods -o name              one that is repeated until it prints what is expected
 //! settings                                a line of standard output, see `expectation`
 //! ! Error from server (NotFound): …       a line of standard error, after all lines of standard output
 //! ? 1                                     the exit code, if it is not 0
@@ -39,6 +40,8 @@ pub(crate) struct Step {
     /// Its line number in the transcript.
     pub(crate) line: usize,
     pub(crate) command: String,
+    /// Whether it is run again while its output differs.
+    pub(crate) is_repeated: bool,
     versions: Versions,
     stdout: Vec<Line>,
     stderr: Vec<Line>,
@@ -106,12 +109,20 @@ impl Transcript {
 
     fn parse_line(&mut self, number: usize, line: &str) -> Result<(), String> {
         let (versions, reason, line) = split_condition(line)?;
-        if let Some(command) = line.strip_prefix("$ ") {
+        if let Some(command) = line.strip_prefix("$ ").or_else(|| line.strip_prefix("~ ")) {
             if versions != (FIRST..=LAST) && reason.is_empty() {
                 return Err("a command for some versions needs a reason: {1.28-: reason}".into());
             }
-            let (stdout, stderr) = (Vec::new(), Vec::new());
-            self.steps.push(Step { line: number, command: command.into(), versions, stdout, stderr, code: 0 });
+            let (stdout, stderr, is_repeated) = (Vec::new(), Vec::new(), line.starts_with('~'));
+            self.steps.push(Step {
+                line: number,
+                command: command.into(),
+                is_repeated,
+                versions,
+                stdout,
+                stderr,
+                code: 0,
+            });
             return Ok(());
         }
         let step = self.steps.last_mut().ok_or("a session begins with a command")?;
@@ -161,11 +172,12 @@ fn parse_version(text: &str, absent: Version) -> Result<Version, String> {
 #[test]
 fn a_transcript_is_parsed() {
     let text = "# Title\n```yaml a.yaml\na: 1\n```\nProse.\n```console\n$ one \\\n> more\n{1.28-} new\n{-1.20} old\n{x}\n\
-                {1.30: why} $ two\n! wrong\n? 3\n```\n";
+                {1.30: why} ~ two\n! wrong\n? 3\n```\n";
     let transcript = Transcript::parse(text).unwrap();
     assert_eq!(transcript.files, [File { name: "a.yaml".into(), text: "a: 1\n".into() }]);
     let [one, two] = &transcript.steps[..] else { panic!("{transcript:?}") };
     assert_eq!((one.command.as_str(), one.line), ("one \\\nmore", 7));
+    assert!(two.is_repeated && !one.is_repeated);
     assert_eq!(one.stdout(Version(1, 20)), ["old", "{x}"]);
     assert_eq!(one.stdout(Version(1, 33)), ["new", "{x}"]);
     assert!(two.is_for(Version(1, 30)) && !two.is_for(Version(1, 28)) && !two.is_for(Version(1, 33)));

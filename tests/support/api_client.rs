@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use api_kinds::json_path::JsonPath;
 use futures::{AsyncBufReadExt, StreamExt};
-use http::Request;
+use http::{Method, Request};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use serde_json::Value;
@@ -48,8 +48,8 @@ struct Resource {
     namespaced: bool,
 }
 
-/// States of an object, from a watch that ends with this value.
-struct States {
+/// States of objects, from a watch that ends with this value.
+pub(super) struct States {
     receiver: mpsc::Receiver<Value>,
     watch: AbortHandle,
 }
@@ -167,6 +167,14 @@ impl ApiClient {
             .map_err(|error| format!("{description}: {error}"))
     }
 
+    /// Sends an object, or a strategic merge patch.
+    pub(super) fn send(&self, method: Method, path: &str, body: &Value) -> Result<(), String> {
+        let media_type =
+            if method == Method::PATCH { "application/strategic-merge-patch+json" } else { "application/json" };
+        let request = Request::builder().method(method).uri(path).header("content-type", media_type);
+        self.request(request.body(body.to_string().into_bytes()).unwrap()).map(drop)
+    }
+
     fn get(&self, path: &str) -> Result<Value, String> {
         let text = self.request(Request::get(path).body(Vec::new()).unwrap())?;
         Ok(serde_json::from_str(&text).unwrap())
@@ -246,7 +254,8 @@ impl ApiClient {
         let (deadline, template) = (Instant::now() + limit, format!("{{{path}}}"));
         let mut last = String::new();
         while Instant::now() < deadline {
-            for object in self.states(kind, name, namespace, deadline).into_iter().flatten() {
+            let watch = |collection: String| self.states(&collection, &format!("metadata.name={name}"), deadline);
+            for object in self.collection(kind, namespace).and_then(watch).into_iter().flatten() {
                 last = print(&template, &object);
                 if condition(&last) {
                     return Ok(last);
@@ -257,9 +266,9 @@ impl ApiClient {
         Err(last)
     }
 
-    /// States of an object from now on. They end at the deadline, and when the server ends the watch.
-    fn states(&self, kind: &str, name: &str, namespace: &str, deadline: Instant) -> Result<States, String> {
-        let selected = format!("{}?fieldSelector=metadata.name%3D{name}", self.collection(kind, namespace)?);
+    /// States of the objects with these fields from now on. They end at the deadline, and when the server ends the watch.
+    pub(super) fn states(&self, collection: &str, fields: &str, deadline: Instant) -> Result<States, String> {
+        let selected = format!("{collection}?fieldSelector={}", fields.replace('=', "%3D"));
         let mut list = self.get(&selected)?;
         let (sender, receiver) = mpsc::channel();
         list["items"].as_array_mut().unwrap().drain(..).for_each(|object| sender.send(object).unwrap());

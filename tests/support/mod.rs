@@ -11,6 +11,7 @@ pub(crate) mod control_plane;
 pub(crate) mod debian_registry;
 pub(crate) mod faulty_proxy;
 pub(crate) mod fixture;
+pub(crate) mod hollow_nodes;
 pub(crate) mod http;
 pub(crate) mod images;
 pub(crate) mod kernel;

@@ -1,0 +1,39 @@
+//! Controllers and scheduler through kubectl: plays the transcripts in `tests/scenarios`, each on a control plane of its own
+//! with [hollow nodes](crate::support::hollow_nodes).
+//!
+//! Kubernetes 1.34 prints the same for all of them, with the feature gates that two of them name. `PEER` names the kubeconfig
+//! of such a cluster, without nodes, to play them there instead.
+
+use std::path::PathBuf;
+
+use crate::clients::{Playground, SCENARIO_KUBECTL, play_on};
+use crate::support::control_plane::ControlPlane;
+use crate::support::hollow_nodes::HollowNodes;
+use crate::support::kubectl::Kubectl;
+
+fn play(name: &str) {
+    let peer = std::env::var_os("PEER").map(PathBuf::from);
+    let control_plane = peer.is_none().then(ControlPlane::single);
+    let kubeconfig = peer.or_else(|| Some(control_plane.as_ref()?.members[0].kubeconfig())).unwrap();
+    let kubectl = Kubectl { kubeconfig, namespace: "default".into() };
+    let _nodes = HollowNodes::join(&kubectl.api());
+    let homes = tempfile::tempdir().unwrap();
+    let playground = Playground { kubectl, homes: homes.path().to_owned(), variables: Vec::new() };
+    play_on(&playground, "scenarios", name, &[SCENARIO_KUBECTL]);
+}
+
+/// Defines a test for each scenario.
+macro_rules! scenarios {
+    ($($name:ident)*) => {
+        $(
+            #[test]
+            fn $name() {
+                play(stringify!($name));
+            }
+        )*
+    };
+}
+
+scenarios! { daemon_set deployment deployment_obstacles replica_set stateful_set stateful_set_claims stateful_set_update }
+scenarios! { job cron_job autoscaler quota limit_range accounts invalid_jobs invalid_sets }
+scenarios! { disruption_budgets node_affinity node_lifecycle node_resources pod_affinity pod_volumes preemption spread }
