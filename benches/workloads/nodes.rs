@@ -6,10 +6,12 @@ mod pod_watch;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use api::meta::Timestamp;
+use futures::TryStreamExt;
+use futures::stream::FuturesUnordered;
 use http::Method;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -24,8 +26,12 @@ const NODES: &str = "/api/v1/nodes";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 /// Time between two renewals of a node's lease, as kubelets renew it.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+/// Nodes that renew their leases over one connection.
+const NODES_PER_CONNECTION: usize = 5;
 /// Longest wait for pods. One that takes longer hangs.
 const LIMIT: Duration = Duration::from_secs(900);
+/// Time without a change after which pods count as stuck.
+const STALL: Duration = Duration::from_secs(45);
 /// Clients that register nodes.
 const CLIENTS: usize = 16;
 
@@ -93,6 +99,18 @@ impl Nodes {
         reached.with_context(error)?.with_context(error)?;
         Ok(())
     }
+
+    /// Waits until the pods satisfy a condition, or have not changed for [`STALL`]. Returns the time of their last change,
+    /// and their numbers.
+    pub(crate) async fn wait_while_changing(&self, condition: impl Fn(&PodCounts) -> bool) -> (Instant, PodCounts) {
+        let mut pods = self.pods.clone();
+        loop {
+            let (changed, counts) = (Instant::now(), *pods.borrow_and_update());
+            if condition(&counts) || !matches!(tokio::time::timeout(STALL, pods.changed()).await, Ok(Ok(()))) {
+                return (changed, counts);
+            }
+        }
+    }
 }
 
 impl Drop for Nodes {
@@ -101,17 +119,25 @@ impl Drop for Nodes {
     }
 }
 
-/// Renews one lease after another, each once in an interval.
+/// Renews each lease once in an interval. A busy server answers late, so only a few nodes wait for each other.
 async fn renew_leases(target: &Target, count: usize, renewals: &AtomicUsize) -> anyhow::Result<()> {
-    let mut connection = target.connect_http1().await?;
-    let mut ticks = tokio::time::interval(RENEWAL_INTERVAL / u32::try_from(count)?);
-    for at in (0..count).cycle() {
-        ticks.tick().await;
-        let patch = json!({"spec": {"renewTime": api::time::format_micro(Timestamp::now())}}).to_string();
-        send(&mut connection, request(Method::PATCH, &format!("{LEASES}/{}", name(at)), MERGE_PATCH, patch)?).await?;
-        renewals.fetch_add(1, Ordering::Relaxed);
-    }
-    Ok(())
+    let (started, turn) = (tokio::time::Instant::now(), RENEWAL_INTERVAL / u32::try_from(count)?);
+    let connections = count.div_ceil(NODES_PER_CONNECTION);
+    let renew = |first: usize| async move {
+        let mut connection = target.connect_http1().await?;
+        for round in 0.. {
+            for at in (first..count).step_by(connections) {
+                tokio::time::sleep_until(started + RENEWAL_INTERVAL * round + turn * u32::try_from(at)?).await;
+                let patch = json!({"spec": {"renewTime": api::time::format_micro(Timestamp::now())}}).to_string();
+                send(&mut connection, request(Method::PATCH, &format!("{LEASES}/{}", name(at)), MERGE_PATCH, patch)?)
+                    .await?;
+                renewals.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        anyhow::Ok(())
+    };
+    let renewing: FuturesUnordered<_> = (0..connections).map(renew).collect();
+    renewing.try_collect().await
 }
 
 fn name(at: usize) -> String {

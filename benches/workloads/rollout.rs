@@ -39,9 +39,10 @@ pub(crate) async fn measure(sizes: Sizes, cluster: &Cluster, nodes: &Nodes, tabl
     let patch = move |at| request(Method::PATCH, &format!("{DEPLOYMENTS}/{}", name(at)), MERGE_PATCH, template.clone());
     drive(&cluster.target, CLIENTS, deployments, patch).await?;
     let is_complete = |counts: &super::nodes::PodCounts| counts.updated == pods && counts.existing == pods;
-    nodes.wait_for("all pods to be replaced", is_complete).await?;
+    let (ended, counts) = nodes.wait_while_changing(is_complete).await;
     let goal = if prefix.is_empty() { "half of Kubernetes" } else { "" };
-    table.times(&format!("{prefix}all of them rolled out at once"), &[started.elapsed()], goal);
+    table.times(&format!("{prefix}all of them rolled out at once"), &[ended - started], goal);
+    table.ratio(&format!("{prefix}- old pods that were left"), counts.existing - counts.updated, 1);
     cluster.add_expense(before, pods, nodes, table).await?;
     delete_all(cluster, DEPLOYMENTS).await?;
     nodes.wait_for("all pods of the Deployments to end", |counts| counts.existing == 0).await

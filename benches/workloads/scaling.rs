@@ -3,26 +3,30 @@
 use std::time::{Duration, Instant};
 
 use http::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use super::load::send;
 use super::nodes::{Nodes, Starting};
-use super::pods::{DEPLOYMENTS, MERGE_PATCH, create_deployment, delete};
+use super::pods::{DEPLOYMENTS, JSON, MERGE_PATCH, create_deployment, delete};
 use super::progress;
 use super::sizes::Sizes;
 use super::table::Table;
-use super::target::request;
+use super::target::{Http1Connection, request};
 
 const NAME: &str = "large";
 /// Time until the processes are idle and their memory is read.
 const REST: Duration = Duration::from_secs(10);
+/// Longest wait for the status of the Deployment, and the time between two looks at it.
+const STATUS_LIMIT: Duration = Duration::from_secs(300);
+const STATUS_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) async fn measure(sizes: Sizes, cluster: &Cluster, nodes: &Nodes, table: &mut Table) -> anyhow::Result<()> {
     let prefix = cluster.prefix;
     nodes.set_starting(Starting::AtOnce);
-    let mut connection = cluster.target.connect_http1().await?;
-    send(&mut connection, create_deployment(NAME, 0)?).await?;
+    // A server closes connections that are idle for as long as these steps may take.
+    let connect = async || cluster.target.connect_http1().await;
+    send(&mut connect().await?, create_deployment(NAME, 0)?).await?;
     let memory = async |table: &mut Table, moment: &str| {
         tokio::time::sleep(REST).await;
         table.size(&format!("{prefix}- memory {moment}"), cluster.memory()?, "");
@@ -34,12 +38,31 @@ pub(crate) async fn measure(sizes: Sizes, cluster: &Cluster, nodes: &Nodes, tabl
         let before = cluster.expense(nodes).await?;
         let started = Instant::now();
         let patch = json!({"spec": {"replicas": to}}).to_string();
-        send(&mut connection, request(Method::PATCH, &format!("{DEPLOYMENTS}/{NAME}"), MERGE_PATCH, patch)?).await?;
+        send(&mut connect().await?, request(Method::PATCH, &format!("{DEPLOYMENTS}/{NAME}"), MERGE_PATCH, patch)?)
+            .await?;
         nodes.wait_for("the pods to start or end", |pods| pods.ready == to && pods.existing == to).await?;
         table.times(&format!("{prefix}one Deployment from {from} to {to} pods"), &[started.elapsed()], "");
+        let watched = Instant::now();
+        wait_for_status(&mut connect().await?, to).await?;
+        table.times(&format!("{prefix}- then until the Deployment's status says so"), &[watched.elapsed()], "");
         cluster.add_expense(before, sizes.pods, nodes, table).await?;
         memory(table, &format!("with {to} pods")).await?;
     }
-    send(&mut connection, delete(&format!("{DEPLOYMENTS}/{NAME}"))?).await?;
+    send(&mut connect().await?, delete(&format!("{DEPLOYMENTS}/{NAME}"))?).await?;
     Ok(())
+}
+
+/// Waits until the controllers have caught up with the pods.
+async fn wait_for_status(connection: &mut Http1Connection, replicas: usize) -> anyhow::Result<()> {
+    let started = Instant::now();
+    loop {
+        let (_, body) =
+            send(connection, request(Method::GET, &format!("{DEPLOYMENTS}/{NAME}"), JSON, String::new())?).await?;
+        let status = &serde_json::from_slice::<Value>(&body)?["status"];
+        if ["replicas", "availableReplicas"].iter().all(|name| status[name].as_u64().unwrap_or(0) == replicas as u64) {
+            return Ok(());
+        }
+        anyhow::ensure!(started.elapsed() < STATUS_LIMIT, "the status of the Deployment stays {status}");
+        tokio::time::sleep(STATUS_INTERVAL).await;
+    }
 }
