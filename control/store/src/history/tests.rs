@@ -1,3 +1,5 @@
+//! Compression of the history, and the earlier views that are made from it.
+
 use api::view::View;
 use proptest::prelude::*;
 use sha2::{Digest, Sha256};

@@ -85,9 +85,13 @@ fn an_interrupted_change_of_voters_is_finished() {
         settled(&world, &machines[0], 2).await;
         let join = machines[2].start();
         let interrupt = async {
-            while !machines[0].store().changes_voters() {
-                world.seam().sleep(Duration::from_millis(1)).await;
-            }
+            // The first half may take less than a millisecond.
+            let changing = async {
+                while !machines[0].store().changes_voters() {
+                    world.seam().sleep(Duration::from_micros(20)).await;
+                }
+            };
+            world.seam().timeout(Duration::from_secs(10), changing).await.expect("the change of voters was not seen");
             cut_off(&world, &machines[0], &machines);
             machines[0].host.seam().sleep(Duration::from_secs(2)).await;
             world.net().heal();

@@ -59,13 +59,8 @@ pub(super) async fn open(config: StoreConfig, seam: Seam) -> Result<Store, OpenE
 
     let not_started = |what| OpenError::NotStarted { dir: config.dir.clone(), what };
     let checkpoint_due = Arc::new(Notify::new());
-    let machine = StateMachine::new(
-        Arc::clone(&shared),
-        checkpoint.clone(),
-        Arc::clone(&checkpoint_due),
-        seam.clone(),
-        metrics.apply.clone(),
-    );
+    let (state, due) = (Arc::clone(&shared), Arc::clone(&checkpoint_due));
+    let machine = StateMachine::new(state, checkpoint.clone(), due, seam.clone(), metrics.apply.clone());
     let peers = Arc::new(Peers::new(seam.clone(), config.transport.clone(), identity.cluster, identity.member));
     let raft = Box::pin(raft::start(Arc::clone(&peers), single, log, machine)).await.map_err(not_started)?;
     let absolute = std::path::absolute(&config.dir).unwrap_or_else(|_| config.dir.clone());
