@@ -11,12 +11,23 @@ use crate::support::control_plane::ControlPlane;
 use crate::support::hollow_nodes::HollowNodes;
 use crate::support::kubectl::Kubectl;
 
+/// The namespace of a scenario in a cluster that outlives it; deleted on drop, so that its pods leave room for the next.
+struct PeerNamespace(Kubectl, String);
+
+impl Drop for PeerNamespace {
+    fn drop(&mut self) {
+        self.0.run(&["delete", "namespace", &self.1, "--timeout=20s"]);
+    }
+}
+
 fn play(name: &str) {
     let peer = std::env::var_os("PEER").map(PathBuf::from);
     let control_plane = peer.is_none().then(ControlPlane::single);
     let kubeconfig = peer.or_else(|| Some(control_plane.as_ref()?.members[0].kubeconfig())).unwrap();
     let kubectl = Kubectl { kubeconfig, namespace: "default".into() };
     let _nodes = HollowNodes::join(&kubectl.api());
+    // Dropped before the nodes, which have to remove the pods.
+    let _namespace = control_plane.is_none().then(|| PeerNamespace(kubectl.clone(), SCENARIO_KUBECTL.namespace(name)));
     let homes = tempfile::tempdir().unwrap();
     let playground = Playground { kubectl, homes: homes.path().to_owned(), variables: Vec::new() };
     play_on(&playground, "scenarios", name, &[SCENARIO_KUBECTL]);
@@ -36,4 +47,4 @@ macro_rules! scenarios {
 
 scenarios! { daemon_set deployment deployment_obstacles replica_set stateful_set stateful_set_claims stateful_set_update }
 scenarios! { job cron_job autoscaler quota limit_range accounts invalid_jobs invalid_sets }
-scenarios! { disruption_budgets node_affinity node_lifecycle node_resources pod_affinity pod_volumes preemption spread }
+scenarios! { disruption_budgets node_affinity node_lifecycle node_resources outage pod_affinity pod_volumes preemption spread }

@@ -1,5 +1,7 @@
 //! StatefulSets, DaemonSets and HorizontalPodAutoscalers with pods that run.
 
+use serde_json::{Value, json};
+
 use crate::support::control_plane;
 use crate::support::fixture::fixture;
 use crate::support::objects::{TIMEOUT, create, field, wait_for_field, wait_for_field_where};
@@ -69,7 +71,7 @@ fn a_daemon_set_runs_on_both_nodes_and_leaves_one_that_no_longer_matches() {
 }
 
 #[test]
-fn an_autoscaler_adds_pods_when_they_use_more_than_their_target() {
+fn an_autoscaler_follows_the_usage_of_pods_as_fast_as_its_behavior_allows() {
     let fixture = fixture();
     let kubectl = fixture.cluster.kubectl().in_new_namespace("scaled");
     // A Wasm pod counts like any other.
@@ -97,6 +99,17 @@ fn an_autoscaler_adds_pods_when_they_use_more_than_their_target() {
     assert_eq!(events, "New size: 2; reason: memory resource above target");
     let limited = ".status.conditions[?(@.type==\"ScalingLimited\")].reason";
     wait_for_field(&fixture.cluster, &kubectl, "hpa/web", limited, "TooManyReplicas");
+
+    let change = |spec: Value| kubectl.api().patch("hpa/web", &json!({"spec": spec}), &kubectl.namespace).unwrap();
+    let slowly = json!({"policies": [{"type": "Pods", "value": 1, "periodSeconds": 600}]});
+    change(json!({"maxReplicas": 9, "behavior": {"scaleUp": slowly}}));
+    wait_for_field(&fixture.cluster, &kubectl, "hpa/web", limited, "ScaleUpLimit");
+    let target = json!({"type": "AverageValue", "averageValue": "100Gi"});
+    change(json!({"metrics": [{"type": "Resource", "resource": {"name": "memory", "target": target}}]}));
+    let able = ".status.conditions[?(@.type==\"AbleToScale\")].reason";
+    wait_for_field(&fixture.cluster, &kubectl, "hpa/web", able, "ScaleDownStabilized");
+    change(json!({"behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}}));
+    wait_for_field(&fixture.cluster, &kubectl, "deployment/web", ".spec.replicas", "1");
 }
 
 #[test]

@@ -41,6 +41,14 @@ pub(crate) struct Client {
     tools: &'static [&'static str],
 }
 
+impl Client {
+    /// The namespace in which it plays a transcript.
+    pub(crate) fn namespace(self, transcript: &str) -> String {
+        let Version(major, minor) = self.version;
+        format!("{}-{major}-{minor}", transcript.replace('_', "-"))
+    }
+}
+
 /// Supported versions of kubectl.
 pub(crate) const KUBECTLS: [Client; 5] = [
     Client { name: "kubectl", version: Version(1, 20), tools: &["kubectl-1.20/kubectl"] },
@@ -120,7 +128,7 @@ struct Session {
 impl Session {
     fn new(playground: &Playground, name: &str, client: Client) -> Self {
         let Version(major, minor) = client.version;
-        let namespace = format!("{}-{major}-{minor}", name.replace('_', "-"));
+        let namespace = client.namespace(name);
         // Pods need the account, which a controller creates.
         let account = playground.kubectl.in_new_namespace(&namespace);
         account.wait_for_field("serviceaccount/default", ".metadata.name", PATIENCE, |_| true).unwrap();
