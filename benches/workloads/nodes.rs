@@ -157,6 +157,7 @@ fn node(at: usize) -> Value {
         condition("PIDPressure", "False"),
     ]);
     let labels = json!({"kubernetes.io/hostname": name(at), "kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64",
+        "beta.kubernetes.io/os": "linux", "beta.kubernetes.io/arch": "amd64",
         "topology.kubernetes.io/zone": format!("zone-{}", at % ZONES), "rating": (at % 100).to_string()});
     let status = json!({"capacity": resources, "allocatable": resources, "conditions": conditions});
     json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name(at), "labels": labels}, "status": status})

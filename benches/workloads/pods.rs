@@ -1,5 +1,7 @@
 //! Objects that the benchmark writes.
 
+use std::time::Duration;
+
 use http::Method;
 use serde_json::{Value, json};
 
@@ -16,6 +18,9 @@ pub(crate) const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deploymen
 pub(crate) const VERSION: &str = "version";
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const MERGE_PATCH: &str = "application/merge-patch+json";
+
+/// Time in which new nodes get their ranges and events.
+const SETTLING: Duration = Duration::from_secs(3);
 
 /// The specification of all pods, which is like that of an ordinary service.
 fn spec() -> Value {
@@ -63,12 +68,14 @@ pub(crate) async fn delete_all(cluster: &Cluster, path: &str) -> anyhow::Result<
     attempt().await
 }
 
-/// Runs one pod, so that all components have started.
+/// Runs one pod, so that all components have started, and lets the controllers finish their work on the new nodes.
 pub(crate) async fn warm_up(cluster: &Cluster, nodes: &Nodes) -> anyhow::Result<()> {
     nodes.set_starting(Starting::AtOnce);
     let mut connection = cluster.target.connect_http1().await?;
     send(&mut connection, create_pod("first")?).await?;
     nodes.wait_for("the first pod to run", |pods| pods.ready == 1).await?;
     send(&mut connection, delete(&format!("{PODS}/first"))?).await?;
-    nodes.wait_for("the first pod to end", |pods| pods.existing == 0).await
+    nodes.wait_for("the first pod to end", |pods| pods.existing == 0).await?;
+    tokio::time::sleep(SETTLING).await;
+    Ok(())
 }

@@ -8,13 +8,14 @@ use serde_json::{Value, json};
 use super::cluster::Cluster;
 use super::load::send;
 use super::nodes::{Nodes, Starting};
-use super::pods::{DEPLOYMENTS, JSON, MERGE_PATCH, create_deployment, delete};
+use super::pods::{DEPLOYMENTS, JSON, MERGE_PATCH, create_deployment, delete, delete_all};
 use super::progress;
 use super::sizes::Sizes;
 use super::table::Table;
 use super::target::{Http1Connection, request};
 
 const NAME: &str = "large";
+const EVENTS: &str = "/api/v1/namespaces/default/events";
 /// Time until the processes are idle and their memory is read.
 const REST: Duration = Duration::from_secs(10);
 /// Longest wait for the status of the Deployment, and the time between two looks at it.
@@ -47,6 +48,10 @@ pub(crate) async fn measure(sizes: Sizes, cluster: &Cluster, nodes: &Nodes, tabl
         table.times(&format!("{prefix}- then until the Deployment's status says so"), &[watched.elapsed()], "");
         cluster.add_expense(before, sizes.pods, nodes, table).await?;
         memory(table, &format!("with {to} pods")).await?;
+    }
+    if cluster.data.is_some() {
+        delete_all(cluster, EVENTS).await?;
+        memory(table, "without their events, which would stay for an hour").await?;
     }
     send(&mut connect().await?, delete(&format!("{DEPLOYMENTS}/{NAME}"))?).await?;
     Ok(())

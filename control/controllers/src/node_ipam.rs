@@ -46,10 +46,18 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
         }
     }
     let mut allocator = PodCidrAllocator::new(parse(ranges), used);
+    // A search that fails looks at all ranges, and hundreds of nodes may wait when none is left.
+    let mut too_many_pods = u32::MAX;
     for node in waiting {
         // A node gets its range once it has reported how many pods it can run.
         let pods = node.header.facts.node().map_or(0, |facts| facts.allocatable.pods);
-        let Some(assigned) = (pods > 0).then(|| allocator.allocate(pods)).flatten() else { continue };
+        if !(1..too_many_pods).contains(&pods) {
+            continue;
+        }
+        let Some(assigned) = allocator.allocate(pods) else {
+            too_many_pods = pods;
+            continue;
+        };
         let cidrs: Vec<String> = assigned.iter().map(ToString::to_string).collect();
         decision.change(Change::Patch {
             key: node.key.clone(),
