@@ -30,7 +30,7 @@ const EVENT_OVERHEAD: u64 = 512;
 /// Cost of the newest events, which are not compressed, because watches that lag a little read them.
 const RECENT_BYTES: u64 = 2 << 20;
 
-/// Cost of the events of a segment, which takes about a millisecond to read.
+/// Cost of the events of a segment. A reader of one event unpacks all of them.
 const SEGMENT_BYTES: u64 = 512 << 10;
 
 /// A ring buffer of events.

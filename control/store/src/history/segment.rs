@@ -1,7 +1,7 @@
 //! Older events of the history, compressed.
 //!
 //! Neighbouring events are mostly states of objects that resemble each other, such as the pods of one template, so they
-//! shrink to a twentieth. Segments exist only in the memory of one process, and thus are no format.
+//! shrink well. Segments exist only in the memory of one process, and thus are no format.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
@@ -16,7 +16,7 @@ use flate2::write::DeflateEncoder;
 use super::cost;
 use crate::format::StoredRecord;
 
-/// Level of deflate. The first one has only a fixed code, which makes the result half as large again.
+/// Level of deflate: a low one, because the work shares the processors with requests.
 const LEVEL: u32 = 2;
 
 /// Factor by which events must shrink to be kept compressed. Uncompressed, two events and the view share one state of an
