@@ -1,9 +1,12 @@
 //! A value inside an object together with its path, so that a validation rule can report where the error is.
 
+mod path;
+
 use serde_json::Value;
 
 use crate::field_error::{FieldError, FieldProblem};
 use crate::json;
+use path::FieldPath;
 
 /// All errors of an object.
 pub type Errors = Vec<FieldError>;
@@ -11,7 +14,7 @@ pub type Errors = Vec<FieldError>;
 /// A value and its path. The value of an absent field is null.
 #[derive(Clone, Debug)]
 pub struct Field<'a> {
-    path: String,
+    path: FieldPath,
     /// The value; null if the field is absent.
     pub value: &'a Value,
 }
@@ -24,7 +27,7 @@ pub const IMMUTABLE: &str = "field is immutable";
 impl<'a> Field<'a> {
     /// The object itself, with an empty path.
     pub fn root(value: &'a Value) -> Self {
-        Self { path: String::new(), value }
+        Self { path: FieldPath::new(""), value }
     }
 
     /// Returns this value with the path of another field, for error messages.
@@ -34,7 +37,7 @@ impl<'a> Field<'a> {
 
     /// Returns this value with another path, for error messages.
     pub fn reported_as(self, path: impl Into<String>) -> Self {
-        Self { path: path.into(), ..self }
+        Self { path: FieldPath::new(&path.into()), ..self }
     }
 
     /// Returns another value at the same path.
@@ -49,37 +52,36 @@ impl<'a> Field<'a> {
 
     /// The field of that name.
     pub fn at(&self, name: &str) -> Self {
-        let path = if self.path.is_empty() { name.to_owned() } else { [&self.path, ".", name].concat() };
-        Self { path, value: self.value.get(name).unwrap_or(&NULL) }
+        Self { path: self.path.field(name), value: self.value.get(name).unwrap_or(&NULL) }
     }
 
     /// Returns this value with the path that it has in another API version.
     pub fn renamed(self, path: &str) -> Self {
-        Self { path: path.to_owned(), value: self.value }
+        Self { path: FieldPath::new(path), value: self.value }
     }
 
     /// The items of a list.
     pub fn items(&self) -> impl Iterator<Item = Field<'a>> + use<'a> {
         let path = self.path.clone();
         let items = self.value.as_array().into_iter().flatten().enumerate();
-        items.map(move |(index, value)| Field { path: format!("{path}[{index}]"), value })
+        items.map(move |(index, value)| Field { path: path.item(index), value })
     }
 
     /// The item at that index of a list.
     pub fn nth(&self, index: usize) -> Self {
-        Self { path: format!("{}[{index}]", self.path), value: self.value.get(index).unwrap_or(&NULL) }
+        Self { path: self.path.item(index), value: self.value.get(index).unwrap_or(&NULL) }
     }
 
     /// The entries of a map and their keys.
     pub fn entries(&self) -> impl Iterator<Item = (&'a str, Field<'a>)> + use<'a> {
         let path = self.path.clone();
         let entries = self.value.as_object().into_iter().flatten();
-        entries.map(move |(key, value)| (key.as_str(), Field { path: [&path, "[", key, "]"].concat(), value }))
+        entries.map(move |(key, value)| (key.as_str(), Field { path: path.entry(key), value }))
     }
 
     /// The entry with that key, which may contain any character.
     pub fn entry(&self, key: &str) -> Self {
-        Self { path: [&self.path, "[", key, "]"].concat(), value: self.value.get(key).unwrap_or(&NULL) }
+        Self { path: self.path.entry(key), value: self.value.get(key).unwrap_or(&NULL) }
     }
 
     /// The string; empty if the value is none.
@@ -109,70 +111,70 @@ impl<'a> Field<'a> {
 
     /// The error for a missing value.
     pub fn required(&self, detail: &str) -> FieldError {
-        FieldError::required(&self.path, detail)
+        FieldError::required(self.path(), detail)
     }
 
     /// The error for an invalid value.
     pub fn invalid(&self, detail: impl Into<String>) -> FieldError {
-        FieldError::invalid(&self.path, self.value, detail)
+        FieldError::invalid(self.path(), self.value, detail)
     }
 
     /// Like [`Field::invalid`], about a key or another part of the value.
     pub fn invalid_part(&self, part: impl Into<Value>, detail: impl Into<String>) -> FieldError {
-        FieldError::invalid(&self.path, &part.into(), detail)
+        FieldError::invalid(self.path(), &part.into(), detail)
     }
 
     /// Like [`Field::invalid`], without the value in the message.
     pub fn invalid_without_value(&self, detail: impl Into<String>) -> FieldError {
-        FieldError { path: self.path.clone(), problem: FieldProblem::InvalidWithoutValue(detail.into()) }
+        FieldError { path: self.path().to_owned(), problem: FieldProblem::InvalidWithoutValue(detail.into()) }
     }
 
     /// The error for a field that may not be set or changed.
     pub fn forbidden(&self, detail: impl Into<String>) -> FieldError {
-        FieldError::forbidden(&self.path, detail)
+        FieldError::forbidden(self.path(), detail)
     }
 
     /// The error for a value that occurs twice.
     pub fn duplicate(&self) -> FieldError {
-        FieldError::duplicate(&self.path, self.value)
+        FieldError::duplicate(self.path(), self.value)
     }
 
     /// Like [`Field::duplicate`], naming the parts that are equal.
     pub fn duplicate_of(&self, parts: &Value) -> FieldError {
-        FieldError::duplicate(&self.path, parts)
+        FieldError::duplicate(self.path(), parts)
     }
 
     /// Like [`Field::duplicate`], with a detail about what must differ.
     pub fn duplicate_with_detail(&self, detail: &str) -> FieldError {
         let problem = FieldProblem::DuplicateOf(self.value.to_string(), detail.to_owned());
-        FieldError { path: self.path.clone(), problem }
+        FieldError { path: self.path().to_owned(), problem }
     }
 
     /// The error for a reference to something that does not exist.
     pub fn not_found(&self) -> FieldError {
-        FieldError { path: self.path.clone(), problem: FieldProblem::NotFound(self.value.to_string()) }
+        FieldError { path: self.path().to_owned(), problem: FieldProblem::NotFound(self.value.to_string()) }
     }
 
     /// Like [`Field::not_found`], about a part of the value, with a detail about where it should exist.
     pub fn not_found_among(&self, part: &str, detail: &str) -> FieldError {
         let problem = FieldProblem::NotFoundAmong(Value::from(part).to_string(), detail.to_owned());
-        FieldError { path: self.path.clone(), problem }
+        FieldError { path: self.path().to_owned(), problem }
     }
 
     /// The error for a value of more than `max` bytes.
     pub fn too_long(&self, max: usize) -> FieldError {
-        FieldError { path: self.path.clone(), problem: FieldProblem::TooLong(max) }
+        FieldError { path: self.path().to_owned(), problem: FieldProblem::TooLong(max) }
     }
 
     /// An error if a list has more than `max` items.
     pub fn too_many(&self, max: usize) -> Option<FieldError> {
         let count = self.value.as_array().map_or(0, Vec::len);
-        (count > max).then(|| FieldError { path: self.path.clone(), problem: FieldProblem::TooMany(count, max) })
+        (count > max).then(|| FieldError { path: self.path().to_owned(), problem: FieldProblem::TooMany(count, max) })
     }
 
     /// The error for a map with too many entries.
     pub fn too_many_entries(&self, count: usize, max: usize) -> FieldError {
-        FieldError { path: self.path.clone(), problem: FieldProblem::TooMany(count, max) }
+        FieldError { path: self.path().to_owned(), problem: FieldProblem::TooMany(count, max) }
     }
 
     /// An error if the field is absent or empty.
@@ -188,7 +190,7 @@ impl<'a> Field<'a> {
 
     /// The error for a value, perhaps empty, that is not among those allowed.
     pub fn not_one_of(&self, allowed: &[&str]) -> FieldError {
-        FieldError::not_supported(&self.path, self.text(), allowed)
+        FieldError::not_supported(self.path(), self.text(), allowed)
     }
 
     /// An error if the field is absent, empty, or not among the allowed values.

@@ -5,7 +5,6 @@
 //! memory depends on it.
 
 use std::cell::RefCell;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 /// Strings in a thread's table: more than the usual keys, fields and frequent values, and 16 kB.
@@ -32,11 +31,10 @@ fn find_or_insert(text: &str, create: impl FnOnce() -> Arc<str>) -> Arc<str> {
     if text.len() > LENGTH_MAX {
         return create();
     }
-    let mut hash = DefaultHasher::new();
-    text.hash(&mut hash);
-    let index = usize::try_from(hash.finish() % TEXTS_MAX as u64).unwrap_or_default();
+    // A weak hash will do: a collision costs one allocation.
+    let index = text.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into())) % TEXTS_MAX;
     TEXTS.with_borrow_mut(|texts| match texts.get_mut(index) {
-        Some(Some(existing)) if **existing == *text => Arc::clone(existing),
+        Some(Some(existing)) if existing.bytes().eq(text.bytes()) => Arc::clone(existing),
         Some(slot) => Arc::clone(slot.insert(create())),
         None => create(),
     })

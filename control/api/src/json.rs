@@ -1,17 +1,30 @@
 //! Access to untyped JSON objects. Absent values, null and values of other types read as empty.
 
+mod omitted;
+
 use serde_json::{Map, Value};
+
+pub use omitted::Omitted;
 
 /// Returns the value at a JSON pointer. [`Value::pointer`] copies each part of it, which takes longer than the search.
 pub(crate) fn at<'a>(object: &'a Value, pointer: &str) -> Option<&'a Value> {
-    let Some(path) = pointer.strip_prefix('/').filter(|path| !path.contains('~')) else {
-        return object.pointer(pointer);
-    };
-    path.split('/').try_fold(object, |value, part| match value {
-        Value::Object(fields) => fields.get(part),
-        Value::Array(items) => items.get(part.parse::<usize>().ok()?),
-        _ => None,
-    })
+    let Some(mut path) = pointer.strip_prefix('/') else { return object.pointer(pointer) };
+    let mut value = object;
+    // Parts are so short that a loop over their bytes is faster than the searches of `str`.
+    loop {
+        let end = path.bytes().position(|byte| matches!(byte, b'/' | b'~')).unwrap_or(path.len());
+        let (part, rest) = path.split_at(end);
+        if rest.starts_with('~') {
+            return object.pointer(pointer);
+        }
+        value = match value {
+            Value::Object(fields) => fields.get(part)?,
+            Value::Array(items) => items.get(part.parse::<usize>().ok()?)?,
+            _ => return None,
+        };
+        let Some(next) = rest.strip_prefix('/') else { return Some(value) };
+        path = next;
+    }
 }
 
 /// Returns the string at a JSON pointer.

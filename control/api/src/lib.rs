@@ -27,6 +27,7 @@ pub mod json;
 pub mod kind;
 pub mod limit_range;
 pub mod lost_node;
+pub mod maps;
 pub mod meta;
 pub mod name;
 pub mod node_affinity;

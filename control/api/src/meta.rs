@@ -131,7 +131,7 @@ impl Key {
     /// # Errors
     /// If a part contains `/`, if plural or name is empty, or if the key is longer than [`Key::LENGTH_MAX`].
     pub fn new(resource: &Resource, namespace: &str, name: &str) -> Result<Self, InvalidKey> {
-        Self::parse(&format!("{}/{}/{namespace}/{name}", resource.group, resource.plural))
+        Self::parse(&[&resource.group, &resource.plural, namespace, name].join("/"))
     }
 
     /// Parses the format of [`Key::as_str`].
@@ -201,7 +201,8 @@ impl Key {
     /// Whether the object is of that resource.
     #[must_use]
     pub fn is_resource(&self, group: &str, plural: &str) -> bool {
-        self.group() == group && self.plural() == plural
+        // Every controller asks for every event. Comparing empty texts is slow with AVX-512, where it reads an unmapped address.
+        self.plural() == plural && if group.is_empty() { self.plural == 1 } else { self.group() == group }
     }
 }
 

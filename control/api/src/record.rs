@@ -1,5 +1,7 @@
 //! Stored objects: their JSON bytes and a small header.
 
+mod editor;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,7 +10,9 @@ use serde_json::Value;
 
 use crate::facts::Facts;
 use crate::intern::intern_in_place;
+use crate::json::Omitted;
 use crate::meta::{Key, Revision, Uid};
+pub use editor::{BodyEditor, Members};
 
 /// Canonical JSON of an object without `metadata.resourceVersion`, and the offset at which that is inserted.
 ///
@@ -39,13 +43,16 @@ impl Body {
     /// Longest stored object, in bytes: etcd's default request limit, which Kubernetes users know.
     pub const LENGTH_MAX: usize = 1_572_864;
 
+    /// Room for encoding that most objects fit into, in bytes.
+    const LENGTH_USUAL: usize = 8 << 10;
+
     /// Encodes an object without `metadata.resourceVersion`.
     ///
     /// # Errors
     /// See [`EncodeError`].
     pub fn encode(object: &Value) -> Result<Self, EncodeError> {
         let fields = object.as_object().ok_or(EncodeError::NoMetadata)?;
-        let mut out = Vec::with_capacity(1024);
+        let mut out = Vec::with_capacity(Self::LENGTH_USUAL);
         let mut splice = None;
         out.push(b'{');
         let first = TYPE_META.iter().filter_map(|name| fields.get_key_value(*name));
@@ -77,12 +84,16 @@ impl Body {
             }
         }
         out.push(b'}');
-        if out.len() > Self::LENGTH_MAX {
-            return Err(EncodeError::TooLong(out.len()));
+        Self::of_text(&out, splice.ok_or(EncodeError::NoMetadata)?)
+    }
+
+    fn of_text(text: &[u8], splice: usize) -> Result<Self, EncodeError> {
+        if text.len() > Self::LENGTH_MAX {
+            return Err(EncodeError::TooLong(text.len()));
         }
-        let splice = splice.and_then(|offset| u32::try_from(offset).ok()).ok_or(EncodeError::NoMetadata)?;
-        // Stored for long, so without spare capacity.
-        Ok(Self { bytes: out.into_boxed_slice().into(), splice })
+        let splice = u32::try_from(splice).map_err(|_| EncodeError::NoMetadata)?;
+        // It is stored for long, so it is copied: of a buffer that is shrunk, the allocator keeps up to half unused.
+        Ok(Self { bytes: Bytes::copy_from_slice(text), splice })
     }
 
     /// Returns the bytes before and after the offset at which `"resourceVersion":"N",` is inserted.
@@ -270,6 +281,14 @@ impl Record {
     /// If the stored bytes do not fit the type.
     pub fn decode<T: for<'de> Deserialize<'de>>(&self) -> Result<T, serde_json::Error> {
         self.body.decode()
+    }
+
+    /// Parses the object without some fields, and without its resource version.
+    ///
+    /// # Errors
+    /// If the stored bytes are damaged.
+    pub fn decode_without(&self, omitted: Omitted) -> Result<Value, serde_json::Error> {
+        omitted.parse(&self.body.bytes)
     }
 
     /// Returns the value of a label.

@@ -129,7 +129,8 @@ impl Type {
     #[must_use]
     pub fn field(self, name: &str) -> Option<&'static Field> {
         let fields = self.fields();
-        fields.binary_search_by(|field| field.name.cmp(name)).ok().map(|index| &fields[index])
+        // Names mostly differ in their first bytes, which takes less time to see than a call of `memcmp`.
+        fields.binary_search_by(|field| field.name.bytes().cmp(name.bytes())).ok().map(|index| &fields[index])
     }
 
     /// The kinds with this type: usually one or none.

@@ -1,14 +1,21 @@
 //! Deletes Events an hour after their last write. In Kubernetes, a lease of etcd does that.
 
+use api::json::Omitted;
 use api::meta::{Key, Timestamp};
 use api::view::{Event, View};
 use serde_json::Value;
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, delete, last_written};
+use crate::objects::{decode_without, delete, last_written};
 
 /// Lifetime of an Event after its last write, in seconds; `--event-ttl` of kube-apiserver.
 const TTL_SECONDS: i64 = 3600;
+
+/// Large parts of an Event that say nothing about its age.
+const UNREAD: Omitted = {
+    const METADATA: Omitted = Omitted { fields: &[], below: &[("managedFields", Omitted::fields(&["fieldsV1"]))] };
+    Omitted { fields: &["involvedObject", "message", "source"], below: &[("metadata", METADATA)] }
+};
 
 pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
     let key = event.after.as_ref().map(|record| &record.key);
@@ -18,7 +25,7 @@ pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    match expires_at(&decode(record)?) {
+    match expires_at(&decode_without(record, UNREAD)?) {
         Some(end) if end <= now => decision.change(delete(record)),
         Some(end) => decision.requeue(end),
         None => {}

@@ -16,10 +16,10 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
         return vec![key.clone()];
     }
     // Creation or deletion of an object only matters to a namespace that is being deleted.
-    let created_or_deleted = event.after.is_none() || event.before.is_none();
-    let namespace =
-        view.find("", "namespaces", "", key.namespace()).filter(|_| created_or_deleted && !key.namespace().is_empty());
-    namespace
+    if event.before.is_some() && event.after.is_some() || key.namespace().is_empty() {
+        return Vec::new();
+    }
+    view.find("", "namespaces", "", key.namespace())
         .filter(|namespace| namespace.header.deletion.is_some())
         .map(|namespace| namespace.key.clone())
         .into_iter()

@@ -122,6 +122,15 @@ mod tests {
     }
 
     #[test]
+    fn a_small_node_gets_a_range_although_a_large_one_before_it_gets_none() {
+        let waiting = [node("b", "", "300"), node("c", "", "500"), node("d", "", "110")];
+        check(
+            [&[cluster("10.64.0.0/23"), node("a", "10.64.0.0/24", "110")], &waiting[..]].concat(),
+            &[r#"patch nodes d {"spec":{"podCIDR":"10.64.1.0/24","podCIDRs":["10.64.1.0/24"]}}"#],
+        );
+    }
+
+    #[test]
     fn ranges_are_assigned_after_nodes_come_or_go() {
         let view = view(vec![cluster("10.64.0.0/16"), node("has", "10.64.0.0/24", "1"), node("waits", "", "1")]);
         let node = |name: &str| view.find("", "nodes", "", name).cloned();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api::change::{Change, Propagation};
 use api::facts::{Phase, PodFacts};
+use api::json::Omitted;
 use api::kind::Kind;
 use api::meta::{Key, Resource, Timestamp};
 use api::record::{OwnerRef, Record};
@@ -20,6 +21,11 @@ use crate::decision::DecodeError;
 /// Decodes a stored object.
 pub(crate) fn decode<T: DeserializeOwned>(record: &Record) -> Result<T, DecodeError> {
     record.decode().map_err(|cause| DecodeError { key: record.key.clone(), cause })
+}
+
+/// Decodes a stored object without some fields.
+pub(crate) fn decode_without(record: &Record, omitted: Omitted) -> Result<Value, DecodeError> {
+    record.decode_without(omitted).map_err(|cause| DecodeError { key: record.key.clone(), cause })
 }
 
 /// Returns the kind of an owner, if it is served.

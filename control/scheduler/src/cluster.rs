@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
+use api::maps::shrink_if_sparse;
 use api::meta::Key;
 use api::record::Record;
 
@@ -269,6 +270,7 @@ impl Cluster {
         self.remove_from_node(key);
         self.nominated.remove(key);
         self.pods.remove(key);
+        shrink_if_sparse(&mut self.pods);
     }
 
     /// Places a pod on a node, or takes it away from its node.

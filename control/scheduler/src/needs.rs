@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use api::facts::Amounts;
 use api::host_ports::{HostPort, host_ports};
-use api::json::{items, text};
+use api::json::{Omitted, items, text};
 use api::meta::Uid;
 use api::pod_requests::{extended_requests, scored_requests};
 use api::record::Record;
 use api::storage::claims_of_pod;
-use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::disks::{Disk, disks};
 use crate::plugins::{Annotations, Plugins, annotations_of_pod};
@@ -71,61 +70,69 @@ pub(crate) struct DecodedPod {
     pub(crate) may_preempt: bool,
 }
 
-/// The decoded part of a stored pod.
-#[derive(Deserialize)]
-struct StoredPod {
-    #[serde(default)]
-    spec: Value,
-    #[serde(default)]
-    status: Value,
-}
+/// Large parts of a pod that do not matter for its place.
+const UNREAD: Omitted = {
+    const CONTAINER: Omitted = Omitted::fields(&[
+        "args",
+        "command",
+        "env",
+        "envFrom",
+        "lifecycle",
+        "livenessProbe",
+        "readinessProbe",
+        "securityContext",
+        "startupProbe",
+        "volumeMounts",
+    ]);
+    const VOLUME: Omitted = Omitted::fields(&["configMap", "downwardAPI", "projected", "secret"]);
+    const SPEC: Omitted = Omitted {
+        fields: &[],
+        below: &[("containers", CONTAINER), ("initContainers", CONTAINER), ("volumes", VOLUME)],
+    };
+    Omitted {
+        fields: &[],
+        below: &[("metadata", Omitted::fields(&["annotations", "labels", "managedFields"])), ("spec", SPEC)],
+    }
+};
 
 impl DecodedPod {
     /// Decodes a stored pod; `None` if it is damaged.
     pub(crate) fn of(record: &Record, plugins: &Plugins) -> Option<Self> {
         let facts = record.header.facts.pod()?;
-        let StoredPod { spec, status } = record.decode().ok()?;
-        let claims = if items(&spec, "/volumes").is_empty() { Vec::new() } else { claims(record.key.name(), &spec) };
+        let pod = record.decode_without(UNREAD).ok()?;
+        let (spec, status) = (&pod["spec"], &pod["status"]);
+        let claims: Vec<_> = claims_of_pod(&pod).collect();
         let has_own_claims = claims.iter().any(|(_, is_own)| *is_own);
         let selector = spec["nodeSelector"].as_object().into_iter().flatten();
         let selector = selector.map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().to_owned()));
-        let containers = items(&spec, "/initContainers").iter().chain(items(&spec, "/containers"));
+        let containers = items(spec, "/initContainers").iter().chain(items(spec, "/containers"));
         let images = containers.map(|container| full_image_name(text(container, "/image")));
         let affinity = &spec["affinity"];
-        let scored = scored_requests(&spec, &status);
+        let scored = scored_requests(spec, status);
         let needs = PodNeeds {
             namespace: record.key.namespace().into(),
             labels: Arc::clone(&record.header.labels),
             requests: facts.requests,
             scored,
-            extended: extended_requests(&spec),
-            tolerations: items(&spec, "/tolerations").to_vec(),
+            extended: extended_requests(spec),
+            tolerations: items(spec, "/tolerations").to_vec(),
             node_selector: selector.collect(),
             node_affinity: affinity["nodeAffinity"].clone(),
             images: images.collect(),
-            ports: host_ports(&spec),
-            disks: disks(&spec),
+            ports: host_ports(spec),
+            disks: disks(spec),
             claim_owner: has_own_claims.then(|| Box::new((record.key.name().to_owned(), record.header.uid.clone()))),
             claims,
-            spread: items(&spec, "/topologySpreadConstraints").iter().map(SpreadConstraint::of).collect(),
+            spread: items(spec, "/topologySpreadConstraints").iter().map(SpreadConstraint::of).collect(),
             pod_terms: PodTerms::of(affinity, record.key.namespace()),
             controller: record.controller().map(|owner| (Arc::clone(&owner.kind), Arc::clone(&owner.name))),
-            runtime_class: text(&spec, "/runtimeClassName").to_owned(),
+            runtime_class: text(spec, "/runtimeClassName").to_owned(),
             scheduler: facts.scheduler.clone().unwrap_or_else(|| profiles::DEFAULT.into()),
             annotations: annotations_of_pod(plugins, record),
         };
-        let is_gated = !items(&spec, "/schedulingGates").is_empty();
-        Some(Self { needs, is_gated, may_preempt: text(&spec, "/preemptionPolicy") != "Never" })
+        let is_gated = !items(spec, "/schedulingGates").is_empty();
+        Some(Self { needs, is_gated, may_preempt: text(spec, "/preemptionPolicy") != "Never" })
     }
-}
-
-fn claims(pod_name: &str, spec: &Value) -> Vec<(String, bool)> {
-    let object =
-        |fields: [(&str, Value); 1]| Value::Object(Map::from_iter(fields.map(|(name, value)| (name.into(), value))));
-    let volumes = object([("volumes", spec["volumes"].clone())]);
-    let mut pod = object([("spec", volumes)]);
-    pod["metadata"] = object([("name", pod_name.into())]);
-    claims_of_pod(&pod).collect()
 }
 
 /// The name by which nodes list an image: with the tag that a reference omits.

@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
+use api::maps::shrink_if_sparse;
 use api::meta::{Key, Timestamp};
 
 use crate::pod::Pod;
@@ -59,6 +60,7 @@ impl PodQueue {
             Some(next) => self.pods.insert(key.clone(), next),
             None => self.pods.remove(key),
         };
+        shrink_if_sparse(&mut self.pods);
         if let Some(before) = before {
             if let PodState::Due(rank) = before.state {
                 self.due.remove(&(rank, key.clone()));

@@ -1,5 +1,6 @@
 //! Files: positional reads and writes, and a sync that is durable.
 
+mod aligned;
 mod free_space;
 mod encrypted;
 
@@ -9,6 +10,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+pub use aligned::AlignedBuffer;
 pub use free_space::FreeSpace;
 use nix::fcntl::OFlag;
 
@@ -75,15 +77,6 @@ fn options() -> fs::OpenOptions {
     let mut options = fs::OpenOptions::new();
     options.read(true).write(true).create(true).truncate(false).mode(MODE);
     options
-}
-
-/// Calls `write` with a copy of the bytes that is aligned for direct I/O.
-fn with_aligned_copy<T>(data: &[u8], write: impl FnOnce(&[u8]) -> T) -> T {
-    let mut buffer: Vec<u8> = Vec::with_capacity(data.len() + BLOCK);
-    let start = buffer.as_ptr().align_offset(BLOCK);
-    buffer.resize(start, 0);
-    buffer.extend_from_slice(data);
-    write(&buffer[start..])
 }
 
 impl Disk {
@@ -352,7 +345,9 @@ impl File {
         match &self.handle {
             FileHandle::Real(file) => self.free_space.retry_while_full(|| file.write_all_at(data, offset)),
             FileHandle::Direct(file) => {
-                with_aligned_copy(data, |data| self.free_space.retry_while_full(|| file.write_all_at(data, offset)))
+                let mut buffer = AlignedBuffer::default();
+                let data = buffer.align(data);
+                self.free_space.retry_while_full(|| file.write_all_at(data, offset))
             }
             FileHandle::Simulated(file) => file.write_at(offset, data),
         }

@@ -8,7 +8,7 @@ use api::ip_range::IpRange;
 use api::kind::{Kind, Scope, Subresource};
 use api::meta::{Epoch, Key, Revision};
 use api::plugins::AdmissionPlugins;
-use api::record::{Body, EncodeError, Record};
+use api::record::{Body, Record};
 use api::requester::Requester;
 use api::status::Status;
 use api::wasm_imports::ImportInspector;
@@ -191,10 +191,7 @@ impl WriteRequest<'_> {
 impl Core {
     /// Encodes an object as a write for the store.
     pub(crate) fn encode_write(kind: &Kind, key: &Key, object: &Value) -> Result<Write, Status> {
-        let body = Body::encode(object).map_err(|error| match error {
-            EncodeError::TooLong(_) => errors::too_large(Body::LENGTH_MAX),
-            EncodeError::NoMetadata => Status::bad_request(error.to_string()),
-        })?;
+        let body = Body::encode(object).map_err(errors::unstorable)?;
         Ok(Write::Put { key: key.clone(), header: header::extract(kind, object), body })
     }
 

@@ -1,5 +1,6 @@
 //! Errors that several handlers return, as `Status`.
 
+use api::record::{Body, EncodeError};
 use api::status::Status;
 
 /// 401.
@@ -47,6 +48,14 @@ pub(crate) fn too_long_for_yaml(limit: usize) -> Status {
 /// 413.
 pub(crate) fn too_large(limit: usize) -> Status {
     Status::new(413, "RequestEntityTooLarge", format!("Request entity too large: limit is {limit}"))
+}
+
+/// 413 or 400 for an object that cannot be stored.
+pub(crate) fn unstorable(error: EncodeError) -> Status {
+    match error {
+        EncodeError::TooLong(_) => too_large(Body::LENGTH_MAX),
+        EncodeError::NoMetadata => Status::bad_request(error.to_string()),
+    }
 }
 
 /// 503 without `Retry-After`: there is no endpoint to connect to.

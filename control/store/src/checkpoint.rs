@@ -23,7 +23,7 @@ use crate::shared_state::{CheckpointDelta, DeltaContents, SharedState};
 
 /// Cache for pages of the file, in bytes. It holds the inner nodes of redb's trees; the objects are in our own memory
 /// anyway.
-const CACHE_BYTES: usize = 16 << 20;
+const CACHE_BYTES: usize = 4 << 20;
 
 const OBJECTS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("objects");
 const HISTORY: TableDefinition<'_, (u64, u32), &[u8]> = TableDefinition::new("history");

@@ -88,13 +88,19 @@ pub(crate) fn seal<T: Serialize>(format: StoredFormat, value: &T) -> Result<Vec<
 
 /// Encodes a value that belongs to one row: the checksum covers the row's key.
 pub(crate) fn seal_at<T: Serialize>(format: StoredFormat, row_key: &[u8], value: &T) -> Result<Vec<u8>, FormatError> {
-    let mut header = Vec::with_capacity(256);
-    header.extend_from_slice(&[format.newest, 0, 0, 0, 0]);
-    let mut sealed =
-        postcard::to_extend(value, header).map_err(|source| FormatError::Content { format: format.name, source })?;
+    let mut sealed = encode_after(&[format.newest, 0, 0, 0, 0], value, format.name)?;
     let checksum = checksum(&sealed, row_key).to_le_bytes();
     sealed[1..SEAL_LENGTH].copy_from_slice(&checksum);
     Ok(sealed)
+}
+
+/// Encodes a value behind a header. Counting first is faster than growing, and leaves no spare room in what the log keeps.
+fn encode_after<T: Serialize>(header: &[u8], value: &T, format: &'static str) -> Result<Vec<u8>, FormatError> {
+    let error = |source| FormatError::Content { format, source };
+    let length = postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default()).map_err(error)?;
+    let mut bytes = Vec::with_capacity(header.len() + length);
+    bytes.extend_from_slice(header);
+    postcard::to_extend(value, bytes).map_err(error)
 }
 
 /// Decodes a value in any version that this release reads.
@@ -182,10 +188,7 @@ pub(crate) enum Payload {
 
 /// Encodes a command for a log entry: a version byte, then postcard. The checksum is that of the entry.
 pub(crate) fn encode_command(command: &Command) -> Result<Bytes, FormatError> {
-    let encoded = postcard::to_extend(command, vec![COMMAND]);
-    let encoded = encoded.map_err(|source| FormatError::Content { format: "command", source })?;
-    // The log keeps it in memory for a while, so don't waste capacity.
-    Ok(encoded.into_boxed_slice().into())
+    encode_after(&[COMMAND], command, "command").map(Bytes::from)
 }
 
 /// Decodes a command that [`encode_command`] has encoded.

@@ -134,15 +134,15 @@ fn compare_maps(
     after: Option<&Map<String, Value>>,
     both: bool,
 ) -> Result<Comparison, String> {
-    let mut comparison = ComparisonBuilder::default();
+    let added = after.map_or(0, Map::len).saturating_sub(before.map_or(0, Map::len));
+    let mut comparison = ComparisonBuilder { added: Vec::with_capacity(added), ..ComparisonBuilder::default() };
     let implied = |name: &str| if both { schema.implied_value(name) } else { None };
     let mut visit = |name: &str, old: Option<&Value>, new: Option<&Value>| {
         let old = old.or_else(|| implied(name));
         let new = new.or_else(|| implied(name).filter(|value| value.is_object()));
-        // Undeclared fields cannot be stored; if there is one anyway, it is treated as untyped.
-        let outcome = compare_values(schema.field(name).unwrap_or(MergeSchema::Deduced), old, new)?;
-        if outcome.0.is_some() || !outcome.1.is_empty() {
-            comparison.push(&PathElement::field(name), outcome);
+        if old != new {
+            let (schema, name) = schema.named_field(name);
+            comparison.push(PathElement::Field(name), compare_values(schema, old, new)?);
         }
         Ok::<(), String>(())
     };
@@ -167,7 +167,7 @@ fn compare_lists(schema: MergeSchema, before: &[Value], after: &[Value]) -> Resu
         groups.entry(schema.path_element(item)?).or_default().1.push(item);
     }
     let mut comparison = ComparisonBuilder::default();
-    for (element, (olds, news)) in &groups {
+    for (element, (olds, news)) in groups {
         let old = olds.first().copied();
         let new = news.first().copied();
         match (olds.len(), news.len()) {
@@ -175,11 +175,11 @@ fn compare_lists(schema: MergeSchema, before: &[Value], after: &[Value]) -> Resu
             (2.., 2..) if olds == news => {}
             (2.., 2..) => comparison.push(element, (Some(Difference::Modified), Comparison::default())),
             (2.., _) => {
-                comparison.push(element, compare_values(schema.item(), None, new)?);
+                comparison.push(element.clone(), compare_values(schema.item(), None, new)?);
                 comparison.push(element, (Some(Difference::Removed), Comparison::default()));
             }
             (_, 2..) => {
-                comparison.push(element, compare_values(schema.item(), old, None)?);
+                comparison.push(element.clone(), compare_values(schema.item(), old, None)?);
                 comparison.push(element, (Some(Difference::Added), Comparison::default()));
             }
         }
@@ -196,17 +196,24 @@ struct ComparisonBuilder {
 }
 
 impl ComparisonBuilder {
-    fn push(&mut self, element: &PathElement, (change_here, below): Outcome) {
-        let sets = [
-            (&mut self.removed, Difference::Removed, below.removed),
-            (&mut self.modified, Difference::Modified, below.modified),
-            (&mut self.added, Difference::Added, below.added),
-        ];
-        for (nodes, change, below) in sets {
-            let is_member = change_here == Some(change);
-            if is_member || !below.is_empty() {
-                nodes.push(SetNode { element: element.clone(), is_member, children: below });
+    fn push(&mut self, element: PathElement, (change_here, below): Outcome) {
+        let mut push = |change, element, children| {
+            let nodes = match change {
+                Difference::Removed => &mut self.removed,
+                Difference::Modified => &mut self.modified,
+                Difference::Added => &mut self.added,
+            };
+            nodes.push(SetNode { element, is_member: change_here == Some(change), children });
+        };
+        let has = |change, below: &FieldSet| change_here == Some(change) || !below.is_empty();
+        for (change, below) in [(Difference::Removed, below.removed), (Difference::Modified, below.modified)] {
+            if has(change, &below) {
+                push(change, element.clone(), below);
             }
+        }
+        // Most paths are added, so these get the element itself.
+        if has(Difference::Added, &below.added) {
+            push(Difference::Added, element, below.added);
         }
     }
 }
@@ -214,10 +221,6 @@ impl ComparisonBuilder {
 impl From<ComparisonBuilder> for Comparison {
     fn from(builder: ComparisonBuilder) -> Self {
         let ComparisonBuilder { removed, modified, added } = builder;
-        Self {
-            removed: removed.into_iter().collect(),
-            modified: modified.into_iter().collect(),
-            added: added.into_iter().collect(),
-        }
+        Self { removed: removed.into(), modified: modified.into(), added: added.into() }
     }
 }

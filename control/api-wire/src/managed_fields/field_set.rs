@@ -179,10 +179,16 @@ impl FieldSet {
     }
 }
 
-/// Nodes may come in any order and with duplicate elements; empty ones are dropped.
 impl FromIterator<SetNode> for FieldSet {
     fn from_iter<I: IntoIterator<Item = SetNode>>(nodes: I) -> Self {
-        let mut nodes: Vec<SetNode> = nodes.into_iter().filter(|node| !node.is_empty()).collect();
+        Vec::from_iter(nodes).into()
+    }
+}
+
+/// Nodes may come in any order and with duplicate elements; empty ones are dropped.
+impl From<Vec<SetNode>> for FieldSet {
+    fn from(mut nodes: Vec<SetNode>) -> Self {
+        nodes.retain(|node| !node.is_empty());
         nodes.sort_by(|a, b| a.element.cmp(&b.element));
         nodes.dedup_by(|next, merged| {
             let is_same = next.element == merged.element;

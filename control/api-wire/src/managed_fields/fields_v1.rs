@@ -36,7 +36,7 @@ impl FieldSet {
             let children = Self::decode(value)?;
             nodes.push(SetNode { element, is_member: children.is_empty() || value.get(MEMBER).is_some(), children });
         }
-        Ok(nodes.into_iter().collect())
+        Ok(nodes.into())
     }
 
     /// Formats `fieldsV1`.

@@ -1,5 +1,6 @@
 //! Merge rules of the schema, at one position of an object.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use api::schema::{Field, ListType, MapType, Scalar, Shape, Type, TypeDefinition};
@@ -103,6 +104,17 @@ impl MergeSchema<'_> {
             Self::Custom(schema) => schema.field(name),
             Self::List { .. } | Self::Scalar(_) => None,
         }
+    }
+
+    /// The schema of a field or entry, and its name for a path. A field that the type does not have cannot be stored; if there
+    /// is one anyway, it is untyped.
+    pub(super) fn named_field(self, name: &str) -> (Self, Cow<'static, str>) {
+        if let Self::Struct { ty, .. } = self
+            && let Some(field) = ty.field(name)
+        {
+            return (Self::of_field(field), field.name.into());
+        }
+        (self.field(name).unwrap_or(Self::Deduced), name.to_owned().into())
     }
 
     /// Whether the type declares the field, rather than it being an entry of a map.

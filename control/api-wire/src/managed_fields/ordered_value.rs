@@ -36,7 +36,7 @@ impl fmt::Display for OrderedValue {
 impl OrderedValue {
     /// Returns JSON as Go writes it: three characters with a meaning in HTML and two line separators are escaped.
     pub(super) fn go_json(value: &Value) -> String {
-        let text = value.to_string();
+        let text = json_text(value);
         if !text.contains(['<', '>', '&', '\u{2028}', '\u{2029}']) {
             return text;
         }
@@ -51,6 +51,11 @@ impl OrderedValue {
         }
         escaped
     }
+}
+
+/// Formats a value or a string. This is faster than `Display`, which checks the encoding of every piece.
+pub(super) fn json_text(value: &(impl serde::Serialize + ?Sized)) -> String {
+    serde_json::to_string(value).unwrap_or_default()
 }
 
 fn type_rank(value: &Value) -> u8 {

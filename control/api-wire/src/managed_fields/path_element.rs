@@ -1,16 +1,20 @@
 //! Path elements: a field, an item of a list by its keys, an item of a set by its value, or an item by its index.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use serde_json::{Map, Value};
 
-use super::ordered_value::OrderedValue;
+use super::ordered_value::{OrderedValue, json_text};
+
+/// Room that the keys of most items fit into, in bytes.
+const KEYS_BYTES_USUAL: usize = 64;
 
 /// One element of a path. They are ordered by variant, then by content, as in Kubernetes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PathElement {
-    /// A field of a struct or the entry of a map: `f:data`.
-    Field(Box<str>),
+    /// A field of a struct or the entry of a map: `f:data`. The schema lends the names that it declares.
+    Field(Cow<'static, str>),
     /// The item of a list that has these keys, sorted by name: `k:{"name":"c"}`.
     Key(ItemKeys),
     /// The item of a set that has this value: `v:"x"`.
@@ -45,7 +49,7 @@ impl PathElement {
     /// The element of a field.
     #[must_use]
     pub fn field(name: &str) -> Self {
-        Self::Field(name.into())
+        Self::Field(name.to_owned().into())
     }
 
     /// The element of a set's item with this value.
@@ -90,10 +94,11 @@ impl PathElement {
         match self {
             Self::Field(name) => ["f:", name].concat(),
             Self::Key(ItemKeys(keys)) => {
-                let mut text = String::from("k:{");
+                let mut text = String::with_capacity(KEYS_BYTES_USUAL);
+                text.push_str("k:{");
                 for (index, (name, value)) in keys.iter().enumerate() {
                     let comma = if index > 0 { "," } else { "" };
-                    text.push_str(&format!("{comma}{}:{}", Value::from(&**name), OrderedValue::go_json(&value.0)));
+                    text.extend([comma, &json_text(&**name), ":", &OrderedValue::go_json(&value.0)]);
                 }
                 text.push('}');
                 text

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use api::json;
+use api::json::{self, Omitted};
 use api::kind::Subresource;
 use api::meta::Key;
 use api::requester::Requester;
@@ -31,6 +31,9 @@ const TOKEN_SECONDS: u32 = 3607;
 const ENFORCE_MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 /// Fields of a pod with containers, and what errors call these.
 const CONTAINERS: [(&str, &str); 2] = [("initContainers", "init container"), ("containers", "container")];
+
+/// The part of an account that says nothing about its pods.
+const UNREAD: Omitted = Omitted { fields: &[], below: &[("metadata", Omitted::fields(&["managedFields"]))] };
 
 /// Applies the rules of service accounts to pods.
 pub(super) fn apply(review: &Review<'_>, pod: &mut Value, result: &mut AdmissionResult) -> Result<(), Status> {
@@ -110,7 +113,7 @@ fn check_mirror(review: &Review<'_>, pod: &Value) -> Result<(), Status> {
 /// 403 for a pod. A pod with a generated name is called by the prefix, as its creator knows it.
 fn forbidden(review: &Review<'_>, pod: &Value, why: &str) -> Status {
     let prefix = system_fields::meta_text(pod, "generateName");
-    let name = system_fields::meta_text(pod, "name");
+    let name = review.object_name(pod);
     let is_generated =
         !prefix.is_empty() && name.strip_prefix(prefix).is_some_and(|suffix| suffix.len() == SUFFIX_LENGTH);
     let name = if review.old.is_none() && is_generated { prefix } else { name };
@@ -122,7 +125,7 @@ fn forbidden(review: &Review<'_>, pod: &Value, why: &str) -> Status {
 fn find_account(review: &Review<'_>, name: &str, result: &mut AdmissionResult) -> Result<Option<Value>, Status> {
     let namespace = review.request.namespace;
     if let Some(record) = review.view.find("", "serviceaccounts", namespace, name) {
-        return decode_record(record).map(Some);
+        return record.decode_without(UNREAD).map(Some).map_err(Status::internal);
     }
     if name != DEFAULT {
         return Ok(None);
@@ -181,13 +184,14 @@ fn push(object: &mut Value, list: &str, item: Value) {
 }
 
 fn token_volume(name: &str) -> Value {
-    let namespace = json!({"apiVersion": "v1", "fieldPath": "metadata.namespace"});
-    let sources = json!([
+    // In one piece, because the macro copies values that are put into it.
+    json!({"name": name, "projected": {"defaultMode": 0o644, "sources": [
         {"serviceAccountToken": {"expirationSeconds": TOKEN_SECONDS, "path": "token"}},
         {"configMap": {"name": super::root_certificate::NAME, "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
-        {"downwardAPI": {"items": [{"path": "namespace", "fieldRef": namespace}]}},
-    ]);
-    json!({"name": name, "projected": {"defaultMode": 0o644, "sources": sources}})
+        {"downwardAPI": {"items": [
+            {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}},
+        ]}},
+    ]}})
 }
 
 /// Names of the secrets that pods of an account may use; `None` if they may use all.

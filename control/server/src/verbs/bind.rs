@@ -2,15 +2,18 @@
 
 use std::sync::Arc;
 
-use api::meta::{Epoch, Key, Resource, Uid};
-use api::record::Record;
+use api::facts::Facts;
+use api::intern::intern;
+use api::meta::{Epoch, Key, Resource, Timestamp, Uid};
+use api::record::{Body, BodyEditor, Header, Record};
 use api::requester::Requester;
 use api::status::Status;
 use api::verbs::AppliedChange;
 use serde_json::{Value, json};
-use store::Precondition;
+use store::{Precondition, Write};
 
-use crate::core::{Core, RETRIES_MAX, WriteRequest, decode_record, stored_kind};
+use crate::core::{Core, RETRIES_MAX, WriteRequest};
+use crate::errors;
 
 /// A pod to bind, and its node.
 #[derive(Clone, Debug)]
@@ -40,18 +43,18 @@ impl Core {
         binding: &Binding,
         dry_run: bool,
     ) -> Result<AppliedChange, Status> {
-        let kind = stored_kind("", "pods").ok_or_else(|| Status::internal("pods are not served"))?;
         tracing::debug!(user = %requester.user, pod = %binding.pod, node = &*binding.node, dry_run, "binding pod");
         for _ in 0..RETRIES_MAX {
             let view = self.store.view();
-            let (record, object) = assign_node(binding, view.get(&binding.pod), self.seam.now())?;
+            let record = unbound_pod(binding, view.get(&binding.pod))?;
+            let body = bound_body(binding, &record.body, self.seam.now())?;
             if dry_run {
                 return Ok(AppliedChange { key: binding.pod.clone(), revision: view.revision() });
             }
             let unchanged = Precondition::At(binding.pod.clone(), record.revision);
-            let write = Self::encode_write(kind, &binding.pod, &object)?;
-            // Not kept while the write waits: see `PendingObject`.
-            drop((object, view));
+            let write = Write::Put { key: binding.pod.clone(), header: bound_header(binding, &record.header), body };
+            // While a view is kept, each write copies parts of the store's trees.
+            drop(view);
             if let Ok(applied) = self.propose(epoch, vec![unchanged], vec![write]).await? {
                 return Ok(AppliedChange { key: binding.pod.clone(), revision: applied.revision });
             }
@@ -65,16 +68,17 @@ fn conflict(binding: &Binding) -> Status {
     Status::conflict(&resource, binding.pod.name(), "the pod changed while it was being bound; try again")
 }
 
-/// Returns the pod with its new node, and the record it was read from.
-fn assign_node<'a>(
-    binding: &Binding,
-    record: Option<&'a Arc<Record>>,
-    now: api::meta::Timestamp,
-) -> Result<(&'a Arc<Record>, Value), Status> {
+/// 409 for a pod that may not be bound.
+fn refusal(binding: &Binding, why: &str) -> Status {
+    let name = binding.pod.name();
+    Status::conflict(&Resource::new("", "pods/binding"), name, &format!("pod {name} {why}"))
+}
+
+/// Returns the pod if it is the one that is meant, and waits for a node.
+fn unbound_pod<'a>(binding: &Binding, record: Option<&'a Arc<Record>>) -> Result<&'a Arc<Record>, Status> {
     let resource = binding.pod.resource();
     let name = binding.pod.name();
     let record = record.ok_or_else(|| Status::not_found(&resource, name))?;
-    let conflict = |why: &str| Err(Status::conflict(&Resource::new("", "pods/binding"), name, why));
     if let Some(uid) = &binding.uid
         && *uid != record.header.uid
     {
@@ -83,36 +87,51 @@ fn assign_node<'a>(
         return Err(Status::conflict(&resource, name, &why));
     }
     if record.header.deletion.is_some() {
-        return conflict(&format!("pod {name} is being deleted, cannot be assigned to a host"));
+        return Err(refusal(binding, "is being deleted, cannot be assigned to a host"));
     }
     if let Some(node) = record.header.facts.pod().and_then(|facts| facts.node.as_deref()) {
-        return conflict(&format!("pod {name} is already assigned to node \"{node}\""));
+        return Err(refusal(binding, &format!("is already assigned to node \"{node}\"")));
     }
-    let mut object = decode_record(record)?;
-    if object["spec"]["schedulingGates"].as_array().is_some_and(|gates| !gates.is_empty()) {
-        return conflict(&format!("pod {name} has non-empty .spec.schedulingGates"));
+    Ok(record)
+}
+
+/// Returns the pod with its node. Every pod is bound once, so only the fields that change are parsed.
+fn bound_body(binding: &Binding, body: &Body, now: Timestamp) -> Result<Body, Status> {
+    let damaged = |error| Status::internal(format!("cannot read the stored {}: {error}", binding.pod));
+    let mut pod = BodyEditor::of(body).map_err(damaged)?;
+    if !api::json::is_empty(&pod.spec.get("schedulingGates").map_err(damaged)?) {
+        return Err(refusal(binding, "has non-empty .spec.schedulingGates"));
     }
-    object["spec"]["nodeName"] = (&*binding.node).into();
-    if let Some(annotations) = binding.annotations.as_object() {
-        for (key, value) in annotations {
-            object["metadata"]["annotations"][key] = value.clone();
+    pod.spec.set("nodeName", (&*binding.node).into());
+    if let Some(added) = binding.annotations.as_object().filter(|added| !added.is_empty()) {
+        let mut annotations = pod.metadata.get("annotations").map_err(damaged)?;
+        for (key, value) in added {
+            annotations[key] = value.clone();
         }
+        pod.metadata.set("annotations", annotations);
     }
-    let condition = json!({
+    let mut conditions = match pod.status.get("conditions").map_err(damaged)? {
+        Value::Array(conditions) => conditions,
+        _ => Vec::new(),
+    };
+    conditions.retain(|existing| existing["type"] != "PodScheduled");
+    conditions.push(json!({
         "type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": api::time::format(now),
-    });
-    if !object["status"].is_object() {
-        object["status"] = json!({});
+    }));
+    pod.status.set("conditions", conditions.into());
+    pod.encode().map_err(errors::unstorable)
+}
+
+/// Returns the header that belongs to [`bound_body`].
+fn bound_header(binding: &Binding, before: &Header) -> Header {
+    let (mut header, node) = (before.clone(), intern(&binding.node));
+    for (_, value) in Arc::make_mut(&mut header.fields).iter_mut().filter(|(name, _)| &**name == "spec.nodeName") {
+        *value = Arc::clone(&node);
     }
-    let conditions = &mut object["status"]["conditions"];
-    match conditions.as_array_mut() {
-        Some(conditions) => {
-            conditions.retain(|existing| existing["type"] != "PodScheduled");
-            conditions.push(condition);
-        }
-        None => *conditions = json!([condition]),
+    if let Facts::Pod(facts) = &mut header.facts {
+        facts.node = Some(node);
     }
-    Ok((record, object))
+    header
 }
 
 impl Binding {
@@ -141,5 +160,37 @@ impl Binding {
         let uid = body["metadata"]["uid"].as_str().map(Uid::new);
         let annotations = body["metadata"]["annotations"].clone();
         Ok(Self { pod: request.key(name)?, uid, node: node.into(), annotations })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::header;
+
+    use super::*;
+    use crate::core::stored_kind;
+
+    #[test]
+    fn a_bound_pod_is_stored_as_by_any_other_write() {
+        let kind = stored_kind("", "pods").unwrap();
+        let ready = json!({"type": "Ready", "status": "False"});
+        let container = json!({"name": "c", "resources": {"requests": {"cpu": "1"}}});
+        let mut pod = json!({
+            "apiVersion": "v1", "kind": "Pod", "spec": {"containers": [container], "nodeSelector": {"a": "b"}},
+            "metadata": {"name": "p", "namespace": "n", "uid": "u", "annotations": {"kept": "1", "changed": "1"}},
+            "status": {"conditions": [{"type": "PodScheduled", "status": "False"}, ready], "nominatedNodeName": "n2"},
+        });
+        let before = header::unstored_record(kind, &pod).unwrap();
+        let annotations = json!({"changed": "2", "added": "2"});
+        let binding = Binding { pod: before.key.clone(), uid: None, node: "n1".into(), annotations };
+        let scheduled = json!({
+            "type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": "1970-01-01T00:00:00Z",
+        });
+        pod["metadata"]["annotations"] = json!({"kept": "1", "changed": "2", "added": "2"});
+        pod["spec"]["nodeName"] = "n1".into();
+        pod["status"]["conditions"] = json!([ready, scheduled]);
+        let after = header::unstored_record(kind, &pod).unwrap();
+        assert_eq!(bound_body(&binding, &before.body, Timestamp::UNIX_EPOCH).unwrap(), after.body);
+        assert_eq!(bound_header(&binding, &before.header), after.header);
     }
 }

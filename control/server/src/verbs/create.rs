@@ -17,6 +17,8 @@ use crate::verbs::field_managers::{self, ManagedFields};
 
 /// Attempts with generated names; as kube-apiserver.
 const GENERATED_NAMES_MAX: usize = 8;
+/// Room that most new objects fit into, in bytes.
+const REQUEST_BYTES_USUAL: usize = 1024;
 
 impl Core {
     /// Creates an object, which is given in the storage version.
@@ -34,14 +36,20 @@ impl Core {
         mut object: Value,
         managed_fields: ManagedFields,
     ) -> Result<WriteResult, Status> {
+        // Few creations are tried again, and text is much cheaper to keep than a copy, most of all before it is completed.
+        let mut text = Vec::with_capacity(REQUEST_BYTES_USUAL);
+        serde_json::to_writer(&mut text, &object).map_err(Status::internal)?;
         self.complete_new(request, &mut object, managed_fields)?;
         let prefix = system_fields::meta_text(&object, "generateName");
         let generates_name = system_fields::meta_text(&object, "name").is_empty() && !prefix.is_empty();
         let attempts = if generates_name { GENERATED_NAMES_MAX } else { RETRIES_MAX };
-        // Few creations are tried again, and text is much cheaper to keep than a copy.
-        let (text, mut first) = (serde_json::to_vec(&object).map_err(Status::internal)?, Some(object));
+        let restore = || {
+            let mut object = serde_json::from_slice(&text).map_err(Status::internal)?;
+            self.complete_new(request, &mut object, managed_fields).map(|()| object)
+        };
+        let mut first = Some(object);
         for attempt in 1..=attempts {
-            let object = first.take().map_or_else(|| serde_json::from_slice(&text), Ok).map_err(Status::internal)?;
+            let object = first.take().map_or_else(restore, Ok)?;
             match self.create_once(request, object).await? {
                 Ok(result) => return Ok(result),
                 Err(Collision::Name { .. }) if generates_name && attempt < attempts => {}

@@ -54,7 +54,7 @@ impl Core {
         let manager = field_managers::of_component(requester);
         let request = WriteRequest { requester, epoch, kind, namespace, name: &name, manager, options };
         if self.store.view().get(&request.key(&name)?).is_none() {
-            match self.create(&request, self.event_object(requester, event, namespace)?).await {
+            match self.create(&request, self.event_object(&request, event)?).await {
                 Err(status) if status.reason == "AlreadyExists" => {}
                 result => return to_applied_change(&request, &result?),
             }
@@ -70,8 +70,8 @@ impl Core {
         to_applied_change(&request, &self.modify(&request, Part::Whole, increment).await?)
     }
 
-    fn event_object(&self, requester: &Requester, event: &NewEvent<'_>, namespace: &str) -> Result<Value, Status> {
-        let about = event.about;
+    fn event_object(&self, request: &WriteRequest<'_>, event: &NewEvent<'_>) -> Result<Value, Status> {
+        let (requester, about) = (request.requester, event.about);
         let kind = self
             .kinds
             .find_stored(&self.store.view(), &about.resource())
@@ -87,8 +87,7 @@ impl Core {
         let mut object = json!({
             "apiVersion": "v1",
             "kind": "Event",
-            "metadata": {"name": event_name(event), "namespace": namespace},
-            "involvedObject": involved_object,
+            "metadata": {"name": request.name, "namespace": request.namespace},
             "type": if event.warning { "Warning" } else { "Normal" },
             "reason": event.reason,
             "message": truncated_message(event),
@@ -99,6 +98,7 @@ impl Core {
             "reportingComponent": component,
             "reportingInstance": "",
         });
+        object["involvedObject"] = involved_object;
         if let Some((_, action)) = ACTIONS.iter().find(|(reason, _)| *reason == event.reason) {
             object["action"] = (*action).into();
         }

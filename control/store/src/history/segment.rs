@@ -51,7 +51,8 @@ impl Segment {
         let resources = resources.into_iter().map(Box::from).collect();
         let content = match encode(&events) {
             Ok(bytes) if bytes.len() as u64 * RATIO_MIN <= events.iter().map(cost).sum() => {
-                SegmentContent::Compressed(bytes.into())
+                // A copy, because of a buffer that is shrunk, the allocator keeps up to half unused.
+                SegmentContent::Compressed(bytes.as_slice().into())
             }
             _ => SegmentContent::Plain(events),
         };

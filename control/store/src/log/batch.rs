@@ -43,15 +43,30 @@ pub(super) struct Extent {
 }
 
 impl Batch<'_> {
-    /// Encodes the batch, padded up to the start of the next one.
-    pub(super) fn encode(&self) -> std::io::Result<Vec<u8>> {
+    /// Encodes the batch.
+    pub(super) fn encode(&self) -> std::io::Result<EncodedBatch> {
         let sealed = format::seal(LOG_BATCH, self)?;
         let length = u32::try_from(sealed.len()).map_err(std::io::Error::other)?;
-        let mut bytes = Vec::with_capacity(size_of::<u32>() + sealed.len() + ALIGNMENT);
-        bytes.extend_from_slice(&length.to_le_bytes());
-        bytes.extend_from_slice(&sealed);
-        bytes.resize(bytes.len().next_multiple_of(ALIGNMENT), 0);
-        Ok(bytes)
+        Ok(EncodedBatch { length: length.to_le_bytes(), sealed })
+    }
+}
+
+/// A batch as a segment has it.
+pub(super) struct EncodedBatch {
+    length: [u8; size_of::<u32>()],
+    sealed: Vec<u8>,
+}
+
+impl EncodedBatch {
+    /// Size in bytes, up to the start of the next batch.
+    pub(super) fn size(&self) -> usize {
+        (self.length.len() + self.sealed.len()).next_multiple_of(ALIGNMENT)
+    }
+
+    /// The length, the content and the padding.
+    pub(super) fn parts(&self) -> [&[u8]; 3] {
+        let padding = self.size() - self.length.len() - self.sealed.len();
+        [&self.length, &self.sealed, &[0; ALIGNMENT][..padding]]
     }
 }
 

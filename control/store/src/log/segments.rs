@@ -8,10 +8,10 @@ use std::borrow::Cow;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use seam::disk::BLOCK;
+use seam::disk::{AlignedBuffer, BLOCK};
 use seam::{Disk, File};
 
-use super::batch::{Batch, Extent, SegmentHeader};
+use super::batch::{Batch, EncodedBatch, Extent, SegmentHeader};
 use super::recover::{RecoveredLog, Segment, recover};
 use super::{Log, LogChange, LogContents, LogMetadata};
 
@@ -46,6 +46,7 @@ pub(crate) struct SegmentLog {
     segments: Vec<Segment>,
     files: usize,
     writer: Option<Writer>,
+    buffer: AlignedBuffer,
 }
 
 /// The file of the segment that is being written.
@@ -70,7 +71,8 @@ impl SegmentLog {
         let disk = disk.clone();
         let path = path.to_owned();
         let files = paths.len();
-        let mut log = Self { disk, path, owner, length, metadata: contents.metadata, segments, files, writer: None };
+        let (metadata, buffer) = (contents.metadata, AlignedBuffer::default());
+        let mut log = Self { disk, path, owner, length, metadata, segments, files, writer: None, buffer };
         if let Some(last) = log.segments.last() {
             let content = &file_contents[last.file];
             let end = usize::try_from(last.extent.end).map_err(io::Error::other)?;
@@ -91,7 +93,7 @@ impl SegmentLog {
         let changes = contents.entries.iter().map(append).collect();
         let header = SegmentHeader { metadata: contents.metadata, earlier: Vec::new() };
         let batch = Batch { owner, segment: 1, at: 0, header: Some(header), changes: Cow::Owned(changes) };
-        disk.write_durably(&super::segment_path(path, 0), &batch.encode()?)
+        disk.write_durably(&super::segment_path(path, 0), &batch.encode()?.parts().concat())
     }
 
     /// Number of the newest segment.
@@ -124,8 +126,8 @@ impl SegmentLog {
         let offset = extent.end;
         let batch =
             Batch { owner: self.owner, segment, at: offset, header, changes: Cow::Borrowed(changes) }.encode()?;
-        writer.write(offset, &batch)?;
-        extent.end += batch.len() as u64;
+        writer.write(offset, &batch, &mut self.buffer)?;
+        extent.end += batch.size() as u64;
         if is_new {
             self.disk.sync_dir(self.dir())?;
         }
@@ -179,22 +181,20 @@ impl SegmentLog {
 impl Writer {
     /// Appends a batch and syncs. A partly filled last block is written again with more content after the same bytes,
     /// so a torn write leaves the old content intact.
-    fn write(&mut self, at: u64, batch: &[u8]) -> io::Result<()> {
-        let mut blocks = std::mem::take(&mut self.rest);
-        let start = at - blocks.len() as u64;
-        blocks.extend_from_slice(batch);
-        let end = blocks.len();
-        let full = end / BLOCK * BLOCK;
-        let rest = blocks[full..].to_vec();
-        blocks.resize(end.next_multiple_of(BLOCK), 0);
-        let length = usize::try_from(start).map_err(io::Error::other)? + blocks.len();
+    fn write(&mut self, at: u64, batch: &EncodedBatch, buffer: &mut AlignedBuffer) -> io::Result<()> {
+        let start = at - self.rest.len() as u64;
+        let end = self.rest.len() + batch.size();
+        let mut padding = end.next_multiple_of(BLOCK) - end;
+        let length = usize::try_from(start).map_err(io::Error::other)? + end + padding;
         if length > self.length {
-            blocks.resize(blocks.len() + self.step, 0);
+            padding += self.step;
             self.length = length + self.step;
         }
-        self.file.write_at(start, &blocks)?;
+        let [head, content, tail] = batch.parts();
+        let blocks = buffer.fill(&[&self.rest, head, content, tail], padding);
+        self.file.write_at(start, blocks)?;
         self.file.sync()?;
-        self.rest = rest;
+        self.rest = blocks[end / BLOCK * BLOCK..end].to_vec();
         Ok(())
     }
 }

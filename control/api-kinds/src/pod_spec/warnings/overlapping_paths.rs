@@ -29,7 +29,7 @@ fn volume_warnings(volume: &Field<'_>) -> Vec<String> {
     let name = volume.at("name").text();
     let mut warnings = Vec::new();
     for (source, name_field, title) in [("configMap", "name", "ConfigMap"), ("secret", "secretName", "Secret")] {
-        let source = volume.at(source);
+        let Some(source) = Some(volume.at(source)).filter(Field::is_set) else { continue };
         let description = format!("{title} {:?}", source.at(name_field).text());
         warnings.extend(overlaps(&mut Vec::new(), files(&source, None), name, &description));
     }
@@ -53,22 +53,21 @@ fn files<'a>(source: &Field<'a>, description: Option<&str>) -> Vec<File<'a>> {
 fn projected_files<'a>(source: &Field<'a>) -> Vec<File<'a>> {
     let mut all = Vec::new();
     for (field, title) in [("configMap", "ConfigMap"), ("secret", "Secret")] {
-        let source = source.at(field);
+        let Some(source) = Some(source.at(field)).filter(Field::is_set) else { continue };
         all.extend(files(&source, Some(&format!("{title} {:?}", source.at("name").text()))));
     }
     all.extend(files(&source.at("downwardAPI"), Some("DownwardAPI")));
+    let mut add = |path: Field<'a>, source: &dyn fmt::Display| {
+        all.extend((!path.is_empty()).then(|| File { path: path.text(), source: Some(source.to_string()) }));
+    };
+    add(source.at("serviceAccountToken").at("path"), &"ServiceAccountToken");
     let bundle = source.at("clusterTrustBundle");
     let bundle_name = if bundle.at("name").is_set() { bundle.at("name") } else { bundle.at("signerName") };
+    add(bundle.at("path"), &format_args!("ClusterTrustBundle {:?}", bundle_name.text()));
     let certificate = source.at("podCertificate");
-    let single = [
-        (source.at("serviceAccountToken").at("path"), "ServiceAccountToken".to_owned()),
-        (bundle.at("path"), format!("ClusterTrustBundle {:?}", bundle_name.text())),
-        (certificate.at("certificateChainPath"), "PodCertificate chain".to_owned()),
-        (certificate.at("keyPath"), "PodCertificate key".to_owned()),
-        (certificate.at("credentialBundlePath"), "PodCertificate credential bundle".to_owned()),
-    ];
-    let single = single.into_iter().filter(|(path, _)| !path.is_empty());
-    all.extend(single.map(|(path, source)| File { path: path.text(), source: Some(source) }));
+    add(certificate.at("certificateChainPath"), &"PodCertificate chain");
+    add(certificate.at("keyPath"), &"PodCertificate key");
+    add(certificate.at("credentialBundlePath"), &"PodCertificate credential bundle");
     all
 }
 

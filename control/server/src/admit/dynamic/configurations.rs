@@ -21,18 +21,17 @@ type Revisions = Vec<(Key, Revision)>;
 /// Webhooks, policies or bindings, read from all objects of a resource.
 #[derive(Debug)]
 pub(super) struct Configurations<T> {
-    group: &'static str,
-    plural: &'static str,
+    resource: Resource,
     latest: Mutex<(Revisions, Arc<Vec<T>>)>,
 }
 
 impl<T> Configurations<T> {
     fn of(plural: &'static str) -> Self {
-        Self { group: GROUP, plural, latest: Mutex::default() }
+        Self { resource: Resource::new(GROUP, plural), latest: Mutex::default() }
     }
 
     fn records(&self, view: &View) -> impl Iterator<Item = Arc<Record>> {
-        view.list(&Resource::new(self.group, self.plural), None).cloned()
+        view.list(&self.resource, None).cloned()
     }
 
     /// Whether there are no objects.
@@ -74,7 +73,10 @@ impl Default for DynamicAdmission {
             validating_policies: Configurations::of("validatingadmissionpolicies"),
             validating_bindings: Configurations::of("validatingadmissionpolicybindings"),
             validating_webhooks: Configurations::of("validatingwebhookconfigurations"),
-            plugins: Configurations { group: plugins::GROUP, ..Configurations::of(plugins::PLURAL) },
+            plugins: Configurations {
+                resource: Resource::new(plugins::GROUP, plugins::PLURAL),
+                latest: Mutex::default(),
+            },
         }
     }
 }
