@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::support::control_plane;
+use crate::scheduling::wait_until;
+use crate::support::control_plane::{self, ControlPlane};
 use crate::support::fixture::fixture;
 use crate::support::objects::{TIMEOUT, create, field, wait_for_field, wait_for_field_where};
 use crate::support::testbed::Testbed;
@@ -136,4 +137,18 @@ fn a_replication_controller_counts_its_pods_and_a_finished_job_expires() {
     kubectl.ok(&["patch", "job", "once", "--type=merge", "--patch", r#"{"spec": {"ttlSecondsAfterFinished": 1}}"#]);
     let is_gone = || kubectl.ok(&["get", "jobs", "-o", "name"]).is_empty().then_some(());
     assert!(wait::poll(control_plane::LIMIT, is_gone).is_some(), "{}", cluster.logs());
+}
+
+#[test]
+fn controllers_do_not_wait_for_the_time_of_a_deleted_object() {
+    let control_plane = ControlPlane::single();
+    let kubectl = control_plane.members[0].kubectl();
+    let wait_for_queue = |length: u8| {
+        let line = format!("\nworkqueue_depth{{name=\"event-expiry-controller\"}} {length}\n");
+        wait_until(&control_plane, &kubectl, &["get", "--raw=/metrics"], |metrics| metrics.contains(&line));
+    };
+    kubectl.create("apiVersion: v1\nkind: Event\nmetadata: {name: seen}\ninvolvedObject: {namespace: default}");
+    wait_for_queue(1);
+    kubectl.ok(&["delete", "event", "seen"]);
+    wait_for_queue(0);
 }

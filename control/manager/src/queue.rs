@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::Hash;
 use std::time::Duration;
 
+use api::maps::shrink_if_sparse;
 use api::meta::Timestamp;
 
 /// Backoff after the first failure; doubles with each further one (client-go's workqueue begins at 5 ms).
@@ -80,6 +81,11 @@ impl<K: Laned> Queue<K> {
         queued.is_none()
     }
 
+    /// Whether a key is queued or being processed.
+    pub(crate) fn contains(&self, key: &K) -> bool {
+        self.states.contains_key(key)
+    }
+
     /// Takes a key that is due and not being processed, with its due time.
     pub(crate) fn pop(&mut self, now: Timestamp) -> Option<(K, Timestamp)> {
         let (at, key) = self.first().filter(|(at, _)| *at <= now)?.clone();
@@ -112,6 +118,7 @@ impl<K: Laned> Queue<K> {
             }
             None => {
                 self.states.remove(key);
+                shrink_if_sparse(&mut self.states);
             }
         }
     }

@@ -231,6 +231,12 @@ impl Runner {
                 for key in (self.controllers[index].due)(&view, event) {
                     self.enqueue(WorkItem::Controller(index, key), now);
                 }
+                // A deleted object would stay in the queue until its time has come, which can be hours away.
+                let deleted = event.key().filter(|_| event.after.is_none());
+                let item = deleted.map(|key| WorkItem::Controller(index, key.clone()));
+                if let Some(item) = item.filter(|item| self.queue.contains(item)) {
+                    self.enqueue(item, now);
+                }
             }
             let mistakes = self.scheduler.apply(event);
             self.add_events(SCHEDULER, scheduling::mistake_events(event, mistakes), now);
