@@ -3,12 +3,16 @@
 //! and workers of pods are many. Huge pages are off: an idle server would have half as much memory again with them.
 #![allow(unsafe_code, reason = "an allocator is unsafe by nature")]
 
+mod block_cache;
+
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use libmimalloc_sys::{mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc_aligned};
 
 use crate::roles::launch::SERVER;
+use block_cache::rounded;
+pub(crate) use block_cache::{keep_blocks, release_blocks};
 
 /// Bytes of the command line that are read: the name of the program, which is `/proc/self/exe` for the server, and the role.
 const COMMAND_LINE_MAX: usize = 64;
@@ -69,13 +73,17 @@ fn is_server() -> bool {
 /// Alignment of every block of mimalloc. Its functions for a given one take a longer way, which few types need.
 const NATURAL_ALIGNMENT: usize = size_of::<usize>();
 
-// SAFETY: both allocators keep the contract, and a process uses the same one for all its memory.
+// SAFETY: both allocators keep the contract, and a process uses the same one for all its memory. Blocks that can
+// get into the cache have their rounded size.
 unsafe impl GlobalAlloc for RoleAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller keeps the contract.
         unsafe {
             match (self.is_mimalloc(), layout.align()) {
-                (true, ..=NATURAL_ALIGNMENT) => mi_malloc(layout.size()).cast(),
+                (true, ..=NATURAL_ALIGNMENT) => match block_cache::take(layout.size()) {
+                    Some(block) => block.as_ptr(),
+                    None => mi_malloc(rounded(layout.size())).cast(),
+                },
                 (true, alignment) => mi_malloc_aligned(layout.size(), alignment).cast(),
                 (false, _) => System.alloc(layout),
             }
@@ -84,14 +92,20 @@ unsafe impl GlobalAlloc for RoleAllocator {
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         // SAFETY: as above.
-        unsafe { if self.is_mimalloc() { mi_free(pointer.cast()) } else { System.dealloc(pointer, layout) } }
+        unsafe {
+            match (self.is_mimalloc(), layout.align()) {
+                (true, ..=NATURAL_ALIGNMENT) => block_cache::keep(pointer, layout.size()),
+                (true, _) => mi_free(pointer.cast()),
+                (false, _) => System.dealloc(pointer, layout),
+            }
+        }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: as above.
         unsafe {
             if self.is_mimalloc() {
-                mi_zalloc_aligned(layout.size(), layout.align()).cast()
+                mi_zalloc_aligned(rounded(layout.size()), layout.align()).cast()
             } else {
                 System.alloc_zeroed(layout)
             }
@@ -102,7 +116,7 @@ unsafe impl GlobalAlloc for RoleAllocator {
         // SAFETY: as above.
         unsafe {
             match (self.is_mimalloc(), layout.align()) {
-                (true, ..=NATURAL_ALIGNMENT) => mi_realloc(pointer.cast(), size).cast(),
+                (true, ..=NATURAL_ALIGNMENT) => mi_realloc(pointer.cast(), rounded(size)).cast(),
                 (true, alignment) => mi_realloc_aligned(pointer.cast(), size, alignment).cast(),
                 (false, _) => System.realloc(pointer, layout, size),
             }

@@ -23,6 +23,7 @@ use super::launch::{Report, ServerLaunch, ServerReport};
 use super::plugin_artifacts::PulledArtifacts;
 use super::registry_imports::RegistryImports;
 use super::{member_join, parent_pipe, process_setup};
+use crate::sys;
 
 /// Components that the manager runs, under their names in Kubernetes.
 const MANAGED: [&str; 2] = ["scheduler", "controller-manager"];
@@ -42,6 +43,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     let launch: ServerLaunch = parent_pipe::read().context("cannot read the launch data")?;
     process_setup::raise_open_files()?;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    runtime.on_thread_unpark(sys::keep_blocks).on_thread_park(sys::release_blocks).on_thread_stop(sys::release_blocks);
     let runtime = runtime.enable_all().event_interval(TASKS_PER_POLL).build().context("cannot start tasks")?;
     let outcome = runtime.block_on(async {
         // The member waits for a majority of the others until its parent is gone.
@@ -78,7 +80,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
 async fn release_free_memory() {
     loop {
         tokio::time::sleep(RELEASE_INTERVAL).await;
-        crate::sys::release_free_memory();
+        sys::release_free_memory();
     }
 }
 
