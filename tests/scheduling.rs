@@ -110,3 +110,31 @@ fn a_profile_packs_pods_and_why_knows_its_weights() {
     kubectl.create(&pod("large", "schedulerName: pack").replace("800m", "3"));
     assert!(why("pod/large").starts_with("pod/large has no node: 0 of 2 fit."), "{}", why("pod/large"));
 }
+
+const CLAIM: &str = "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata: {name: disks}\n\
+    provisioner: disks.example.com\nvolumeBindingMode: WaitForFirstConsumer\n---\n\
+    apiVersion: storage.k8s.io/v1\nkind: CSIDriver\nmetadata: {name: disks.example.com}\nspec: {storageCapacity: true}\n---\n\
+    apiVersion: storage.k8s.io/v1\nkind: CSIStorageCapacity\nmetadata: {name: small, namespace: kube-system}\n\
+    storageClassName: disks\nnodeTopology: {}\ncapacity: 512Mi\n---\n\
+    apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\n\
+    spec: {storageClassName: disks, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n";
+
+#[test]
+fn a_pod_says_for_which_generation_it_lacks_storage_and_why_agrees() {
+    let control_plane = ControlPlane::single();
+    let kubectl = control_plane.members[0].kubectl();
+    add_node(&kubectl, "a", "2");
+    kubectl.create(CLAIM);
+    let volumes = "volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]";
+    kubectl.create(&POD.replace("NAME", "database").replace("priorityClassName: CLASS", volumes));
+    let condition =
+        ["get", "pod", "database", "-o", "jsonpath={.status.conditions[*]['observedGeneration', 'message']}"];
+    let expected =
+        |generation: u8| format!("{generation} 0/1 nodes are available: 1 node(s) did not have enough free storage");
+    wait_until(&control_plane, &kubectl, &condition, |text| text.starts_with(&expected(1)));
+    let why = String::from_utf8(control_plane.members[0].bireme(&["why", "pod/database"]).stdout).unwrap();
+    assert!(why.contains("\na      VolumeBinding   did not have enough free storage"), "{why}");
+
+    kubectl.ok(&["set", "image", "pod/database", "c=other"]);
+    wait_until(&control_plane, &kubectl, &condition, |text| text.starts_with(&expected(2)));
+}
