@@ -1,5 +1,6 @@
 //! Objects that the benchmark writes.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use http::Method;
@@ -34,11 +35,12 @@ fn spec() -> Value {
     json!({"containers": [container]})
 }
 
-/// A request that creates a pod.
+/// A request that creates a pod. The clients share the processors with the server, so they format little.
 pub(crate) fn create_pod(name: &str) -> anyhow::Result<Request> {
+    static SPEC: LazyLock<String> = LazyLock::new(|| spec().to_string());
     let metadata = json!({"name": name, "labels": {"app": "single"}});
-    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec()});
-    request(Method::POST, PODS, JSON, pod.to_string())
+    let pod = format!(r#"{{"apiVersion":"v1","kind":"Pod","metadata":{metadata},"spec":{}}}"#, *SPEC);
+    request(Method::POST, PODS, JSON, pod)
 }
 
 /// A request that creates a Deployment, whose template has version 1.

@@ -18,6 +18,8 @@ const NAME: &str = "large";
 const EVENTS: &str = "/api/v1/namespaces/default/events";
 /// Time until the processes are idle and their memory is read.
 const REST: Duration = Duration::from_secs(10);
+/// Times that the Deployment is scaled up and down.
+const ROUNDS: usize = 4;
 /// Longest wait for the status of the Deployment, and the time between two looks at it.
 const STATUS_LIMIT: Duration = Duration::from_secs(300);
 const STATUS_INTERVAL: Duration = Duration::from_millis(10);
@@ -33,15 +35,18 @@ pub(crate) async fn measure(sizes: Sizes, cluster: &Cluster, nodes: &Nodes, tabl
         table.size(&format!("{prefix}- memory {moment}"), cluster.memory()?, "");
         anyhow::Ok(())
     };
-    memory(table, "before").await?;
-    for (from, to) in [(0, sizes.pods), (sizes.pods, 0)] {
-        progress(&format!("{prefix}scaling a Deployment from {from} to {to} pods"));
-        let before = cluster.expense(nodes).await?;
-        let started = Instant::now();
-        let patch = json!({"spec": {"replicas": to}}).to_string();
+    let scale = async |replicas: usize| {
+        progress(&format!("{prefix}scaling a Deployment to {replicas} pods"));
+        let patch = json!({"spec": {"replicas": replicas}}).to_string();
         send(&mut connect().await?, request(Method::PATCH, &format!("{DEPLOYMENTS}/{NAME}"), MERGE_PATCH, patch)?)
             .await?;
-        nodes.wait_for("the pods to start or end", |pods| pods.ready == to && pods.existing == to).await?;
+        nodes.wait_for("the pods to start or end", |pods| pods.ready == replicas && pods.existing == replicas).await
+    };
+    memory(table, "before").await?;
+    for (from, to) in [(0, sizes.pods), (sizes.pods, 0)] {
+        let before = cluster.expense(nodes).await?;
+        let started = Instant::now();
+        scale(to).await?;
         table.times(&format!("{prefix}one Deployment from {from} to {to} pods"), &[started.elapsed()], "");
         let watched = Instant::now();
         wait_for_status(&mut connect().await?, to).await?;
@@ -52,6 +57,13 @@ pub(crate) async fn measure(sizes: Sizes, cluster: &Cluster, nodes: &Nodes, tabl
     if cluster.data.is_some() {
         delete_all(cluster, EVENTS).await?;
         memory(table, "without their events, which would stay for an hour").await?;
+        // Memory that is free for reuse, or bounded, does not add up.
+        for round in 2..=ROUNDS {
+            scale(sizes.pods).await?;
+            scale(0).await?;
+            delete_all(cluster, EVENTS).await?;
+            memory(table, &format!("after {round} such rounds")).await?;
+        }
     }
     send(&mut connect().await?, delete(&format!("{DEPLOYMENTS}/{NAME}"))?).await?;
     Ok(())

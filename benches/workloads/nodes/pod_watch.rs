@@ -147,15 +147,11 @@ impl PodWatch {
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame?.into_data() else { continue };
             text.extend_from_slice(&data);
-            let mut begin = 0;
-            while let Some(length) = text[begin..].iter().position(|byte| *byte == b'\n') {
-                let line = &text[begin..begin + length];
-                let event: WatchEvent =
-                    serde_json::from_slice(line).with_context(|| String::from_utf8_lossy(line).into_owned())?;
-                self.apply(event)?;
-                begin += length + 1;
+            let whole_lines = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+            for line in std::str::from_utf8(&text[..whole_lines])?.lines() {
+                self.apply(serde_json::from_str(line).with_context(|| line.to_owned())?)?;
             }
-            text.drain(..begin);
+            text.drain(..whole_lines);
         }
         Ok(())
     }
