@@ -19,7 +19,7 @@ const EVENTS: &str = "/api/v1/namespaces/default/events";
 /// Time until the processes are idle and their memory is read.
 const REST: Duration = Duration::from_secs(10);
 /// Times that the Deployment is scaled up and down.
-const ROUNDS: usize = 4;
+const ROUNDS: usize = 10;
 /// Longest wait for the status of the Deployment, and the time between two looks at it.
 const STATUS_LIMIT: Duration = Duration::from_secs(300);
 const STATUS_INTERVAL: Duration = Duration::from_millis(10);
