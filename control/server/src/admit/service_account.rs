@@ -125,7 +125,8 @@ fn forbidden(review: &Review<'_>, pod: &Value, why: &str) -> Status {
 fn find_account(review: &Review<'_>, name: &str, result: &mut AdmissionResult) -> Result<Option<Value>, Status> {
     let namespace = review.request.namespace;
     if let Some(record) = review.view.find("", "serviceaccounts", namespace, name) {
-        return record.decode_without(UNREAD).map(Some).map_err(Status::internal);
+        let damaged = |error| Status::internal(format!("cannot read the stored {}: {error}", record.key));
+        return record.decode_without(UNREAD).map(Some).map_err(damaged);
     }
     if name != DEFAULT {
         return Ok(None);
