@@ -137,6 +137,7 @@ fn serve_gateway(cluster: &mut Cluster) {
             definition("gateways", "Gateway", "Namespaced", "v1"),
             definition("httproutes", "HTTPRoute", "Namespaced", "v1"),
             definition("grpcroutes", "GRPCRoute", "Namespaced", "v1"),
+            definition("backendtlspolicies", "BackendTLSPolicy", "Namespaced", "v1"),
             definition("referencegrants", "ReferenceGrant", "Namespaced", "v1beta1"),
         ]
         .concat(),
@@ -188,7 +189,62 @@ spec:
     let greet = || Some(call_method("/hello.Greeter/Hello")).filter(|(code, _)| *code == 200);
     assert_eq!(cluster.wait_until("the GRPCRoute is served", LIMIT, |_| greet()).1, "/hello.Greeter/Hello");
     assert_eq!(call_method("/hello.Greeter/Goodbye").0, 404, "the route names another method");
-    kubectl.ok(&["delete", "gateway", "web"]);
+
+    serve_second_gateway(cluster);
+    kubectl.ok(&["delete", "gateway", "web", "wiki"]);
+}
+
+/// A second Gateway for all hostnames on port 80 gets its own address and routes, and follows a BackendTLSPolicy.
+fn serve_second_gateway(cluster: &mut Cluster) {
+    let kubectl = cluster.kubectl();
+    kubectl.create(
+        "
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: wiki}
+spec:
+  gatewayClassName: bireme
+  listeners: [{name: http, port: 80, protocol: HTTP}]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: wiki}
+spec:
+  parentRefs: [{name: wiki}]
+  rules: [{backendRefs: [{name: linux, port: 80}]}]
+",
+    );
+    kubectl.ok(&["wait", "--for=condition=Programmed", "gateway/wiki", TIMEOUT]);
+    let address = kubectl.ok(&["get", "gateway/wiki", "-o", "jsonpath={.status.addresses[0].value}"]);
+    let wait_for_response = |cluster: &mut Cluster, text: &str| {
+        let get = || support::http::try_get_host(&address, 80, "wiki.test", "/").ok();
+        cluster.wait_until(&format!("{address} answers {text:?}"), LIMIT, |_| get().filter(|it| it.contains(text)));
+    };
+    wait_for_response(cluster, "from linux");
+    let shared = support::http::try_get_host("127.0.0.1", 80, "wiki.test", "/");
+    assert!(!shared.is_ok_and(|response| response.contains("from linux")), "the first Gateway has the route, too");
+
+    // The pod speaks no TLS. The node gets as far as the handshake only if it may read the ConfigMap.
+    kubectl.create(
+        "
+apiVersion: gateway.networking.k8s.io/v1
+kind: BackendTLSPolicy
+metadata: {name: linux}
+spec:
+  targetRefs: [{group: '', kind: Service, name: linux}]
+  validation: {hostname: linux, caCertificateRefs: [{group: '', kind: ConfigMap, name: backend-ca}]}
+",
+    );
+    let ca = kubectl.ok(&["get", "configmap/kube-root-ca.crt", "-o", r"jsonpath={.data.ca\.crt}"]);
+    kubectl.ok(&["create", "configmap", "backend-ca", &format!("--from-literal=ca.crt={ca}")]);
+    wait_for_field(
+        cluster,
+        &kubectl,
+        "backendtlspolicy/linux",
+        ".status.ancestors[0].conditions[*].status",
+        "True True",
+    );
+    wait_for_response(cluster, "passes its BackendTLSPolicy");
 }
 
 /// Waits until a host and path lead to the Linux pod.

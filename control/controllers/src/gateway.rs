@@ -1,266 +1,188 @@
-//! The Gateway API: the built-in GatewayClass, and the status of classes, Gateways and routes that nodes serve.
+//! The Gateway API: the built-in GatewayClass, the Services of Gateways with their own address, and the status of all
+//! objects that the nodes serve.
+//!
+//! The objects depend on each other in many ways, so one decision covers them all. Its cost is linear in their number,
+//! and so is the time for which events are collected before it, which keeps its share of the CPU constant.
 
-use std::collections::BTreeMap;
+mod conditions;
+mod nodes;
+mod class;
+mod service;
+mod listeners;
+mod status;
+mod routes;
+mod policies;
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use api::change::Change;
-use api::custom_definition;
 use api::gateway::{
-    CLASS, CLASSES, CONTROLLER, GATEWAYS, GROUP, GRPC_ROUTES, Listener, Objects, Parent, Problem, ROUTES,
-    backend_references, identity, route_kind, unsupported_values,
+    Allocation, CA_KEY, CLASS, CLASSES, ENABLED_ANNOTATION, GATEWAYS, GROUP, GRPC_ROUTES, Objects, POLICIES,
+    POLICIES_ANNOTATION, ROUTES, Topology, WITH_GRPC_ROUTES, identity, ignored_fields,
 };
-use api::json;
 use api::meta::{Key, Resource, Timestamp};
+use api::record::Record;
 use api::view::{Event, View};
+use api::{custom_definition, ingress as ingresses, json};
 use serde_json::{Value, json};
 
+use self::nodes::ServingNode;
 use crate::decision::{Decision, DecodeError};
 use crate::ingress;
-use crate::objects::{decode, format_seconds, patch};
+use crate::objects::{decode, patch};
+
+/// Time for which events are collected, per object that a decision covers.
+const BATCH_TIME_PER_OBJECT: Duration = Duration::from_micros(500);
+/// Maximum time for which events are collected.
+const BATCH_TIME_MAX: Duration = Duration::from_secs(5);
+/// Maximum number of changes in one decision. Their events lead to the next one.
+const CHANGES_MAX: usize = 1000;
+/// API versions of BackendTLSPolicy that nodes can read, the preferred one first.
+const POLICY_VERSIONS: [&str; 2] = ["v1", "v1alpha3"];
 
 pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
-    let is_own = key.group() == GROUP;
-    let is_definition = key.is_resource(custom_definition::GROUP, custom_definition::PLURAL)
-        && key.name().strip_suffix(GROUP).is_some_and(|plural| plural.ends_with('.'));
-    let is_new = event.before.is_none() || event.after.is_none();
-    let is_target = (key.is_resource("", "secrets") && is_new) || ingress::changes_backend(event);
-    let is_related = is_own || is_definition || is_target || ingress::changes_addresses(event);
-    if is_related && is_installed(view) { all(view) } else { Vec::new() }
+    let has_gateways = || view.summary(&Resource::new(GROUP, GATEWAYS)).count > 0;
+    let mut records = event.before.iter().chain(&event.after);
+    let is_generated = |record: &Arc<Record>| record.controller().is_some_and(|owner| &*owner.kind == "Gateway");
+
+    let is_related = match (key.group(), key.plural()) {
+        (GROUP, _) => true,
+        (custom_definition::GROUP, custom_definition::PLURAL) => key.name().ends_with(GROUP),
+        (ingresses::GROUP, ingresses::PLURAL | ingresses::CLASSES) | ("", "namespaces") => has_gateways(),
+        ("", "secrets" | "configmaps") => has_gateways() && records.any(|record| has_certificate(record)),
+        ("", "services") => has_gateways() && (records.any(is_generated) || ingress::changes_backend(event)),
+        ("discovery.k8s.io", "endpointslices") => records.any(is_generated),
+        ("", "nodes") => {
+            let node = |record: &Option<Arc<Record>>| ServingNode::of(record.as_ref()?);
+            has_gateways() && node(&event.before) != node(&event.after)
+        }
+        _ => false,
+    };
+    if is_related { all(view) } else { Vec::new() }
+}
+
+fn has_certificate(record: &Record) -> bool {
+    let object: Value = record.decode().unwrap_or_default();
+    let has = |key: &str| !object["data"][key].is_null() || !object["binaryData"][key].is_null();
+    has(CA_KEY) || has("tls.crt")
+}
+
+/// Returns the one key of this controller, which is that of the built-in class.
+pub(crate) fn all(view: &View) -> Vec<Key> {
+    Key::new(&Resource::new(GROUP, CLASSES), "", CLASS).into_iter().filter(|_| is_installed(view)).collect()
+}
+
+pub(crate) fn batch_time(view: &View) -> Duration {
+    let resources = [GATEWAYS, ROUTES, GRPC_ROUTES, POLICIES].map(|plural| Resource::new(GROUP, plural));
+    let ingresses = Resource::new(ingresses::GROUP, ingresses::PLURAL);
+    let count: usize = resources.iter().chain([&ingresses]).map(|resource| view.summary(resource).count).sum();
+    BATCH_TIME_PER_OBJECT.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX)).min(BATCH_TIME_MAX)
+}
+
+fn definition<'a>(view: &'a View, plural: &str) -> Option<&'a Arc<Record>> {
+    custom_definition::find(view, &Resource::new(GROUP, plural))
 }
 
 /// Whether the cluster has the kinds of the Gateway API.
-pub(crate) fn is_installed(view: &View) -> bool {
-    [CLASSES, GATEWAYS, ROUTES]
-        .iter()
-        .all(|plural| custom_definition::find(view, &Resource::new(GROUP, plural)).is_some())
+fn is_installed(view: &View) -> bool {
+    [CLASSES, GATEWAYS, ROUTES].iter().all(|plural| definition(view, plural).is_some())
 }
 
-/// Whether it also has GRPCRoutes.
-pub(crate) fn has_grpc_routes(view: &View) -> bool {
-    custom_definition::find(view, &Resource::new(GROUP, GRPC_ROUTES)).is_some()
-}
-
-pub(crate) fn all(view: &View) -> Vec<Key> {
-    let class = Key::new(&Resource::new(GROUP, CLASSES), "", CLASS).ok();
-    let others = [CLASSES, GATEWAYS, ROUTES, GRPC_ROUTES].iter().flat_map(|plural| {
-        view.list(&Resource::new(GROUP, plural), None).map(|record| record.key.clone()).collect::<Vec<_>>()
+/// The annotations of the built-in IngressClass that tell the nodes which kinds to watch; `null` for an absent one.
+pub(crate) fn class_annotations(view: &View) -> [(&'static str, Value); 2] {
+    let enabled = if definition(view, GRPC_ROUTES).is_some() { WITH_GRPC_ROUTES } else { "true" };
+    let policy_version = definition(view, POLICIES).and_then(|definition| {
+        let is_served = |version: &&str| custom_definition::served_versions(definition).any(|it| it == *version);
+        POLICY_VERSIONS.into_iter().find(is_served)
     });
-    let mut keys: Vec<Key> = class.into_iter().filter(|_| is_installed(view)).chain(others).collect();
-    keys.sort();
-    keys.dedup();
-    keys
+
+    let value = |text: Option<&str>| json!(text.filter(|_| is_installed(view)));
+    [(ENABLED_ANNOTATION, value(Some(enabled))), (POLICIES_ANNOTATION, value(policy_version))]
 }
 
-pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
+pub(crate) fn decide(view: &View, _: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
-    let Some(record) = view.get(key) else {
-        if key.is_resource(GROUP, CLASSES) && key.name() == CLASS && is_installed(view) {
-            let object = json!({"metadata": {"name": CLASS}, "spec": {"controllerName": CONTROLLER}});
-            decision.change(Change::Create { resource: Resource::new(GROUP, CLASSES), object });
+    if !is_installed(view) {
+        return Ok(decision);
+    }
+
+    let snapshot = Snapshot::new(view, now)?;
+    class::decide(&snapshot, &mut decision)?;
+    status::decide(&snapshot, &mut decision)?;
+    let backends = routes::decide(&snapshot, &mut decision);
+    policies::decide(&snapshot, &backends, &mut decision);
+
+    for ((namespace, name), cause) in &snapshot.allocation.refused_ingresses {
+        let message = format!("this Ingress is not served: {cause}, which does not allow routes of this namespace");
+        let ingress = view.find(ingresses::GROUP, ingresses::PLURAL, namespace, name);
+        if let Some(ingress) = ingress {
+            decision.change(warning(ingress, "HostnameConflict", message));
         }
-        return Ok(decision);
-    };
-    if record.header.deletion.is_some() {
-        return Ok(decision);
     }
-    let object: Value = decode(record)?;
-    let objects = Objects::of(view);
-    let status = match key.plural() {
-        CLASSES => class_status(&object, now),
-        GATEWAYS => gateway_status(view, &objects, &object, now)?,
-        ROUTES | GRPC_ROUTES => route_status(view, &objects, &object, now),
-        _ => None,
-    };
-    if let Some(status) = status.filter(|status| is_change(&object["status"], status)) {
-        decision.change(patch(record, Some("status"), json!({"status": status})));
-    }
+
+    decision.steps.truncate(CHANGES_MAX);
     Ok(decision)
 }
 
-/// Whether any field of the new status differs from the old one.
-fn is_change(old: &Value, new: &Value) -> bool {
-    new.as_object().into_iter().flatten().any(|(field, value)| old.get(field) != Some(value))
-}
-
-/// A condition's type, and the reason and message why it is not as everybody hopes.
-struct Condition {
-    kind: &'static str,
-    status: bool,
-    reason: &'static str,
-    message: String,
-}
-
-impl Condition {
-    /// True with its usual reason, or false because of a problem.
-    fn good(kind: &'static str, reason: &'static str, problem: Option<&Problem>) -> Self {
-        match problem {
-            None => Self { kind, status: true, reason, message: String::new() },
-            Some((reason, message)) => Self { kind, status: false, reason, message: message.clone() },
-        }
-    }
-}
-
-/// Conditions as JSON. The time of a transition stays while the status does.
-fn conditions(new: Vec<Condition>, old: &Value, generation: &Value, now: Timestamp) -> Value {
-    let all = new.into_iter().map(|condition| {
-        let Condition { kind, status, reason, message } = condition;
-        let status = if status { "True" } else { "False" };
-        let mut before = old.as_array().into_iter().flatten();
-        let before = before.find(|before| before["type"] == kind && before["status"] == status);
-        let time = before.and_then(|before| before["lastTransitionTime"].as_str()).map(str::to_owned);
-        json!({
-            "type": kind,
-            "status": status,
-            "reason": reason,
-            "message": message,
-            "observedGeneration": generation,
-            "lastTransitionTime": time.unwrap_or_else(|| format_seconds(now)),
-        })
-    });
-    all.collect()
-}
-
-fn class_status(class: &Value, now: Timestamp) -> Option<Value> {
-    let accepted = vec![Condition::good("Accepted", "Accepted", None)];
-    let conditions = || conditions(accepted, &class["status"]["conditions"], &class["metadata"]["generation"], now);
-    (json::text(class, "/spec/controllerName") == CONTROLLER).then(|| json!({"conditions": conditions()}))
-}
-
-fn gateway_status(
-    view: &View,
-    objects: &Objects,
-    gateway: &Value,
+/// The input of one decision.
+struct Snapshot<'a> {
+    view: &'a View,
     now: Timestamp,
-) -> Result<Option<Value>, DecodeError> {
-    if !objects.is_served_class(json::text(gateway, "/spec/gatewayClassName")) {
-        return Ok(None);
-    }
-    let all = objects.listeners();
-    let routes = attached_routes(objects, &all);
-    let own = identity(gateway);
-    let generation = &gateway["metadata"]["generation"];
-    let own_listeners = all.iter().enumerate().filter(|(_, listener)| listener.gateway == own);
-    let mut is_valid = true;
-    let listeners: Vec<Value> = own_listeners
-        .map(|(nth, listener)| {
-            let missing = missing_certificate(view, listener);
-            let unresolved = listener.unresolved.as_ref().or(missing.as_ref());
-            let problem = listener.refused.as_ref().or(listener.conflict.as_ref()).or(unresolved);
-            is_valid &= problem.is_none();
-            let invalid = problem.map(|(_, message)| ("Invalid", message.clone()));
-            let new = vec![
-                Condition::good("Accepted", "Accepted", listener.refused.as_ref().or(listener.conflict.as_ref())),
-                Condition::good("Programmed", "Programmed", invalid.as_ref()),
-                Condition::good("ResolvedRefs", "ResolvedRefs", unresolved),
-                match &listener.conflict {
-                    Some((reason, message)) => {
-                        Condition { kind: "Conflicted", status: true, reason, message: message.clone() }
-                    }
-                    None => Condition {
-                        kind: "Conflicted",
-                        status: false,
-                        reason: "NoConflicts",
-                        message: String::new(),
-                    },
-                },
-            ];
-            let mut before = json::items(gateway, "/status/listeners").iter();
-            let before = before.find(|before| before["name"] == listener.name.as_str());
-            let kinds = listener.route_kinds.iter().map(|kind| json!({"group": GROUP, "kind": kind}));
-            json!({
-                "name": listener.name,
-                "supportedKinds": kinds.collect::<Vec<_>>(),
-                "attachedRoutes": routes.get(&nth).copied().unwrap_or_default(),
-                "conditions": conditions(new, before.map_or(&Value::Null, |before| &before["conditions"]), generation, now),
-            })
-        })
-        .collect();
-    let addresses: Vec<Value> =
-        ingress::addresses(view)?.iter().map(|address| json!({"type": "IPAddress", "value": address["ip"]})).collect();
-    let waiting = ("AddressNotAssigned", "no node is serving this Gateway yet".to_owned());
-    let invalid = ("ListenersNotValid", "one or more listeners are invalid; see their conditions".to_owned());
-    let accepted = Condition {
-        // A Gateway is accepted as long as any of its listeners is.
-        status: true,
-        ..Condition::good("Accepted", "Accepted", Some(&invalid).filter(|_| !is_valid))
-    };
-    let programmed = Condition::good("Programmed", "Programmed", Some(&waiting).filter(|_| addresses.is_empty()));
-    let conditions = conditions(vec![accepted, programmed], &gateway["status"]["conditions"], generation, now);
-    Ok(Some(json!({"addresses": addresses, "listeners": listeners, "conditions": conditions})))
+    objects: Objects,
+    topology: Topology,
+    allocation: Allocation,
+    nodes: Vec<ServingNode>,
 }
 
-/// Number of routes at each listener, by its position.
-fn attached_routes(objects: &Objects, listeners: &[Listener]) -> BTreeMap<usize, usize> {
-    let mut counts = BTreeMap::new();
-    for route in &objects.routes {
-        let parents = objects.parents(route, listeners);
-        let attached = parents.iter().filter_map(|parent| parent.attachment.as_ref().ok()).flatten();
-        let mut positions: Vec<usize> = attached.map(|(nth, _)| *nth).collect();
-        positions.sort_unstable();
-        positions.dedup();
-        for nth in positions {
-            *counts.entry(nth).or_default() += 1;
+impl<'a> Snapshot<'a> {
+    fn new(view: &'a View, now: Timestamp) -> Result<Self, DecodeError> {
+        let objects = Objects::of(view);
+        let topology = Topology::new(&objects);
+
+        let records = view.list(&Resource::new(ingresses::GROUP, ingresses::PLURAL), None);
+        let mut served: Vec<Arc<Value>> =
+            records.map(|record| decode(record).map(Arc::new)).collect::<Result<_, _>>()?;
+        served.retain(|ingress| ingresses::is_served(ingress, view));
+        let allocation = Allocation::new(&objects, &topology, &served, &|port| port);
+
+        let nodes = view.list(&Resource::new("", "nodes"), None).filter_map(|node| ServingNode::of(node)).collect();
+        Ok(Self { view, now, objects, topology, allocation, nodes })
+    }
+
+    /// The record of an object of the Gateway API, unless it is being deleted.
+    fn record(&self, plural: &str, object: &Value) -> Option<&'a Arc<Record>> {
+        let (namespace, name) = identity(object);
+        self.view.find(GROUP, plural, &namespace, &name).filter(|record| record.header.deletion.is_none())
+    }
+
+    /// Writes the fields of `status` if any of them differs. Returns the record if so.
+    fn write_status(&self, plural: &str, object: &Value, status: &Value, decision: &mut Decision) -> Option<&Record> {
+        let old = &object["status"];
+        let is_same =
+            |(field, new): (&str, &Value)| old[field] == *new || (old[field].is_null() && json::is_empty(new));
+        if json::entries(status, "").all(is_same) {
+            return None;
         }
+
+        let record = self.record(plural, object)?;
+        decision.change(patch(record, Some("status"), json!({"status": status})));
+        Some(record)
     }
-    counts
 }
 
-/// The first Secret of a listener that has no certificate.
-fn missing_certificate(view: &View, listener: &Listener) -> Option<Problem> {
-    let has_certificate = |(namespace, name): &&(String, String)| {
-        let secret = view.find("", "secrets", namespace, name).and_then(|record| record.decode::<Value>().ok());
-        secret.is_some_and(|secret| ["tls.crt", "tls.key"].iter().all(|key| !json::is_empty(&secret["data"][key])))
-    };
-    let (namespace, name) = listener.certificates.iter().find(|secret| !has_certificate(secret))?;
-    Some((
-        "InvalidCertificateRef",
-        format!("Secret {namespace}/{name} does not contain a certificate and a private key"),
-    ))
+fn warning(record: &Record, reason: &'static str, message: String) -> Change {
+    Change::Event { about: record.key.clone(), uid: record.header.uid.clone(), warning: true, reason, message }
 }
 
-/// The status of a route: our own parents, and those of other controllers as they are.
-fn route_status(view: &View, objects: &Objects, route: &Value, now: Timestamp) -> Option<Value> {
-    let old = json::items(route, "/status/parents");
-    let (own, others): (Vec<&Value>, Vec<&Value>) =
-        old.iter().partition(|parent| parent["controllerName"] == CONTROLLER);
-    let parents = objects.parents(route, &objects.listeners());
-    if own.is_empty() && parents.is_empty() {
-        return None;
+/// Records an event about the fields of a Gateway or route that have no effect. `others` are further ones.
+fn report_ignored(record: &Record, object: &Value, others: &[&str], decision: &mut Decision) {
+    let mut fields = ignored_fields(object);
+    fields.extend(others.iter().map(|field| (*field).to_owned()));
+    if !fields.is_empty() {
+        decision.change(warning(record, "Ignored", format!("these fields have no effect: {}", fields.join(", "))));
     }
-    let unresolved = unresolved_backend(view, objects, route);
-    let unsupported = unsupported_values(route);
-    let unsupported = (!unsupported.is_empty()).then(|| ("UnsupportedValue", unsupported.join("; ")));
-    let generation = &route["metadata"]["generation"];
-    let new = parents.into_iter().map(|Parent { reference, attachment }| {
-        let before = own.iter().find(|before| before["parentRef"] == reference);
-        let new = vec![
-            Condition::good("Accepted", "Accepted", attachment.as_ref().err().or(unsupported.as_ref())),
-            Condition::good("ResolvedRefs", "ResolvedRefs", unresolved.as_ref()),
-        ];
-        let old = before.map_or(&Value::Null, |before| &before["conditions"]);
-        let conditions = conditions(new, old, generation, now);
-        json!({"parentRef": reference, "controllerName": CONTROLLER, "conditions": conditions})
-    });
-    let parents: Vec<Value> = others.into_iter().cloned().chain(new).collect();
-    Some(json!({"parents": parents}))
-}
-
-/// The first backend of a route that is no Service, is missing, may not be used, or cannot be reached at its port.
-fn unresolved_backend(view: &View, objects: &Objects, route: &Value) -> Option<Problem> {
-    let namespace = json::text(route, "/metadata/namespace");
-    let rules = json::items(route, "/spec/rules").iter();
-    let mut backends = rules.flat_map(backend_references);
-    backends.find_map(|backend| {
-        let (namespace, name) = match objects.resolve(backend, (route_kind(route), namespace), ("", "Service")) {
-            Ok(service) => service,
-            Err(problem) => return Some(problem),
-        };
-        let message = match view.find("", "services", &namespace, &name) {
-            Some(record) => ingress::unusable_service(&decode(record).ok()?, &backend["port"])?,
-            None => format!("Service {namespace}/{name} does not exist"),
-        };
-        Some(("BackendNotFound", message))
-    })
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use api::change::Change;
 use api::custom_definition;
-use api::gateway::{ENABLED_ANNOTATION, Problem, WITH_GRPC_ROUTES};
+use api::gateway::Problem;
 use api::ingress::annotations::{Annotations, Unsupported, path_regex};
 use api::ingress::{CLASS, CLASSES, CONTROLLER, GROUP, PLURAL, PORTS_ANNOTATION, is_served, secrets};
 use api::meta::{Key, Resource, Timestamp};
@@ -115,22 +115,20 @@ fn decide_about_class(view: &View, key: &Key, decision: &mut Decision) -> Result
     if key.name() != CLASS {
         return Ok(());
     }
-    let enabled = match (gateway::is_installed(view), gateway::has_grpc_routes(view)) {
-        (true, true) => json!(WITH_GRPC_ROUTES),
-        (true, false) => json!("true"),
-        (false, _) => Value::Null,
-    };
+    let annotations = gateway::class_annotations(view);
     let Some(record) = view.get(key) else {
         let mut object = json!({"metadata": {"name": CLASS}, "spec": {"controller": CONTROLLER}});
-        if !enabled.is_null() {
-            object["metadata"]["annotations"] = json!({ENABLED_ANNOTATION: enabled});
+        for (name, value) in annotations.into_iter().filter(|(_, value)| !value.is_null()) {
+            object["metadata"]["annotations"][name] = value;
         }
         decision.change(Change::Create { resource: Resource::new(GROUP, CLASSES), object });
         return Ok(());
     };
     let class: Value = decode(record)?;
-    if class["metadata"]["annotations"].get(ENABLED_ANNOTATION).unwrap_or(&Value::Null) != &enabled {
-        decision.change(patch(record, None, json!({"metadata": {"annotations": {ENABLED_ANNOTATION: enabled}}})));
+    let changed = annotations.into_iter().filter(|(name, value)| class["metadata"]["annotations"][name] != *value);
+    let changed: Value = changed.collect();
+    if !json::is_empty(&changed) {
+        decision.change(patch(record, None, json!({"metadata": {"annotations": changed}})));
     }
     Ok(())
 }

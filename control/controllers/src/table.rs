@@ -1,6 +1,7 @@
 //! The table of all controllers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::kind::Kind;
 use api::meta::{Key, Resource, Timestamp};
@@ -28,6 +29,8 @@ pub struct Controller {
     pub all: Box<All>,
     /// Decides about one key.
     pub decide: Box<Decide>,
+    /// Returns the time for which events are collected before a decision, if one decision covers many objects.
+    pub batch_time: Option<fn(&View) -> Duration>,
 }
 
 type Due = dyn Fn(&View, &Event) -> Vec<Key> + Send + Sync;
@@ -57,7 +60,7 @@ impl Controller {
         all: impl Fn(&View) -> Vec<Key> + Send + Sync + 'static,
         decide: impl Fn(&View, &Key, Timestamp, &mut Observations) -> Result<Decision, DecodeError> + Send + Sync + 'static,
     ) -> Self {
-        Self { name, due: Box::new(due), all: Box::new(all), decide: Box::new(decide) }
+        Self { name, due: Box::new(due), all: Box::new(all), decide: Box::new(decide), batch_time: None }
     }
 }
 
@@ -170,7 +173,10 @@ fn network_controllers() -> [Controller; 8] {
 fn traffic_controllers() -> [Controller; 3] {
     [
         Controller::new("ingress-controller", ingress::due, ingress::all, ingress::decide),
-        Controller::new("gateway-controller", gateway::due, gateway::all, gateway::decide),
+        Controller {
+            batch_time: Some(gateway::batch_time),
+            ..Controller::new("gateway-controller", gateway::due, gateway::all, gateway::decide)
+        },
         Controller::new(
             "scale-from-zero-controller",
             scale_from_zero::due,

@@ -59,10 +59,16 @@ pub(crate) fn put(view: &mut View, mut object: Value, revision: u64) {
 /// Adds a Plugin, which is a custom resource, and so has no built-in kind.
 pub(crate) fn put_plugin(view: &mut View, name: &str, spec: Value) {
     let object = json!({"apiVersion": "bireme.dev/v1", "kind": "Plugin", "metadata": {"name": name}, "spec": spec});
-    let key = key(api::plugins::GROUP, api::plugins::PLURAL, "", name);
+    put_custom(view, api::plugins::GROUP, api::plugins::PLURAL, &object);
+}
+
+/// Adds an object of any resource, without defaults.
+pub(crate) fn put_custom(view: &mut View, group: &str, plural: &str, object: &Value) {
+    let (namespace, name) = api::gateway::identity(object);
+    let key = key(group, plural, &namespace, &name);
     // No kind has fewer fields of its own.
-    let header = api::header::extract(api_kinds::find_stored("", "configmaps").unwrap(), &object);
-    view.put(Arc::new(Record { key, revision: Revision(1), header, body: Body::encode(&object).unwrap() }));
+    let header = api::header::extract(api_kinds::find_stored("", "configmaps").unwrap(), object);
+    view.put(Arc::new(Record { key, revision: Revision(1), header, body: Body::encode(object).unwrap() }));
 }
 
 pub(crate) fn key(group: &str, plural: &str, namespace: &str, name: &str) -> Key {

@@ -253,7 +253,9 @@ impl Runner {
         for event in events {
             for index in 0..self.controllers.len() {
                 for key in (self.controllers[index].due)(&view, event) {
-                    self.enqueue(WorkItem::Controller(index, key), now);
+                    let batch_end =
+                        self.controllers[index].batch_time.and_then(|time| now.checked_add(time(&view)).ok());
+                    self.enqueue(WorkItem::Controller(index, key), batch_end.unwrap_or(now));
                 }
                 // A deleted object would stay in the queue until its time has come, which can be hours away.
                 let deleted = event.key().filter(|_| event.after.is_none());

@@ -10,8 +10,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::gateway::{DataKind, DataRef, POLICIES_ANNOTATION};
 use api::{ingress as objects, json};
-use ingress::{Activity, CertificateError, HttpPorts, Metrics, Objects, Proxy, Services, Tables, routing_tables};
+use ingress::{
+    Activity, CertificateError, HttpPorts, Metrics, Objects, Proxy, Services, Tables, TrustedCas, routing_tables,
+};
 use kube::Client;
 use seam::Task;
 use serde_json::Value;
@@ -26,6 +29,11 @@ use crate::ingress::watch::ObjectCaches;
 
 /// Changes that come this close together become one routing table.
 const DEBOUNCE: Duration = Duration::from_millis(20);
+/// An update takes time in proportion to the number of objects. So does the wait after it, which limits its share of
+/// the CPU while many objects are created.
+const DEBOUNCE_PER_OBJECT: Duration = Duration::from_micros(250);
+/// Maximum wait after an update.
+const DEBOUNCE_MAX: Duration = Duration::from_secs(2);
 /// Wait before ports that were taken are tried again.
 const RETRY: Duration = Duration::from_secs(5);
 /// Most threads of the proxy.
@@ -53,9 +61,12 @@ pub(crate) fn start(
         caches,
         gateway_tasks: Vec::new(),
         grpc_task: None,
+        policy_task: None,
+        system_cas: None,
         metrics: Metrics::default(),
         activity,
         proxy: None,
+        object_count: 0,
         versions: Vec::new(),
         tables: Tables::default(),
         reported: BTreeSet::new(),
@@ -75,10 +86,16 @@ struct IngressServer {
     /// Watches of the Gateway API, once the cluster has it.
     gateway_tasks: Vec<Task>,
     grpc_task: Option<Task>,
+    /// The watch of BackendTLSPolicies, with their API version.
+    policy_task: Option<(String, Task)>,
+    /// Read when the first policy needs them.
+    system_cas: Option<TrustedCas>,
     metrics: Metrics,
     activity: Activity,
     /// Started for the first Ingress.
     proxy: Option<Proxy>,
+    /// Number of Ingresses, routes and policies.
+    object_count: usize,
     /// Versions of the objects in the current routing tables.
     versions: Vec<String>,
     tables: Tables,
@@ -88,7 +105,8 @@ struct IngressServer {
 
 impl Drop for IngressServer {
     fn drop(&mut self) {
-        self.gateway_tasks.iter().chain(&self.grpc_task).for_each(Task::abort);
+        let policies = self.policy_task.iter().map(|(_, task)| task);
+        self.gateway_tasks.iter().chain(&self.grpc_task).chain(policies).for_each(Task::abort);
     }
 }
 
@@ -98,6 +116,7 @@ impl IngressServer {
         let (mut objects, mut services) = (self.caches.changes(), self.context.services.changes());
         loop {
             let must_retry = self.update().await;
+            let updated = seam.moment();
             let changed = async {
                 tokio::select! {
                     changed = objects.changed() => changed.is_ok(),
@@ -111,13 +130,15 @@ impl IngressServer {
             }
             // A request that waits for a pod waits for every step.
             if !self.activity.has_waiting() {
-                seam.sleep(DEBOUNCE).await;
+                let pause = DEBOUNCE_PER_OBJECT.saturating_mul(u32::try_from(self.object_count).unwrap_or(u32::MAX));
+                let rest = pause.min(DEBOUNCE_MAX).saturating_sub(seam.moment().since(updated));
+                seam.sleep(rest.max(DEBOUNCE)).await;
             }
         }
     }
 
-    /// Brings the proxy up to date. Returns whether that must be tried again.
-    async fn update(&mut self) -> bool {
+    /// Watches those kinds of the Gateway API that the cluster has.
+    fn watch_gateway_api(&mut self) {
         let (has_gateways, has_grpc_routes) = self.caches.gateway_api();
         if has_gateways && self.gateway_tasks.is_empty() {
             self.gateway_tasks = self.caches.start_gateways(&self.context.seam, &self.client);
@@ -125,13 +146,47 @@ impl IngressServer {
         if has_grpc_routes && self.grpc_task.is_none() {
             self.grpc_task = Some(self.caches.start_grpc_routes(&self.context.seam, &self.client));
         }
-        let Some(ingresses) = self.caches.served_ingresses() else { return false };
-        let gateways = self.caches.gateways();
+
+        let version = self.caches.class_annotation(POLICIES_ANNOTATION);
+        if version.as_ref() != self.policy_task.as_ref().map(|(version, _)| version) {
+            self.policy_task.iter().for_each(|(_, task)| task.abort());
+            self.policy_task = version.map(|version| {
+                let task = self.caches.start_policies(&self.context.seam, &self.client, &version);
+                (version, task)
+            });
+        }
+    }
+
+    /// The CAs of the operating system, if a policy trusts them.
+    fn system_cas(&mut self, policies: &[Arc<Value>]) -> TrustedCas {
+        if policies.iter().all(|policy| policy["spec"]["validation"]["wellKnownCACertificates"].is_null()) {
+            return TrustedCas::default();
+        }
+        self.system_cas.get_or_insert_with(|| TrustedCas::new(rustls_native_certs::load_native_certs().certs)).clone()
+    }
+
+    /// Brings the proxy up to date. Returns whether that must be tried again.
+    async fn update(&mut self) -> bool {
+        self.watch_gateway_api();
+        let Some((ingresses, gateways)) = self.caches.served_ingresses().zip(self.caches.gateways()) else {
+            return false;
+        };
+        self.object_count = ingresses.len() + gateways.routes.len() + gateways.policies.len();
         self.secrets.watch(&wanted_secrets(&ingresses, &gateways));
         let Some(services) = self.services(&ingresses, &gateways) else { return false };
-        let (services, secrets, ports) = (Arc::new(services), self.secrets.all(), self.numbers);
-        let objects = Objects { ingresses, services, secrets, gateways, ports };
-        let versions = versions(&objects, &self.secrets);
+
+        // The version is read first, so that a change in between leads to another update.
+        let secrets_version = self.secrets.version();
+        let objects = Objects {
+            ingresses,
+            services: Arc::new(services),
+            secrets: self.secrets.all(DataKind::Secret),
+            config_maps: self.secrets.all(DataKind::ConfigMap),
+            system_cas: self.system_cas(&gateways.policies),
+            gateways,
+            ports: self.numbers,
+        };
+        let versions = versions(&objects, secrets_version);
         if versions != self.versions {
             self.tables = routing_tables(&objects, &self.metrics);
             let known = objects.ingresses.iter().chain(&objects.gateways.routes);
@@ -152,7 +207,7 @@ impl IngressServer {
             }
         }
         match &self.proxy {
-            Some(proxy) => self.ports.update(proxy, self.tables.ports().collect(), &objects.ingresses).await,
+            Some(proxy) => self.ports.update(proxy, &self.tables, &objects).await,
             // An earlier agent may have left some.
             None => !self.ports.publish().await,
         }
@@ -214,21 +269,20 @@ fn name(object: &Value) -> (&str, &str) {
     (json::text(object, "/metadata/namespace"), json::text(object, "/metadata/name"))
 }
 
-/// Secrets that Ingresses and Gateways refer to, by namespace and name.
-fn wanted_secrets(ingresses: &[Arc<Value>], gateways: &api::gateway::Objects) -> BTreeSet<(String, String)> {
+/// The Secrets and ConfigMaps that Ingresses and Gateways refer to.
+fn wanted_secrets(ingresses: &[Arc<Value>], gateways: &api::gateway::Objects) -> BTreeSet<DataRef> {
     let of_ingress = |ingress: &Arc<Value>| {
         let namespace = name(ingress).0.to_owned();
-        objects::secrets(ingress).into_iter().map(move |secret| (namespace.clone(), secret))
+        objects::secrets(ingress).into_iter().map(move |secret| (DataKind::Secret, (namespace.clone(), secret)))
     };
-    let of_gateways = gateways.listeners().into_iter().flat_map(|listener| listener.certificates);
-    ingresses.iter().flat_map(of_ingress).chain(of_gateways).collect()
+    ingresses.iter().flat_map(of_ingress).chain(gateways.referenced_data()).collect()
 }
 
 /// Versions of all objects, which tell whether the routing tables are still right.
-fn versions(objects: &Objects, secrets: &Secrets) -> Vec<String> {
+fn versions(objects: &Objects, secrets_version: u64) -> Vec<String> {
     let gateways = &objects.gateways;
-    let routing = [&objects.ingresses, &gateways.classes, &gateways.gateways, &gateways.routes, &gateways.grants];
-    let routing = routing.into_iter().flatten().map(|object| {
+    let routing = [&objects.ingresses, &gateways.classes, &gateways.gateways, &gateways.routes, &gateways.policies];
+    let routing = routing.into_iter().chain(gateways.grants.values()).flatten().map(|object| {
         let metadata = &object["metadata"];
         // The status changes without an effect on the routes.
         format!("{}{}{}", metadata["uid"], metadata["generation"], metadata["annotations"])
@@ -238,5 +292,5 @@ fn versions(objects: &Objects, secrets: &Secrets) -> Vec<String> {
         [service.metadata.resource_version.clone().unwrap_or_default()].into_iter().chain(slices)
     });
     let namespaces = gateways.namespaces.iter().map(|(name, labels)| format!("{name}{labels}"));
-    routing.chain(services).chain(namespaces).chain([secrets.version().to_string()]).collect()
+    routing.chain(services).chain(namespaces).chain([secrets_version.to_string()]).collect()
 }

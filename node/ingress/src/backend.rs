@@ -12,6 +12,8 @@ use k8s_openapi::api::core::v1::{Service, ServicePort};
 use k8s_openapi::api::discovery::v1::{Endpoint as SliceEndpoint, EndpointSlice};
 use ring::digest;
 
+use crate::backend_tls::BackendTls;
+
 /// Services with their slices, by namespace and name.
 pub type Services = BTreeMap<(String, String), Endpoints>;
 /// A Service with its slices.
@@ -31,8 +33,12 @@ pub enum Port {
 pub struct Backend {
     /// Namespace and name of the Service.
     pub service: (String, String),
+    /// Name of the Service's port.
+    pub port_name: String,
     /// Protocol of the endpoints.
     pub protocol: BackendProtocol,
+    /// The verification of the endpoints' certificates, if a policy asks for it.
+    pub tls: Option<Arc<BackendTls>>,
     /// Whether a request starts pods if there are none.
     pub is_on_demand: bool,
     /// The endpoints.
@@ -76,7 +82,8 @@ impl Backend {
         let unready = spec.publish_not_ready_addresses == Some(true);
         let endpoints = endpoints(slices, port, unready).into_iter().map(Endpoint::new).collect();
         let is_on_demand = is_on_demand(service.metadata.labels.as_ref());
-        Some(Self { service: key, protocol: protocol(port.app_protocol.as_deref()), is_on_demand, endpoints })
+        let (port_name, protocol) = (port.name.clone().unwrap_or_default(), protocol(port.app_protocol.as_deref()));
+        Some(Self { service: key, port_name, protocol, tls: None, is_on_demand, endpoints })
     }
 
     /// An endpoint for a request: of two random ones, that with fewer requests. `tried` are those that have failed.

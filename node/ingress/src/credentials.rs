@@ -1,13 +1,17 @@
-//! Secrets as Ingresses use them: certificates with their keys, and passwords.
+//! The contents of Secrets and ConfigMaps: certificates with their keys, CAs, and passwords.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api::gateway::{CA_KEY, DataKind, DataRef, NamespacedName, Problem, without_bom};
+use ring::digest;
+use rustls::RootCertStore;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
+use crate::from_ingress::Objects;
 use crate::passwords::Passwords;
 
 /// Keys of a Secret with a certificate.
@@ -28,11 +32,13 @@ pub enum CertificateError {
     Mismatch,
 }
 
-/// The content of a Secret.
+/// The content of a Secret or ConfigMap.
 #[derive(Clone, Debug)]
 pub struct Credentials {
     /// The certificate.
     pub certificate: Result<Arc<CertifiedKey>, CertificateError>,
+    /// CA certificates.
+    pub ca_certificates: Arc<[CertificateDer<'static>]>,
     /// Passwords in an htpasswd file.
     pub password_file: Arc<Passwords>,
     /// Passwords by name.
@@ -45,15 +51,76 @@ impl Credentials {
     pub fn of_secret(data: &BTreeMap<String, Vec<u8>>) -> Self {
         Self {
             certificate: certificate(data),
+            ca_certificates: ca_certificates(data),
             password_file: Arc::new(Passwords::of_secret(data, false)),
             password_map: Arc::new(Passwords::of_secret(data, true)),
         }
     }
 }
 
+/// A SHA-256 hash that identifies TLS settings.
+pub(crate) type Fingerprint = [u8; 32];
+
+pub(crate) fn fingerprint<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Fingerprint {
+    let mut hash = digest::Context::new(&digest::SHA256);
+    for part in parts {
+        hash.update(&part.len().to_be_bytes());
+        hash.update(part);
+    }
+    let mut fingerprint = Fingerprint::default();
+    fingerprint.copy_from_slice(hash.finish().as_ref());
+    fingerprint
+}
+
+/// A set of trusted CAs.
+#[derive(Clone, Debug)]
+pub struct TrustedCas {
+    pub(crate) certificates: Arc<[CertificateDer<'static>]>,
+    pub(crate) roots: Arc<RootCertStore>,
+    pub(crate) fingerprint: Fingerprint,
+}
+
+impl TrustedCas {
+    /// Trusts those of the certificates that can be parsed.
+    #[must_use]
+    pub fn new(certificates: Vec<CertificateDer<'static>>) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        let fingerprint = fingerprint(certificates.iter().map(AsRef::as_ref));
+        Self { certificates: certificates.into(), roots: Arc::new(roots), fingerprint }
+    }
+}
+
+impl Default for TrustedCas {
+    fn default() -> Self {
+        Self::new(Vec::new())
+    }
+}
+
+impl Objects {
+    /// The certificate of a Secret, if it is usable.
+    pub(crate) fn certificate(&self, secret: &NamespacedName) -> Option<&Arc<CertifiedKey>> {
+        self.secrets.get(secret)?.certificate.as_ref().ok()
+    }
+
+    /// The CAs of the references that can be resolved.
+    pub(crate) fn trusted_cas(&self, references: &[Result<DataRef, Problem>]) -> TrustedCas {
+        let objects = references.iter().flatten().filter_map(|(kind, name)| match kind {
+            DataKind::ConfigMap => self.config_maps.get(name),
+            DataKind::Secret => self.secrets.get(name),
+        });
+        TrustedCas::new(objects.flat_map(|object| object.ca_certificates.iter().cloned()).collect())
+    }
+}
+
+fn ca_certificates(data: &BTreeMap<String, Vec<u8>>) -> Arc<[CertificateDer<'static>]> {
+    let text = data.get(CA_KEY).map_or(&[][..], |text| without_bom(text));
+    CertificateDer::pem_slice_iter(text).map_while(Result::ok).collect()
+}
+
 fn certificate(data: &BTreeMap<String, Vec<u8>>) -> Result<Arc<CertifiedKey>, CertificateError> {
     let text = |name| data.get(name).filter(|text| !text.is_empty()).ok_or(CertificateError::Missing(name));
-    let (chain, key) = (text(CERTIFICATE)?, text(PRIVATE_KEY)?);
+    let (chain, key) = (without_bom(text(CERTIFICATE)?), without_bom(text(PRIVATE_KEY)?));
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain).collect();
     let chain = chain.map_err(|cause| CertificateError::Invalid(CERTIFICATE, cause.to_string()))?;
     let key = PrivateKeyDer::from_pem_slice(key);

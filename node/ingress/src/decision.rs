@@ -14,6 +14,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use api::ingress::annotations::Cors;
 
 use crate::headers::Client;
+use crate::listener::NoRoute;
 use crate::route::{PathMatch, Route, normal_path};
 use crate::rule::{PathChange, Redirection, Rule};
 use crate::table::Tables;
@@ -55,6 +56,20 @@ impl OwnResponse {
         answer
     }
 
+    fn without_route(reason: NoRoute, host: &str) -> Self {
+        match reason {
+            NoRoute::NotFound => {
+                Self::new(StatusCode::NOT_FOUND, format!("no Ingress has a rule for the host {host:?} and this path\n"))
+            }
+            NoRoute::Misdirected => {
+                let text = format!("this connection is not valid for the host {host:?}; open a new one for it\n");
+                let mut answer = Self::new(StatusCode::MISDIRECTED_REQUEST, text);
+                answer.headers.insert(http::header::CONNECTION, HeaderValue::from_static("close"));
+                answer
+            }
+        }
+    }
+
     /// The answer to a request without valid credentials.
     pub(crate) fn unauthorized(rule: &Arc<Rule>, challenge: &HeaderValue) -> Self {
         let mut answer = Self::new(StatusCode::UNAUTHORIZED, "a user name and password are required\n");
@@ -66,9 +81,9 @@ impl OwnResponse {
 
 /// Decides about a request. `https_port` is where the node accepts TLS.
 pub(crate) fn decide(tables: &Tables, request: &Parts, host: &str, client: &Client, https_port: u16) -> Decision {
-    let Some(route) = tables.route(client.port, host, request) else {
-        let text = format!("no Ingress has a rule for the host {host:?} and this path\n");
-        return Decision::Answer(OwnResponse::new(StatusCode::NOT_FOUND, text));
+    let route = match tables.route(client, host, request) {
+        Ok(route) => route,
+        Err(reason) => return Decision::Answer(OwnResponse::without_route(reason, host)),
     };
 
     let rule = &route.rule;

@@ -102,13 +102,18 @@ impl Forwarding<'_> {
                     _ if bound.is_some() && !may_change => {
                         "the endpoint of this session accepts no connections\n".to_owned()
                     }
+                    _ if backend.tls.is_some() => {
+                        format!(
+                            "no endpoint of the Service {namespace}/{name} passes its BackendTLSPolicy or accepts connections\n"
+                        )
+                    }
                     _ => format!("no endpoint of the Service {namespace}/{name} accepts connections\n"),
                 };
                 active.status = StatusCode::SERVICE_UNAVAILABLE;
                 return Err((active.status, text));
             };
             active.assign(backend, endpoint);
-            match self.attempt(endpoint.address, backend.protocol, request).await {
+            match self.attempt(endpoint.address, backend, request).await {
                 Ok(reply) => {
                     let mut response = respond(reply, active, client_upgrade);
                     let headers = response.headers_mut();
@@ -178,10 +183,10 @@ impl Forwarding<'_> {
     pub(crate) async fn attempt(
         &self,
         address: SocketAddr,
-        protocol: BackendProtocol,
+        backend: &Backend,
         mut request: Request<RequestBody>,
     ) -> Result<Reply, Failure> {
-        if let Some(lease) = self.upstreams.reuse((address, protocol)) {
+        if let Some(lease) = self.upstreams.reuse(address, backend) {
             let copy = repeatable_copy(&request);
             match self.send(lease, request).await {
                 Ok(reply) => return Ok(reply),
@@ -193,16 +198,16 @@ impl Forwarding<'_> {
             }
         }
         // Boxed, because the future of every request would have the kilobytes of a handshake.
-        match Box::pin(self.connect(address, protocol, server_name(&request))).await {
+        match Box::pin(self.connect(address, backend, server_name(&request))).await {
             Some(lease) => self.send(lease, request).await,
             None if self.deadline.has_passed() => Err(Failure::timed_out()),
             None => Err(Failure::NotSent(Box::new(request))),
         }
     }
 
-    async fn connect(&self, address: SocketAddr, protocol: BackendProtocol, host: String) -> Option<Lease> {
+    async fn connect(&self, address: SocketAddr, backend: &Backend, host: String) -> Option<Lease> {
         let end = self.deadline.end_of(Instant::now(), self.rule.timeouts.connect);
-        let connecting = self.upstreams.connect((address, protocol), &host);
+        let connecting = self.upstreams.connect(address, backend, &host);
         let connected = tokio::time::timeout_at(end.into(), connecting).await.ok()?;
         connected.inspect_err(|error| tracing::debug!(%error, %address, "cannot connect to an endpoint")).ok()
     }

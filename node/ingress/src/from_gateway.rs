@@ -1,251 +1,113 @@
-//! The routing tables of HTTPRoutes and GRPCRoutes (Gateway API).
+//! The routing tables of Gateways.
 
+mod backends;
+mod routes;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use api::gateway::{GRPC_ROUTE, Listener, identity, route_kind, unsupported_backend_filter, unsupported_filter};
-use api::ingress::annotations::BackendProtocol;
-use api::json;
-use http::{HeaderName, HeaderValue, Method, StatusCode, header};
-use regex::Regex;
-use serde_json::Value;
+use api::gateway::{Allocation, Gateway, Listener, ListenerId, Placement, Topology};
 
-use crate::backend::{Backend, Port};
-use crate::deadline::NO_LIMIT;
-use crate::from_ingress::{Backends, Objects};
+use self::backends::GatewayBackends;
+use self::routes::RouteRules;
+use crate::from_ingress::Objects;
+use crate::frontend_tls::{ClientCertificateCheck, ListenerCertificates, server_config};
+use crate::listener::{ListenerTable, VirtualHost};
 use crate::metrics::Metrics;
-use crate::route::{Condition, Order, PathMatch, Route, TextMatch};
-use crate::rule::{BackendRef, HeaderChanges, Mirror, PathChange, Redirection, Rule};
+use crate::route::Route;
 use crate::table::{Host, Tables};
 
-/// Adds the routes and certificates of Gateways to the tables.
-pub(crate) fn add(tables: &mut Tables, objects: &Objects, metrics: &Metrics, backends: &mut Backends) {
-    let listeners = objects.gateways.listeners();
-    for listener in listeners.iter().filter(|listener| listener.is_served()) {
-        // The port is open even without routes.
-        tables.port(objects.ports.actual(listener.port), listener.is_https);
-        let certificate = listener.certificates.iter().find_map(|secret| objects.secrets.get(secret));
-        if let Some(Ok(certificate)) = certificate.map(|secret| &secret.certificate) {
-            let place = tables.certificates.value(&Host::of_gateway(&listener.host));
-            place.get_or_insert_with(|| Arc::clone(certificate));
+/// Adds the listeners of Gateways to the tables, with their routes and certificates.
+pub(crate) fn add(
+    tables: &mut Tables,
+    objects: &Objects,
+    topology: &Topology,
+    allocation: &Allocation,
+    metrics: &Metrics,
+) {
+    let mut listeners = served_listeners(objects, topology);
+    add_routes(&mut listeners, objects, topology, metrics);
+    let listeners: BTreeMap<ListenerId, Arc<ListenerTable>> =
+        listeners.into_iter().map(|(id, listener)| (id, Arc::new(listener))).collect();
+
+    for (number, allocated) in &allocation.ports {
+        let port = tables.port_table(*number, allocated.is_https);
+        port.service_port = allocated.service_port;
+        for (name, owner) in &allocated.hosts {
+            let listener = owner.listener.map(|id| listeners.get(&id).cloned().unwrap_or_default());
+            let host = if listener.is_some() { Host::of_gateway(name) } else { Host::of_ingress(name) };
+            let ingress_namespaces = owner.ingress_namespaces.clone();
+            *port.hosts.value(&host) = Some(VirtualHost { listener, ingress_namespaces, is_fallback: name.is_empty() });
         }
     }
-    for route in &objects.gateways.routes {
-        for parent in objects.gateways.parents(route, &listeners) {
-            for (nth, hosts) in parent.attachment.unwrap_or_default() {
-                if let Some(listener) = listeners.get(nth).filter(|listener| listener.is_served()) {
-                    RouteRules { route, objects, metrics, backends }.add_to(tables, listener, &hosts);
-                }
+
+    for (gateway, placement) in
+        allocation.placements.iter().filter_map(|(nth, it)| Some((topology.gateways.get(*nth)?, it)))
+    {
+        match placement {
+            Placement::Shared => {
+                let ports = gateway.bound_listeners().map(|(_, listener)| listener.port);
+                tables.listener_ports.extend(ports.map(|port| (port, objects.ports.actual(port))));
             }
-        }
-    }
-}
-
-/// A route of the API while its part of the tables is made.
-struct RouteRules<'a> {
-    route: &'a Value,
-    objects: &'a Objects,
-    metrics: &'a Metrics,
-    backends: &'a mut Backends,
-}
-
-impl RouteRules<'_> {
-    fn add_to(mut self, tables: &mut Tables, listener: &Listener, hosts: &[String]) {
-        let everything = [Value::Null];
-        let (namespace, name) = identity(self.route);
-        let created = json::text(self.route, "/metadata/creationTimestamp");
-        let table = tables.port(self.objects.ports.actual(listener.port), listener.is_https);
-        let mut position = 0;
-        for rule in json::items(self.route, "/spec/rules") {
-            let matches = match json::items(rule, "/matches") {
-                [] => &everything[..],
-                matches => matches,
-            };
-            for one in matches {
-                position += 1;
-                let path = if self.is_grpc() { grpc_path(&one["method"]) } else { path_match(one) };
-                let Some((path, conditions)) = path.zip(conditions(one)) else { continue };
-                let made = Arc::new(self.rule(rule, &path));
-                let order: Order = (created.to_owned(), format!("{namespace}/{name}"), position);
-                for host in hosts {
-                    let (path, conditions) = (path.clone(), conditions.clone().into());
-                    let route = Route { path, conditions, rule: Arc::clone(&made), order: order.clone() };
-                    table.routes.value(&Host::of_gateway(host)).push(route);
-                }
+            Placement::Dedicated { ports, .. } => {
+                tables.listener_ports.extend(ports.values().map(|port| (*port, *port)))
             }
+            Placement::Conflicted(_) => {}
         }
-    }
-
-    fn is_grpc(&self) -> bool {
-        route_kind(self.route) == GRPC_ROUTE
-    }
-
-    fn rule(&mut self, rule: &Value, path: &PathMatch) -> Rule {
-        let (namespace, name) = identity(self.route);
-        let mut made = Rule { metrics: self.metrics.of(&namespace, &name), ..Rule::default() };
-        for filter in json::items(rule, "/filters") {
-            match json::text(filter, "/type") {
-                "RequestHeaderModifier" => extend(&mut made.request_headers, &filter["requestHeaderModifier"]),
-                "ResponseHeaderModifier" => extend(&mut made.response_headers, &filter["responseHeaderModifier"]),
-                "RequestRedirect" => made.redirect = Some(redirection(&filter["requestRedirect"], path)),
-                "URLRewrite" => {
-                    let rewrite = &filter["urlRewrite"];
-                    made.path = path_change(&rewrite["path"], path);
-                    let host = HeaderValue::from_str(json::text(rewrite, "/hostname")).ok();
-                    let host = host.filter(|host| !host.is_empty()).map(|host| (header::HOST, host));
-                    made.request_headers.set.extend(host);
-                }
-                "RequestMirror" => made.mirrors.extend(self.mirror(&filter["requestMirror"])),
-                _ => {}
-            }
-        }
-        let [request, backend] = ["request", "backendRequest"].map(|field| timeout(&rule["timeouts"][field]));
-        (made.request_timeout, made.backend_timeout) = (request, backend);
-        // The default limits of silence would cut short what the route allows.
-        if request.or(backend).is_some() {
-            (made.timeouts.read, made.timeouts.send) = (NO_LIMIT, NO_LIMIT);
-        }
-        // A filter that is not supported must not be skipped, so its requests get an error.
-        if unsupported_filter(self.route, rule).is_none() {
-            made.backends = json::items(rule, "/backendRefs").iter().map(|backend| self.backend(backend)).collect();
-        }
-        made
-    }
-
-    fn backend(&mut self, reference: &Value) -> BackendRef {
-        let weight = reference["weight"].as_u64().map_or(1, |weight| u32::try_from(weight).unwrap_or(u32::MAX));
-        let backend = self.service(reference).filter(|_| unsupported_backend_filter(reference).is_none());
-        let mut made = BackendRef { weight, backend, ..BackendRef::default() };
-        for filter in json::items(reference, "/filters") {
-            extend(&mut made.request_headers, &filter["requestHeaderModifier"]);
-            extend(&mut made.response_headers, &filter["responseHeaderModifier"]);
-        }
-        made
-    }
-
-    /// The port of a Service that a reference means, if it exists and may be used.
-    fn service(&mut self, reference: &Value) -> Option<Arc<Backend>> {
-        let from = (route_kind(self.route), json::text(self.route, "/metadata/namespace"));
-        let (namespace, name) = self.objects.gateways.resolve(reference, from, ("", "Service")).ok()?;
-        let port = Port::Number(i32::try_from(json::integer(reference, "/port")).unwrap_or_default());
-        let is_grpc = self.is_grpc();
-        let mut of_protocol =
-            |protocol| self.backends.get(&self.objects.services, (&namespace, &name), port.clone(), protocol);
-        let backend = of_protocol(None)?;
-        // gRPC needs HTTP/2, whether the port says so or not.
-        match backend.protocol {
-            BackendProtocol::Http if is_grpc => of_protocol(Some(BackendProtocol::H2c)),
-            BackendProtocol::Https if is_grpc => of_protocol(Some(BackendProtocol::H2)),
-            _ => Some(backend),
-        }
-    }
-
-    /// A backend that gets copies of the requests, or of a part of them.
-    fn mirror(&mut self, mirror: &Value) -> Option<Mirror> {
-        let number = |value: &Value| value.as_u64().and_then(|number| u32::try_from(number).ok());
-        let (part, whole) = match (number(&mirror["percent"]), number(&mirror["fraction"]["numerator"])) {
-            (Some(percent), _) => (percent, 100),
-            (None, Some(part)) => (part, number(&mirror["fraction"]["denominator"]).unwrap_or(100)),
-            (None, None) => (1, 1),
-        };
-        Some(Mirror { backend: self.service(&mirror["backendRef"])?, part, whole: whole.max(1) })
     }
 }
 
-/// The condition on the path by which gRPC names a method: `/SERVICE/METHOD`. `None` if it is an invalid expression.
-fn grpc_path(method: &Value) -> Option<PathMatch> {
-    let (service, name) = (json::text(method, "/service"), json::text(method, "/method"));
-    let is_regex = json::text(method, "/type") == "RegularExpression";
-    Some(match (service, name) {
-        ("", "") => PathMatch::prefix("/"),
-        (service, "") if !is_regex => PathMatch::prefix(&format!("/{service}")),
-        (service, name) if !is_regex && !service.is_empty() => PathMatch::Exact(format!("/{service}/{name}").into()),
-        (service, name) => {
-            let part = |text: &str| match (text, is_regex) {
-                ("", _) => "[^/]+".to_owned(),
-                (text, true) => format!("(?:{text})"),
-                (text, false) => regex::escape(text),
-            };
-            PathMatch::Regex(Regex::new(&format!("^/{}/{}$", part(service), part(name))).ok()?)
-        }
-    })
-}
-
-/// The condition on the path; `None` if it is an invalid expression.
-fn path_match(one: &Value) -> Option<PathMatch> {
-    let path = one["path"]["value"].as_str().unwrap_or("/");
-    Some(match json::text(one, "/path/type") {
-        "Exact" => PathMatch::Exact(path.into()),
-        "RegularExpression" => PathMatch::Regex(Regex::new(&format!("^(?:{path})")).ok()?),
-        _ => PathMatch::prefix(path),
-    })
-}
-
-/// The other conditions; `None` if one of them is invalid.
-fn conditions(one: &Value) -> Option<Vec<Condition>> {
-    let text = |condition: &Value| {
-        let value = json::text(condition, "/value");
-        Some(match json::text(condition, "/type") {
-            "RegularExpression" => TextMatch::Regex(Regex::new(&format!("^(?:{value})$")).ok()?),
-            _ => TextMatch::Exact(value.into()),
-        })
-    };
-    // That of a GRPCRoute is an object, and part of the path.
-    let method = one["method"].as_str().map(|method| Method::try_from(method).ok().map(Condition::Method));
-    let headers = json::items(one, "/headers").iter().map(|condition| {
-        let name = HeaderName::try_from(json::text(condition, "/name")).ok()?;
-        Some(Condition::Header(name, text(condition)?))
+/// The listeners that can serve requests, still without routes.
+fn served_listeners(objects: &Objects, topology: &Topology) -> BTreeMap<ListenerId, ListenerTable> {
+    let gateways = topology.gateways.iter().enumerate();
+    let listeners = gateways.flat_map(|(nth, gateway)| {
+        let accepted = gateway.bound_listeners().filter(|(_, listener)| listener.refused.is_none());
+        accepted.filter_map(move |(index, it)| Some(((nth, index), listener_table(objects, gateway, it)?)))
     });
-    let query = json::items(one, "/queryParams")
-        .iter()
-        .map(|condition| Some(Condition::Query(json::text(condition, "/name").into(), text(condition)?)));
-    method.into_iter().chain(headers).chain(query).collect()
+    listeners.collect()
 }
 
-fn extend(changes: &mut HeaderChanges, modifier: &Value) {
-    let pairs = |field: &str| {
-        let all = modifier[field].as_array().into_iter().flatten();
-        let parse = |pair: &Value| {
-            let name = HeaderName::try_from(json::text(pair, "/name")).ok()?;
-            Some((name, HeaderValue::from_str(json::text(pair, "/value")).ok()?))
-        };
-        all.filter_map(parse).collect::<Vec<_>>()
-    };
-    changes.set.extend(pairs("set"));
-    changes.add.extend(pairs("add"));
-    let removed = modifier["remove"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    changes.remove.extend(removed.filter_map(|name| HeaderName::try_from(name).ok()));
-}
-
-fn redirection(redirect: &Value, path: &PathMatch) -> Redirection {
-    let text = |field: &str| redirect[field].as_str().map(str::to_owned);
-    let status = redirect["statusCode"].as_u64().and_then(|status| u16::try_from(status).ok()).unwrap_or(302);
-    Redirection {
-        location: None,
-        scheme: text("scheme"),
-        host: text("hostname"),
-        port: redirect["port"].as_u64().and_then(|port| u16::try_from(port).ok()),
-        path: path_change(&redirect["path"], path),
-        status: StatusCode::from_u16(status).unwrap_or(StatusCode::FOUND),
+/// Returns `None` if a certificate of the listener is unusable, or if it has no CA to check those of clients.
+fn listener_table(objects: &Objects, gateway: &Gateway, listener: &Listener) -> Option<ListenerTable> {
+    let mut table = ListenerTable { addresses: gateway.addresses.clone(), ..ListenerTable::default() };
+    if !listener.is_https {
+        return Some(table);
     }
+
+    if let Some(validation) = &listener.client_validation {
+        let check = ClientCertificateCheck::new(objects.trusted_cas(&validation.ca_certificates))?;
+        table.client_check = (!validation.is_optional).then_some(check);
+    }
+
+    let certificates = listener.certificates.iter().map(|secret| objects.certificate(secret.as_ref().ok()?).cloned());
+    let certificates = ListenerCertificates(certificates.collect::<Option<_>>()?);
+    table.tls = Some(Arc::new(server_config(Arc::new(certificates), table.client_check.as_ref()).ok()?));
+    Some(table)
 }
 
-fn path_change(change: &Value, path: &PathMatch) -> Option<PathChange> {
-    match json::text(change, "/type") {
-        "ReplaceFullPath" => Some(PathChange::Full(json::text(change, "/replaceFullPath").to_owned())),
-        "ReplacePrefixMatch" => {
-            let PathMatch::Prefix(from) = path else { return None };
-            let to = json::text(change, "/replacePrefixMatch").to_owned();
-            Some(PathChange::Prefix { from: from.to_string(), to })
+fn add_routes(
+    listeners: &mut BTreeMap<ListenerId, ListenerTable>,
+    objects: &Objects,
+    topology: &Topology,
+    metrics: &Metrics,
+) {
+    let mut backends = GatewayBackends::new(objects);
+    for route in &topology.routes {
+        // The listeners of one Gateway share the rules.
+        let mut by_gateway: BTreeMap<usize, Vec<Route>> = BTreeMap::new();
+        for (id, hosts) in route.attachments() {
+            let Some((table, gateway)) = listeners.get_mut(&id).zip(topology.gateways.get(id.0)) else { continue };
+            let rules = RouteRules { route: &route.object, gateway, metrics, backends: &mut backends };
+            let routes = by_gateway.entry(id.0).or_insert_with(|| rules.into_routes());
+            for host in hosts {
+                table.routes.value(&Host::of_gateway(host)).extend_from_slice(routes);
+            }
         }
-        _ => None,
     }
-}
 
-/// A limit of time, if the route sets one. Zero turns it off.
-fn timeout(text: &Value) -> Option<Duration> {
-    let duration = Duration::try_from(api::duration::parse(text.as_str()?).ok()?).ok()?;
-    Some(if duration.is_zero() { NO_LIMIT } else { duration })
+    for routes in listeners.values_mut().flat_map(|table| table.routes.values_mut()) {
+        routes.sort_by_cached_key(Route::precedence);
+    }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use rustls::sign::CertifiedKey;
 use serde_json::Value;
 
 use crate::backend::{Backend, Port, Services};
-use crate::credentials::Credentials;
+use crate::credentials::{Credentials, TrustedCas};
 use crate::metrics::Metrics;
 use crate::route::{Order, PathMatch, Route};
 use crate::rule::{Access, BackendRef, HeaderChanges, PathChange, Redirection, Rule};
@@ -25,6 +25,10 @@ pub struct Objects {
     pub services: Arc<Services>,
     /// Secrets by namespace and name.
     pub secrets: BTreeMap<(String, String), Credentials>,
+    /// ConfigMaps with CA certificates, by namespace and name.
+    pub config_maps: BTreeMap<(String, String), Credentials>,
+    /// The CAs of the node's operating system, if a policy needs them.
+    pub system_cas: TrustedCas,
     /// Objects of the Gateway API.
     pub gateways: gateway::Objects,
     /// The ports of the node.

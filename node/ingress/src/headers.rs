@@ -2,10 +2,13 @@
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use http::header::{CONNECTION, COOKIE, HOST, TE, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Version};
+
+use crate::listener::Socket;
 
 /// Options of `Connection` that remove no header: they name none, one that is handled anyway, or one that a message needs.
 const HARMLESS_OPTIONS: [&str; 5] = ["keep-alive", "close", "te", "content-length", "host"];
@@ -21,18 +24,25 @@ const FORWARDED_SCHEME: HeaderName = HeaderName::from_static("x-forwarded-scheme
 pub(crate) struct Client {
     pub address: SocketAddr,
     pub is_https: bool,
-    /// Port at which the node accepted the connection.
+    /// The port to which the client connected.
     pub port: u16,
+    pub socket: Arc<Socket>,
     address_value: HeaderValue,
     port_value: HeaderValue,
 }
 
 impl Client {
+    /// A client that has connected directly to a port of the node.
+    #[cfg(test)]
     pub(crate) fn new(address: SocketAddr, is_https: bool, port: u16) -> Self {
+        Self::at(Socket { port, ..Socket::default() }, address, is_https, port)
+    }
+
+    pub(crate) fn at(socket: Socket, address: SocketAddr, is_https: bool, port: u16) -> Self {
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         let address_value = HeaderValue::try_from(address.ip().to_string());
         let address_value = address_value.unwrap_or(HeaderValue::from_static("unknown"));
-        Self { address, is_https, port, address_value, port_value: port.into() }
+        Self { address, is_https, port, socket: Arc::new(socket), address_value, port_value: port.into() }
     }
 }
 

@@ -10,10 +10,13 @@
 mod metrics;
 mod passwords;
 mod credentials;
+mod frontend_tls;
+mod backend_tls;
 
 mod route;
 mod rule;
 mod backend;
+mod listener;
 mod table;
 mod from_ingress;
 mod from_gateway;
@@ -31,9 +34,11 @@ mod server;
 mod proxy;
 mod port_owner;
 
+use api::gateway::{Allocation, Topology, identity};
+
 pub use activity::{Activity, Waiting};
 pub use backend::{Endpoints, Services};
-pub use credentials::{CertificateError, Credentials};
+pub use credentials::{CertificateError, Credentials, TrustedCas};
 pub use from_ingress::{HttpPorts, Objects};
 pub use metrics::Metrics;
 pub use port_owner::{has_listener, port_owner};
@@ -43,9 +48,14 @@ pub use table::Tables;
 /// Makes the routing tables.
 #[must_use]
 pub fn routing_tables(objects: &Objects, metrics: &Metrics) -> Tables {
+    let topology = Topology::new(&objects.gateways);
+    let allocation =
+        Allocation::new(&objects.gateways, &topology, &objects.ingresses, &|port| objects.ports.actual(port));
+    let mut served = objects.clone();
+    served.ingresses.retain(|ingress| !allocation.refused_ingresses.contains_key(&identity(ingress)));
+
     let mut tables = Tables::default();
-    let mut backends = from_ingress::Backends::default();
-    from_ingress::add(&mut tables, objects, metrics, &mut backends);
-    from_gateway::add(&mut tables, objects, metrics, &mut backends);
+    from_ingress::add(&mut tables, &served, metrics, &mut from_ingress::Backends::default());
+    from_gateway::add(&mut tables, objects, &topology, &allocation, metrics);
     tables.sorted()
 }

@@ -87,11 +87,11 @@ pub(crate) fn send(
         return tracing::debug!("too many copies of requests are on their way; one is left out");
     };
     let (rule, upstreams, client) = (Arc::clone(rule), Arc::clone(upstreams), client.clone());
-    let (address, protocol) = (endpoint.address, mirror.backend.protocol);
+    let (address, backend) = (endpoint.address, Arc::clone(&mirror.backend));
     tokio::spawn(async move {
         let deadline = Deadline::default().within(Instant::now(), Some(COPY_TIME));
         let forwarding = Forwarding { rule: &rule, upstreams: &upstreams, client: &client, deadline };
-        if let Ok(Reply { response, lease, deadline }) = forwarding.attempt(address, protocol, request).await {
+        if let Ok(Reply { response, lease, deadline }) = forwarding.attempt(address, &backend, request).await {
             let mut body = response.into_body();
             loop {
                 let frame = poll_fn(|context| Pin::new(&mut body).poll_frame(context));

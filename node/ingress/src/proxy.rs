@@ -12,7 +12,6 @@ use rustls::ClientConfig;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
-use tokio_rustls::TlsAcceptor;
 
 use crate::activity::Activity;
 use crate::server::{Port, Server, http_config, tls_config};
@@ -72,14 +71,14 @@ impl Proxy {
         activity: &Activity,
     ) -> io::Result<Self> {
         let tables: Arc<ArcSwap<Tables>> = Arc::default();
-        let tls = TlsAcceptor::from(Arc::new(tls_config(&tables).map_err(io::Error::other)?));
+        let tls = Arc::new(tls_config(&tables).map_err(io::Error::other)?);
         let changes = watch::Sender::new(());
         let start = |_| {
             Worker::start(Server {
                 tables: Arc::clone(&tables),
                 upstreams: Arc::new(Upstreams::new(endpoint_tls)),
                 http: http_config(),
-                tls: tls.clone(),
+                tls: Arc::clone(&tls),
                 https_port,
                 changes: changes.subscribe(),
                 activity: activity.clone(),

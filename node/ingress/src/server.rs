@@ -20,14 +20,14 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use rustls::ServerConfig;
-use rustls::crypto::ring::{Ticketer, default_provider};
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::server::{Acceptor, ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::error::Elapsed;
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use crate::activity::Activity;
 use crate::body::{ActiveRequest, ResponseBody};
@@ -35,9 +35,11 @@ use crate::credentials;
 use crate::deadline::Deadline;
 use crate::decision::{Decision, OwnResponse, cors_headers, decide};
 use crate::forward::Forwarding;
+use crate::frontend_tls::{TlsSession, server_config};
 use crate::headers::{self, Client};
+use crate::listener::Socket;
 use crate::rule::Rule;
-use crate::table::Tables;
+use crate::table::{Tables, TlsServer};
 use crate::upstream::Upstreams;
 
 /// Time for a client to send the head of a request, and to send the next one.
@@ -63,7 +65,8 @@ pub(crate) struct Server {
     pub tables: Arc<ArcSwap<Tables>>,
     pub upstreams: Arc<Upstreams>,
     pub http: auto::Builder<TokioExecutor>,
-    pub tls: TlsAcceptor,
+    /// The TLS configuration of Ingresses.
+    pub tls: Arc<ServerConfig>,
     pub https_port: u16,
     pub changes: watch::Receiver<()>,
     pub activity: Activity,
@@ -84,13 +87,7 @@ pub(crate) fn http_config() -> auto::Builder<TokioExecutor> {
 
 pub(crate) fn tls_config(tables: &Arc<ArcSwap<Tables>>) -> Result<ServerConfig, rustls::Error> {
     let certificates = Certificates { tables: Arc::clone(tables), fallback: credentials::self_signed() };
-    let mut config = ServerConfig::builder_with_provider(default_provider().into())
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(certificates));
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    config.ticketer = Ticketer::new()?;
-    Ok(config)
+    server_config(Arc::new(certificates), None)
 }
 
 /// Finds certificates in the routing tables.
@@ -111,22 +108,43 @@ impl ResolvesServerCert for Certificates {
 impl Server {
     /// Serves a connection until it ends.
     pub(crate) async fn serve(self: &Arc<Self>, stream: std::net::TcpStream, address: SocketAddr, port: Port) {
-        let client = Arc::new(Client::new(address, port.is_https, port.number));
+        let local = stream.local_addr().ok().map(|local| local.ip().to_canonical());
+        let mut socket = Socket { port: port.number, address: local, tls: None };
+        let public_port = self.tables.load().service_port(port.number).unwrap_or(port.number);
+        let client = |socket| Arc::new(Client::at(socket, address, port.is_https, public_port));
+
         let served = async {
             let stream = TcpStream::from_std(stream)?;
             if !port.is_https {
-                return self.serve_http(stream, client).await;
+                return self.serve_http(stream, client(socket)).await;
             }
             // Boxed, because connections without TLS would have its kilobytes, too.
             Box::pin(async {
-                let stream = tokio::time::timeout(HANDSHAKE_TIME, self.tls.accept(stream)).await??;
-                self.serve_http(stream, client).await
+                let stream = tokio::time::timeout(HANDSHAKE_TIME, self.handshake(stream, &mut socket)).await??;
+                self.serve_http(stream, client(socket)).await
             })
             .await
         };
         if let Err(error) = served.await {
             tracing::debug!(%error, client = %address, "connection to an Ingress ended");
         }
+    }
+
+    /// Runs the TLS handshake with the configuration of the server name's owner, and records the session in `socket`.
+    async fn handshake(&self, stream: TcpStream, socket: &mut Socket) -> std::io::Result<TlsStream<TcpStream>> {
+        let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let name = start.client_hello().server_name().unwrap_or_default().trim_end_matches('.').to_ascii_lowercase();
+
+        let server = self.tables.load().tls_server(socket, &name);
+        let (config, check) = match server {
+            TlsServer::Ingress => (Some(Arc::clone(&self.tls)), None),
+            TlsServer::Listener(listener) => (listener.tls.clone(), listener.client_check.clone()),
+        };
+        let config = config.ok_or_else(|| std::io::Error::other(format!("the listener for {name:?} is not valid")))?;
+
+        let stream = start.into_stream(config).await?;
+        socket.tls = Some(TlsSession::new(name, stream.get_ref().1, check.as_ref()));
+        Ok(stream)
     }
 
     async fn serve_http<S>(

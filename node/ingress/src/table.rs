@@ -1,11 +1,14 @@
 //! The routing tables: which rule a request belongs to, and which certificate a host has.
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::request::Parts;
 use rustls::sign::CertifiedKey;
 
+use crate::headers::Client;
+use crate::listener::{ListenerTable, NoRoute, Socket, VirtualHost};
 use crate::route::{Route, normal_path};
 
 /// Hosts of a route or certificate.
@@ -70,7 +73,7 @@ impl<T: Default> ByHost<T> {
     }
 
     /// All values.
-    fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
         let named = self.exact.values_mut().chain(self.one_label.values_mut()).chain(self.labels.values_mut());
         named.chain([&mut self.any])
     }
@@ -78,7 +81,7 @@ impl<T: Default> ByHost<T> {
 
 impl<T> ByHost<T> {
     /// The first result for the values that apply to a host, from the most specific one on.
-    fn find<'a, R>(&'a self, host: &str, mut choose: impl FnMut(&'a T) -> Option<R>) -> Option<R> {
+    pub(crate) fn find<'a, R>(&'a self, host: &str, mut choose: impl FnMut(&'a T) -> Option<R>) -> Option<R> {
         if let Some(found) = self.exact.get(host).and_then(&mut choose) {
             return Some(found);
         }
@@ -103,37 +106,107 @@ impl<T> ByHost<T> {
 /// The routing tables of a node.
 #[derive(Clone, Debug, Default)]
 pub struct Tables {
-    /// Tables by port, and whether clients use TLS there.
-    ports: BTreeMap<u16, (bool, Table)>,
-    /// Certificates.
+    ports: BTreeMap<u16, PortTable>,
+    /// Certificates of Ingresses.
     pub certificates: ByHost<Option<Arc<CertifiedKey>>>,
+    /// The port on which the node listens, for each port about which the status of Gateways needs a report.
+    pub listener_ports: BTreeMap<u16, u16>,
+}
+
+/// Everything that is served on one port.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PortTable {
+    is_https: bool,
+    /// The port to which clients connect, if they arrive through the Service of a Gateway.
+    pub service_port: Option<u16>,
+    /// The owners of hostnames. Without a Gateway there are none, and Ingresses get all requests.
+    pub hosts: ByHost<Option<VirtualHost>>,
+    ingresses: Table,
+}
+
+/// The side that terminates TLS for a server name.
+pub(crate) enum TlsServer {
+    Ingress,
+    Listener(Arc<ListenerTable>),
+}
+
+impl PortTable {
+    /// The listener for a hostname, with the owner that it belongs to.
+    fn listener(&self, host: &str, address: Option<IpAddr>) -> Option<(&VirtualHost, &Arc<ListenerTable>)> {
+        let owner = self.hosts.find(host, Option::as_ref)?;
+        let listener = owner.listener.as_ref()?;
+        // At other addresses, a listener without a hostname must not hide the Ingresses.
+        (listener.is_served_at(address) || !owner.is_fallback).then_some((owner, listener))
+    }
 }
 
 impl Tables {
-    /// The table of a port, which is created if it is missing.
+    /// The table of the Ingresses on a port, which is created if it is missing.
     pub fn port(&mut self, port: u16, is_https: bool) -> &mut Table {
-        &mut self.ports.entry(port).or_insert_with(|| (is_https, Table::default())).1
+        &mut self.port_table(port, is_https).ingresses
+    }
+
+    pub(crate) fn port_table(&mut self, port: u16, is_https: bool) -> &mut PortTable {
+        self.ports.entry(port).or_insert_with(|| PortTable { is_https, ..PortTable::default() })
     }
 
     /// Ports at which clients are expected, and whether they use TLS there.
     pub fn ports(&self) -> impl Iterator<Item = (u16, bool)> + '_ {
-        self.ports.iter().map(|(port, (is_https, _))| (*port, *is_https))
+        self.ports.iter().map(|(port, table)| (*port, table.is_https))
+    }
+
+    /// The port through which the clients of a dedicated port arrive; `None` for other ports.
+    #[must_use]
+    pub fn service_port(&self, port: u16) -> Option<u16> {
+        self.ports.get(&port)?.service_port
     }
 
     /// Sorts the routes, so that the first one that matches is the right one.
     #[must_use]
     pub(crate) fn sorted(mut self) -> Self {
-        self.ports.values_mut().for_each(|(_, table)| table.sort());
+        self.ports.values_mut().for_each(|table| table.ingresses.sort());
         self
     }
 
     /// The route of a request to a host, which is in lower case and has no port.
-    #[must_use]
-    pub(crate) fn route(&self, port: u16, host: &str, request: &Parts) -> Option<&Route> {
-        self.ports.get(&port)?.1.route(host, request)
+    pub(crate) fn route(&self, client: &Client, host: &str, request: &Parts) -> Result<&Route, NoRoute> {
+        let socket = &client.socket;
+        let port = self.ports.get(&socket.port).ok_or(NoRoute::NotFound)?;
+        // A connection can outlive the protocol of its port.
+        if port.is_https != client.is_https {
+            return Err(NoRoute::Misdirected);
+        }
+
+        let of_ingress = || port.ingresses.route(host, request);
+        let Some((owner, listener)) = port.listener(host, socket.address) else {
+            return of_ingress().ok_or(NoRoute::NotFound);
+        };
+        if !listener.is_served_at(socket.address) {
+            return Err(NoRoute::NotFound);
+        }
+
+        let session = socket.tls.as_ref();
+        let of_handshake = session.and_then(|session| port.listener(&session.server_name, socket.address));
+        let is_foreign = of_handshake.is_some_and(|(_, other)| !Arc::ptr_eq(other, listener));
+        let check = listener.client_check.as_ref();
+        if is_foreign || check.is_some_and(|check| !session.is_some_and(|session| session.passes(check))) {
+            return Err(NoRoute::Misdirected);
+        }
+        owner.route(listener, (host, request), of_ingress).ok_or(NoRoute::NotFound)
     }
 
-    /// The certificate of a host.
+    /// The side that answers a TLS handshake for a server name.
+    pub(crate) fn tls_server(&self, socket: &Socket, server_name: &str) -> TlsServer {
+        match self.ports.get(&socket.port).and_then(|port| port.listener(server_name, socket.address)) {
+            // Ingresses keep working beside a listener that cannot be served.
+            Some((owner, listener)) if listener.tls.is_some() || owner.ingress_namespaces.is_empty() => {
+                TlsServer::Listener(Arc::clone(listener))
+            }
+            _ => TlsServer::Ingress,
+        }
+    }
+
+    /// The certificate that Ingresses have for a host.
     #[must_use]
     pub(crate) fn certificate(&self, host: &str) -> Option<&Arc<CertifiedKey>> {
         self.certificates.find(host, Option::as_ref)

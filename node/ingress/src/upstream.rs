@@ -19,7 +19,9 @@ use tokio::net::TcpStream;
 use tokio::time::Sleep;
 use tokio_rustls::TlsConnector;
 
+use crate::backend::Backend;
 use crate::body::RequestBody;
+use crate::credentials::Fingerprint;
 
 /// Idle connections to one endpoint that a worker keeps.
 const IDLE_MAX: usize = 256;
@@ -31,8 +33,12 @@ pub(crate) const IDLE_CHECK: Duration = Duration::from_secs(2);
 /// Time for which a connection may still be busy after a response, for example with the rest of the request.
 const READY_TIME: Duration = Duration::from_secs(5);
 
-/// An endpoint and how it is spoken to.
-type Target = (SocketAddr, BackendProtocol);
+/// An endpoint, its protocol, and the TLS settings of its policy. Only requests with the same ones share a connection.
+type Target = (SocketAddr, BackendProtocol, Option<Fingerprint>);
+
+fn target(address: SocketAddr, backend: &Backend) -> Target {
+    (address, backend.protocol, backend.tls.as_ref().map(|tls| tls.fingerprint))
+}
 
 /// A connection without a request.
 #[derive(Debug)]
@@ -98,7 +104,8 @@ impl Upstreams {
     }
 
     /// An open connection to an endpoint, if there is one.
-    pub(crate) fn reuse(self: &Arc<Self>, target: Target) -> Option<Lease> {
+    pub(crate) fn reuse(self: &Arc<Self>, address: SocketAddr, backend: &Backend) -> Option<Lease> {
+        let target = target(address, backend);
         let (connection, timer) = match target.1 {
             BackendProtocol::Http | BackendProtocol::Https => {
                 let mut idle = lock(&self.idle);
@@ -116,13 +123,21 @@ impl Upstreams {
     }
 
     /// Opens a connection to an endpoint.
-    pub(crate) async fn connect(self: &Arc<Self>, target: Target, host: &str) -> io::Result<Lease> {
+    pub(crate) async fn connect(
+        self: &Arc<Self>,
+        address: SocketAddr,
+        backend: &Backend,
+        host: &str,
+    ) -> io::Result<Lease> {
+        let target = target(address, backend);
         let stream = TcpStream::connect(target.0).await?;
         stream.set_nodelay(true)?;
         let is_http2 = matches!(target.1, BackendProtocol::H2c | BackendProtocol::H2);
         let connection = if matches!(target.1, BackendProtocol::Https | BackendProtocol::H2) {
             let config = if is_http2 { &self.tls_h2 } else { &self.tls };
             let name = ServerName::try_from(host.to_owned()).unwrap_or(ServerName::IpAddress(target.0.ip().into()));
+            let (config, name) =
+                backend.tls.as_ref().map_or((config, name), |tls| (&tls.config, tls.server_name.clone()));
             let stream = TlsConnector::from(Arc::clone(config)).connect(name, stream).await?;
             self.handshake(stream, target, is_http2).await
         } else {

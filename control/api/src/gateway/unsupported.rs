@@ -1,58 +1,89 @@
-//! Parts of routes that the nodes do not obey.
+//! Classes and rules that the nodes refuse, because they cannot do what these ask for.
+
+use std::collections::BTreeSet;
 
 use regex::Regex;
 use serde_json::Value;
 
-use super::{ROUTE_KINDS, route_kind};
+use super::fields::{self, Support};
+use super::{GRPC_ROUTE, Problem, route_kind};
 use crate::json;
 
-/// Filters that a single backend of a rule can have.
-const BACKEND_FILTERS: [&str; 2] = ["RequestHeaderModifier", "ResponseHeaderModifier"];
-/// Fields of a rule that have no effect.
-const IGNORED_FIELDS: [&str; 2] = ["retry", "sessionPersistence"];
+/// Filters of the rules of HTTPRoutes. GRPCRoutes have the first three, and a single backend the first two.
+const FILTERS: [&str; 5] =
+    ["RequestHeaderModifier", "ResponseHeaderModifier", "RequestMirror", "RequestRedirect", "URLRewrite"];
 
-/// Type of the first filter of a rule that is not supported.
+/// The reason why a GatewayClass is not accepted.
 #[must_use]
-pub fn unsupported_filter<'a>(route: &Value, rule: &'a Value) -> Option<&'a str> {
-    let (_, supported) = ROUTE_KINDS.iter().find(|(kind, _)| *kind == route_kind(route))?;
-    other_filter(rule, supported)
+pub fn class_problem(class: &Value) -> Option<Problem> {
+    let field = fields::find(class, fields::CLASS, Support::Refused).into_iter().next()?;
+    Some(("InvalidParameters", format!("spec.{field} of the GatewayClass is not supported; remove it")))
 }
 
-/// Type of the first filter of a `backendRef` that is not supported there.
-#[must_use]
-pub fn unsupported_backend_filter(backend: &Value) -> Option<&str> {
-    other_filter(backend, &BACKEND_FILTERS)
+/// The parts of a route that the nodes cannot implement.
+#[derive(Clone, Debug, Default)]
+pub struct RouteProblems {
+    /// Indexes of the rules whose requests get status 500. Skipping a filter could bypass an access check.
+    pub refused_rules: BTreeSet<usize>,
+    /// A message for each part, with the consequence for its requests.
+    pub messages: Vec<String>,
 }
 
-fn other_filter<'a>(owner: &'a Value, supported: &[&str]) -> Option<&'a str> {
-    let mut kinds = json::items(owner, "/filters").iter().map(|filter| json::text(filter, "/type"));
-    kinds.find(|kind| !supported.contains(kind))
-}
+impl RouteProblems {
+    /// Checks a route.
+    #[must_use]
+    pub fn of(route: &Value) -> Self {
+        let mut problems = Self::default();
+        let rules = json::items(route, "/spec/rules");
+        let supported = if route_kind(route) == GRPC_ROUTE { &FILTERS[..3] } else { &FILTERS[..] };
 
-/// A message for each part of a route that is not obeyed, with what follows for its requests.
-#[must_use]
-pub fn unsupported_values(route: &Value) -> Vec<String> {
-    let mut messages = Vec::new();
-    for (nth, rule) in json::items(route, "/spec/rules").iter().enumerate() {
-        let mut add = |message: String| messages.push(format!("rules[{nth}]: {message}"));
-        if let Some(kind) = unsupported_filter(route, rule) {
-            add(format!("filter {kind} is not supported, so requests get status 500"));
-        }
-        for backend in json::items(rule, "/backendRefs") {
-            if let Some(kind) = unsupported_backend_filter(backend) {
-                let name = json::text(backend, "/name");
-                add(format!("filter {kind} is not supported on backend {name}, so its requests get status 500"));
+        for (nth, rule) in rules.iter().enumerate() {
+            let of_backends = json::items(rule, "/backendRefs").iter().map(|backend| (backend, &FILTERS[..2]));
+            let mut owners = [(rule, supported)].into_iter().chain(of_backends);
+            if let Some(problem) = owners.find_map(|(owner, supported)| filter_problem(owner, supported)) {
+                problems.refuse([nth], &format!("rules[{nth}]: {problem}"));
+            }
+
+            let expressions = json::items(rule, "/matches").iter().flat_map(expressions);
+            for invalid in expressions.filter(|expression| Regex::new(expression).is_err()) {
+                let text = format!("rules[{nth}]: {invalid} is not a valid regular expression, so it matches nothing");
+                problems.messages.push(text);
             }
         }
-        for field in IGNORED_FIELDS.into_iter().filter(|field| !rule[field].is_null()) {
-            add(format!("{field} is not supported and has no effect"));
+
+        for path in fields::find(route, fields::ROUTE, Support::Refused) {
+            let problem = format!("{path} is not supported");
+            match fields::index_in(&path, "rules") {
+                Some(nth) if problems.refused_rules.contains(&nth) => {}
+                Some(nth) => problems.refuse([nth], &problem),
+                None => problems.refuse(0..rules.len(), &problem),
+            }
         }
-        let expressions = json::items(rule, "/matches").iter().flat_map(expressions);
-        for invalid in expressions.filter(|expression| Regex::new(expression).is_err()) {
-            add(format!("{invalid} is not a valid regular expression, so it matches no request"));
-        }
+        problems
     }
-    messages
+
+    fn refuse(&mut self, rules: impl IntoIterator<Item = usize>, problem: &str) {
+        self.refused_rules.extend(rules);
+        self.messages.push(format!("{problem}, so requests get status 500"));
+    }
+}
+
+/// The first filter of a rule or backend that cannot be applied.
+fn filter_problem(owner: &Value, supported: &[&str]) -> Option<String> {
+    json::items(owner, "/filters").iter().find_map(|filter| {
+        let kind = json::text(filter, "/type");
+        if !supported.contains(&kind) {
+            let place = if owner["port"].is_null() { "" } else { " on a backend" };
+            return Some(format!("filter {kind} is not supported{place}"));
+        }
+
+        let modifiers = [&filter["requestHeaderModifier"], &filter["responseHeaderModifier"]];
+        let mut headers =
+            modifiers.into_iter().flat_map(|all| json::items(all, "/set").iter().chain(json::items(all, "/add")));
+        let is_control = |byte: u8| byte.is_ascii_control() && byte != b'\t';
+        let invalid = headers.find(|header| json::text(header, "/value").bytes().any(is_control))?;
+        Some(format!("the value of header {} has a control character", json::text(invalid, "/name")))
+    })
 }
 
 /// The regular expressions in one item of `matches`.

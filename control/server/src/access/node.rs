@@ -38,9 +38,8 @@ pub(super) fn check(node: &str, attributes: &Attributes<'_>, view: &View) -> Res
         {
             // Every node serves Ingresses and Gateways, for which it needs their certificates and passwords.
             let is_served = || {
-                resource == "secrets"
-                    && (ingress::is_secret_served(view, attributes.namespace, name)
-                        || gateway::is_secret_served(view, attributes.namespace, name))
+                (resource == "secrets" && ingress::is_secret_served(view, attributes.namespace, name))
+                    || gateway::is_referenced(view, resource, attributes.namespace, name)
             };
             allow_if(is_referenced(node, attributes, view) || is_served(), unrelated)
         }
@@ -88,7 +87,7 @@ fn is_read_by_all_nodes(attributes: &Attributes<'_>) -> bool {
             | ("storage.k8s.io", "csidrivers", "")
             | ("certificates.k8s.io", "clustertrustbundles", "")
             | (gateway::GROUP, gateway::CLASSES | gateway::GATEWAYS | gateway::GRANTS, "")
-            | (gateway::GROUP, gateway::ROUTES | gateway::GRPC_ROUTES, "")
+            | (gateway::GROUP, gateway::ROUTES | gateway::GRPC_ROUTES | gateway::POLICIES, "")
     );
     is_needed && matches!(attributes.verb, "get" | "list" | "watch")
 }

@@ -1,12 +1,16 @@
-//! Watches the Secrets that served Ingresses refer to. A node may read no others, so each has a watch of its own.
+//! Watches the Secrets and ConfigMaps that served Ingresses and Gateways refer to. A node may read no others, so each
+//! has a watch of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use api::gateway::{DataKind, DataRef, NamespacedName};
 use futures::StreamExt;
+use futures::stream::BoxStream;
 use ingress::Credentials;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::Client;
 use seam::{Seam, Task};
 
@@ -14,17 +18,17 @@ use super::watch::ObjectCaches;
 use crate::api_watch::ApiWatch;
 use crate::raw_object::RawApi;
 
-/// Contents of Secrets, by namespace and name.
-type Contents = BTreeMap<(String, String), Credentials>;
+/// The keys and values of a Secret or ConfigMap.
+type Data = BTreeMap<String, Vec<u8>>;
 
-/// The watched Secrets.
+/// The watched Secrets and ConfigMaps.
 pub(super) struct Secrets {
     client: Client,
     seam: Seam,
     /// Notified about changes.
     caches: ObjectCaches,
-    tasks: BTreeMap<(String, String), Task>,
-    contents: Arc<(Mutex<Contents>, AtomicU64)>,
+    tasks: BTreeMap<DataRef, Task>,
+    contents: Arc<(Mutex<BTreeMap<DataRef, Credentials>>, AtomicU64)>,
 }
 
 impl Secrets {
@@ -32,8 +36,8 @@ impl Secrets {
         Self { client, seam, caches, tasks: BTreeMap::new(), contents: Arc::default() }
     }
 
-    /// Watches exactly these Secrets from now on.
-    pub(super) fn watch(&mut self, wanted: &BTreeSet<(String, String)>) {
+    /// Watches exactly these objects from now on.
+    pub(super) fn watch(&mut self, wanted: &BTreeSet<DataRef>) {
         let contents = &self.contents;
         self.tasks.retain(|key, task| {
             let stays = wanted.contains(key);
@@ -51,9 +55,11 @@ impl Secrets {
         }
     }
 
-    /// Contents of the Secrets that exist.
-    pub(super) fn all(&self) -> Contents {
-        self.contents.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    /// Contents of the objects of one kind that exist.
+    pub(super) fn all(&self, kind: DataKind) -> BTreeMap<NamespacedName, Credentials> {
+        let contents = self.contents.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let of_kind = contents.iter().filter(|(key, _)| key.0 == kind);
+        of_kind.map(|((_, name), content)| (name.clone(), content.clone())).collect()
     }
 
     /// A number that grows with each change.
@@ -61,19 +67,13 @@ impl Secrets {
         self.contents.1.load(Ordering::Relaxed)
     }
 
-    fn start(&self, key: (String, String)) -> Task {
-        let api = RawApi::namespaced::<Secret>(&self.client, &key.0);
-        let mut changes = ApiWatch::<Secret>::new(api).named(&key.1).start(&self.seam);
+    fn start(&self, key: DataRef) -> Task {
+        let mut versions = self.versions(&key);
         let (caches, contents) = (self.caches.clone(), Arc::clone(&self.contents));
 
         self.seam.spawn("watch a secret of an ingress", async move {
-            while let Some(mut batch) = changes.next().await {
-                let Some(latest) = batch.pop() else { continue };
-                let credentials = latest.object.map(|secret| {
-                    let data =
-                        secret.data.unwrap_or_default().into_iter().map(|(name, value)| (name, value.0)).collect();
-                    Credentials::of_secret(&data)
-                });
+            while let Some(data) = versions.next().await {
+                let credentials = data.as_ref().map(Credentials::of_secret);
 
                 let mut all = contents.0.lock().unwrap_or_else(PoisonError::into_inner);
                 match credentials {
@@ -86,4 +86,30 @@ impl Secrets {
             }
         })
     }
+
+    /// The data of each version of an object; `None` while it does not exist.
+    fn versions(&self, (kind, (namespace, name)): &DataRef) -> BoxStream<'static, Option<Data>> {
+        match kind {
+            DataKind::Secret => {
+                let watch = ApiWatch::<Secret>::new(RawApi::namespaced::<Secret>(&self.client, namespace));
+                let batches = watch.named(name).start(&self.seam);
+                batches.map(|mut batch| Some(binary_data(batch.pop()?.object?.data))).boxed()
+            }
+            DataKind::ConfigMap => {
+                let watch = ApiWatch::<ConfigMap>::new(RawApi::namespaced::<ConfigMap>(&self.client, namespace));
+                let batches = watch.named(name).start(&self.seam);
+                batches.map(|mut batch| Some(config_map_data(*batch.pop()?.object?))).boxed()
+            }
+        }
+    }
+}
+
+fn binary_data(data: Option<BTreeMap<String, ByteString>>) -> Data {
+    data.into_iter().flatten().map(|(name, value)| (name, value.0)).collect()
+}
+
+fn config_map_data(map: ConfigMap) -> Data {
+    let mut data = binary_data(map.binary_data);
+    data.extend(map.data.into_iter().flatten().map(|(name, text)| (name, text.into_bytes())));
+    data
 }

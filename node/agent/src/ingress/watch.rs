@@ -24,6 +24,7 @@ enum Watched {
     Routes,
     GrpcRoutes,
     Grants,
+    BackendTlsPolicies,
     Namespaces,
 }
 
@@ -42,6 +43,7 @@ impl Watched {
             Self::Routes => (gateway::GROUP, "v1", "HTTPRoute", gateway::ROUTES),
             Self::GrpcRoutes => (gateway::GROUP, "v1", gateway::GRPC_ROUTE, gateway::GRPC_ROUTES),
             Self::Grants => (gateway::GROUP, "v1beta1", "ReferenceGrant", gateway::GRANTS),
+            Self::BackendTlsPolicies => (gateway::GROUP, "v1", "BackendTLSPolicy", gateway::POLICIES),
             Self::Namespaces => ("", "v1", "Namespace", "namespaces"),
         };
         ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind), plural)
@@ -90,8 +92,17 @@ impl ObjectCaches {
         self.spawn(seam, client, Watched::GrpcRoutes)
     }
 
+    /// Watches BackendTLSPolicies in an API version. Until they are listed, [`Self::gateways`] returns `None`.
+    pub(super) fn start_policies(&self, seam: &Seam, client: &Client, version: &str) -> Task {
+        let watched = Watched::BackendTlsPolicies;
+        self.lock().remove(&watched);
+        let api_version = format!("{}/{version}", gateway::GROUP);
+        let resource = ApiResource { version: version.to_owned(), api_version, ..watched.resource() };
+        seam.spawn("watch ingresses", self.clone().watch(seam.clone(), client.clone(), watched, resource))
+    }
+
     fn spawn(&self, seam: &Seam, client: &Client, watched: Watched) -> Task {
-        seam.spawn("watch ingresses", self.clone().watch(seam.clone(), client.clone(), watched))
+        seam.spawn("watch ingresses", self.clone().watch(seam.clone(), client.clone(), watched, watched.resource()))
     }
 
     /// The Ingresses that nodes serve; `None` before all are known.
@@ -108,27 +119,38 @@ impl ObjectCaches {
 
     /// Whether the cluster has the Gateway API, and with it GRPCRoutes.
     pub(super) fn gateway_api(&self) -> (bool, bool) {
-        let caches = self.lock();
-        let class =
-            caches.get(&Watched::IngressClasses).and_then(|all| all.get(&(String::new(), objects::CLASS.into())));
-        let enabled = class.and_then(|class| class["metadata"]["annotations"].get(gateway::ENABLED_ANNOTATION));
+        let enabled = self.class_annotation(gateway::ENABLED_ANNOTATION);
         (enabled.is_some(), enabled.is_some_and(|value| value == gateway::WITH_GRPC_ROUTES))
     }
 
-    /// The objects of the Gateway API, as far as they are known.
-    pub(super) fn gateways(&self) -> gateway::Objects {
+    /// An annotation of the built-in IngressClass.
+    pub(super) fn class_annotation(&self, name: &str) -> Option<String> {
         let caches = self.lock();
+        let class = caches.get(&Watched::IngressClasses)?.get(&(String::new(), objects::CLASS.into()))?;
+        class["metadata"]["annotations"][name].as_str().map(str::to_owned)
+    }
+
+    /// The objects of the Gateway API, as far as they are known. If the cluster has BackendTLSPolicies, it returns
+    /// `None` until they are listed, because a route would otherwise send plain text to a backend that requires TLS.
+    pub(super) fn gateways(&self) -> Option<gateway::Objects> {
+        let has_policies = self.class_annotation(gateway::POLICIES_ANNOTATION).is_some();
+        let caches = self.lock();
+        if has_policies && !caches.contains_key(&Watched::BackendTlsPolicies) {
+            return None;
+        }
+
         let all = |watched| caches.get(&watched).into_iter().flat_map(BTreeMap::values).cloned().collect::<Vec<_>>();
         let namespaces = caches.get(&Watched::Namespaces).into_iter().flatten();
-        gateway::Objects {
+        Some(gateway::Objects {
             classes: all(Watched::GatewayClasses),
             gateways: all(Watched::Gateways),
             routes: [all(Watched::Routes), all(Watched::GrpcRoutes)].concat(),
-            grants: all(Watched::Grants),
+            policies: if has_policies { all(Watched::BackendTlsPolicies) } else { Vec::new() },
+            grants: gateway::by_namespace(all(Watched::Grants)),
             namespaces: namespaces
                 .map(|((_, name), namespace)| (name.clone(), namespace["metadata"]["labels"].clone()))
                 .collect(),
-        }
+        })
     }
 
     fn change(&self, watched: Watched, change: impl FnOnce(&mut ObjectsByName)) {
@@ -137,8 +159,7 @@ impl ObjectCaches {
     }
 
     /// Watches a resource forever.
-    async fn watch(self, seam: Seam, client: Client, watched: Watched) {
-        let resource = watched.resource();
+    async fn watch(self, seam: Seam, client: Client, watched: Watched, resource: ApiResource) {
         let mut changes = ApiWatch::<Value>::new(RawApi::new(&client, &resource, None)).start(&seam);
 
         while let Some(batch) = changes.next().await {

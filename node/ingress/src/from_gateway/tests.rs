@@ -1,14 +1,17 @@
 //! Requests by the rules of HTTPRoutes.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
-use http::Request;
-use serde_json::json;
+use api::ingress::annotations::BackendProtocol;
+use http::{Request, header};
+use serde_json::{Value, json};
 
 use super::*;
+use crate::deadline::NO_LIMIT;
 use crate::decision::{Decision, decide};
 use crate::headers::Client;
 use crate::routing_tables;
+use crate::rule::BackendRef;
 
 /// Tables of a Gateway with one listener at port 8080 and an HTTPRoute with these rules.
 fn tables(rules: &Value) -> Tables {
@@ -133,7 +136,8 @@ fn timeouts_of_a_route_replace_the_default_limits() {
     let longest_silence = |timeouts: Value| {
         let tables = tables(&json!([{"timeouts": timeouts}]));
         let request = Request::get("/").body(()).unwrap().into_parts().0;
-        let rule = &tables.route(8080, "a.example.com", &request).unwrap().rule;
+        let client = Client::new("192.0.2.7:5000".parse().unwrap(), false, 8080);
+        let rule = &tables.route(&client, "a.example.com", &request).unwrap().rule;
         [rule.request_timeout, rule.backend_timeout].into_iter().flatten().fold(rule.timeouts.read, Duration::min)
     };
     assert_eq!(longest_silence(json!({})), Duration::from_secs(60));

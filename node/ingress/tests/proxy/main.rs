@@ -7,4 +7,5 @@ mod requests;
 mod annotations;
 mod tls;
 mod gateways;
+mod listeners;
 mod timeouts;

@@ -41,6 +41,11 @@ impl Bench {
         Self { proxy, activity, _listeners: listeners, http, https, metrics: Metrics::default() }
     }
 
+    /// Serves exactly these objects.
+    pub(crate) fn serve_objects(&self, objects: &Objects) {
+        self.proxy.set_tables(routing_tables(objects, &self.metrics));
+    }
+
     /// Serves everything from these endpoints.
     pub(crate) fn serve(&self, endpoints: &[SocketAddr], change: impl FnOnce(&mut Value, &mut Objects)) {
         let mut objects = Objects::default();
