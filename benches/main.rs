@@ -18,6 +18,7 @@ mod images;
 mod ingress;
 mod members;
 mod policies;
+mod routes;
 mod sandbox;
 mod scheduler;
 mod services;
@@ -28,7 +29,7 @@ mod workloads;
 /// The entry point of a benchmark, which gets the arguments after its name.
 type Benchmark = fn(&[String]) -> anyhow::Result<()>;
 
-const BENCHMARKS: [(&str, Benchmark); 14] = [
+const BENCHMARKS: [(&str, Benchmark); 15] = [
     ("api", api::run),
     ("authorization", |options| without_options(options, authorization::run)),
     ("cluster", cluster::run),
@@ -37,6 +38,7 @@ const BENCHMARKS: [(&str, Benchmark); 14] = [
     ("ingress", ingress::run),
     ("members", members::run),
     ("policies", |options| without_options(options, policies::run)),
+    ("routes", routes::run),
     ("sandbox", sandbox::run),
     ("scheduler", |options| without_options(options, scheduler::run)),
     ("services", |options| without_options(options, services::run)),

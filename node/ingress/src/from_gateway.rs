@@ -50,7 +50,7 @@ pub(crate) fn add(
                 tables.listener_ports.extend(ports.map(|port| (port, objects.ports.actual(port))));
             }
             Placement::Dedicated { ports, .. } => {
-                tables.listener_ports.extend(ports.values().map(|port| (*port, *port)))
+                tables.listener_ports.extend(ports.values().map(|port| (*port, *port)));
             }
             Placement::Conflicted(_) => {}
         }
