@@ -51,7 +51,7 @@ impl DashboardSettings {
             return Ok(Some(listener));
         }
         let address = self.listen.unwrap_or(ANY_PORT);
-        let listener = TcpListener::bind(address).await;
+        let listener = seam::socket::listen_tcp(address);
         listener.map(Some).with_context(|| format!("cannot listen on {address}: change dashboard.listen"))
     }
 }

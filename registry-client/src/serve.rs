@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::net::{TcpListener, TcpStream};
+use nix::sys::socket::{setsockopt, sockopt};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
@@ -23,6 +24,8 @@ pub use access::{Access, AccessError, Rights};
 use service::RegistryService;
 use uploads::Uploads;
 
+/// Connections that wait to be accepted.
+const BACKLOG: u32 = 1024;
 use crate::repositories::RepositoryStore;
 
 /// Connections served at the same time; more wait to be accepted.
@@ -75,7 +78,7 @@ impl Registry {
     /// # Errors
     /// When the address cannot be bound.
     pub async fn start(config: RegistryConfig, store: Arc<RepositoryStore>) -> std::io::Result<Self> {
-        let listener = TcpListener::bind(config.listen).await?;
+        let listener = listen(config.listen)?;
         let address = listener.local_addr()?;
         store.set_hosts(hosts(address, config.hosts));
         let uploads = Arc::new(Uploads::new(config.upload_timeout, config.quota));
@@ -105,6 +108,17 @@ fn hosts(address: SocketAddr, configured: Vec<String>) -> Vec<String> {
     let loopback = ["localhost", "127.0.0.1", "[::1]"].map(|host| format!("{host}:{port}"));
     let address_name = (!address.ip().is_unspecified()).then(|| address.to_string());
     configured.into_iter().chain(address_name).chain(loopback.into_iter().filter(|_| is_local)).collect()
+}
+
+/// Listens on an address. `[::]` includes IPv4 whatever `net.ipv6.bindv6only` says.
+fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
+    let socket = if address.is_ipv6() { TcpSocket::new_v6() } else { TcpSocket::new_v4() }?;
+    if address.is_ipv6() {
+        setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
+    }
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 async fn accept(listener: TcpListener, tls: Option<TlsAcceptor>, service: Arc<RegistryService>) {

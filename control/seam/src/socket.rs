@@ -1,10 +1,11 @@
 //! Stream sockets by name: TCP in the real world, in-memory pipes in the simulated one.
 
 use std::io;
+use std::net::SocketAddr;
 
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::sim::HostId;
 use crate::sim::net::{SimListener, SimNet};
@@ -14,6 +15,8 @@ use crate::sim::net::{SimListener, SimNet};
 const KEEPALIVE_IDLE: u32 = 30;
 const KEEPALIVE_INTERVAL: u32 = 10;
 const KEEPALIVE_COUNT: u32 = 3;
+/// Connections that wait to be accepted.
+const BACKLOG: u32 = 1024;
 
 /// A connection.
 pub type Stream = Box<dyn Connection>;
@@ -33,6 +36,24 @@ pub fn configure_tcp(stream: &TcpStream) -> io::Result<()> {
     setsockopt(stream, sockopt::TcpKeepInterval, &KEEPALIVE_INTERVAL)?;
     setsockopt(stream, sockopt::TcpKeepCount, &KEEPALIVE_COUNT)?;
     Ok(setsockopt(stream, sockopt::KeepAlive, &true)?)
+}
+
+/// Listens on a TCP address. `[::]` includes IPv4 whatever `net.ipv6.bindv6only` says, as in Kubernetes.
+///
+/// # Errors
+/// If the address is in use, or not one of this machine.
+pub fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => {
+            let socket = TcpSocket::new_v6()?;
+            setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
+            socket
+        }
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 /// A network. Clones are the same network.

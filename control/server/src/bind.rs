@@ -48,7 +48,7 @@ impl BoundServer {
         let keyring = Arc::new(Keyring::open(&config, &seam)?);
         seam.metrics().register_collector(CertificateFiles(config.pki_dir.clone()));
         let (members, incoming) = member_transport::incoming_channel();
-        let (sockets, addresses) = bind(&config.listen).await?;
+        let (sockets, addresses) = bind(&config.listen)?;
         let stop = CancellationToken::new();
         let listener = Listener::new(Arc::clone(&keyring), members, seam.clone(), stop.clone());
         for socket in sockets {
@@ -85,12 +85,12 @@ impl BoundServer {
     }
 }
 
-async fn bind(addresses_to_bind: &[SocketAddr]) -> Result<(Vec<TcpListener>, Vec<SocketAddr>), StartError> {
+fn bind(addresses_to_bind: &[SocketAddr]) -> Result<(Vec<TcpListener>, Vec<SocketAddr>), StartError> {
     let mut sockets = Vec::new();
     let mut addresses = Vec::new();
     for address in addresses_to_bind {
         let error = |source| listen_error(*address, source);
-        let socket = TcpListener::bind(*address).await.map_err(error)?;
+        let socket = seam::socket::listen_tcp(*address).map_err(error)?;
         addresses.push(socket.local_addr().map_err(error)?);
         sockets.push(socket);
     }

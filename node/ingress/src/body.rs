@@ -2,9 +2,9 @@
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -16,6 +16,10 @@ use crate::deadline::Deadline;
 use crate::mirror::{CopiedBody, PartSender};
 use crate::rule::Rule;
 use crate::upstream::Lease;
+
+/// Time for which a client may pause in a body whose length it has declared, like the `client_body_timeout` of nginx.
+/// Other bodies may be streams with nothing to send.
+const BODY_TIME: Duration = Duration::from_secs(60);
 
 /// A body that could not be passed on.
 #[derive(Debug, thiserror::Error)]
@@ -39,12 +43,37 @@ pub(crate) enum BodyError {
 pub(crate) struct Progress {
     last_frame: Mutex<Option<(Instant, bool)>>,
     is_too_large: AtomicBool,
+    /// Whether the body is a client's, who has declared its length.
+    has_length: bool,
+    /// Since when the client owes the next part of such a body.
+    awaited_since: Mutex<Option<Instant>>,
 }
 
 impl Progress {
     /// The time of the latest frame, and whether that was all.
     pub(crate) fn last_frame(&self) -> Option<(Instant, bool)> {
         *self.last_frame.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether it is the client, and not the endpoint, that holds up a body of declared length.
+    pub(crate) fn awaits_client(&self) -> bool {
+        self.awaited_since().is_some()
+    }
+
+    /// The earliest time at which the client can have paused for too long, if there is such a limit.
+    pub(crate) fn client_deadline(&self, now: Instant) -> Option<Instant> {
+        self.has_length.then(|| self.awaited_since().unwrap_or(now) + BODY_TIME)
+    }
+
+    fn awaited_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.awaited_since.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn set_awaited(&self, is_awaited: bool) {
+        if self.has_length {
+            let mut since = self.awaited_since();
+            *since = is_awaited.then(|| since.unwrap_or_else(Instant::now));
+        }
     }
 
     pub(crate) fn is_too_large(&self) -> bool {
@@ -76,7 +105,8 @@ impl RequestBody {
         if inner.is_end_stream() {
             return Self::default();
         }
-        Self { source: Some(Source::Client(inner)), left: max, progress: Some(Arc::default()), copies: Vec::new() }
+        let progress = Progress { has_length: inner.size_hint().exact().is_some(), ..Progress::default() };
+        Self { source: Some(Source::Client(inner)), left: max, progress: Some(Arc::new(progress)), copies: Vec::new() }
     }
 
     /// A copy, which gets each part when this body is read.
@@ -114,7 +144,11 @@ impl Body for RequestBody {
         let this = self.get_mut();
         let frame = match &mut this.source {
             None => return Poll::Ready(None),
-            Some(Source::Client(body)) => ready!(Pin::new(body).poll_frame(context)).transpose()?,
+            Some(Source::Client(body)) => {
+                let polled = Pin::new(body).poll_frame(context);
+                this.progress.iter().for_each(|progress| progress.set_awaited(polled.is_pending()));
+                ready!(polled).transpose()?
+            }
             Some(Source::Copy(body)) => ready!(body.poll(context)).transpose()?,
         };
         let is_end = frame.as_ref().is_none_or(Frame::is_trailers) || this.is_end_stream();
@@ -274,5 +308,24 @@ impl Body for ResponseBody {
             Self::Own(text) => SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64)),
             Self::Endpoint(body) => body.inner.size_hint(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_client_that_owes_a_declared_body_runs_out_of_time() {
+        let (upload, stream) = (Progress { has_length: true, ..Progress::default() }, Progress::default());
+        upload.set_awaited(true);
+        stream.set_awaited(true);
+        let later = Instant::now() + BODY_TIME;
+        upload.set_awaited(true);
+        assert!(upload.client_deadline(later).is_some_and(|deadline| deadline <= later));
+        assert_eq!(stream.client_deadline(later), None);
+
+        upload.set_awaited(false);
+        assert_eq!(upload.client_deadline(later), Some(later + BODY_TIME));
     }
 }

@@ -233,6 +233,9 @@ impl Forwarding<'_> {
                 let text = format!("the endpoint sent no valid response: {}\n", failed.error());
                 Err(Failure::Final(StatusCode::BAD_GATEWAY, text))
             }
+            None if progress.is_some_and(|progress| progress.awaits_client()) && !deadline.has_passed() => {
+                Err(Failure::Final(StatusCode::REQUEST_TIMEOUT, "the request body did not arrive in time\n".to_owned()))
+            }
             None => Err(Failure::timed_out()),
         }
     }
@@ -319,6 +322,7 @@ impl HeadWait<'_> {
             let last_frame = self.progress.and_then(Progress::last_frame);
             let (since, is_sent) = last_frame.unwrap_or((self.begin, self.progress.is_none()));
             let end = self.deadline.end_of(since, if is_sent { read } else { send });
+            let end = self.progress.and_then(|progress| progress.client_deadline(now)).map_or(end, |own| own.min(end));
             if end <= now {
                 return;
             }

@@ -22,11 +22,15 @@ mod headers;
 mod decision;
 
 mod deadline;
+mod quota;
 mod body;
 mod upstream;
 mod forward;
 mod mirror;
 mod activity;
+mod request_target;
+mod stall;
+mod connection;
 mod server;
 mod proxy;
 mod port_owner;
@@ -37,7 +41,7 @@ pub use credentials::{CertificateError, Credentials};
 pub use from_ingress::{HttpPorts, Objects};
 pub use metrics::Metrics;
 pub use port_owner::{has_listener, port_owner};
-pub use proxy::{Listener, Proxy};
+pub use proxy::{ClientLimits, Listener, Proxy};
 pub use table::Tables;
 
 /// Makes the routing tables.

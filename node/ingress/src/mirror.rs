@@ -1,21 +1,23 @@
 //! Copies of requests for further backends, whose responses nobody sees (the filter `RequestMirror` of the Gateway API).
 
 use std::future::poll_fn;
+use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::Request;
 use http_body::{Body, Frame, SizeHint};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 use crate::backend::random_below;
 use crate::body::{BodyError, RequestBody};
 use crate::deadline::Deadline;
 use crate::forward::{Forwarding, Reply};
 use crate::headers::Client;
+use crate::quota::Quota;
 use crate::rule::{Mirror, Rule};
 use crate::upstream::Upstreams;
 
@@ -26,7 +28,8 @@ const PARTS_MAX: usize = 16;
 /// Time for a copy, until the end of its response. No client waits for it who could give up.
 const COPY_TIME: Duration = Duration::from_secs(300);
 
-static COPIES: Semaphore = Semaphore::const_new(COPIES_MAX);
+/// By endpoint, so that a slow mirror leaves room for the others.
+static COPIES: LazyLock<Arc<Quota<SocketAddr>>> = LazyLock::new(|| Quota::new(COPIES_MAX));
 
 /// Passes the parts of a body on to its copy; `None` is the end.
 pub(crate) type PartSender = mpsc::Sender<Option<Bytes>>;
@@ -83,7 +86,7 @@ pub(crate) fn send(
     request: Request<RequestBody>,
 ) {
     let Some(endpoint) = mirror.backend.choose(&[]) else { return };
-    let Ok(permit) = COPIES.try_acquire() else {
+    let Some(permit) = COPIES.take(endpoint.address) else {
         return tracing::debug!("too many copies of requests are on their way; one is left out");
     };
     let (rule, upstreams, client) = (Arc::clone(rule), Arc::clone(upstreams), client.clone());

@@ -1,13 +1,15 @@
 //! The proxy: workers, each with a thread and connections of its own, and the ports at which clients arrive.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use nix::sys::resource::{Resource, getrlimit};
+use nix::sys::socket::{setsockopt, sockopt};
 use rustls::ClientConfig;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Handle;
@@ -15,18 +17,43 @@ use tokio::sync::{mpsc, watch};
 use tokio_rustls::TlsAcceptor;
 
 use crate::activity::Activity;
+use crate::quota::{Quota, Slot, client_network};
 use crate::server::{Port, Server, http_config, tls_config};
 use crate::table::Tables;
 use crate::upstream::{IDLE_CHECK, Upstreams};
 
-/// Connections of clients at one time. Further ones wait in the kernel.
+/// Maximum number of connections and HTTP/2 streams of clients. One client's share stays below the number of ports from
+/// which Linux connects to an endpoint.
 const CONNECTIONS_MAX: usize = 32_768;
+/// Open files of the process for each connection: the client's socket, the endpoint's, and one for the node agent.
+const FILES_PER_CONNECTION: usize = 3;
+/// Time for which a client may leave a response unread, or a connection unused.
+const STALL_TIME: Duration = Duration::from_secs(60);
+/// Seconds of silence after which the kernel checks that a client still exists.
+const KEEPALIVE_IDLE: u32 = 60;
 /// Connections that wait in the kernel.
 const BACKLOG: u32 = 4096;
 /// Connections that wait for their worker.
 const QUEUE_MAX: usize = 1024;
 /// Wait after an error of the system, such as too many open files.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+
+/// Limits that keep one client from starving the others.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientLimits {
+    /// Maximum number of connections and HTTP/2 streams. The last quarter is reserved for clients that have few.
+    pub connections: usize,
+    /// Time for which a client may leave a response unread, or a connection unused.
+    pub stall_time: Duration,
+}
+
+impl Default for ClientLimits {
+    fn default() -> Self {
+        let files = getrlimit(Resource::RLIMIT_NOFILE).ok().and_then(|(limit, _)| usize::try_from(limit).ok());
+        let connections = CONNECTIONS_MAX.min(files.unwrap_or(usize::MAX) / FILES_PER_CONNECTION);
+        Self { connections, stall_time: STALL_TIME }
+    }
+}
 
 /// A running proxy. It ends when it is dropped.
 #[derive(Debug)]
@@ -35,6 +62,7 @@ pub struct Proxy {
     /// Notifies requests that wait for an endpoint.
     changes: watch::Sender<()>,
     workers: Arc<[Worker]>,
+    quota: Arc<Quota<IpAddr>>,
 }
 
 /// A port at which clients are accepted, until it is dropped.
@@ -51,12 +79,15 @@ impl Drop for Listener {
     }
 }
 
+/// A client on the way to its worker.
+type Accepted = (std::net::TcpStream, SocketAddr, Port, Slot<IpAddr>);
+
 /// A thread that serves connections.
 #[derive(Debug)]
 struct Worker {
     runtime: Handle,
     connections: Arc<AtomicUsize>,
-    queue: mpsc::Sender<(std::net::TcpStream, SocketAddr, Port)>,
+    queue: mpsc::Sender<Accepted>,
 }
 
 impl Proxy {
@@ -71,6 +102,21 @@ impl Proxy {
         endpoint_tls: &ClientConfig,
         activity: &Activity,
     ) -> io::Result<Self> {
+        Self::with_limits(workers, https_port, endpoint_tls, activity, ClientLimits::default())
+    }
+
+    /// Starts the workers like [`Proxy::start`], with other limits.
+    ///
+    /// # Errors
+    /// If the system refuses a thread.
+    pub fn with_limits(
+        workers: usize,
+        https_port: u16,
+        endpoint_tls: &ClientConfig,
+        activity: &Activity,
+        limits: ClientLimits,
+    ) -> io::Result<Self> {
+        let quota = Quota::new(limits.connections);
         let tables: Arc<ArcSwap<Tables>> = Arc::default();
         let tls = TlsAcceptor::from(Arc::new(tls_config(&tables).map_err(io::Error::other)?));
         let changes = watch::Sender::new(());
@@ -78,7 +124,9 @@ impl Proxy {
             Worker::start(Server {
                 tables: Arc::clone(&tables),
                 upstreams: Arc::new(Upstreams::new(endpoint_tls)),
-                http: http_config(),
+                http: http_config(limits.stall_time),
+                stall_time: limits.stall_time,
+                quota: Arc::clone(&quota),
                 tls: tls.clone(),
                 https_port,
                 changes: changes.subscribe(),
@@ -86,7 +134,7 @@ impl Proxy {
             })
         };
         let workers = (0..workers.max(1)).map(start).collect::<io::Result<Vec<_>>>()?.into();
-        Ok(Self { tables, changes, workers })
+        Ok(Self { tables, changes, workers, quota })
     }
 
     /// Replaces the routing tables. Requests that are being served are not affected.
@@ -104,6 +152,13 @@ impl Proxy {
         socket.set_reuseaddr(true)?;
         // Accepted connections inherit it.
         socket.set_nodelay(true)?;
+        // Frees the slots of clients that vanish while an upgraded connection is idle.
+        socket.set_keepalive(true)?;
+        setsockopt(&socket, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE)?;
+        if address.is_ipv6() {
+            // The default depends on `net.ipv6.bindv6only`.
+            setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
+        }
         socket.bind(address)?;
         // On a worker's thread, its share of the clients needs no other thread to wake up.
         let runtime = self.workers.first().map_or_else(Handle::current, |worker| worker.runtime.clone());
@@ -111,25 +166,26 @@ impl Proxy {
         let listener = socket.listen(BACKLOG)?;
         let address = listener.local_addr()?;
         let port = Port { number: port, is_https };
-        let task = runtime.spawn(accept(listener, Arc::clone(&self.workers), port));
+        let task = runtime.spawn(accept(listener, Arc::clone(&self.workers), Arc::clone(&self.quota), port));
         Ok(Listener { task, address })
     }
 }
 
 /// Passes clients to the worker with the fewest connections.
-async fn accept(listener: TcpListener, workers: Arc<[Worker]>, port: Port) {
+async fn accept(listener: TcpListener, workers: Arc<[Worker]>, quota: Arc<Quota<IpAddr>>, port: Port) {
     loop {
         let load = |worker: &&Worker| worker.connections.load(Ordering::Relaxed);
         let Some(worker) = workers.iter().min_by_key(load) else { return };
-        if load(&worker) * workers.len() >= CONNECTIONS_MAX {
-            tokio::time::sleep(ACCEPT_RETRY).await;
-            continue;
-        }
         let accepted = listener.accept().await.and_then(|(stream, client)| Ok((stream.into_std()?, client)));
         match accepted {
             Ok((stream, client)) => {
+                // Left in the kernel's queue, the connection would hold up those of other clients.
+                let Some(slot) = quota.take(client_network(client.ip())) else {
+                    tracing::debug!(%client, "too many connections to Ingresses; closing a new one");
+                    continue;
+                };
                 worker.connections.fetch_add(1, Ordering::Relaxed);
-                if worker.queue.send((stream, client, port)).await.is_err() {
+                if worker.queue.send((stream, client, port, slot)).await.is_err() {
                     return;
                 }
             }
@@ -143,7 +199,7 @@ async fn accept(listener: TcpListener, workers: Arc<[Worker]>, port: Port) {
 
 impl Worker {
     fn start(server: Server) -> io::Result<Self> {
-        let (queue, mut clients) = mpsc::channel::<(std::net::TcpStream, SocketAddr, Port)>(QUEUE_MAX);
+        let (queue, mut clients) = mpsc::channel::<Accepted>(QUEUE_MAX);
         let connections: Arc<AtomicUsize> = Arc::default();
         let count = Arc::clone(&connections);
         let server = Arc::new(server);
@@ -158,11 +214,12 @@ impl Worker {
                     cleaner.close_idle();
                 }
             });
-            while let Some((stream, client, port)) = clients.recv().await {
+            while let Some((stream, client, port, slot)) = clients.recv().await {
                 let (server, count) = (Arc::clone(&server), Arc::clone(&count));
                 tokio::spawn(async move {
                     server.serve(stream, client, port).await;
                     count.fetch_sub(1, Ordering::Relaxed);
+                    drop(slot);
                 });
             }
         };

@@ -1,12 +1,8 @@
 //! Serves the connections of clients: TLS, HTTP, and the way of a request through the proxy.
 
 use std::convert::Infallible;
-use std::future::poll_fn;
-use std::net::SocketAddr;
-use std::pin::{Pin, pin};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -17,7 +13,7 @@ use http::uri::PathAndQuery;
 use http::{HeaderValue, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::TokioTimer;
 use hyper_util::server::conn::auto;
 use rustls::ServerConfig;
 use rustls::crypto::ring::{Ticketer, default_provider};
@@ -26,17 +22,19 @@ use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::error::Elapsed;
 use tokio_rustls::TlsAcceptor;
 
 use crate::activity::Activity;
 use crate::body::{ActiveRequest, ResponseBody};
+use crate::connection::{ClientBody, ClientConnection};
 use crate::credentials;
 use crate::deadline::Deadline;
 use crate::decision::{Decision, OwnResponse, cors_headers, decide};
 use crate::forward::Forwarding;
 use crate::headers::{self, Client};
+use crate::quota::Quota;
 use crate::rule::Rule;
+use crate::stall::StreamExecutor;
 use crate::table::Tables;
 use crate::upstream::Upstreams;
 
@@ -46,8 +44,16 @@ const HEAD_TIME: Duration = Duration::from_secs(60);
 const HANDSHAKE_TIME: Duration = Duration::from_secs(15);
 /// Most bytes of a request's head.
 const HEAD_MAX: usize = 64 << 10;
+/// Maximum number of header fields of an HTTP/1 request. hyper reserves 64 bytes for each while it parses a request.
+const HEADERS_MAX: usize = 500;
 /// Streams of one HTTP/2 connection at one time.
 const STREAMS_MAX: u32 = 250;
+/// Bytes of an HTTP/2 request body that wait for the endpoint.
+const STREAM_WINDOW: u32 = 256 << 10;
+/// The same for all requests of a connection, so that some uploads that endpoints do not read leave room for others.
+const CONNECTION_WINDOW: u32 = 32 * STREAM_WINDOW;
+/// Bytes of an HTTP/2 response that may wait for the client before no more are taken from the endpoint.
+const SEND_BUFFER_MAX: usize = 64 << 10;
 /// Time for the first pod of a Service to start.
 const START_TIME: Duration = Duration::from_secs(60);
 
@@ -62,22 +68,31 @@ pub(crate) struct Port {
 pub(crate) struct Server {
     pub tables: Arc<ArcSwap<Tables>>,
     pub upstreams: Arc<Upstreams>,
-    pub http: auto::Builder<TokioExecutor>,
+    pub http: auto::Builder<StreamExecutor>,
+    pub stall_time: Duration,
+    pub quota: Arc<Quota<IpAddr>>,
     pub tls: TlsAcceptor,
     pub https_port: u16,
     pub changes: watch::Receiver<()>,
     pub activity: Activity,
 }
 
-pub(crate) fn http_config() -> auto::Builder<TokioExecutor> {
-    let mut http = auto::Builder::new(TokioExecutor::new());
-    http.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIME).max_buf_size(HEAD_MAX);
+pub(crate) fn http_config(stall_time: Duration) -> auto::Builder<StreamExecutor> {
+    let mut http = auto::Builder::new(StreamExecutor { limit: stall_time });
+    http.http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_TIME)
+        .max_buf_size(HEAD_MAX)
+        .max_headers(HEADERS_MAX);
     // Copying a part of a body behind the head costs less than the way of `writev` through the kernel's file layer.
     http.http1().writev(false);
     http.http2()
         .timer(TokioTimer::new())
         .keep_alive_interval(HEAD_TIME)
         .max_concurrent_streams(STREAMS_MAX)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_send_buf_size(SEND_BUFFER_MAX)
         .max_header_list_size(u32::try_from(HEAD_MAX).unwrap_or(u32::MAX));
     http
 }
@@ -137,15 +152,19 @@ impl Server {
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let has_request = AtomicBool::new(false);
+        let connection = ClientConnection::new(client.address.ip(), &self.quota);
         let service = service_fn(|request| {
-            has_request.store(true, Ordering::Relaxed);
+            let begun = connection.begin(&request);
             let (server, client) = (Arc::clone(self), Arc::clone(&client));
-            async move { Ok::<_, Infallible>(server.respond(&client, request).await) }
+            async move {
+                let response = match &begun {
+                    Ok(_) => server.respond(&client, request).await,
+                    Err(error) => own_response(OwnResponse::new(StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n"))),
+                };
+                Ok::<_, Infallible>(response.map(|body| ClientBody { body, _stream: begun.ok().flatten() }))
+            }
         });
-        let connection = pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
-        // The timeout of hyper begins only when it has seen the version of HTTP.
-        limit_until(HEAD_TIME, &has_request, connection).await?
+        connection.serve(&self.http, stream, service, self.stall_time).await
     }
 
     /// Holds a request until its Service has a pod; `None` if that takes too long.
@@ -211,22 +230,6 @@ impl Server {
     }
 }
 
-/// Runs a future, which has a limit of time until it sets a flag.
-async fn limit_until<F: Future>(
-    limit: Duration,
-    flag: &AtomicBool,
-    mut future: Pin<&mut F>,
-) -> Result<F::Output, Elapsed> {
-    let beginning = poll_fn(|context| match future.as_mut().poll(context) {
-        Poll::Pending if flag.load(Ordering::Relaxed) => Poll::Ready(None),
-        polled => polled.map(Some),
-    });
-    match tokio::time::timeout(limit, beginning).await? {
-        Some(output) => Ok(output),
-        None => Ok(future.await),
-    }
-}
-
 /// A rule, and the path for its backend if it changes.
 type Forward = (Arc<Rule>, Option<PathAndQuery>);
 
@@ -259,20 +262,4 @@ fn own_response(answer: OwnResponse) -> Response<ResponseBody> {
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     }
     response
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_connection_has_a_limit_only_until_its_first_request() {
-        let (limit, has_request) = (Duration::from_millis(1), AtomicBool::new(false));
-        assert!(limit_until(limit, &has_request, pin!(std::future::pending::<()>())).await.is_err());
-        let served = async {
-            has_request.store(true, Ordering::Relaxed);
-            tokio::time::sleep(limit * 20).await;
-        };
-        assert_eq!(limit_until(limit, &has_request, pin!(served)).await, Ok(()));
-    }
 }

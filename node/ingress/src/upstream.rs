@@ -1,25 +1,30 @@
 //! Connections to endpoints, which are used again.
+//!
+//! A connection carries one request at a time, with HTTP/2 too, as in nginx. Streams of one connection share the
+//! endpoint's flow-control window and its limit of streams, so one stalled request could hold up those of other clients.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use api::ingress::annotations::BackendProtocol;
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper::rt::Executor;
+use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::task::AbortHandle;
 use tokio::time::Sleep;
 use tokio_rustls::TlsConnector;
 
-use crate::body::RequestBody;
+use crate::body::{Progress, RequestBody};
 
 /// Idle connections to one endpoint that a worker keeps.
 const IDLE_MAX: usize = 256;
@@ -30,6 +35,11 @@ const IDLE_TIME: Duration = Duration::from_secs(4);
 pub(crate) const IDLE_CHECK: Duration = Duration::from_secs(2);
 /// Time for which a connection may still be busy after a response, for example with the rest of the request.
 const READY_TIME: Duration = Duration::from_secs(5);
+/// Bytes of a response that are read ahead of the client. It is also the maximum size of a response's head.
+const BUFFER_MAX: u32 = 128 << 10;
+/// The window of an HTTP/2 connection. That of its only stream is the real limit, but h2 derives from this one how many
+/// small frames may wait for a slow client before it closes the connection.
+const CONNECTION_WINDOW: u32 = 1 << 30;
 
 /// An endpoint and how it is spoken to.
 type Target = (SocketAddr, BackendProtocol);
@@ -37,7 +47,7 @@ type Target = (SocketAddr, BackendProtocol);
 /// A connection without a request.
 #[derive(Debug)]
 struct Idle {
-    connection: http1::SendRequest<RequestBody>,
+    connection: Connection,
     timer: Pin<Box<Sleep>>,
     since: Instant,
 }
@@ -46,8 +56,6 @@ struct Idle {
 #[derive(Debug)]
 pub(crate) struct Upstreams {
     idle: Mutex<BTreeMap<Target, Vec<Idle>>>,
-    /// One connection an endpoint carries all requests.
-    shared: Mutex<BTreeMap<Target, http2::SendRequest<RequestBody>>>,
     tls: Arc<ClientConfig>,
     tls_h2: Arc<ClientConfig>,
 }
@@ -62,11 +70,32 @@ pub(crate) struct Lease {
     pub timer: Pin<Box<Sleep>>,
 }
 
+/// A connection, which is closed when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    sender: Sender,
+    /// The task that has the socket. By itself it would wait forever for an endpoint that does not read.
+    task: Option<AbortHandle>,
+    /// Alive while the body of the latest HTTP/2 request is being sent.
+    upload: Weak<Progress>,
+}
+
 /// The side of a connection that sends requests.
 #[derive(Debug)]
-pub(crate) enum Connection {
+enum Sender {
     Http1(http1::SendRequest<RequestBody>),
     Http2(http2::SendRequest<RequestBody>),
+}
+
+/// Runs the tasks of an HTTP/2 connection and remembers the first one, which has the socket.
+#[derive(Clone, Debug, Default)]
+struct ConnectionExecutor(Arc<OnceLock<AbortHandle>>);
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for ConnectionExecutor {
+    fn execute(&self, future: F) {
+        let task = tokio::spawn(future);
+        self.0.get_or_init(|| task.abort_handle());
+    }
 }
 
 fn new_timer() -> Pin<Box<Sleep>> {
@@ -85,33 +114,23 @@ impl Upstreams {
             config.alpn_protocols = vec![protocol.to_vec()];
             Arc::new(config)
         };
-        Self { idle: Mutex::default(), shared: Mutex::default(), tls: config(b"http/1.1"), tls_h2: config(b"h2") }
+        Self { idle: Mutex::default(), tls: config(b"http/1.1"), tls_h2: config(b"h2") }
     }
 
     /// Closes connections that were idle for long.
     pub(crate) fn close_idle(&self) {
         lock(&self.idle).retain(|_, idle| {
-            idle.retain(|idle| !idle.connection.is_closed() && idle.since.elapsed() < IDLE_TIME);
+            idle.retain(|idle| idle.connection.is_ready() && idle.since.elapsed() < IDLE_TIME);
             !idle.is_empty()
         });
-        lock(&self.shared).retain(|_, connection| !connection.is_closed());
     }
 
     /// An open connection to an endpoint, if there is one.
     pub(crate) fn reuse(self: &Arc<Self>, target: Target) -> Option<Lease> {
-        let (connection, timer) = match target.1 {
-            BackendProtocol::Http | BackendProtocol::Https => {
-                let mut idle = lock(&self.idle);
-                let connections = idle.get_mut(&target)?;
-                let ready = std::iter::from_fn(|| connections.pop()).find(|idle| idle.connection.is_ready())?;
-                (Connection::Http1(ready.connection), ready.timer)
-            }
-            BackendProtocol::H2c | BackendProtocol::H2 => {
-                let shared = lock(&self.shared);
-                let connection = shared.get(&target).filter(|connection| connection.is_ready())?;
-                (Connection::Http2(connection.clone()), new_timer())
-            }
-        };
+        let mut idle = lock(&self.idle);
+        let connections = idle.get_mut(&target)?;
+        let Idle { connection, timer, .. } =
+            std::iter::from_fn(|| connections.pop()).find(|idle| idle.connection.is_ready())?;
         Some(Lease { upstreams: Arc::clone(self), target, connection, timer })
     }
 
@@ -137,17 +156,29 @@ impl Upstreams {
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let stream = TokioIo::new(stream);
-        if !is_http2 {
+        let endpoint = target.0;
+        let ended = move |outcome: hyper::Result<()>| {
+            // Errors also reach the request that the connection carries.
+            if let Err(error) = outcome {
+                tracing::debug!(%error, %endpoint, "connection to an endpoint ended");
+            }
+        };
+        let (sender, task) = if is_http2 {
+            let executor = ConnectionExecutor::default();
+            let mut http = http2::Builder::new(executor.clone());
+            http.initial_stream_window_size(BUFFER_MAX).initial_connection_window_size(CONNECTION_WINDOW);
+            http.max_header_list_size(BUFFER_MAX).max_send_buf_size(BUFFER_MAX as usize);
+            let (sender, connection) = http.handshake(stream).await?;
+            tokio::spawn(async move { ended(connection.await) });
+            (Sender::Http2(sender), executor.0.get().cloned())
+        } else {
             // As towards clients, `send` is cheaper than `writev`.
-            let (sender, connection) = http1::Builder::new().writev(false).handshake(stream).await?;
-            // Its errors reach the request that it carries.
-            tokio::spawn(async move { drop(connection.with_upgrades().await) });
-            return Ok(Connection::Http1(sender));
-        }
-        let (sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
-        tokio::spawn(async move { drop(connection.await) });
-        lock(&self.shared).insert(target, sender.clone());
-        Ok(Connection::Http2(sender))
+            let mut http = http1::Builder::new();
+            let (sender, connection) = http.writev(false).max_buf_size(BUFFER_MAX as usize).handshake(stream).await?;
+            let task = tokio::spawn(async move { ended(connection.with_upgrades().await) });
+            (Sender::Http1(sender), Some(task.abort_handle()))
+        };
+        Ok(Connection { sender, task, upload: Weak::new() })
     }
 }
 
@@ -157,23 +188,45 @@ impl Connection {
         &mut self,
         request: Request<RequestBody>,
     ) -> Result<Response<Incoming>, TrySendError<Request<RequestBody>>> {
-        match self {
-            Self::Http1(connection) => connection.try_send_request(request).await,
-            Self::Http2(connection) => connection.try_send_request(request).await,
+        let response = match &mut self.sender {
+            Sender::Http1(sender) => sender.try_send_request(request).await?,
+            Sender::Http2(sender) => {
+                self.upload = request.body().progress().as_ref().map(Arc::downgrade).unwrap_or_default();
+                return sender.try_send_request(request).await;
+            }
+        };
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            // The task still has to hand the socket over.
+            self.task = None;
         }
+        Ok(response)
+    }
+
+    /// Whether it is open, and has nothing of an earlier request to send.
+    fn is_ready(&self) -> bool {
+        match &self.sender {
+            Sender::Http1(sender) => sender.is_ready(),
+            Sender::Http2(sender) => sender.is_ready() && self.upload.strong_count() == 0,
+        }
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.task.iter().for_each(AbortHandle::abort);
     }
 }
 
 impl Lease {
     /// Makes the connection available for other requests, after the end of a response.
-    pub(crate) fn release(self) {
-        let Connection::Http1(mut connection) = self.connection else { return };
-        if connection.is_ready() {
-            self.upstreams.keep(self.target, connection, self.timer);
-        } else if !connection.is_closed() {
+    pub(crate) fn release(mut self) {
+        if self.connection.is_ready() {
+            self.upstreams.keep(self.target, self.connection, self.timer);
+        } else if matches!(&self.connection.sender, Sender::Http1(sender) if !sender.is_closed()) {
             tokio::spawn(async move {
-                if tokio::time::timeout(READY_TIME, connection.ready()).await.is_ok_and(|ready| ready.is_ok()) {
-                    self.upstreams.keep(self.target, connection, self.timer);
+                let Sender::Http1(sender) = &mut self.connection.sender else { return };
+                if tokio::time::timeout(READY_TIME, sender.ready()).await.is_ok_and(|ready| ready.is_ok()) {
+                    self.upstreams.keep(self.target, self.connection, self.timer);
                 }
             });
         }
@@ -181,7 +234,7 @@ impl Lease {
 }
 
 impl Upstreams {
-    fn keep(&self, target: Target, connection: http1::SendRequest<RequestBody>, timer: Pin<Box<Sleep>>) {
+    fn keep(&self, target: Target, connection: Connection, timer: Pin<Box<Sleep>>) {
         let mut idle = lock(&self.idle);
         let connections = idle.entry(target).or_default();
         if connections.len() < IDLE_MAX {

@@ -13,6 +13,7 @@ use hyper::body::Bytes;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use seam::socket::listen_tcp;
 use seam::{Seam, Task};
 use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
@@ -76,7 +77,7 @@ impl HealthServers {
         let task = self.seam.spawn("health check of a service", async move {
             let mut is_reported = false;
             loop {
-                match listen(port).await {
+                match listen(port) {
                     Ok(listener) => return serve(seam, listener, service, count).await,
                     Err(error) if !std::mem::replace(&mut is_reported, true) => {
                         let message = format!(
@@ -95,11 +96,9 @@ impl HealthServers {
 }
 
 /// Listens on all addresses of both families, or of IPv4 alone if the machine has no IPv6.
-async fn listen(port: u16) -> io::Result<TcpListener> {
-    match TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).await {
-        Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
-            TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await
-        }
+fn listen(port: u16) -> io::Result<TcpListener> {
+    match listen_tcp((Ipv6Addr::UNSPECIFIED, port).into()) {
+        Err(error) if error.kind() != io::ErrorKind::AddrInUse => listen_tcp((Ipv4Addr::UNSPECIFIED, port).into()),
         other => other,
     }
 }

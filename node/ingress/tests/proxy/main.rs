@@ -8,3 +8,4 @@ mod annotations;
 mod tls;
 mod gateways;
 mod timeouts;
+mod stalls;

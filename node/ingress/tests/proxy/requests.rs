@@ -11,7 +11,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::support::{Bench, annotate, echo, read_until, refusing};
+use crate::support::{Bench, annotate, assert_response, echo, read_until, refusing};
 
 #[tokio::test]
 async fn requests_reach_the_endpoint_with_the_clients_address() {
@@ -65,6 +65,32 @@ async fn ambiguous_requests_are_refused_or_made_unambiguous() {
         let response = bench.exchange(bad).await;
         assert!(response.starts_with("HTTP/1.1 400 "), "{bad}\n{response}");
     }
+}
+
+#[tokio::test]
+async fn unusual_targets_are_encoded_and_bodies_stay_as_they_are() {
+    let bench = Bench::start().await;
+    bench.serve(&[echo().await], |_, _| {});
+    let body = "GET /<inner> HTTP/1.1\r\nhost: h\r\n\r\n";
+    let length = body.len();
+    let requests = format!(
+        "GET /?f={{\"a\":1}} HTTP/1.1\r\nhost: h\r\n\r\n\
+         POST /<b> HTTP/1.1\r\nhost: h\r\ncontent-length: {length}\r\n\r\n{body}\
+         PUT /`c` HTTP/1.1\r\nhost: h\r\ntransfer-encoding: chunked\r\n\r\n{length:x}\r\n{body}\r\n0\r\n\r\n\
+         GET /d HTTP/1.1\r\nhost: h\r\nconnection: close\r\n\r\n"
+    );
+    let responses = bench.exchange(&requests).await;
+    assert_response(&responses, 200, &["GET /?f={%22a%22:1}\n", "POST /%3Cb%3E\n", "PUT /%60c%60\n", "GET /d\n"]);
+    assert_eq!((responses.matches("200 OK").count(), responses.matches(body).count()), (4, 2), "{responses}");
+}
+
+#[tokio::test]
+async fn a_request_can_have_hundreds_of_headers() {
+    let bench = Bench::start().await;
+    // It has no endpoint, because the echo server accepts only 100 headers.
+    bench.serve(&[], |_, _| {});
+    assert_response(&bench.request("GET /", &["a: 1"; 498]).await, 503, &["no endpoint"]);
+    assert_response(&bench.request("GET /", &["a: 1"; 499]).await, 431, &[]);
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use hyper::body::{Frame, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
-use ingress::{Activity, Metrics, Objects, Proxy, routing_tables};
+use ingress::{Activity, ClientLimits, Metrics, Objects, Proxy, routing_tables};
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -33,8 +33,12 @@ impl Bench {
 
     /// Starts a proxy that accepts these certificates of endpoints.
     pub(crate) async fn trusting(certificates: &[&[u8]]) -> Self {
+        Self::with_limits(certificates, ClientLimits::default()).await
+    }
+
+    pub(crate) async fn with_limits(certificates: &[&[u8]], limits: ClientLimits) -> Self {
         let activity = Activity::default();
-        let proxy = Proxy::start(2, 443, &client_config(certificates), &activity).unwrap();
+        let proxy = Proxy::with_limits(2, 443, &client_config(certificates), &activity, limits).unwrap();
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let listeners = vec![proxy.listen(any, 80, false).await.unwrap(), proxy.listen(any, 443, true).await.unwrap()];
         let (http, https) = (listeners[0].address, listeners[1].address);

@@ -66,9 +66,10 @@ async fn silent_endpoints_are_given_up_as_annotations_say() {
         with_annotation("proxy-send-timeout", silent, "POST /\r\ncontent-length: 9\r\n\r\nhi"),
         with_annotation("proxy-read-timeout", endless(HEAD, "").await, "GET /\r\n\r\n"),
     );
-    for response in [get, post, stuck] {
+    for response in [get, post] {
         assert_response(&response, 504, &["did not respond in time"]);
     }
+    assert_response(&stuck, 408, &["body did not arrive in time"]);
     assert_cut_off(&begun);
 }
 
