@@ -30,7 +30,7 @@ fn rules(client: IpAddr, server: IpAddr) -> PolicyRules {
     let pods = (1..=POLICIES).flat_map(|policy| (0..10).map(move |nth| (pod(policy, nth), PeerGroup(policy))));
     PolicyRules {
         groups: pods.chain([(client, PeerGroup(POLICIES))]).collect(),
-        ingress: [(server, Arc::new(AllowedPeers { anyone: AllowedPorts::default(), groups }))].into(),
+        ingress: [(server, Arc::new(AllowedPeers { groups, ..AllowedPeers::default() }))].into(),
         ..PolicyRules::default()
     }
 }

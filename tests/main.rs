@@ -28,6 +28,7 @@ mod demo;
 mod dense;
 mod dns;
 mod doctor;
+mod dual_stack;
 mod kubeconfig;
 mod durability;
 mod encryption;

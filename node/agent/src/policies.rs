@@ -12,7 +12,7 @@ pub(crate) mod node_servers;
 mod stream;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -77,6 +77,8 @@ struct PolicyCaches {
 #[derive(Clone, Debug)]
 pub(crate) struct PolicyWatch {
     network: Arc<dyn PodNetworking>,
+    /// The addresses by which policies can allow an API server that pods reach through a relay.
+    api: Vec<SocketAddr>,
     caches: Arc<Mutex<PolicyCaches>>,
     version: Arc<watch::Sender<u64>>,
     /// Locked while rules are computed and loaded, so that older ones never replace newer ones.
@@ -94,7 +96,21 @@ impl PolicyWatch {
         let help = "Packets of connections that network policies forbid, by direction as seen from the pod";
         metrics.register("bireme_network_policy_dropped_packets", help, dropped.clone());
         let (caches, version, turn, outdated) = Default::default();
-        Self { network, caches, version, turn, outdated, dropped, syncs: SyncMetrics::of_policies(metrics) }
+        Self {
+            network,
+            api: Vec::new(),
+            caches,
+            version,
+            turn,
+            outdated,
+            dropped,
+            syncs: SyncMetrics::of_policies(metrics),
+        }
+    }
+
+    /// Sets the API server that this node uses, and the node's addresses.
+    pub(crate) fn with_api(self, api: Option<SocketAddr>, node: &[IpAddr]) -> Self {
+        Self { api: api.map(|api| node_servers::api_addresses(api, node)).unwrap_or_default(), ..self }
     }
 
     /// Follows the policies. `dir` is the agent's directory, and `sandboxes` are the pods that run already.
@@ -208,7 +224,7 @@ impl PolicyWatch {
         let (node, others) = (self.network.node_addresses(), self.network.other_node_addresses());
         let rules = self.lock().rules(&node, &others);
         let Some(rules) = rules else { return Ok(()) };
-        let result = self.network.set_policies(&rules).await;
+        let result = self.network.set_policies(&PolicyRules { relayed: self.api.clone(), ..rules }).await;
         self.syncs.count(seam, started, result.is_ok());
         result
     }

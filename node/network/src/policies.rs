@@ -5,18 +5,22 @@
 //! the rules of the pod, and the group of the other side. Packets of existing connections are not checked.
 //!
 //! The rules are one nftables table, `inet NAME`. They see packets after a Service's address was replaced by that of a
-//! pod, and before the source is replaced by that of a node. Packets from the node itself never pass them.
+//! pod, and before the source is replaced by that of a node. Packets from the node itself never pass them, but
+//! those of a pod to its node do.
 
 mod filter;
 mod ruleset;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 pub use filter::{DroppedPackets, PolicyFilter};
 pub(crate) use ruleset::render_removal;
+
+/// Number of TCP (IANA).
+const TCP: u8 = 6;
 
 /// Number of a group of addresses that all policies treat alike. All others are in group 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -38,6 +42,12 @@ pub struct PortRange {
     pub first: u16,
     /// Last port.
     pub last: u16,
+}
+
+impl PortRange {
+    fn contains(self, protocol: u8, port: u16) -> bool {
+        self.protocol == protocol && (self.first..=self.last).contains(&port)
+    }
 }
 
 /// Ports to which connections are allowed.
@@ -67,10 +77,22 @@ impl AllowedPorts {
     pub fn contains(&self, protocol: u8, port: u16) -> bool {
         match self {
             Self::All => true,
-            Self::Some(ranges) => {
-                ranges.iter().any(|range| range.protocol == protocol && (range.first..=range.last).contains(&port))
-            }
+            Self::Some(ranges) => ranges.iter().any(|range| range.contains(protocol, port)),
         }
+    }
+
+    /// The ports that any of these allow.
+    #[must_use]
+    pub fn union<'a>(all: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut ranges = Vec::new();
+        for ports in all {
+            let Self::Some(more) = ports else { return Self::All };
+            ranges.extend(more);
+        }
+
+        let mut union = Self::default();
+        union.merge(&Self::Some(ranges));
+        union
     }
 
     /// Allows further ports. Ranges that overlap or touch become one.
@@ -99,6 +121,18 @@ pub struct AllowedPeers {
     pub anyone: AllowedPorts,
     /// Ports for connections with each group.
     pub groups: BTreeMap<PeerGroup, AllowedPorts>,
+    /// Further ports, each list for many groups. In [`AllowedPeers::groups`] they would take the product of both numbers.
+    pub shared: BTreeMap<Vec<PortRange>, BTreeSet<PeerGroup>>,
+}
+
+impl AllowedPeers {
+    /// Whether connections with a group are allowed at a port.
+    #[must_use]
+    pub fn allows(&self, group: PeerGroup, protocol: u8, port: u16) -> bool {
+        let shared = self.shared.iter().filter(|(_, groups)| groups.contains(&group));
+        std::iter::once(&self.anyone).chain(self.groups.get(&group)).any(|ports| ports.contains(protocol, port))
+            || shared.flat_map(|(ranges, _)| ranges).any(|range| range.contains(protocol, port))
+    }
 }
 
 /// Decision of rules about a new connection.
@@ -121,6 +155,9 @@ pub struct PolicyRules {
     pub ingress: BTreeMap<IpAddr, Arc<AllowedPeers>>,
     /// Pods of this node that may open only some connections.
     pub egress: BTreeMap<IpAddr, Arc<AllowedPeers>>,
+    /// Addresses that stand for the node's relays ([`crate::contract::Services::relayed`]), whose own ports no policy can
+    /// know. A pod may use the relays if it may connect to one of these.
+    pub relayed: Vec<SocketAddr>,
 }
 
 impl PolicyRules {
@@ -137,9 +174,7 @@ impl PolicyRules {
         let allows = |pods: &BTreeMap<IpAddr, Arc<AllowedPeers>>, pod, peer| {
             // A pod that no policy selects is not restricted.
             let Some(allowed) = pods.get(&pod) else { return true };
-            let of_group = allowed.groups.get(&self.group(peer));
-            let mut ports = std::iter::once(&allowed.anyone).chain(of_group);
-            client == target.ip() || ports.any(|ports| ports.contains(protocol, target.port()))
+            client == target.ip() || allowed.allows(self.group(peer), protocol, target.port())
         };
 
         ConnectionVerdict {
@@ -148,9 +183,17 @@ impl PolicyRules {
         }
     }
 
+    /// Whether a pod with these egress rules may use the relays.
+    fn may_use_relays(&self, allowed: &AllowedPeers) -> bool {
+        self.relayed.iter().any(|server| allowed.allows(self.range_group(server.ip()), TCP, server.port()))
+    }
+
     fn group(&self, address: IpAddr) -> PeerGroup {
+        self.groups.get(&address).copied().unwrap_or_else(|| self.range_group(address))
+    }
+
+    fn range_group(&self, address: IpAddr) -> PeerGroup {
         let is_inside = |((first, last), _): &(&(IpAddr, IpAddr), &PeerGroup)| (*first..=*last).contains(&address);
-        let of_range = || self.ranges.iter().find(is_inside).map(|(_, group)| *group);
-        self.groups.get(&address).copied().or_else(of_range).unwrap_or_default()
+        self.ranges.iter().find(is_inside).map(|(_, group)| *group).unwrap_or_default()
     }
 }

@@ -25,6 +25,8 @@ pub(crate) const LAYOUT: &str = "layout_2";
 pub(crate) const ANNOUNCED: &str = "announced";
 /// Chain whose packets wait. Its rule leads to [`FixedRules::queue`].
 pub(crate) const HOLD: &str = "hold";
+/// Bit in the mark of packets to a relay, by which network policies recognize them.
+pub(crate) const RELAYED: u32 = 0x2000_0000;
 /// Maximum number of clients with session affinity. Further ones are balanced for each connection.
 const CLIENTS_MAX: u32 = 1 << 18;
 
@@ -299,10 +301,12 @@ impl TableWriter<'_> {
         let elsewhere = format!("iifname != \"{name}*\" iifname != \"lo\"");
         let (rules, family) = (self.rules, self.family);
         for relay in rules.relays.iter().filter(|relay| Family::of(relay.ip()) == family) {
-            let (address, port) = (relay.ip(), relay.port());
-            let rule = format!("{elsewhere} {keyword} daddr {address} tcp dport {port} reject with tcp reset");
-            let line = format!("insert rule {} filter_prerouting {rule}", self.table);
-            self.line(&line);
+            let to_relay = format!("{keyword} daddr {} tcp dport {}", relay.ip(), relay.port());
+            let reject = format!("{elsewhere} {to_relay} reject with tcp reset");
+            for rule in [reject, format!("{to_relay} meta mark set meta mark | {RELAYED:#x}")] {
+                let line = format!("insert rule {} filter_prerouting {rule}", self.table);
+                self.line(&line);
+            }
         }
     }
 }

@@ -95,7 +95,8 @@ fn ports<const N: usize>(ranges: [(u8, u16, u16); N]) -> AllowedPorts {
 }
 
 fn peers<const N: usize>(anyone: AllowedPorts, groups: [(u32, AllowedPorts); N]) -> Arc<AllowedPeers> {
-    Arc::new(AllowedPeers { anyone, groups: groups.map(|(group, ports)| (PeerGroup(group), ports)).into() })
+    let groups = groups.map(|(group, ports)| (PeerGroup(group), ports)).into();
+    Arc::new(AllowedPeers { anyone, groups, ..AllowedPeers::default() })
 }
 
 async fn check_both_directions(config: NetworkConfig, cluster: &str) {
@@ -140,6 +141,16 @@ async fn check_both_directions(config: NetworkConfig, cluster: &str) {
     node.expect_open(0, b).await;
     node.expect_open(2, b).await;
     assert_eq!(node.filter.dropped().await.unwrap().egress, egress, "the counters go on");
+
+    // Ports that several groups share.
+    let ranges = [(80, 80), (8080, 8080), (9000, 9001)].map(|(first, last)| PortRange { protocol: TCP, first, last });
+    let shared = [(ranges.into(), [PeerGroup(1), PeerGroup(0x1_0007)].into())].into();
+    rules.ingress = [(b.ip(), Arc::new(AllowedPeers { shared, ..AllowedPeers::default() }))].into();
+    rules.ranges.clear();
+    node.set(&rules).await;
+    node.expect_open(2, b).await;
+    node.expect_blocked(2, other_port).await;
+    node.expect_blocked(0, b).await;
 
     node.set(&PolicyRules::default()).await;
     node.expect_open(0, other_port).await;
@@ -209,35 +220,74 @@ fn a_pod_cannot_use_the_address_of_another_one() {
         .unwrap();
         assert!(!arrives(&node, node.netns(2), SocketAddr::new(a, 0), (1, 53)).await, "{c} claims to be {a}");
         assert!(arrives(&node, node.netns(0), SocketAddr::new(a, 0), (1, 53)).await);
+
+        // Nor towards the node.
+        let receiver = UdpSocket::bind((node.network.node_addresses()[0], 0)).unwrap();
+        receiver.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let target = receiver.local_addr().unwrap();
+        for (pod, text) in [(2, b"c"), (0, b"a")] {
+            run_inside(node.netns(pod), move || UdpSocket::bind((a, 0))?.send_to(text, target)).await.unwrap();
+        }
+        let mut first = [0];
+        receiver.recv(&mut first).unwrap();
+        assert_eq!(&first, b"a");
         node.network.cleanup().await.unwrap();
     });
 }
 
+/// Starts a server on the node.
+fn node_server(address: IpAddr, port: u16) -> SocketAddr {
+    let listener = TcpListener::bind((address, port)).unwrap();
+    thread::spawn(move || listener.incoming().flatten().for_each(|mut peer| drop(peer.write_all(b"node x"))));
+    SocketAddr::new(address, port)
+}
+
+async fn check_own_node(config: NetworkConfig, cluster: &str, machine: &str) {
+    let mut node = Node::start(&config).await;
+    let (own, machine): (IpAddr, IpAddr) = (node.network.node_addresses()[0], machine.parse().unwrap());
+    crate::common::run(&format!("ip address add {machine} dev lo"));
+    let [dns, kubelet, proxy] = [node_server(own, 53), node_server(own, 10250), node_server(machine, 80)];
+    let api = node_server([127, 0, 0, 1].into(), 6443);
+    let services = vec![port(cluster, &[(api.ip(), api.port())])];
+    node.network.set_services(&Services { ports: services, relayed: vec![api], ..Services::default() }).await.unwrap();
+    let api = SocketAddr::new(cluster.parse().unwrap(), 80);
+
+    let pod = node.address(0);
+    let rules = |allowed| PolicyRules {
+        groups: [(own, PeerGroup(5))].into(),
+        ranges: [((machine, machine), PeerGroup(6))].into(),
+        egress: [(pod, allowed)].into(),
+        relayed: vec![SocketAddr::new(machine, 6443)],
+        ..PolicyRules::default()
+    };
+    node.set(&rules(peers(ports([]), []))).await;
+    assert!(request(None, SocketAddr::new(pod, 8080)).await.starts_with("a "), "probes get their replies");
+    for server in [dns, proxy, api] {
+        node.expect_blocked(0, server).await;
+        node.expect_open(1, server).await;
+    }
+
+    // Whoever may reach all ports of the DNS pods reaches only the DNS server.
+    node.set(&rules(peers(ports([]), [(5, AllowedPorts::All), (6, ports([(TCP, 80, 80)]))]))).await;
+    node.expect_open(0, dns).await;
+    node.expect_open(0, proxy).await;
+    node.expect_blocked(0, kubelet).await;
+    node.expect_blocked(0, api).await;
+
+    node.set(&rules(peers(ports([]), [(6, ports([(TCP, 6443, 6443)]))]))).await;
+    node.expect_open(0, api).await;
+    node.expect_blocked(0, proxy).await;
+    node.network.cleanup().await.unwrap();
+}
+
 #[test]
-fn the_dns_server_of_the_node_is_a_destination_like_pods() {
-    on_node(false, |config| async move {
-        let mut node = Node::start(&config).await;
-        let own = node.network.node_addresses()[0];
-        let answer = |port: u16| {
-            let listener = TcpListener::bind((own, port)).unwrap();
-            thread::spawn(move || listener.incoming().flatten().for_each(|mut peer| drop(peer.write_all(b"node x"))));
-            SocketAddr::new(own, port)
-        };
-        let [dns, kubelet] = [answer(53), answer(10250)];
-        let mut rules = PolicyRules {
-            groups: [(own, PeerGroup(5))].into(),
-            egress: [(node.address(0), peers(ports([]), []))].into(),
-            ..PolicyRules::default()
-        };
-        node.set(&rules).await;
-        node.expect_blocked(0, dns).await;
-        node.expect_open(0, kubelet).await;
-        node.expect_open(1, dns).await;
-        rules.egress = [(node.address(0), peers(ports([]), [(5, ports([(TCP, 53, 53), (UDP, 53, 53)]))]))].into();
-        node.set(&rules).await;
-        node.expect_open(0, dns).await;
-        node.network.cleanup().await.unwrap();
-    });
+fn egress_rules_apply_to_the_pods_own_node() {
+    on_node(false, |config| check_own_node(config, "10.96.0.10", "192.0.2.1"));
+}
+
+#[test]
+fn egress_rules_apply_to_the_pods_own_node_over_ipv6() {
+    on_node(true, |config| check_own_node(config, "fd96::10", "2001:db8::1"));
 }
 
 #[test]

@@ -54,7 +54,9 @@ fn cut<'a>(blocks: impl Iterator<Item = (usize, &'a Block)>) -> BTreeMap<u128, (
     let mut open = BTreeSet::new();
     let mut starts = changes.keys().copied().skip(1).collect::<Vec<_>>().into_iter();
     for (first, (begin, end)) in &changes {
-        open.retain(|block| !end.contains(block));
+        for block in end {
+            open.remove(block);
+        }
         open.extend(begin);
         let last = starts.next().map_or(u128::MAX, |next| next - 1);
         if !open.is_empty() {

@@ -1,7 +1,7 @@
 //! Servers that every node has itself, where other clusters run pods: DNS and Ingress. Policies of charts name those pods,
 //! so the nodes' addresses count as theirs.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use api::policy_objects::NamedPort;
@@ -12,6 +12,14 @@ use super::rules::Labels;
 
 /// Namespaces and names of the usual Ingress controllers.
 const INGRESS_CONTROLLERS: [&str; 2] = ["ingress-nginx", "traefik"];
+/// The port of the API server that policies of charts allow.
+const USUAL_API_PORT: u16 = 6443;
+
+/// The addresses that an API server behind a relay has for policies. One on the loopback counts as a server of the node.
+pub(super) fn api_addresses(api: SocketAddr, node: &[IpAddr]) -> Vec<SocketAddr> {
+    let addresses = if api.ip().is_loopback() { node } else { &[api.ip()] };
+    addresses.iter().flat_map(|address| [api.port(), USUAL_API_PORT].map(|port| (*address, port).into())).collect()
+}
 
 /// The namespaces of these servers, for clusters that have none of the name.
 pub(super) fn namespaces() -> impl Iterator<Item = (Arc<str>, Labels)> {
@@ -42,4 +50,16 @@ pub(crate) fn as_pods(node: &[IpAddr], other_nodes: &[IpAddr]) -> Vec<LocalPod> 
         server(name, labels(of_chart.iter().map(|(key, value)| (key.as_str(), *value))), other_nodes, Vec::new())
     });
     std::iter::once(dns).chain(ingress).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_api_server_on_the_loopback_counts_as_a_server_of_the_node() {
+        let addresses = |api: &str| format!("{:?}", api_addresses(api.parse().unwrap(), &[[192, 0, 2, 1].into()]));
+        assert_eq!(addresses("127.0.0.1:4000"), "[192.0.2.1:4000, 192.0.2.1:6443]");
+        assert_eq!(addresses("[2001:db8::1]:4000"), "[[2001:db8::1]:4000, [2001:db8::1]:6443]");
+    }
 }

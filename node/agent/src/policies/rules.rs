@@ -3,7 +3,7 @@
 //! All addresses that the same peers of policies select are one group. So the rules grow with the number of different
 //! selections, not with that of pods, and a new pod usually joins an existing group.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,6 +14,9 @@ use network::policies::{AllowedPeers, AllowedPorts, PeerGroup, PolicyRules, Port
 
 use super::blocks::BlockRanges;
 use super::policy::{NamespaceChoice, Peer, Policy, PolicyPort, Rule, protocol_number};
+
+/// Number of groups, and of port ranges, from which the ports of a peer are listed once instead of for each of its groups.
+const SHARED_MIN: usize = 8;
 
 /// Labels, sorted by key.
 pub(crate) type Labels = Box<[(Arc<str>, Arc<str>)]>;
@@ -95,14 +98,17 @@ impl<'a> ClusterPolicies<'a> {
                 }
             }
         }
-        let groups =
-            PeerGroups::of(self, pods, restricted.iter().map(|(_, direction, policies)| (*direction, policies)));
+        let numbers = |policies: &[(usize, &[Rule])]| policies.iter().map(|(number, _)| *number).collect::<Vec<_>>();
+        let mut seen = HashSet::new();
+        let distinct = restricted
+            .iter()
+            .filter(|(pod, direction, policies)| seen.insert((pod.namespace, *direction, numbers(policies))));
+        let groups = PeerGroups::of(self, pods, distinct.map(|(_, direction, policies)| (*direction, policies)));
         let mut rules = PolicyRules::default();
         // Pods of a Deployment have the same policies and ports.
         let mut computed: HashMap<_, Arc<AllowedPeers>> = HashMap::new();
         for (pod, direction, policies) in restricted {
-            let numbers: Vec<usize> = policies.iter().map(|(number, _)| *number).collect();
-            let allowed = computed.entry((pod.namespace, direction, numbers, pod.ports));
+            let allowed = computed.entry((pod.namespace, direction, numbers(&policies), pod.ports));
             let allowed = allowed.or_insert_with(|| Arc::new(groups.allowed_peers(direction, &policies, pod.ports)));
             if allowed.anyone == AllowedPorts::All {
                 continue;
@@ -216,44 +222,55 @@ impl<'a> PeerGroups<'a> {
         policies: &[(usize, &[Rule])],
         own_ports: &[NamedPort],
     ) -> AllowedPeers {
-        let mut allowed = AllowedPeers::default();
-        let none = Vec::new();
+        // The rules of each peer are united first, so that its groups are visited once. `None` stands for everybody.
+        let mut by_peer: BTreeMap<Option<usize>, Vec<&Rule>> = BTreeMap::new();
         for rule in policies.iter().flat_map(|(_, rules)| rules.iter()) {
+            let peers = rule.peers.iter().filter_map(|peer| self.peers.get(peer).copied()).map(Some);
+            for peer in peers.chain(rule.peers.is_empty().then_some(None)) {
+                by_peer.entry(peer).or_default().push(rule);
+            }
+        }
+
+        let mut allowed = AllowedPeers::default();
+        let mut by_group: BTreeMap<PeerGroup, Vec<AllowedPorts>> = BTreeMap::new();
+        for (peer, rules) in by_peer {
+            let ports: Vec<&PolicyPort> = rules.iter().flat_map(|rule| &rule.ports).collect();
+            let groups = peer.map(|peer| self.selected.get(peer).map_or(&[][..], Vec::as_slice));
             // A name means a port of the pod that accepts the connection.
             let common = match direction {
-                Direction::Ingress => ports(rule, &own_ports.iter()),
-                Direction::Egress => ports(rule, &[].iter()),
+                _ if rules.iter().any(|rule| rule.ports.is_empty()) => AllowedPorts::All,
+                Direction::Ingress => resolve(&ports, &own_ports.iter()),
+                Direction::Egress => resolve(&ports, &[].iter()),
             };
-            let of_group = |group: &PeerGroup| match direction {
-                Direction::Ingress => common.clone(),
-                Direction::Egress => ports(rule, &self.ports.get(group).unwrap_or(&none).iter().copied()),
-            };
-            let mut allow = |group: &PeerGroup| {
-                let ports = of_group(group);
-                if !ports.is_none() {
-                    allowed.groups.entry(*group).or_default().merge(&ports);
+            let names: Vec<_> = ports.into_iter().filter(|port| matches!(port, PolicyPort::Named(..))).collect();
+            if direction == Direction::Egress && !names.is_empty() {
+                for group in groups.map_or_else(|| self.ports.keys().copied().collect(), <[_]>::to_vec) {
+                    let named = self.ports.get(&group).map(|named| resolve(&names, &named.iter().copied()));
+                    by_group.entry(group).or_default().extend(named);
                 }
-            };
-            if rule.peers.is_empty() {
-                if direction == Direction::Egress {
-                    self.ports.keys().for_each(&mut allow);
-                }
-                allowed.anyone.merge(&common);
             }
-            let peers = rule.peers.iter().filter_map(|peer| self.selected.get(*self.peers.get(peer)?));
-            peers.flatten().for_each(allow);
+
+            match (groups, common) {
+                (None, common) => allowed.anyone = common,
+                (Some(groups), AllowedPorts::Some(ranges)) if groups.len().min(ranges.len()) >= SHARED_MIN => {
+                    allowed.shared.entry(ranges).or_default().extend(groups);
+                }
+                (Some(groups), common) => {
+                    groups.iter().for_each(|group| by_group.entry(*group).or_default().push(common.clone()));
+                }
+            }
         }
+
+        let united = by_group.iter().map(|(group, ports)| (*group, AllowedPorts::union(ports)));
+        allowed.groups = united.filter(|(_, ports)| !ports.is_none()).collect();
         allowed
     }
 }
 
-/// The ports that a rule allows, given the named ports of the pod that accepts the connection.
-fn ports<'a>(rule: &Rule, named: &(impl Iterator<Item = &'a NamedPort> + Clone)) -> AllowedPorts {
-    if rule.ports.is_empty() {
-        return AllowedPorts::All;
-    }
+/// The numbers of some ports, given the named ports of the pod that accepts the connection.
+fn resolve<'a>(ports: &[&PolicyPort], named: &(impl Iterator<Item = &'a NamedPort> + Clone)) -> AllowedPorts {
     let mut ranges = Vec::new();
-    for port in &rule.ports {
+    for port in ports {
         match port {
             PolicyPort::Range(range) => ranges.push(*range),
             PolicyPort::Named(name, protocol) => {
@@ -264,9 +281,7 @@ fn ports<'a>(rule: &Rule, named: &(impl Iterator<Item = &'a NamedPort> + Clone))
             }
         }
     }
-    let mut allowed = AllowedPorts::default();
-    allowed.merge(&AllowedPorts::Some(ranges));
-    allowed
+    AllowedPorts::union([&AllowedPorts::Some(ranges)])
 }
 
 /// Selectors of pods, by the namespaces to which they apply.

@@ -107,7 +107,7 @@ impl<'a> PolicyTrace<'a> {
         } else {
             pods.push(LocalPod::new(self.client, &[client]));
         }
-        if self.node.contains(&target.ip()) {
+        if self.node.contains(&target.ip()) && target.port() == DNS_PORT {
             pods.extend(node_servers::as_pods(&self.node, &[]));
         }
         // A pod that connects to itself is there once.

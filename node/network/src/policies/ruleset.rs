@@ -6,12 +6,16 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use super::super::allocation::fnv;
+use super::super::rules::RELAYED;
 use super::{AllowedPeers, AllowedPorts, PolicyRules, PortRange};
 
-/// Port of the node's DNS server. The node's other ports are open to its pods.
-const DNS_PORT: u16 = 53;
+/// Protocols and ports of the node's DNS server.
+const DNS_PORTS: &str = "{ 6 . 53, 17 . 53 }";
+/// The ICMPv6 messages of neighbor and multicast listener discovery, without which a pod cannot even reply.
+const NEIGHBOR_DISCOVERY: &str = "icmpv6 type { 130, 131, 132, 133, 135, 136, 143 }";
 
 /// A direction of connections, as seen from the pod whose rules apply.
 struct Direction {
@@ -74,19 +78,25 @@ impl Ruleset {
         if rules.is_empty() {
             return ruleset;
         }
-        ruleset.add_groups(rules);
+        ruleset.add_groups(rules, node);
         for (direction, pods) in [(&INGRESS, &rules.ingress), (&EGRESS, &rules.egress)] {
             for family in [4, 6] {
                 ruleset.declare(&format!("{}{family}", direction.name), "map", isolated_type(family));
             }
+            let mut chains = BTreeMap::new();
             for (pod, allowed) in pods {
-                let chain = ruleset.add_peers(direction, allowed);
+                let chain = chains.entry(Arc::as_ptr(allowed)).or_insert_with(|| ruleset.add_peers(direction, allowed));
                 let map = format!("{}{}", direction.name, family(*pod));
                 ruleset.insert(&map, pod.to_string(), format!("jump {chain}"));
                 ruleset.insert(&format!("self{}", family(*pod)), format!("{pod} . {pod}"), String::new());
             }
         }
-        ruleset.add_hooks(node, name);
+        ruleset.declare("relay_clients4", "set", "type ipv4_addr;");
+        ruleset.declare("relay_clients6", "set", "type ipv6_addr;");
+        for (pod, _) in rules.egress.iter().filter(|(_, allowed)| rules.may_use_relays(allowed)) {
+            ruleset.insert(&format!("relay_clients{}", family(*pod)), pod.to_string(), String::new());
+        }
+        ruleset.add_hooks(name);
         ruleset
     }
 
@@ -102,7 +112,7 @@ impl Ruleset {
     }
 
     /// Adds the maps from addresses to groups, and the chains that look a peer up.
-    fn add_groups(&mut self, rules: &PolicyRules) {
+    fn add_groups(&mut self, rules: &PolicyRules, node: &[IpAddr]) {
         self.declare("self4", "set", "type ipv4_addr . ipv4_addr;");
         self.declare("self6", "set", "type ipv6_addr . ipv6_addr;");
         self.declare("groups4", "map", "type ipv4_addr : classid;");
@@ -126,13 +136,19 @@ impl Ruleset {
                 lookups.push((keyword, map.clone()));
                 ranges.into_iter().for_each(|(key, value)| self.insert(&map, key, value));
             }
-            // The group of a single address replaces that of its range.
-            lookups.push((keyword, format!("groups{number}")));
         }
         for direction in [&INGRESS, &EGRESS] {
             let [_, peer] = direction.fields;
-            let lookups = lookups.iter().map(|(keyword, map)| format!("meta priority set {keyword} {peer} map @{map}"));
-            let rules = std::iter::once("meta priority set 0".to_owned()).chain(lookups).collect();
+            let lookup = |keyword: &str, map: &str| format!("meta priority set {keyword} {peer} map @{map}");
+            let mut rules = vec!["meta priority set 0".to_owned()];
+            rules.extend(lookups.iter().map(|(keyword, map)| lookup(keyword, map)));
+            // The node is in the group of the DNS pods, which must not open its other ports.
+            rules.extend(node.iter().filter(|_| direction.name == EGRESS.name).map(|address| {
+                let keyword = if address.is_ipv4() { "ip" } else { "ip6" };
+                format!("{keyword} daddr {address} meta l4proto . th dport != {DNS_PORTS} return")
+            }));
+            // The group of a single address replaces that of its range.
+            rules.extend([lookup("ip", "groups4"), lookup("ip6", "groups6")]);
             self.chains.insert(format!("{}_peer", direction.name), ("", rules));
         }
     }
@@ -143,14 +159,8 @@ impl Ruleset {
         let mut rules = Vec::new();
         match &allowed.anyone {
             AllowedPorts::All => rules.push("return".to_owned()),
-            AllowedPorts::Some(ranges) if ranges.is_empty() => {}
             AllowedPorts::Some(ranges) => {
-                let (single, several): (Vec<_>, Vec<_>) = ranges.iter().partition(|range| range.first == range.last);
-                let ports: Vec<String> = single.into_iter().map(port).collect();
-                if !ports.is_empty() {
-                    rules.push(format!("meta l4proto . th dport {{ {} }} return", ports.join(", ")));
-                }
-                rules.extend(several.into_iter().map(|range| format!("{} return", port_range(range))));
+                rules.extend(port_matches(ranges).map(|ports| format!("{ports} return")));
             }
         }
         let mut all = Vec::new();
@@ -170,7 +180,7 @@ impl Ruleset {
                 }
             }
         }
-        if !all.is_empty() || !some.is_empty() || !ranged.is_empty() {
+        if !all.is_empty() || !some.is_empty() || !ranged.is_empty() || !allowed.shared.is_empty() {
             rules.push(format!("jump {}_peer", direction.name));
         }
         if !all.is_empty() {
@@ -181,6 +191,11 @@ impl Ruleset {
         }
         for (range, groups) in ranged {
             rules.push(format!("{} meta priority {{ {} }} {DONE}", port_range(range), groups.join(", ")));
+        }
+        for (ranges, groups) in &allowed.shared {
+            let groups = groups.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            let ports = port_matches(ranges).map(|ports| format!("{ports} meta priority {{ {groups} }} {DONE}"));
+            rules.extend(ports);
         }
         rules.push(format!("counter name {} drop", direction.name));
         let content = ("", rules);
@@ -198,7 +213,7 @@ impl Ruleset {
         }
     }
 
-    fn add_hooks(&mut self, node: &[IpAddr], name: &str) {
+    fn add_hooks(&mut self, name: &str) {
         let established = "ct state established,related accept".to_owned();
         // A packet that claims the address of another pod would get that pod's rules. The tunnel brings packets of pods
         // whose route may lead elsewhere.
@@ -206,7 +221,6 @@ impl Ruleset {
             "iifname \"{name}*\" iifname != \"{name}-vxlan\" fib saddr . iif oif missing counter name egress drop"
         );
         let mut forward = vec![established.clone(), spoofed];
-        let mut input = vec![established];
         for (family, keyword) in [(4, "ip"), (6, "ip6")] {
             forward.push(format!("{keyword} saddr . {keyword} daddr @self{family} accept"));
         }
@@ -216,12 +230,18 @@ impl Ruleset {
                 forward.push(format!("{keyword} {pod} vmap @{}{family}", direction.name));
             }
         }
-        for address in node {
-            let family = family(*address);
-            let keyword = if family == 4 { "ip" } else { "ip6" };
-            input.push(format!(
-                "{keyword} daddr {address} meta l4proto {{ tcp, udp }} th dport {DNS_PORT} {keyword} saddr vmap @egress{family}"
-            ));
+        // The same holds for packets to the node, which a pod can also send from its link-local address. Interfaces with a
+        // hyphen lead to other nodes.
+        let of_pods = format!("iifname \"{name}*\" iifname != \"{name}-*\"");
+        let mut input = vec![
+            established,
+            format!("{NEIGHBOR_DISCOVERY} accept"),
+            format!("{of_pods} ip6 saddr fe80::/10 counter name egress drop"),
+            format!("{of_pods} fib saddr . iif oif missing counter name egress drop"),
+        ];
+        for (family, keyword) in [(4, "ip"), (6, "ip6")] {
+            input.push(format!("meta mark & {RELAYED:#x} != 0 {keyword} saddr @relay_clients{family} accept"));
+            input.push(format!("{keyword} saddr vmap @egress{family}"));
         }
         self.chains.insert("forward".to_owned(), ("{ type filter hook forward priority 0; }", forward));
         self.chains.insert("input".to_owned(), ("{ type filter hook input priority 0; }", input));
@@ -305,6 +325,13 @@ fn family(address: IpAddr) -> u8 {
 
 fn interval(first: IpAddr, last: IpAddr) -> String {
     if first == last { first.to_string() } else { format!("{first}-{last}") }
+}
+
+/// Expressions that together match some ports: one for all single ports, and one for each longer range.
+fn port_matches(ranges: &[PortRange]) -> impl Iterator<Item = String> {
+    let single: Vec<String> = ranges.iter().filter(|range| range.first == range.last).map(port).collect();
+    let single = (!single.is_empty()).then(|| format!("meta l4proto . th dport {{ {} }}", single.join(", ")));
+    single.into_iter().chain(ranges.iter().filter(|range| range.first != range.last).map(port_range))
 }
 
 /// The only port of a range, as an element of a set.

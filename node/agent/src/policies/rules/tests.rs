@@ -89,15 +89,8 @@ fn allows(rules: &PolicyRules, from: IpAddr, to: IpAddr, protocol: u8, port: u16
         let range = rules.ranges.iter().find(|((first, last), _)| (first..=last).contains(&&address));
         rules.groups.get(&address).or(range.map(|(_, group)| group)).copied().unwrap_or(PeerGroup(0))
     };
-    let has_port = |ports: &AllowedPorts| match ports {
-        AllowedPorts::All => true,
-        AllowedPorts::Some(ranges) => {
-            ranges.iter().any(|range| range.protocol == protocol && (range.first..=range.last).contains(&port))
-        }
-    };
     let permits = |isolated: Option<&Arc<AllowedPeers>>, peer: IpAddr| {
-        isolated
-            .is_none_or(|allowed| has_port(&allowed.anyone) || allowed.groups.get(&group(peer)).is_some_and(has_port))
+        isolated.is_none_or(|allowed| allowed.allows(group(peer), protocol, port))
     };
     from == to || (permits(rules.egress.get(&from), to) && permits(rules.ingress.get(&to), from))
 }
@@ -269,6 +262,35 @@ fn a_new_pod_of_a_known_kind_changes_one_element() {
     let mut after = cluster.rules();
     let group = after.groups.remove(&address);
     assert_eq!((group, after), (before.groups.get(&cluster.address("x/b")).copied(), before));
+}
+
+#[test]
+fn rules_grow_linearly_if_each_policy_opens_a_port_to_all_pods() {
+    for count in [20, 40] {
+        // Each policy also has a pod of its own, which makes that pod a group.
+        let spec = |nth: u8| {
+            let own = json!({"podSelector": {"matchLabels": {"nth": nth.to_string()}}});
+            let shared = json!({"from": [{"podSelector": {}}], "ports": [{"port": 2 * nth}]});
+            to_a(json!({"ingress": [shared, {"from": [own], "ports": [{"port": 1000 + u16::from(nth)}]}]}))
+        };
+        let mut cluster = TestCluster::new(&(1..=count).map(spec).collect::<Vec<_>>());
+        cluster.pods.extend((1..=count).map(|nth| TestPod {
+            namespace: "x",
+            name: "numbered",
+            labels: labels([("nth", nth.to_string().as_str())]),
+            address: [10, 2, 0, nth].into(),
+            ports: [port("p", "TCP", 1), port("q", "TCP", 2)],
+        }));
+
+        let rules = cluster.rules();
+        let allowed = &rules.ingress[&cluster.address("x/a")];
+        let length = |ports: &AllowedPorts| if let AllowedPorts::Some(ranges) = ports { ranges.len() } else { 1 };
+        let shared = allowed.shared.iter().map(|(ranges, groups)| ranges.len() + groups.len());
+        assert_eq!(allowed.groups.values().map(length).chain(shared).sum::<usize>(), 3 * usize::from(count) + 1);
+        let open = |from, port| allows(&rules, cluster.address(from), cluster.address("x/a"), TCP, port);
+        assert!(open("10.2.0.3", 10) && open("x/b", 10) && open("10.2.0.3", 1003));
+        assert!(!open("10.2.0.3", 11) && !open("y/b", 10) && !open("10.2.0.3", 1004));
+    }
 }
 
 #[test]
