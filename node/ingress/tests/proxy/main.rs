@@ -9,3 +9,4 @@ mod tls;
 mod gateways;
 mod listeners;
 mod timeouts;
+mod stalls;
