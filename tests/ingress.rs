@@ -100,10 +100,26 @@ fn serve_ingress(cluster: &mut Cluster, images: &Images) {
     if named.is_none() {
         cluster.fail(&format!("no event names the annotation:\n{}", kubectl.ok(&["get", "events"])));
     }
+    leave_status_to_others(cluster);
     kubectl.ok(&["delete", "ingress", "shop"]);
     if support::wait::poll(LIMIT, || TcpStream::connect(("127.0.0.1", 443)).err()).is_none() {
         cluster.fail("the port is still open without an Ingress");
     }
+}
+
+/// The addresses that another controller writes stay, and the built-in one knows its own by their field manager.
+fn leave_status_to_others(cluster: &mut Cluster) {
+    let kubectl = cluster.kubectl();
+    let field =
+        |path: &str| kubectl.ok(&["get", "ingress/shop", "--show-managed-fields", &format!("-ojsonpath={{{path}}}")]);
+    assert_eq!(field(".metadata.managedFields[?(@.subresource=='status')].manager"), "bireme-controller-manager");
+
+    let status = r#"{"status": {"loadBalancer": {"ingress": [{"hostname": "other.example"}]}}}"#;
+    kubectl.ok(&["patch", "ingress/shop", "--subresource=status", "--type=merge", "--patch", status]);
+    cluster.wait_until("an event names the other writer", LIMIT, |_| {
+        kubectl.ok(&["events", "--for", "ingress/shop"]).contains("StatusConflict").then_some(())
+    });
+    assert_eq!(field(".status.loadBalancer.ingress[0].hostname"), "other.example");
 }
 
 /// The definition of a kind of the Gateway API, without its schema.
@@ -280,7 +296,7 @@ apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
   name: shop
-  annotations: {{nginx.ingress.kubernetes.io/server-snippet: x}}
+  annotations: {{nginx.ingress.kubernetes.io/server-snippet: 'gzip on;'}}
 spec:
   ingressClassName: nginx
   tls: [{{hosts: [{HOST}], secretName: shop}}]

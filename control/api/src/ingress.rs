@@ -1,13 +1,16 @@
 //! Ingresses that the cluster itself serves, and what they refer to.
 
 pub mod annotations;
+pub mod htpasswd;
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use crate::json;
 use crate::meta::Resource;
+use crate::record::Record;
 use crate::view::View;
 
 /// Group of Ingresses and IngressClasses.
@@ -24,6 +27,8 @@ pub const CONTROLLER: &str = "bireme.dev/ingress";
 pub const PORTS_ANNOTATION: &str = "bireme.dev/ingress-ports";
 /// Deprecated annotation for the class.
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
+/// Annotation of the default IngressClass.
+const DEFAULT_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-class";
 /// Classes of other controllers, which are served while no IngressClass has their name.
 const ADOPTED: [&str; 2] = ["nginx", "traefik"];
 
@@ -34,6 +39,14 @@ pub fn class(ingress: &Value) -> Option<&str> {
     [json::text(ingress, "/spec/ingressClassName"), annotation.unwrap_or_default()]
         .into_iter()
         .find(|class| !class.is_empty())
+}
+
+/// Name of the IngressClass to which Ingresses without a class belong. Of several defaults the newest counts, then the
+/// first by name.
+pub fn default_class<'a>(classes: impl Iterator<Item = &'a Value>) -> Option<&'a str> {
+    let defaults = classes.filter(|class| class["metadata"]["annotations"][DEFAULT_ANNOTATION] == "true");
+    let rank = |class| (json::text(class, "/metadata/creationTimestamp"), Reverse(json::text(class, "/metadata/name")));
+    defaults.map(rank).max().map(|(_, Reverse(name))| name)
 }
 
 /// Whether the nodes serve Ingresses of this class. `controller` returns the controller of an IngressClass that exists.
@@ -48,10 +61,33 @@ pub fn is_served_class(class: Option<&str>, controller: impl Fn(&str) -> Option<
 /// Whether the nodes serve an Ingress.
 #[must_use]
 pub fn is_served(ingress: &Value, view: &View) -> bool {
-    is_served_class(class(ingress), |name| {
-        let class = view.find(GROUP, CLASSES, "", name)?.decode::<Value>().ok()?;
-        Some(json::text(&class, "/spec/controller").to_owned())
+    let classes = view.list(&Resource::new(GROUP, CLASSES), None);
+    let classes: Vec<Value> = classes.filter_map(|record| record.decode().ok()).collect();
+    is_served_class(class(ingress).or_else(|| default_class(classes.iter())), |name| {
+        let class = classes.iter().find(|class| class["metadata"]["name"] == name)?;
+        Some(json::text(class, "/spec/controller").to_owned())
     })
+}
+
+/// Whether a stored Ingress may have a string that ends with this name. This is much faster than decoding it.
+#[must_use]
+pub fn mentions(ingress: &Record, name: &str) -> bool {
+    let (_, members) = ingress.body.split_at_revision();
+    let Ok(text) = std::str::from_utf8(&members) else { return true };
+    // The name of a Secret in an annotation may have spaces after it.
+    ['"', ' ', '\\'].into_iter().any(|end| text.contains(&format!("{name}{end}")))
+}
+
+/// The paths of all rules of an Ingress, each with its host, which is empty for all hosts.
+pub fn paths(ingress: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    let rules = json::items(ingress, "/spec/rules").iter();
+    rules.flat_map(|rule| json::items(rule, "/http/paths").iter().map(|path| (json::text(rule, "/host"), path)))
+}
+
+/// The text of one of the [`paths`], which is `/` by default.
+#[must_use]
+pub fn path_text(path: &Value) -> &str {
+    path["path"].as_str().filter(|text| !text.is_empty()).unwrap_or("/")
 }
 
 /// Names of the Secrets in its namespace that an Ingress refers to: certificates and passwords.
@@ -69,7 +105,7 @@ pub fn is_secret_served(view: &View, namespace: &str, secret: &str) -> bool {
     if namespace.is_empty() || secret.is_empty() {
         return false;
     }
-    view.list(&Resource::new(GROUP, PLURAL), Some(namespace)).any(|record| {
+    view.list(&Resource::new(GROUP, PLURAL), Some(namespace)).filter(|record| mentions(record, secret)).any(|record| {
         let ingress = record.decode::<Value>();
         ingress.is_ok_and(|ingress| secrets(&ingress).contains(secret) && is_served(&ingress, view))
     })
@@ -91,6 +127,14 @@ mod tests {
         let others = |_: &str| Some("k8s.io/ingress-nginx".to_owned());
         assert!(!is_served_class(Some("nginx"), others) && is_served_class(None, others));
         assert!(is_served_class(Some("internal"), |_| Some(CONTROLLER.to_owned())));
+    }
+
+    #[test]
+    fn the_newest_default_class_counts() {
+        let class = |name: &str, created: &str, is_default: &str| json!({"metadata": {"name": name, "creationTimestamp": created, "annotations": {DEFAULT_ANNOTATION: is_default}}});
+        let all = [class("a", "1", "true"), class("c", "2", "true"), class("b", "2", "true"), class("d", "3", "false")];
+        assert_eq!(default_class(all.iter()), Some("b"));
+        assert_eq!(default_class(all[3..].iter()), None);
     }
 
     #[test]

@@ -1,14 +1,16 @@
 //! Ingresses: the class of the built-in controller, the addresses at which nodes serve an Ingress, and events about
 //! what they don't obey or find.
 
+mod settings;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::change::Change;
 use api::custom_definition;
 use api::gateway::{ENABLED_ANNOTATION, Problem, WITH_GRPC_ROUTES};
-use api::ingress::annotations::{Annotations, Unsupported, path_regex};
-use api::ingress::{CLASS, CLASSES, CONTROLLER, GROUP, PLURAL, PORTS_ANNOTATION, is_served, secrets};
+use api::ingress::annotations::Annotations;
+use api::ingress::{CLASS, CLASSES, CONTROLLER, GROUP, PLURAL, PORTS_ANNOTATION, is_served, mentions, paths, secrets};
 use api::meta::{Key, Resource, Timestamp};
 use api::record::Record;
 use api::view::{Event, View};
@@ -25,11 +27,18 @@ const GRACE_SECONDS: i64 = 10;
 const ADDRESSES_MAX: usize = 100;
 /// The ports that are not shown, because everybody expects them.
 const USUAL_PORTS: [&str; 2] = ["80", "443"];
+/// The field manager that the API server records for the writes of built-in controllers.
+const OWN_MANAGER: &str = "bireme-controller-manager";
+/// Characters of an object's name with which the API server begins the names of its events.
+const EVENT_NAME_MAX: usize = 200;
+/// Characters of a message that the API server keeps.
+const MESSAGE_MAX: usize = 1024;
 
 pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
     if key.is_resource(GROUP, PLURAL) {
-        return event.after.iter().map(|_| key.clone()).collect();
+        // A canary may have lost its main Ingress.
+        return if event.after.is_some() { vec![key.clone()] } else { mentioning(view, key.namespace(), "/canary") };
     }
     if key.is_resource(GROUP, CLASSES) {
         return all(view);
@@ -39,10 +48,10 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
         return class_key().into_iter().collect();
     }
     if changes_addresses(event) {
-        return ingresses(view, None);
+        return ingresses(view).collect();
     }
     if key.is_resource("", "secrets") || changes_backend(event) {
-        return ingresses(view, Some(key.namespace()));
+        return mentioning(view, key.namespace(), key.name());
     }
     Vec::new()
 }
@@ -68,12 +77,18 @@ fn class_key() -> Option<Key> {
     Key::new(&Resource::new(GROUP, CLASSES), "", CLASS).ok()
 }
 
-fn ingresses(view: &View, namespace: Option<&str>) -> Vec<Key> {
-    view.list(&Resource::new(GROUP, PLURAL), namespace).map(|record| record.key.clone()).collect()
+fn ingresses(view: &View) -> impl Iterator<Item = Key> {
+    view.list(&Resource::new(GROUP, PLURAL), None).map(|record| record.key.clone())
+}
+
+/// The Ingresses of a namespace that may refer to a name.
+fn mentioning(view: &View, namespace: &str, name: &str) -> Vec<Key> {
+    let all = view.list(&Resource::new(GROUP, PLURAL), Some(namespace));
+    all.filter(|record| mentions(record, name)).map(|record| record.key.clone()).collect()
 }
 
 pub(crate) fn all(view: &View) -> Vec<Key> {
-    class_key().into_iter().chain(ingresses(view, None)).collect()
+    class_key().into_iter().chain(ingresses(view)).collect()
 }
 
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
@@ -88,12 +103,22 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
     if !is_served(&ingress, view) {
         return Ok(decision);
     }
+
+    let (annotations, unsupported) = Annotations::of(&ingress);
+    let mut problems = settings::of_ingress(&ingress, &annotations, &unsupported);
     let addresses = addresses(view)?;
     if json::items(&ingress, "/status/loadBalancer/ingress") != addresses {
-        decision.change(patch(record, Some("status"), json!({"status": {"loadBalancer": {"ingress": addresses}}})));
+        if let Some(manager) = other_status_writer(&ingress) {
+            let remedy = "name that controller's class in the Ingress, or remove status.loadBalancer if it is gone";
+            problems.push(("StatusConflict", format!("the addresses that {manager} wrote are left alone; {remedy}")));
+        } else {
+            decision.change(patch(record, Some("status"), json!({"status": {"loadBalancer": {"ingress": addresses}}})));
+        }
     }
-    let mut problems: Vec<Problem> = unsupported(&ingress).into_iter().collect();
-    let missing = [secret_problems(view, &ingress)?, backend_problems(view, &ingress)?].concat();
+
+    let mut missing = [secret_problems(view, &ingress)?, backend_problems(view, &ingress)?].concat();
+    missing.extend(annotations.basic_auth.and_then(|auth| settings::of_passwords(view, key.namespace(), &auth)));
+    missing.extend(annotations.canary.and_then(|_| settings::of_canary(view, &ingress)));
     let created = time::at(&ingress, "/metadata/creationTimestamp").map_or(0, |created| created.as_second());
     let deadline = created.saturating_add(GRACE_SECONDS);
     if now.as_second() >= deadline {
@@ -101,6 +126,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
     } else if !missing.is_empty() {
         decision.requeue(Timestamp::from_second(deadline).unwrap_or(now));
     }
+
     for (reason, message) in problems {
         if !is_reported(view, record, reason, &message) {
             let (about, uid) = (record.key.clone(), record.header.uid.clone());
@@ -108,6 +134,25 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         }
     }
     Ok(decision)
+}
+
+/// The other controller that has written the addresses of an Ingress since its class was last set.
+///
+/// Its addresses are never replaced, because it would write them again without end.
+fn other_status_writer(ingress: &Value) -> Option<&str> {
+    const CLASS_FIELDS: [&str; 2] =
+        ["/fieldsV1/f:spec/f:ingressClassName", "/fieldsV1/f:metadata/f:annotations/f:kubernetes.io~1ingress.class"];
+    let entries = json::items(ingress, "/metadata/managedFields");
+    let of_class = entries.iter().filter(|entry| CLASS_FIELDS.iter().any(|field| entry.pointer(field).is_some()));
+    let class_set = of_class.filter_map(|entry| time::at(entry, "/time")).max();
+
+    let writer = entries.iter().find(|entry| {
+        entry["manager"] != OWN_MANAGER
+            && entry.pointer("/fieldsV1/f:status/f:loadBalancer/f:ingress").is_some()
+            && time::at(entry, "/time") >= class_set
+    });
+    let has_addresses = !json::items(ingress, "/status/loadBalancer/ingress").is_empty();
+    writer.filter(|_| has_addresses).map(|entry| json::text(entry, "/manager"))
 }
 
 /// Creates the built-in class, and keeps the annotation by which nodes know that the cluster has the Gateway API.
@@ -163,32 +208,6 @@ fn node_addresses(node: &Value) -> Option<(String, String)> {
     Some((json::text(address, "/address").to_owned(), ports.to_owned()))
 }
 
-/// One event for everything that is written in the Ingress and not obeyed.
-fn unsupported(ingress: &Value) -> Option<Problem> {
-    let (annotations, unsupported) = Annotations::of(ingress);
-    let mut parts = describe(unsupported);
-    if annotations.use_regex || annotations.rewrite_target.is_some() {
-        let rules = json::items(ingress, "/spec/rules").iter().flat_map(|rule| json::items(rule, "/http/paths"));
-        let paths = rules.map(|path| json::text(path, "/path")).filter(|path| path_regex(path).is_err());
-        parts.extend(paths.map(|path| format!("path {path} (invalid regular expression)")));
-    }
-    let is_closed = if annotations.is_refused {
-        "; all requests are rejected, because ignoring these settings would weaken access control"
-    } else {
-        ""
-    };
-    (!parts.is_empty()).then(|| ("Unsupported", format!("ignored settings: {}{is_closed}", parts.join(", "))))
-}
-
-/// Names of annotations, each with the reason why it is not obeyed.
-fn describe(annotations: Vec<Unsupported>) -> Vec<String> {
-    let describe = |annotation: Unsupported| match annotation.reason {
-        Some(reason) => format!("{} ({reason})", annotation.name),
-        None => annotation.name,
-    };
-    annotations.into_iter().map(describe).collect()
-}
-
 /// Secrets that the Ingress names and that are missing or incomplete.
 fn secret_problems(view: &View, ingress: &Value) -> Result<Vec<Problem>, DecodeError> {
     let namespace = json::text(ingress, "/metadata/namespace");
@@ -212,9 +231,8 @@ fn secret_problems(view: &View, ingress: &Value) -> Result<Vec<Problem>, DecodeE
 /// Backends of the Ingress that can get no request, or whose annotations are not obeyed.
 fn backend_problems(view: &View, ingress: &Value) -> Result<Vec<Problem>, DecodeError> {
     let namespace = json::text(ingress, "/metadata/namespace");
-    let paths = json::items(ingress, "/spec/rules").iter().flat_map(|rule| json::items(rule, "/http/paths"));
     let mut problems = BTreeSet::new();
-    for backend in paths.map(|path| &path["backend"]).chain(ingress.pointer("/spec/defaultBackend")) {
+    for backend in paths(ingress).map(|(_, path)| &path["backend"]).chain(ingress.pointer("/spec/defaultBackend")) {
         if let Some(kind) = backend["resource"]["kind"].as_str() {
             let name = json::text(backend, "/resource/name");
             problems
@@ -229,15 +247,7 @@ fn backend_problems(view: &View, ingress: &Value) -> Result<Vec<Problem>, Decode
         let port = &backend["service"]["port"];
         let port = if json::text(port, "/name").is_empty() { &port["number"] } else { &port["name"] };
         problems.extend(unusable_service(&service, port).map(|message| ("InvalidBackend", message)));
-        let annotations = json::entries(&service, "/metadata/annotations");
-        let annotations = annotations.filter_map(|(name, value)| Some((name, value.as_str()?)));
-        let parts = describe(Annotations::default().add_service(annotations));
-        if !parts.is_empty() {
-            problems.insert((
-                "Unsupported",
-                format!("ignored annotations on Service {namespace}/{name}: {}", parts.join(", ")),
-            ));
-        }
+        problems.extend(settings::of_service(&service));
     }
     Ok(problems.into_iter().collect())
 }
@@ -269,7 +279,11 @@ pub(crate) fn unusable_service(service: &Value, port: &Value) -> Option<String> 
 
 /// Whether there is an event that says the same.
 fn is_reported(view: &View, ingress: &Record, reason: &str, message: &str) -> bool {
-    let events = view.list(&Resource::new("", "events"), Some(ingress.key.namespace()));
+    // Only the events of this name are read, or the work would grow with the square of the number of Ingresses.
+    let name: String = ingress.key.name().chars().take(EVENT_NAME_MAX).collect();
+    let prefix = format!("{}{}/{name}.", Resource::new("", "events").prefix(), ingress.key.namespace());
+    let message: String = message.chars().take(MESSAGE_MAX).collect();
+    let events = view.range_from(&prefix.clone(), prefix);
     events.filter_map(|record| decode::<Value>(record).ok()).any(|event| {
         event["involvedObject"]["uid"] == ingress.header.uid.as_str()
             && event["reason"] == reason

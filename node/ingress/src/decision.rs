@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
-    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, CONTENT_LENGTH, LOCATION,
-    ORIGIN, VARY, WWW_AUTHENTICATE,
+    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, CONTENT_LENGTH, CONTENT_TYPE,
+    LOCATION, ORIGIN, VARY, WWW_AUTHENTICATE,
 };
 use http::request::Parts;
 use http::uri::PathAndQuery;
@@ -13,13 +13,15 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 use api::ingress::annotations::Cors;
 
-use crate::headers::Client;
-use crate::route::{PathMatch, Route, normal_path};
-use crate::rule::{PathChange, Redirection, Rule};
+use crate::canary;
+use crate::headers::{self, Client};
+use crate::rewrite::{self, Rewritten};
+use crate::route::{Route, is_valid_path, normal_path};
+use crate::rule::{Redirection, Rule};
 use crate::table::Tables;
 
 /// Paths that are never redirected, so that a certificate can be issued before there is one (RFC 8555).
-const ACME: &str = "/.well-known/acme-challenge/";
+pub(crate) const ACME: &str = "/.well-known/acme-challenge/";
 
 /// The next step for a request.
 #[derive(Debug)]
@@ -49,10 +51,19 @@ impl OwnResponse {
         Self { status, headers: HeaderMap::new(), text: text.into(), rule: None }
     }
 
-    fn redirect(status: StatusCode, location: HeaderValue) -> Self {
+    fn redirect(status: StatusCode, location: String) -> Self {
+        let Ok(location) = HeaderValue::try_from(location) else { return Self::invalid_path() };
         let mut answer = Self::new(status, "");
         answer.headers.insert(LOCATION, location);
         answer
+    }
+
+    fn invalid_path() -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "the path has an invalid escape, or leaves its prefix\n")
+    }
+
+    fn not_found(host: &str) -> Self {
+        Self::new(StatusCode::NOT_FOUND, format!("no Ingress has a rule for the host {host:?} and this path\n"))
     }
 
     /// The answer to a request without valid credentials.
@@ -66,99 +77,151 @@ impl OwnResponse {
 
 /// Decides about a request. `https_port` is where the node accepts TLS.
 pub(crate) fn decide(tables: &Tables, request: &Parts, host: &str, client: &Client, https_port: u16) -> Decision {
+    if !is_valid_path(request.uri.path()) {
+        return Decision::Answer(OwnResponse::invalid_path());
+    }
     let Some(route) = tables.route(client.port, host, request) else {
-        let text = format!("no Ingress has a rule for the host {host:?} and this path\n");
-        return Decision::Answer(OwnResponse::new(StatusCode::NOT_FOUND, text));
+        return Decision::Answer(OwnResponse::not_found(host));
     };
 
     let rule = &route.rule;
-    match answer(rule, request, host, client, https_port) {
-        Some(answer) => Decision::Answer(OwnResponse { rule: Some(Arc::clone(rule)), ..answer }),
-        None => Decision::Forward { rule: Arc::clone(rule), path: new_path(route, request) },
-    }
+    let mut answer = match early_answer(rule, request, client) {
+        Some(answer) => answer,
+        None => match forwarded_path(route, request, host, client, https_port) {
+            Ok(path) => return Decision::Forward { rule: Arc::clone(canary::choose(rule, &request.headers)), path },
+            Err(mut answer) => {
+                CorsHeaders::of(rule, &request.headers).add_to(&mut answer.headers);
+                *answer
+            }
+        },
+    };
+    answer.rule = Some(Arc::clone(rule));
+    Decision::Answer(answer)
 }
 
-/// The answer to requests that need no backend, in the order in which ingress-nginx decides.
-fn answer(rule: &Rule, request: &Parts, host: &str, client: &Client, https_port: u16) -> Option<OwnResponse> {
+/// The answers that ingress-nginx gives before it looks at CORS.
+fn early_answer(rule: &Rule, request: &Parts, client: &Client) -> Option<OwnResponse> {
     if rule.access.is_refused {
-        let text = "the Ingress asks for a restriction that is not supported; its events say which\n";
+        let text = "an Ingress for this host asks for a restriction that cannot be enforced; its events say which\n";
         return Some(OwnResponse::new(StatusCode::SERVICE_UNAVAILABLE, text));
     }
 
-    let location = |redirection: &Redirection| {
-        HeaderValue::try_from(redirection.location(client.is_https, host, client.port, &request.uri)).ok()
-    };
-    if rule.needs_https && !client.is_https && !request.uri.path().starts_with(ACME) {
-        let https = Redirection { scheme: Some("https".to_owned()), port: Some(https_port), ..Redirection::default() };
-        return Some(OwnResponse::redirect(StatusCode::PERMANENT_REDIRECT, location(&https)?));
-    }
-    if let Some(redirection) = &rule.redirect {
-        return Some(OwnResponse::redirect(redirection.status, location(redirection)?));
-    }
-    if let Some(root) = rule.app_root.as_ref().filter(|_| request.uri.path() == "/") {
-        return Some(OwnResponse::redirect(StatusCode::FOUND, root.clone()));
-    }
-
-    // Browsers send preflight requests without credentials, so they are answered before any access check.
-    if let Some(cors) = rule.cors.as_ref().filter(|_| request.method == Method::OPTIONS)
-        && let Some(headers) = cors_headers(cors, &request.headers)
-    {
-        return Some(OwnResponse { headers, ..OwnResponse::new(StatusCode::NO_CONTENT, "") });
-    }
-
-    if !rule.access.allows(client.address.ip()) {
-        return Some(OwnResponse::new(StatusCode::FORBIDDEN, "access from this IP address is forbidden\n"));
+    if let Some(root) = rule.app_root.as_ref().filter(|_| normal_path(request.uri.path()) == "/") {
+        let scheme = if client.is_https { "https" } else { "http" };
+        let location = format!("{scheme}://{}{}", headers::authority(request), root.to_str().unwrap_or_default());
+        return Some(OwnResponse::redirect(StatusCode::FOUND, location));
     }
 
     let length = request.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
-    if rule.body_max.zip(length).is_some_and(|(max, length)| length > max) {
-        return Some(OwnResponse::new(StatusCode::PAYLOAD_TOO_LARGE, "the body is larger than the Ingress allows\n"));
-    }
-    None
+    let is_too_large = rule.body_max.zip(length).is_some_and(|(max, length)| length > max);
+    is_too_large
+        .then(|| OwnResponse::new(StatusCode::PAYLOAD_TOO_LARGE, "the body is larger than the Ingress allows\n"))
 }
 
-/// Path and query for the backend, if the rule changes them.
-fn new_path(route: &Route, request: &Parts) -> Option<PathAndQuery> {
-    let change = route.rule.path.as_ref()?;
-    let path = normal_path(request.uri.path());
-    let new = match (&route.path, change) {
-        (PathMatch::Regex(regex), PathChange::Full(_)) => {
-            let groups = regex.captures(&path);
-            // A group that took no part is empty.
-            let group = |nth| groups.as_ref().and_then(|groups| groups.get(nth)).map_or("", |group| group.as_str());
-            change.apply(&path, |nth| Some(group(nth).to_owned()))
+/// Path and query for the backend if they change, or the answer to a request that needs no backend. The order is that of
+/// ingress-nginx.
+fn forwarded_path(
+    route: &Route,
+    request: &Parts,
+    host: &str,
+    client: &Client,
+    https_port: u16,
+) -> Result<Option<PathAndQuery>, Box<OwnResponse>> {
+    let (rule, uri) = (&route.rule, &request.uri);
+    let location = |redirection: &Redirection| redirection.location(client.is_https, host, client.port, uri);
+
+    // Browsers send preflight requests without credentials, so they are answered before any access check.
+    let is_allowed = |cors| allowed_origin(cors, &request.headers).is_some();
+    if request.method == Method::OPTIONS && rule.cors.as_ref().is_some_and(is_allowed) {
+        let mut answer = OwnResponse::new(StatusCode::NO_CONTENT, "");
+        // ingress-nginx has no semicolon either.
+        answer.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain charset=UTF-8"));
+        return Err(answer.into());
+    }
+
+    if let Some(redirection) = &rule.redirect {
+        if redirection.path.as_ref().is_some_and(|change| rewrite::climbs(&change.apply(uri.path()))) {
+            return Err(OwnResponse::invalid_path().into());
         }
-        // The prefix is that of the path as it was sent.
-        _ => change.apply(request.uri.path(), |_| None),
-    };
-
-    let query = request.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    PathAndQuery::try_from(encode(&new) + &query).ok()
-}
-
-/// Encodes what may not be in a path, because the groups of an expression come from a decoded one.
-fn encode(path: &str) -> String {
-    const SET: &percent_encoding::AsciiSet =
-        &percent_encoding::CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add(b'>').add(b'?').add(b'`');
-    percent_encoding::utf8_percent_encode(path, SET).to_string()
-}
-
-/// Headers that allow a script of another site to read the response; `None` if its site has no permission.
-pub(crate) fn cors_headers(cors: &Cors, request: &HeaderMap) -> Option<HeaderMap> {
-    let origin = request.get(ORIGIN);
-    let is_open = cors.origins.iter().any(|origin| origin == "*");
-    let allowed = if is_open {
-        HeaderValue::from_static("*")
-    } else {
-        let text = origin?.to_str().ok()?;
-        origin.filter(|_| cors.origins.iter().any(|pattern| matches_origin(pattern, text)))?.clone()
-    };
-
-    let mut headers = HeaderMap::new();
-    headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, allowed);
-    if !is_open {
-        headers.insert(VARY, HeaderValue::from_static("Origin"));
+        return Err(OwnResponse::redirect(redirection.status, location(redirection)).into());
     }
+
+    let path = match (&rule.rewrite_target, &rule.path) {
+        (Some(target), _) => {
+            match rewrite::to_target(target, &route.path, uri).ok_or_else(OwnResponse::invalid_path)? {
+                Rewritten::Path(path) => Some(path),
+                Rewritten::Location(location) => return Err(OwnResponse::redirect(StatusCode::FOUND, location).into()),
+            }
+        }
+        (None, Some(change)) => {
+            Some(rewrite::with_query(&change.apply(uri.path()), uri.query()).ok_or_else(OwnResponse::invalid_path)?)
+        }
+        (None, None) => None,
+    };
+
+    let is_challenge = || uri.path().starts_with(ACME) && !rewrite::climbs(uri.path());
+    if rule.needs_https && !client.is_https && !is_challenge() {
+        let https = Redirection { scheme: Some("https".to_owned()), port: Some(https_port), ..Redirection::default() };
+        let mut location = location(&https);
+        if rule.drops_trailing_slash && uri.query().is_none() && location.ends_with('/') {
+            location.pop();
+        }
+        return Err(OwnResponse::redirect(StatusCode::PERMANENT_REDIRECT, location).into());
+    }
+
+    if !rule.access.allows(client.address.ip()) {
+        return Err(OwnResponse::new(StatusCode::FORBIDDEN, "access from this IP address is forbidden\n").into());
+    }
+    if rule.is_not_found { Err(OwnResponse::not_found(host).into()) } else { Ok(path) }
+}
+
+/// Headers that allow a script of another site to read a response.
+#[derive(Debug, Default)]
+pub(crate) struct CorsHeaders {
+    /// Empty if the site has no permission.
+    headers: HeaderMap,
+    depends_on_origin: bool,
+}
+
+impl CorsHeaders {
+    pub(crate) fn of(rule: &Rule, request: &HeaderMap) -> Self {
+        let Some(cors) = &rule.cors else { return Self::default() };
+        let headers = allowed_origin(cors, request).map(|origin| permission(cors, origin)).unwrap_or_default();
+        Self { headers, depends_on_origin: !is_open(cors) }
+    }
+
+    /// Replaces headers of the same names, and adds to what the response varies by.
+    pub(crate) fn add_to(self, response: &mut HeaderMap) {
+        if !self.headers.is_empty() {
+            response.extend(self.headers);
+        }
+
+        let names_origin = |value: &HeaderValue| {
+            value.as_bytes().split(|byte| *byte == b',').any(|name| name.trim_ascii().eq_ignore_ascii_case(b"origin"))
+        };
+        if self.depends_on_origin && !response.get_all(VARY).iter().any(names_origin) {
+            response.append(VARY, HeaderValue::from_static("Origin"));
+        }
+    }
+}
+
+fn is_open(cors: &Cors) -> bool {
+    cors.origins.iter().any(|origin| origin == "*")
+}
+
+/// The value of `Access-Control-Allow-Origin`; `None` if the site of a request has no permission.
+fn allowed_origin(cors: &Cors, request: &HeaderMap) -> Option<HeaderValue> {
+    if is_open(cors) {
+        return Some(HeaderValue::from_static("*"));
+    }
+    let origin = request.get(ORIGIN)?;
+    let text = origin.to_str().ok()?;
+    cors.origins.iter().any(|pattern| matches_origin(pattern, text)).then(|| origin.clone())
+}
+
+fn permission(cors: &Cors, origin: HeaderValue) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     if cors.credentials {
         headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
     }
@@ -173,14 +236,16 @@ pub(crate) fn cors_headers(cors: &Cors, request: &HeaderMap) -> Option<HeaderMap
             headers.insert(name, value);
         }
     }
-    Some(headers)
+    headers
 }
 
 /// Whether an origin is that of a pattern, in which `*.` stands for one label.
 fn matches_origin(pattern: &str, origin: &str) -> bool {
+    let is_label =
+        |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     match pattern.split_once("*.") {
         Some((scheme, domain)) => origin.strip_prefix(scheme).is_some_and(|host| {
-            host.split_once('.').is_some_and(|(label, rest)| !label.is_empty() && rest.eq_ignore_ascii_case(domain))
+            host.split_once('.').is_some_and(|(label, rest)| is_label(label) && rest.eq_ignore_ascii_case(domain))
         }),
         None => pattern.eq_ignore_ascii_case(origin),
     }

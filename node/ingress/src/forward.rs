@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use api::ingress::annotations::{BackendProtocol, CookieAffinity, Timeouts};
 use http::header::{CONNECTION, HOST, SET_COOKIE, TRANSFER_ENCODING, UPGRADE};
@@ -115,7 +115,8 @@ impl Forwarding<'_> {
                     rule.response_headers.apply(headers);
                     reference.response_headers.apply(headers);
                     if let Some(affinity) = rule.affinity.as_ref().filter(|_| bound.is_none() || !tried.is_empty()) {
-                        headers.extend(affinity_cookie(affinity, &endpoint.cookie).map(|cookie| (SET_COOKIE, cookie)));
+                        let cookie = affinity_cookie(affinity, &endpoint.cookie, self.client);
+                        headers.extend(cookie.map(|cookie| (SET_COOKIE, cookie)));
                     }
                     return Ok(response);
                 }
@@ -145,6 +146,7 @@ impl Forwarding<'_> {
             Some(authority) => HeaderValue::from_str(authority.as_str()).ok(),
             None => parts.headers.get(HOST).cloned(),
         };
+        headers::remove_misleading(&mut parts.headers, self.rule.has_strict_headers);
         headers::prepare_request(&mut parts, &host.unwrap_or(HeaderValue::from_static("")), self.client);
         self.rule.request_headers.apply(&mut parts.headers);
         let path = path.or_else(|| parts.uri.path_and_query().cloned()).unwrap_or(PathAndQuery::from_static("/"));
@@ -284,8 +286,8 @@ fn choose_backend(backends: &[BackendRef]) -> Option<&BackendRef> {
     })
 }
 
-fn affinity_cookie(affinity: &CookieAffinity, value: &str) -> Option<HeaderValue> {
-    HeaderValue::try_from(format!("{}={value}{}", affinity.cookie, affinity.attributes)).ok()
+fn affinity_cookie(affinity: &CookieAffinity, value: &str, client: &Client) -> Option<HeaderValue> {
+    HeaderValue::try_from(affinity.set_cookie(value, client.is_https, SystemTime::now().try_into().ok()?)).ok()
 }
 
 /// A copy of a request that may be sent twice (RFC 9110, section 9.2.2) and has no body.

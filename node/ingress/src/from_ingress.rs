@@ -1,19 +1,25 @@
 //! The routing table of Ingress objects.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod hosts;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use api::ingress::annotations::{Annotations, BackendProtocol, HttpsRedirect, path_regex};
+use api::ingress::{class, path_text, paths};
 use api::{gateway, json};
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use rustls::sign::CertifiedKey;
 use serde_json::Value;
 
+use self::hosts::{HostSettings, Hosts};
 use crate::backend::{Backend, Port, Services};
+use crate::canary::Canary;
 use crate::credentials::Credentials;
+use crate::decision::ACME;
 use crate::metrics::Metrics;
 use crate::route::{Order, PathMatch, Route};
-use crate::rule::{Access, BackendRef, HeaderChanges, PathChange, Redirection, Rule};
+use crate::rule::{Access, BackendRef, HeaderChanges, Redirection, Rule};
 use crate::table::{ByHost, Host, Table, Tables};
 
 /// Objects from which the table is made.
@@ -102,176 +108,251 @@ pub(crate) fn add(tables: &mut Tables, objects: &Objects, metrics: &Metrics, bac
     let mut table = Table::default();
     let mut ingresses: Vec<&Value> = objects.ingresses.iter().map(Arc::as_ref).collect();
     // Between equals, the oldest one wins.
-    ingresses.sort_by_key(|ingress| {
+    ingresses.sort_by_cached_key(|ingress| {
         ["/metadata/creationTimestamp", "/metadata/namespace", "/metadata/name"].map(|field| json::text(ingress, field))
     });
-    for ingress in ingresses {
-        IngressRules::new(ingress, objects, metrics, backends).add_to(&mut table, &mut tables.certificates);
+    let ingresses = ingresses.into_iter().map(|ingress| (ingress, Annotations::of(ingress).0));
+    let (canaries, ingresses): (Vec<_>, Vec<_>) = ingresses.partition(|(_, annotations)| annotations.canary.is_some());
+
+    let (hosts, canaries) = (&hosts::collect(&ingresses), &canaries_by_place(&canaries));
+    for (ingress, annotations) in &ingresses {
+        let rules = IngressRules { ingress, annotations, objects, metrics, backends, hosts, canaries };
+        rules.add_to(&mut table, &mut tables.certificates);
     }
 
     *tables.port(objects.ports.http, false) = table.clone();
     *tables.port(objects.ports.https, true) = table;
 }
 
+/// Namespace, host, path and path type of a backend. For a default backend, only the namespace is not empty.
+type Place<'a> = [&'a str; 4];
+/// Canary Ingresses with their annotations and backend, by the place of the backend that they take requests from.
+type Canaries<'a> = HashMap<Place<'a>, (&'a Value, &'a Annotations, &'a Value)>;
+
+fn place<'a>(ingress: &'a Value, path: Option<(&'a str, &'a Value)>) -> Place<'a> {
+    let namespace = json::text(ingress, "/metadata/namespace");
+    path.map_or([namespace, "", "", ""], |(host, path)| {
+        [namespace, host, path_text(path), json::text(path, "/pathType")]
+    })
+}
+
+/// The oldest canary of each place.
+fn canaries_by_place<'a>(ingresses: &'a [(&Value, Annotations)]) -> Canaries<'a> {
+    let mut all = Canaries::new();
+    for (ingress, annotations) in ingresses.iter().filter(|(_, annotations)| !annotations.is_refused) {
+        let of_paths = paths(ingress).map(|path| (Some(path), &path.1["backend"]));
+        for (path, backend) in of_paths.chain(default_backend(ingress).map(|backend| (None, backend))) {
+            all.entry(place(ingress, path)).or_insert((*ingress, annotations, backend));
+        }
+    }
+    all
+}
+
+fn default_backend(ingress: &Value) -> Option<&Value> {
+    ingress.pointer("/spec/defaultBackend").filter(|backend| !backend.is_null())
+}
+
 /// One Ingress while its rules are made.
 struct IngressRules<'a> {
     ingress: &'a Value,
+    annotations: &'a Annotations,
     objects: &'a Objects,
     metrics: &'a Metrics,
     backends: &'a mut Backends,
-    annotations: Annotations,
-    namespace: &'a str,
-    name: &'a str,
-    created: &'a str,
-    /// Hosts with a certificate; empty if it is for all of them.
-    tls_hosts: Option<BTreeSet<String>>,
+    hosts: &'a Hosts,
+    canaries: &'a Canaries<'a>,
 }
 
 impl<'a> IngressRules<'a> {
-    fn new(ingress: &'a Value, objects: &'a Objects, metrics: &'a Metrics, backends: &'a mut Backends) -> Self {
-        let tls = json::items(ingress, "/spec/tls");
-        let hosts = tls.iter().flat_map(|tls| json::items(tls, "/hosts")).filter_map(Value::as_str);
-        let tls_hosts = hosts.map(str::to_ascii_lowercase).collect();
-        Self {
-            ingress,
-            objects,
-            metrics,
-            backends,
-            annotations: Annotations::of(ingress).0,
-            namespace: json::text(ingress, "/metadata/namespace"),
-            name: json::text(ingress, "/metadata/name"),
-            created: json::text(ingress, "/metadata/creationTimestamp"),
-            tls_hosts: (!tls.is_empty()).then_some(tls_hosts),
-        }
-    }
-
     fn add_to(mut self, table: &mut Table, certificates: &mut Certificates) {
-        let mut hosts = BTreeSet::new();
-        let mut position = 0;
-
-        for (nth, rule) in json::items(self.ingress, "/spec/rules").iter().enumerate() {
-            let host = json::text(rule, "/host");
-            let aliases = self.annotations.aliases.iter().filter(|_| nth == 0).map(String::as_str);
-            let served: Vec<String> = [host].into_iter().chain(aliases).map(str::to_owned).collect();
-            for path in json::items(rule, "/http/paths") {
-                position += 1;
-                let Some(matcher) = self.path_match(path) else { continue };
-                let rule = Arc::new(self.rule(&path["backend"], host));
-                for host in &served {
-                    let route = self.route(matcher.clone(), &rule, position);
-                    table.routes.value(&Host::of_ingress(host)).push(route);
+        let has_regex_paths = self.annotations.has_regex_paths(self.ingress);
+        for (position, (host, path)) in paths(self.ingress).enumerate() {
+            let place = place(self.ingress, Some((host, path)));
+            let mut rule = self.rule_with_canary(&path["backend"], host, path_text(path), place);
+            let matcher = match self.path_match(path, has_regex_paths) {
+                Some(matcher) => matcher,
+                // Otherwise its requests would go to a rule without the restriction.
+                None if rule.access.is_restricted() => {
+                    rule.access.is_refused = true;
+                    literal_start(path_text(path))
                 }
-            }
-            hosts.extend(served);
+                None => continue,
+            };
+            self.add_route(table, host, &self.route(matcher, rule, position));
         }
 
-        if let Some(backend) = self.ingress.pointer("/spec/defaultBackend").filter(|backend| !backend.is_null()) {
-            // It gets what no rule matches, be it for a host of this Ingress or for one that no Ingress has.
-            for host in hosts.iter().map(String::as_str).chain([""]).collect::<BTreeSet<_>>() {
-                let matcher = PathMatch::prefix("/");
-                let rule = Arc::new(self.rule(backend, host));
-                let route = self.route(matcher, &rule, position + 1);
-                table.defaults.value(&Host::of_ingress(host)).push(route);
-            }
-        }
-
-        self.add_certificates(certificates, &hosts);
+        let own: BTreeSet<&str> = hosts::of_rules(self.ingress).collect();
+        self.add_defaults(table, &own);
+        let names = own.iter().flat_map(|host| self.names(host)).map(str::to_owned).collect();
+        self.add_certificates(certificates, &names);
     }
 
-    fn route(&self, path: PathMatch, rule: &Arc<Rule>, position: usize) -> Route {
-        let order: Order = (self.created.to_owned(), format!("{}/{}", self.namespace, self.name), position);
-        Route { path, conditions: Box::default(), rule: Arc::clone(rule), order }
+    /// Adds the routes for requests that no path matches.
+    fn add_defaults(&mut self, table: &mut Table, own: &BTreeSet<&'a str>) {
+        let (backend, place) = (default_backend(self.ingress), place(self.ingress, None));
+        for &host in own {
+            // ingress-nginx chooses the host first. Traefik goes on to wildcards and to rules without a host.
+            let is_exclusive = !host.is_empty() && !self.is_for_traefik();
+            let rule = match backend {
+                Some(backend) => self.rule_with_canary(backend, host, "/", place),
+                None if is_exclusive || self.annotations.app_root.is_some() => {
+                    Rule { is_not_found: true, rewrite_target: None, ..self.rule(&Value::Null, host, "/") }
+                }
+                None => continue,
+            };
+            let route = self.route(PathMatch::Default, rule, 0);
+            if host.is_empty() {
+                table.defaults.value(&Host::Any).push(route);
+            } else {
+                self.add_route(table, host, &route);
+            }
+        }
+
+        // The default backend also gets the requests for hosts that no Ingress has.
+        let is_refused = own.iter().any(|host| self.hosts.get(*host).is_some_and(|settings| settings.is_refused));
+        if let Some(backend) = backend.filter(|_| !own.contains("") && !is_refused) {
+            let rule = self.rule_with_canary(backend, "", "/", place);
+            // An Ingress without rules has no other purpose, so it comes first.
+            let path = if own.is_empty() { PathMatch::prefix("/") } else { PathMatch::Default };
+            table.defaults.value(&Host::Any).push(self.route(path, rule, 0));
+        }
+    }
+
+    fn add_route(&self, table: &mut Table, host: &'a str, route: &Route) {
+        for name in self.names(host) {
+            table.routes.value(&Host::of_ingress(name)).push(route.clone());
+        }
+    }
+
+    /// A host and its aliases.
+    fn names(&self, host: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let aliases = self.hosts.get(host).into_iter().flat_map(|settings| &settings.aliases);
+        [host].into_iter().chain(aliases.map(String::as_str))
+    }
+
+    fn namespace(&self) -> &'a str {
+        json::text(self.ingress, "/metadata/namespace")
+    }
+
+    fn is_for_traefik(&self) -> bool {
+        class(self.ingress) == Some("traefik")
+    }
+
+    fn route(&self, path: PathMatch, rule: Rule, position: usize) -> Route {
+        let [created, name] =
+            ["/metadata/creationTimestamp", "/metadata/name"].map(|field| json::text(self.ingress, field));
+        let order: Order = (created.to_owned(), format!("{}/{name}", self.namespace()), position);
+        Route { path, conditions: Box::default(), rule: Arc::new(rule), order }
     }
 
     /// The condition of a path; `None` for an invalid expression, about which the controller has reported.
-    fn path_match(&self, path: &Value) -> Option<PathMatch> {
-        let text = match json::text(path, "/path") {
-            "" => "/",
-            text => text,
-        };
-
-        let target = self.annotations.rewrite_target.as_deref();
-        let has_groups = target.is_some_and(|target| target.contains('$') || text.contains(['(', '*', '[']));
-        if self.annotations.use_regex || has_groups {
-            return path_regex(text).ok().map(PathMatch::Regex);
-        }
-
+    fn path_match(&self, path: &Value, is_regex: bool) -> Option<PathMatch> {
+        let text = path_text(path);
         Some(match json::text(path, "/pathType") {
+            // As an expression, it would count as longer than the `/` of an older Ingress.
+            _ if is_regex && text == "/" => PathMatch::prefix(text),
+            _ if is_regex => PathMatch::Regex(path_regex(text).ok()?),
             "Exact" => PathMatch::Exact(text.into()),
             "ImplementationSpecific" if self.annotations.exact_paths => PathMatch::Exact(text.into()),
             _ => PathMatch::prefix(text),
         })
     }
 
-    fn rule(&mut self, backend: &Value, host: &str) -> Rule {
-        let service = json::text(backend, "/service/name");
-        let port = match backend.pointer("/service/port/number").and_then(Value::as_i64) {
-            Some(number) => Port::Number(i32::try_from(number).unwrap_or_default()),
-            None => Port::Name(json::text(backend, "/service/port/name").to_owned()),
-        };
-
-        let mut all = self.annotations.clone();
-        let key = (self.namespace.to_owned(), service.to_owned());
-        if let Some((object, _)) = self.objects.services.get(&key) {
-            let annotations = object.metadata.annotations.iter().flatten();
-            all.add_service(annotations.map(|(name, value)| (name.as_str(), value.as_str())));
+    /// The rule of a backend. Its canary gets the same settings, so it has the same restrictions.
+    fn rule_with_canary(&mut self, backend: &Value, host: &str, path: &str, place: Place<'a>) -> Rule {
+        let mut rule = self.rule(backend, host, path);
+        if let Some((ingress, Annotations { canary: Some(settings), .. }, backend)) = self.canaries.get(&place) {
+            let metrics = self.metrics.of(self.namespace(), json::text(ingress, "/metadata/name"));
+            let canary = Rule { metrics, ..self.rule(backend, host, path) };
+            rule.canary = (!canary.access.is_refused).then(|| Canary::new(settings, canary));
         }
+        rule
+    }
 
-        let backend = self.backends.get(&self.objects.services, (self.namespace, service), port, all.protocol);
-        // Ingresses answer for a missing backend as for one without pods.
-        let backend = backend.unwrap_or_else(|| Arc::new(Backend { service: key, ..Backend::default() }));
+    fn rule(&mut self, backend: &Value, host: &str, path: &str) -> Rule {
+        let mut all = self.annotations.clone();
+        if let Some(affinity) = all.affinity.as_mut().filter(|_| !path.contains(REGEX_SIGNS)) {
+            affinity.path.get_or_insert_with(|| path.to_owned());
+        }
+        let backend = self.backend(backend, &mut all);
+
+        let none = HostSettings::default();
+        let of_host = self.hosts.get(host).unwrap_or(&none);
+        // ingress-nginx does not rewrite the requests of an Ingress without rules.
+        let has_rules = hosts::of_rules(self.ingress).next().is_some();
+        let rewrite_target = all.rewrite_of(path).filter(|_| has_rules).map(str::to_owned);
+        let access = self.access(&all, of_host, path);
+        let mut request_headers =
+            request_headers(all.upstream_host, all.forwarded_prefix.filter(|_| rewrite_target.is_some()));
+        request_headers.remove.extend(access.passwords.as_ref().map(|_| header::AUTHORIZATION));
 
         Rule {
-            access: self.access(&all),
+            access,
             needs_https: match all.https_redirect {
                 HttpsRedirect::Never => false,
                 HttpsRedirect::Always => true,
-                HttpsRedirect::WithCertificate => self.has_certificate(host),
+                HttpsRedirect::WithCertificate if self.is_for_traefik() => hosts::has_certificate(self.ingress, host),
+                HttpsRedirect::WithCertificate => of_host.has_certificate || hosts::has_certificate(self.ingress, host),
             },
+            drops_trailing_slash: !all.keeps_trailing_slash && !self.is_for_traefik(),
             redirect: all.redirect.map(|redirect| Redirection {
                 location: Some(redirect.location),
                 status: StatusCode::from_u16(redirect.status).unwrap_or(StatusCode::FOUND),
                 ..Redirection::default()
             }),
-            app_root: all.app_root.and_then(value),
+            app_root: of_host.app_root.clone().or(all.app_root).and_then(value),
             cors: all.cors,
-            path: all.rewrite_target.map(PathChange::Full),
-            request_headers: request_headers(all.upstream_host, all.forwarded_prefix),
-            response_headers: HeaderChanges::default(),
+            rewrite_target,
+            has_strict_headers: !self.is_for_traefik(),
+            request_headers,
             body_max: all.body_max,
             timeouts: all.timeouts,
-            request_timeout: None,
-            backend_timeout: None,
             affinity: all.affinity,
             backends: vec![BackendRef { weight: 1, backend: Some(backend), ..BackendRef::default() }],
-            metrics: self.metrics.of(self.namespace, self.name),
-            mirrors: Vec::new(),
+            metrics: self.metrics.of(self.namespace(), json::text(self.ingress, "/metadata/name")),
+            ..Rule::default()
         }
     }
 
-    fn access(&self, all: &Annotations) -> Access {
-        let passwords = all.basic_auth.as_ref().map(|auth| {
-            let secret = self.objects.secrets.get(&(self.namespace.to_owned(), auth.secret.clone()));
-            let passwords = secret.map(|secret| if auth.is_map { &secret.password_map } else { &secret.password_file });
-            // Without the Secret nobody has a password.
-            let challenge = format!("Basic realm=\"{}\"", auth.realm);
-            let challenge = value(challenge).unwrap_or(HeaderValue::from_static("Basic"));
-            (passwords.cloned().unwrap_or_default(), challenge)
-        });
-        Access { is_refused: all.is_refused, allowed: all.allowed.clone(), denied: all.denied.clone(), passwords }
+    /// Finds a backend, and adds the annotations of its Service to those of the Ingress.
+    fn backend(&mut self, backend: &Value, all: &mut Annotations) -> Arc<Backend> {
+        let (namespace, service) = (self.namespace(), json::text(backend, "/service/name"));
+        let port = match backend.pointer("/service/port/number").and_then(Value::as_i64) {
+            Some(number) => Port::Number(i32::try_from(number).unwrap_or_default()),
+            None => Port::Name(json::text(backend, "/service/port/name").to_owned()),
+        };
+
+        let key = (namespace.to_owned(), service.to_owned());
+        if let Some((object, _)) = self.objects.services.get(&key) {
+            let annotations = object.metadata.annotations.iter().flatten();
+            all.add_service(annotations.map(|(name, value)| (name.as_str(), value.as_str())));
+        }
+
+        let backend = self.backends.get(&self.objects.services, (namespace, service), port, all.protocol);
+        // Ingresses answer for a missing backend as for one without pods.
+        backend.unwrap_or_else(|| Arc::new(Backend { service: key, ..Backend::default() }))
     }
 
-    fn has_certificate(&self, host: &str) -> bool {
-        let host = host.to_ascii_lowercase();
-        let wildcard = host.split_once('.').map(|(_, rest)| format!("*.{rest}"));
-        self.tls_hosts.as_ref().is_some_and(|hosts| {
-            hosts.is_empty() || hosts.contains(&host) || wildcard.is_some_and(|wildcard| hosts.contains(&wildcard))
-        })
+    fn access(&self, all: &Annotations, host: &HostSettings, path: &str) -> Access {
+        // A certificate authority has no password for the path that cert-manager adds to an Ingress.
+        let auth = all.basic_auth.as_ref().filter(|_| !path.starts_with(ACME));
+        let passwords = auth.and_then(|auth| {
+            let secret = self.objects.secrets.get(&(self.namespace().to_owned(), auth.secret.clone()))?;
+            let passwords = if auth.is_map { &secret.password_map } else { &secret.password_file };
+            Some((Arc::clone(passwords), value(format!("Basic realm=\"{}\"", auth.realm))?))
+        });
+        Access {
+            is_refused: all.is_refused || host.is_refused || (auth.is_some() && passwords.is_none()),
+            allowed: all.allowed.clone(),
+            denied: all.denied.clone(),
+            passwords,
+            satisfy_any: all.satisfy_any,
+        }
     }
 
     fn add_certificates(&self, certificates: &mut Certificates, rule_hosts: &BTreeSet<String>) {
         for tls in json::items(self.ingress, "/spec/tls") {
-            let secret = (self.namespace.to_owned(), json::text(tls, "/secretName").to_owned());
+            let secret = (self.namespace().to_owned(), json::text(tls, "/secretName").to_owned());
             let certificate = self.objects.secrets.get(&secret).and_then(|secret| secret.certificate.as_ref().ok());
             let Some(certificate) = certificate else { continue };
 
@@ -283,6 +364,16 @@ impl<'a> IngressRules<'a> {
             }
         }
     }
+}
+
+/// Characters that show that a path is meant as a regular expression.
+const REGEX_SIGNS: [char; 10] = ['(', '[', '{', '*', '+', '?', '|', '^', '$', '\\'];
+
+/// Matches the paths that begin as an invalid expression does before its first special character.
+fn literal_start(expression: &str) -> PathMatch {
+    let expression = expression.trim_start_matches('^');
+    let start = expression.split(REGEX_SIGNS).next().unwrap_or_default();
+    path_regex(start.trim_end_matches('.')).map_or_else(|_| PathMatch::prefix("/"), PathMatch::Regex)
 }
 
 fn value(text: String) -> Option<HeaderValue> {

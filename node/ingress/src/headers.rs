@@ -62,6 +62,12 @@ pub(crate) fn host(request: &Parts) -> Result<Cow<'_, str>, &'static str> {
     Ok(if host.bytes().any(|byte| byte.is_ascii_uppercase()) { host.to_ascii_lowercase().into() } else { host.into() })
 }
 
+/// The host of a request as the client wrote it, with its port.
+pub(crate) fn authority(request: &Parts) -> &str {
+    let header = || request.headers.get(HOST)?.to_str().ok();
+    request.uri.authority().map(|authority| authority.as_str()).or_else(header).unwrap_or_default()
+}
+
 /// The protocol to which the client wants to switch.
 pub(crate) fn upgrade(request: &Parts) -> Option<HeaderValue> {
     let connection = request.headers.get(CONNECTION)?.to_str().ok()?;
@@ -98,6 +104,29 @@ fn remove_where(headers: &mut HeaderMap, is_removed: impl Fn(&str) -> bool) {
         for name in named {
             headers.remove(name);
         }
+    }
+}
+
+/// Removes headers of a client that a backend may take for something else.
+///
+/// CGI, PHP and WSGI read `X_Real_IP` as `X-Real-IP`, and `Proxy` as the variable `HTTP_PROXY`. With `is_strict`, all
+/// names with other characters than letters, digits and hyphens are removed, and `X-Scheme`, which ingress-nginx sets.
+pub(crate) fn remove_misleading(headers: &mut HeaderMap, is_strict: bool) {
+    let is_unusual = |letter: char| !letter.is_ascii_alphanumeric() && letter != '-';
+    let imitates = |name: &str| {
+        let name = name.replace(is_unusual, "-");
+        name.starts_with("x-forwarded-")
+            || matches!(name.as_str(), "x-real-ip" | "content-length" | "transfer-encoding")
+    };
+    let is_misleading = |name: &str| match name {
+        "proxy" => true,
+        "x-scheme" => is_strict,
+        _ => name.contains(is_unusual) && (is_strict || imitates(name)),
+    };
+
+    let names: Vec<HeaderName> = headers.keys().filter(|name| is_misleading(name.as_str())).cloned().collect();
+    for name in names {
+        headers.remove(name);
     }
 }
 
@@ -159,6 +188,19 @@ mod tests {
         assert_eq!(host(&parts(Request::get("http://a/").header("host", "b"))), Ok("a".into()));
         assert!(host(&parts(Request::get("/").header("host", "a").header("host", "b"))).is_err());
         assert!(host(&parts(Request::get("/"))).is_err());
+    }
+
+    #[test]
+    fn headers_that_imitate_others_are_removed() {
+        let left = |is_strict| {
+            let names = ["x_forwarded_for", "x.real.ip", "proxy", "api_key", "x-api-key"];
+            let mut request =
+                parts(names.into_iter().fold(Request::get("/"), |request, name| request.header(name, "1")));
+            remove_misleading(&mut request.headers, is_strict);
+            names.into_iter().filter(|name| request.headers.contains_key(*name)).collect::<Vec<_>>()
+        };
+        assert_eq!(left(false), ["api_key", "x-api-key"]);
+        assert_eq!(left(true), ["x-api-key"]);
     }
 
     #[test]

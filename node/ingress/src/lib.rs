@@ -12,7 +12,9 @@ mod passwords;
 mod credentials;
 
 mod route;
+mod rewrite;
 mod rule;
+mod canary;
 mod backend;
 mod table;
 mod from_ingress;

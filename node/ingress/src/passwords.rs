@@ -1,10 +1,13 @@
 //! Names and passwords for basic authentication, with the hashes that htpasswd files have.
 
+mod des;
+
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Mutex, PoisonError};
 
+use api::ingress::htpasswd::{self, HashFormat};
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use http::HeaderValue;
 use md5::{Digest, Md5};
 use ring::digest;
@@ -12,6 +15,9 @@ use subtle::ConstantTimeEq;
 
 /// Credentials that are remembered as correct, because checking a password takes up to a tenth of a second by design.
 const REMEMBERED_MAX: usize = 4096;
+/// Longest password for the formats of crypt(3), in bytes, and their most rounds; as in musl. The work grows with both.
+const PASSWORD_MAX: usize = 256;
+const SHA_ROUNDS_MAX: u32 = 9_999_999;
 
 /// Names and hashes of passwords.
 #[derive(Debug, Default)]
@@ -25,15 +31,7 @@ impl Passwords {
     /// Reads a Secret: an htpasswd file in its key `auth`, or a name as each key.
     #[must_use]
     pub fn of_secret(data: &BTreeMap<String, Vec<u8>>, is_map: bool) -> Self {
-        let text = |value: &[u8]| String::from_utf8_lossy(value).trim().to_owned();
-        let hashes = if is_map {
-            data.iter().map(|(name, hash)| (name.clone(), text(hash))).collect()
-        } else {
-            let file = data.get("auth").map(|file| text(file)).unwrap_or_default();
-            let lines = file.lines().filter_map(|line| line.trim().split_once(':'));
-            lines.map(|(name, hash)| (name.to_owned(), hash.to_owned())).collect()
-        };
-        Self { hashes, correct: Mutex::default() }
+        Self { hashes: htpasswd::users(data, is_map), correct: Mutex::default() }
     }
 
     /// Whether credentials are known to be correct: `Some(false)` if they cannot be, `None` if [`Passwords::check`] must
@@ -48,11 +46,12 @@ impl Passwords {
     pub(crate) fn check(&self, authorization: &HeaderValue) -> bool {
         let credentials = authorization.to_str().ok().and_then(|text| {
             let (scheme, encoded) = text.split_once(' ')?;
-            let decoded = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
-            String::from_utf8(decoded).ok()
+            decode(encoded.trim()).filter(|_| scheme.eq_ignore_ascii_case("basic"))
         });
-        let Some((name, password)) = credentials.as_deref().and_then(|text| text.split_once(':')) else { return false };
-        let is_correct = self.hashes.get(name).is_some_and(|hash| matches(hash, password));
+        let credentials = credentials.unwrap_or_default();
+        let mut parts = credentials.splitn(2, |byte| *byte == b':');
+        let hash = parts.next().and_then(|name| self.hashes.get(&*String::from_utf8_lossy(name)));
+        let is_correct = hash.zip(parts.next()).is_some_and(|(hash, password)| matches(hash, password));
         if is_correct {
             let mut correct = self.correct.lock().unwrap_or_else(PoisonError::into_inner);
             if correct.len() >= REMEMBERED_MAX {
@@ -70,21 +69,60 @@ fn fingerprint(authorization: &HeaderValue) -> [u8; 32] {
     fingerprint
 }
 
-/// Whether a password has a hash. Other formats than bcrypt, MD5 of Apache, SHA-1 and plain text match nothing.
-fn matches(hash: &str, password: &str) -> bool {
+/// Decodes Base64 with or without padding.
+fn decode(text: &str) -> Option<Vec<u8>> {
+    STANDARD_NO_PAD.decode(text.trim_end_matches('=')).ok()
+}
+
+/// Whether a password has a hash.
+fn matches(hash: &str, password: &[u8]) -> bool {
     let equals = |expected: &[u8], actual: &[u8]| bool::from(expected.ct_eq(actual));
-    if hash.starts_with("$2") {
-        return bcrypt::verify(password, hash).unwrap_or(false);
+    let is_hash = |actual: Option<String>| actual.is_some_and(|actual| equals(hash.as_bytes(), actual.as_bytes()));
+    let after_scheme = hash.split_once('}').map_or("", |(_, rest)| rest);
+
+    match HashFormat::of(hash) {
+        None => false,
+        Some(HashFormat::Bcrypt) => bcrypt::verify(password, hash).unwrap_or(false),
+        Some(HashFormat::Plain) => equals(after_scheme.as_bytes(), password),
+        Some(HashFormat::Sha1) => {
+            let decoded = decode(after_scheme).unwrap_or_default();
+            decoded.split_at_checked(digest::SHA1_OUTPUT_LEN).is_some_and(|(expected, salt)| {
+                equals(expected, digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, &[password, salt].concat()).as_ref())
+            })
+        }
+        Some(HashFormat::DesCrypt) => is_hash(des::crypt(password, hash)),
+        Some(_) if password.len() > PASSWORD_MAX => false,
+        Some(HashFormat::Md5Crypt) => is_hash(md5_crypt(password, hash)),
+        Some(format @ (HashFormat::Sha256Crypt | HashFormat::Sha512Crypt)) => {
+            is_hash(sha_crypt(password, hash, format))
+        }
     }
-    if let Some(rest) = hash.strip_prefix("$apr1$") {
-        let Some((salt, _)) = rest.split_once('$') else { return false };
-        return equals(hash.as_bytes(), apache_md5(password.as_bytes(), salt).as_bytes());
+}
+
+/// The hash of a password with the rounds and salt of another hash ("Unix crypt using SHA-256 and SHA-512", Drepper).
+fn sha_crypt(password: &[u8], hash: &str, format: HashFormat) -> Option<String> {
+    let (settings, _) = hash.rsplit_once('$')?;
+    let (rounds, salt) = match settings.get(3..)?.split_once('$') {
+        Some((rounds, salt)) => (rounds.strip_prefix("rounds=")?.parse().ok()?, salt),
+        None => (sha_crypt::Params::RECOMMENDED_ROUNDS, settings.get(3..)?),
+    };
+    let params = sha_crypt::Params::new(rounds).ok().filter(|_| rounds <= SHA_ROUNDS_MAX)?;
+    let (sum, turn) = if format == HashFormat::Sha256Crypt {
+        (sha_crypt::sha256_crypt(password, salt.as_bytes(), params).to_vec(), 2)
+    } else {
+        (sha_crypt::sha512_crypt(password, salt.as_bytes(), params).to_vec(), 1)
+    };
+
+    // Each group has a byte from each third of the sum, in an order that turns from one group to the next.
+    let mut encoded = format!("{settings}$");
+    let third = sum.len() / 3;
+    for nth in 0..third {
+        let byte = |place: usize| sum[nth + third * ((place + turn * nth) % 3)];
+        encode(u32::from_be_bytes([0, byte(0), byte(1), byte(2)]), 4, &mut encoded);
     }
-    if let Some(encoded) = hash.strip_prefix("{SHA}") {
-        let actual = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, password.as_bytes());
-        return STANDARD.decode(encoded).is_ok_and(|expected| equals(&expected, actual.as_ref()));
-    }
-    hash.strip_prefix("{PLAIN}").is_some_and(|plain| equals(plain.as_bytes(), password.as_bytes()))
+    let rest = &sum[3 * third..];
+    encode(rest.iter().rev().fold(0, |number, byte| (number << 8) | u32::from(*byte)), rest.len() + 1, &mut encoded);
+    Some(encoded)
 }
 
 /// Iterations of the algorithm.
@@ -92,13 +130,15 @@ const ROUNDS: usize = 1000;
 /// Digits of its encoding.
 const DIGITS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
-/// The hash that `htpasswd` makes by default: MD5-crypt with another prefix ("Password Formats" of the Apache HTTP
-/// Server).
-fn apache_md5(password: &[u8], salt: &str) -> String {
+/// The hash of a password with the prefix and salt of another MD5-crypt hash. `htpasswd` makes these by default, with
+/// the prefix `$apr1$` ("Password Formats" of the Apache HTTP Server).
+fn md5_crypt(password: &[u8], hash: &str) -> Option<String> {
+    let mut fields = hash.split('$').skip(1);
+    let (prefix, salt) = (format!("${}$", fields.next()?), fields.next()?);
     let salt = salt.get(..8).unwrap_or(salt);
     let bytes = salt.as_bytes();
     let inner = Md5::new().chain_update(password).chain_update(bytes).chain_update(password).finalize();
-    let mut outer = Md5::new().chain_update(password).chain_update(b"$apr1$").chain_update(bytes);
+    let mut outer = Md5::new().chain_update(password).chain_update(&prefix).chain_update(bytes);
     for chunk in password.chunks(inner.len()) {
         outer.update(&inner[..chunk.len()]);
     }
@@ -121,12 +161,12 @@ fn apache_md5(password: &[u8], salt: &str) -> String {
         next.update(if is_odd { &sum[..] } else { password });
         sum = next.finalize();
     }
-    let mut encoded = format!("$apr1${salt}$");
+    let mut encoded = format!("{prefix}{salt}$");
     for [high, middle, low] in [[0, 6, 12], [1, 7, 13], [2, 8, 14], [3, 9, 15], [4, 10, 5]] {
         encode(u32::from_be_bytes([0, sum[high], sum[middle], sum[low]]), 4, &mut encoded);
     }
     encode(u32::from(sum[11]), 2, &mut encoded);
-    encoded
+    Some(encoded)
 }
 
 /// Appends a number, six bits at a time from the lowest.
@@ -139,6 +179,8 @@ fn encode(mut number: u32, digits: usize, text: &mut String) {
 
 #[cfg(test)]
 mod tests {
+    use base64::engine::general_purpose::STANDARD;
+
     use super::*;
 
     #[test]
@@ -149,10 +191,10 @@ mod tests {
             ("{SHA}VBPuJHI7uixaa6LQGWx4s+5GKNE=", "myPassword"),
             ("{PLAIN}secret", "secret"),
         ] {
-            assert!(matches(hash, password), "{hash}");
-            assert!(!matches(hash, "other"), "{hash}");
+            assert!(matches(hash, password.as_bytes()), "{hash}");
+            assert!(!matches(hash, b"other"), "{hash}");
         }
-        assert!(!matches("", ""));
+        assert!(!matches("", b""));
     }
 
     #[test]

@@ -36,6 +36,8 @@ pub enum PathMatch {
     Prefix(Box<str>),
     /// Paths that begin with this expression.
     Regex(Regex),
+    /// Paths that no other route of the host matches.
+    Default,
 }
 
 impl PathMatch {
@@ -54,6 +56,7 @@ impl PathMatch {
                 path.strip_prefix(&**prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
             }
             Self::Regex(regex) => regex.is_match(path),
+            Self::Default => path.starts_with('/'),
         }
     }
 
@@ -61,6 +64,7 @@ impl PathMatch {
         match self {
             Self::Exact(path) => path.trim_end_matches('/').len(),
             Self::Prefix(path) => path.len(),
+            Self::Default => 0,
             // Without the prefix that makes it ignore case.
             Self::Regex(regex) => regex.as_str().len().saturating_sub("(?i)^(?:)".len()),
         }
@@ -88,7 +92,7 @@ pub enum TextMatch {
 }
 
 impl TextMatch {
-    fn matches(&self, text: &str) -> bool {
+    pub(crate) fn matches(&self, text: &str) -> bool {
         match self {
             Self::Exact(exact) => **exact == *text,
             Self::Regex(regex) => regex.is_match(text),
@@ -131,31 +135,63 @@ impl Route {
             count(|one| matches!(one, Condition::Query(..))),
         );
         let is_exact = matches!(self.path, PathMatch::Exact(_));
-        (Reverse((self.path.length(), is_exact, conditions)), self.order.clone())
+        let is_last = (matches!(self.path, PathMatch::Default), self.rule.is_not_found);
+        (is_last, Reverse((self.path.length(), is_exact, conditions)), self.order.clone())
     }
 }
 
 /// The path as backends understand it: decoded, without `.`, `..` and empty elements. Otherwise `/public/../admin` would
 /// be checked by the rules of `/public`.
+///
+/// Each byte that is not UTF-8 becomes a control character, so that offsets are also those of [`normal_bytes`].
 #[must_use]
 pub(crate) fn normal_path(path: &str) -> Cow<'_, str> {
     if !path.contains('%') && !path.contains("//") && !path.contains("/.") {
         return Cow::Borrowed(path);
     }
-    let decoded = percent_decode_str(path).decode_utf8_lossy();
-    let mut elements: Vec<&str> = Vec::new();
-    for element in decoded.split('/') {
+
+    let mut text = String::new();
+    for chunk in normal_bytes(path).utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().map(|_| '\u{1a}'));
+    }
+    Cow::Owned(text)
+}
+
+/// The bytes of the [`normal_path`].
+pub(crate) fn normal_bytes(path: &str) -> Vec<u8> {
+    let decoded: Vec<u8> = percent_decode_str(path).collect();
+    let mut elements: Vec<&[u8]> = Vec::new();
+    for element in decoded.split(|byte| *byte == b'/') {
         match element {
-            "" | "." => {}
-            ".." => drop(elements.pop()),
+            b"" | b"." => {}
+            b".." => drop(elements.pop()),
             _ => elements.push(element),
         }
     }
-    let mut normal = elements.iter().fold(String::new(), |path, element| path + "/" + element);
-    if normal.is_empty() || ["/", "/.", "/.."].iter().any(|end| decoded.ends_with(end)) {
-        normal.push('/');
+
+    let mut normal: Vec<u8> = elements.iter().flat_map(|element| b"/".iter().chain(*element)).copied().collect();
+    if normal.is_empty() || ["/", "/.", "/.."].iter().any(|end| decoded.ends_with(end.as_bytes())) {
+        normal.push(b'/');
     }
-    Cow::Owned(normal)
+    normal
+}
+
+/// Whether a path has a meaning: its escapes are complete, none is a zero byte, and `..` never leads above the root.
+pub(crate) fn is_valid_path(path: &str) -> bool {
+    if !path.contains('%') && !path.contains("/..") {
+        return true;
+    }
+
+    let is_escape =
+        |rest: &str| rest.get(..2).is_some_and(|hex| hex != "00" && hex.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    let decoded: Vec<u8> = percent_decode_str(path).collect();
+    let depth = decoded.split(|byte| *byte == b'/').try_fold(0_usize, |depth, element| match element {
+        b"" | b"." => Some(depth),
+        b".." => depth.checked_sub(1),
+        _ => Some(depth + 1),
+    });
+    depth.is_some() && path.split('%').skip(1).all(is_escape)
 }
 
 #[cfg(test)]

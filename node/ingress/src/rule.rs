@@ -4,13 +4,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::ingress::annotations::{CookieAffinity, Cors, Timeouts};
+use api::ingress::annotations::{CookieAffinity, Cors, REQUEST_URI, Timeouts};
 use api::ip_range::IpRange;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 
 use crate::backend::Backend;
+use crate::canary::Canary;
 use crate::metrics::RuleMetrics;
 use crate::passwords::Passwords;
+use crate::rewrite::after_prefix;
 
 /// Treatment of the requests that belong together.
 #[derive(Debug, Default)]
@@ -19,6 +21,10 @@ pub struct Rule {
     pub access: Access,
     /// Whether requests without TLS are sent to the same address with HTTPS.
     pub needs_https: bool,
+    /// Whether that redirect drops a slash at the end of the address, as ingress-nginx does.
+    pub drops_trailing_slash: bool,
+    /// Whether requests that are not redirected get status 404, because no path of their host matches.
+    pub is_not_found: bool,
     /// Redirect of all requests.
     pub redirect: Option<Redirection>,
     /// Path to which requests for `/` are sent.
@@ -27,6 +33,10 @@ pub struct Rule {
     pub cors: Option<Cors>,
     /// Path for the backend, if not that of the request.
     pub path: Option<PathChange>,
+    /// The same as `rewrite-target` names it, in which `$1` stands for the first group of the route's expression.
+    pub rewrite_target: Option<String>,
+    /// Whether all headers of clients with unusual names are removed, as nginx does.
+    pub has_strict_headers: bool,
     /// Changes of the request's headers.
     pub request_headers: HeaderChanges,
     /// Changes of the response's headers.
@@ -43,6 +53,8 @@ pub struct Rule {
     pub affinity: Option<CookieAffinity>,
     /// The backends that share the requests.
     pub backends: Vec<BackendRef>,
+    /// Another Ingress that takes a part of the requests.
+    pub canary: Option<Canary>,
     /// Backends that get copies of the requests.
     pub mirrors: Vec<Mirror>,
     /// Counters.
@@ -96,12 +108,30 @@ pub struct Access {
     pub denied: Vec<IpRange>,
     /// Names and passwords, with what the browser shows.
     pub passwords: Option<(Arc<Passwords>, HeaderValue)>,
+    /// Whether either an allowed address or a password is enough.
+    pub satisfy_any: bool,
 }
 
 impl Access {
-    /// Whether a client's address has access.
+    /// Whether a client may have access from its address, if need be with a password.
     #[must_use]
     pub fn allows(&self, client: IpAddr) -> bool {
+        self.allows_address(client) || (self.satisfy_any && self.passwords.is_some())
+    }
+
+    /// Whether some clients have no access.
+    pub(crate) fn is_restricted(&self) -> bool {
+        self.is_refused || self.passwords.is_some() || !self.allowed.is_empty() || !self.denied.is_empty()
+    }
+
+    /// The passwords of which a client needs one.
+    pub(crate) fn passwords_for(&self, client: IpAddr) -> Option<&(Arc<Passwords>, HeaderValue)> {
+        self.passwords
+            .as_ref()
+            .filter(|_| !(self.satisfy_any && !self.allowed.is_empty() && self.allows_address(client)))
+    }
+
+    fn allows_address(&self, client: IpAddr) -> bool {
         let client = client.to_canonical();
         let contains = |ranges: &[IpRange]| ranges.iter().any(|range| range.contains(client));
         (self.allowed.is_empty() || contains(&self.allowed)) && !contains(&self.denied)
@@ -137,7 +167,7 @@ impl HeaderChanges {
 /// A change of a request's path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PathChange {
-    /// Another path, in which `$1` stands for the first group of the route's expression.
+    /// Another path.
     Full(String),
     /// Another prefix instead of the one that the route matched.
     Prefix {
@@ -149,47 +179,25 @@ pub enum PathChange {
 }
 
 impl PathChange {
-    /// The new path. `groups` returns a group of the expression that matched.
+    /// The new path of a request whose path, as it was sent, has matched the route.
     #[must_use]
-    pub fn apply(&self, path: &str, groups: impl Fn(usize) -> Option<String>) -> String {
+    pub fn apply(&self, path: &str) -> String {
         let new = match self {
-            Self::Full(template) => expand(template, groups),
+            Self::Full(new) => new.clone(),
             Self::Prefix { from, to } => {
-                let rest = path.strip_prefix(from.as_str()).unwrap_or(path).trim_start_matches('/');
-                let to = to.trim_end_matches('/');
+                let (rest, to) = (after_prefix(path, from), to.trim_end_matches('/'));
                 // `/foo/` becomes `/bar/`, and `/foo` becomes `/bar`.
-                let has_more = !rest.is_empty() || (path.len() > from.len() && path.ends_with('/'));
-                if has_more { format!("{to}/{rest}") } else { to.to_owned() }
+                if rest.is_empty() { to.to_owned() } else { format!("{to}/{}", rest.trim_start_matches('/')) }
             }
         };
         if new.starts_with('/') { new } else { format!("/{new}") }
     }
 }
 
-/// Replaces `$1` to `$9`.
-fn expand(template: &str, groups: impl Fn(usize) -> Option<String>) -> String {
-    let mut parts = template.split('$');
-    let mut text = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let digit = part.chars().next().and_then(|digit| digit.to_digit(10));
-        match digit.and_then(|digit| groups(digit as usize)) {
-            Some(group) => {
-                text.push_str(&group);
-                text.push_str(&part[1..]);
-            }
-            None => {
-                text.push('$');
-                text.push_str(part);
-            }
-        }
-    }
-    text
-}
-
 /// A redirect. Parts that are absent stay as they were.
 #[derive(Clone, Debug, Default)]
 pub struct Redirection {
-    /// The whole address. The other parts are absent then.
+    /// The whole address, which may end with `$request_uri`. The other parts are absent then.
     pub location: Option<String>,
     /// `http` or `https`.
     pub scheme: Option<String>,
@@ -208,7 +216,10 @@ impl Redirection {
     #[must_use]
     pub fn location(&self, is_https: bool, host: &str, port: u16, uri: &Uri) -> String {
         if let Some(location) = &self.location {
-            return location.clone();
+            let target = uri.path_and_query().map_or("/", |target| target.as_str());
+            return location
+                .strip_suffix(REQUEST_URI)
+                .map_or_else(|| location.clone(), |start| [start, target].concat());
         }
         let current = if is_https { "https" } else { "http" };
         let scheme = self.scheme.as_deref().unwrap_or(current);
@@ -217,7 +228,7 @@ impl Redirection {
         // A new scheme has its usual port (HTTPRequestRedirectFilter in the Gateway API).
         let port = self.port.unwrap_or(if self.scheme.is_some() { usual_port } else { port });
         let port = if port == usual_port { String::new() } else { format!(":{port}") };
-        let path = self.path.as_ref().map(|change| change.apply(uri.path(), |_| None));
+        let path = self.path.as_ref().map(|change| change.apply(uri.path()));
         let path = path.as_deref().unwrap_or(uri.path());
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         format!("{scheme}://{host}{port}{path}{query}")
@@ -230,9 +241,7 @@ mod tests {
 
     #[test]
     fn paths_are_rewritten() {
-        let groups = |nth: usize| ["", "/", "new"].get(nth).map(|text| (*text).to_owned());
-        assert_eq!(PathChange::Full("/$2".into()).apply("/something/new", groups), "/new");
-        assert_eq!(PathChange::Full("/".into()).apply("/something/new", groups), "/");
+        assert_eq!(PathChange::Full("/".into()).apply("/something/new"), "/");
         let prefix = |from: &str, to: &str| PathChange::Prefix { from: from.into(), to: to.into() };
         for (from, to, path, expected) in [
             ("/foo", "/xyz", "/foo/bar", "/xyz/bar"),
@@ -243,7 +252,7 @@ mod tests {
             ("/foo", "/", "/foo", "/"),
             ("", "/xyz", "/bar", "/xyz/bar"),
         ] {
-            assert_eq!(prefix(from, to).apply(path, |_| None), expected, "{from} {to} {path}");
+            assert_eq!(prefix(from, to).apply(path), expected, "{from} {to} {path}");
         }
     }
 

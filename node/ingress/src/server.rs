@@ -33,7 +33,7 @@ use crate::activity::Activity;
 use crate::body::{ActiveRequest, ResponseBody};
 use crate::credentials;
 use crate::deadline::Deadline;
-use crate::decision::{Decision, OwnResponse, cors_headers, decide};
+use crate::decision::{CorsHeaders, Decision, OwnResponse, decide};
 use crate::forward::Forwarding;
 use crate::headers::{self, Client};
 use crate::rule::Rule;
@@ -186,8 +186,8 @@ impl Server {
         };
         let begin = Instant::now();
         let deadline = Deadline::default().within(begin, rule.request_timeout);
-        if let Some(challenge) = missing_credentials(&rule, parts.headers.get(AUTHORIZATION)).await {
-            return own_response(OwnResponse::unauthorized(&rule, &challenge));
+        if let Some(answer) = unauthorized(&rule, &parts, client).await {
+            return own_response(answer);
         }
         let awake = match rule.sleeping_service() {
             Some(service) => Box::pin(self.wait_for_pods(service, &parts, &host, client, deadline)).await,
@@ -197,16 +197,20 @@ impl Server {
             let answer = OwnResponse::new(StatusCode::GATEWAY_TIMEOUT, "no pod has started in time\n");
             return own_response(OwnResponse { rule: Some(rule), ..answer });
         }
+        // The rule may have changed during the wait.
+        if let Some((rule, _)) = &awake
+            && let Some(answer) = unauthorized(rule, &parts, client).await
+        {
+            return own_response(answer);
+        }
         let (rule, path) = awake.unwrap_or((rule, path));
         rule.on_demand().for_each(|backend| self.activity.serve(&backend.service));
-        let cors = rule.cors.as_ref().and_then(|cors| cors_headers(cors, &parts.headers));
+        let cors = CorsHeaders::of(&rule, &parts.headers);
         let forwarding = Forwarding { rule: &rule, upstreams: &self.upstreams, client, deadline };
         let active = ActiveRequest::new(Arc::clone(&rule), begin);
         let outcome = forwarding.run(parts, body, path, active).await;
         let mut response = outcome.unwrap_or_else(|(status, text)| own_response(OwnResponse::new(status, text)));
-        if let Some(cors) = cors {
-            response.headers_mut().extend(cors);
-        }
+        cors.add_to(response.headers_mut());
         response
     }
 }
@@ -230,9 +234,10 @@ async fn limit_until<F: Future>(
 /// A rule, and the path for its backend if it changes.
 type Forward = (Arc<Rule>, Option<PathAndQuery>);
 
-/// The challenge for a client whose credentials are missing or wrong.
-async fn missing_credentials(rule: &Arc<Rule>, authorization: Option<&HeaderValue>) -> Option<HeaderValue> {
-    let (passwords, challenge) = rule.access.passwords.as_ref()?;
+/// The answer to a client whose credentials are missing or wrong.
+async fn unauthorized(rule: &Arc<Rule>, request: &Parts, client: &Client) -> Option<OwnResponse> {
+    let (passwords, challenge) = rule.access.passwords_for(client.address.ip())?;
+    let authorization = request.headers.get(AUTHORIZATION);
     let is_correct = match (passwords.remembered(authorization), authorization) {
         (Some(known), _) => known,
         (None, None) => false,
@@ -241,7 +246,11 @@ async fn missing_credentials(rule: &Arc<Rule>, authorization: Option<&HeaderValu
             tokio::task::spawn_blocking(move || passwords.check(&authorization)).await.unwrap_or(false)
         }
     };
-    (!is_correct).then(|| challenge.clone())
+    (!is_correct).then(|| {
+        let mut answer = OwnResponse::unauthorized(rule, challenge);
+        CorsHeaders::of(rule, &request.headers).add_to(&mut answer.headers);
+        answer
+    })
 }
 
 /// A response of the proxy itself.

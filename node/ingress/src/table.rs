@@ -145,7 +145,7 @@ impl Tables {
 pub struct Table {
     /// Routes of rules.
     pub routes: ByHost<Vec<Route>>,
-    /// Routes for requests that match no rule: default backends.
+    /// Routes for requests that match no rule of any host: default backends.
     pub defaults: ByHost<Vec<Route>>,
 }
 

@@ -1,21 +1,27 @@
 //! Annotations of Ingresses: those of ingress-nginx and Traefik that the nodes obey.
 
+mod cookie;
 mod draft;
+mod reader;
+mod snippet;
+mod table;
 
 use std::time::Duration;
 
 use regex::Regex;
 use serde_json::Value;
 
-use self::draft::{Draft, local_name};
+pub use self::cookie::CookieAffinity;
+use self::draft::local_name;
+use self::reader::Reader;
 use crate::ip_range::IpRange;
 
 /// Prefix of ingress-nginx.
 const NGINX: &str = "nginx.ingress.kubernetes.io/";
 /// Prefix of Traefik.
 const TRAEFIK: &str = "traefik.ingress.kubernetes.io/";
-/// Annotations that do what their names say only by restricting access: an Ingress is not served without them.
-const PROTECTING: [&str; 4] = ["auth", "-source-range", "middlewares", "satisfy"];
+/// Prefix of early versions of both.
+const LEGACY: &str = "ingress.kubernetes.io/";
 
 /// Settings of an Ingress, from its annotations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +34,8 @@ pub struct Annotations {
     pub exact_paths: bool,
     /// Requests that are sent to the same address with HTTPS.
     pub https_redirect: HttpsRedirect,
+    /// Whether the redirect to HTTPS keeps a slash at the end of the address.
+    pub keeps_trailing_slash: bool,
     /// Redirect of all requests.
     pub redirect: Option<Redirect>,
     /// Path to which requests for `/` are sent.
@@ -46,6 +54,10 @@ pub struct Annotations {
     pub cors: Option<Cors>,
     /// Names and passwords that are asked for.
     pub basic_auth: Option<BasicAuth>,
+    /// Whether either an allowed address or a password is enough.
+    pub satisfy_any: bool,
+    /// Requests that this Ingress takes from another one, if it is a canary.
+    pub canary: Option<Canary>,
     /// Whether clients stay with their endpoint, by a cookie.
     pub affinity: Option<CookieAffinity>,
     /// `Host` for the backend, if not that of the request.
@@ -56,6 +68,8 @@ pub struct Annotations {
     pub aliases: Vec<String>,
     /// Whether access must stay closed, because a restriction cannot be obeyed.
     pub is_refused: bool,
+    /// Whether that restriction covers all paths of the hosts, including those of other Ingresses.
+    pub is_host_refused: bool,
 }
 
 impl Default for Annotations {
@@ -65,6 +79,7 @@ impl Default for Annotations {
             use_regex: false,
             exact_paths: false,
             https_redirect: HttpsRedirect::WithCertificate,
+            keeps_trailing_slash: false,
             redirect: None,
             app_root: None,
             body_max: None,
@@ -74,11 +89,14 @@ impl Default for Annotations {
             denied: Vec::new(),
             cors: None,
             basic_auth: None,
+            satisfy_any: false,
+            canary: None,
             affinity: None,
             upstream_host: None,
             forwarded_prefix: None,
             aliases: Vec::new(),
             is_refused: false,
+            is_host_refused: false,
         }
     }
 }
@@ -94,10 +112,13 @@ pub enum HttpsRedirect {
     Always,
 }
 
+/// The variable of nginx for the path and query of a request.
+pub const REQUEST_URI: &str = "$request_uri";
+
 /// A redirect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Redirect {
-    /// `Location`.
+    /// `Location`, which may end with [`REQUEST_URI`].
     pub location: String,
     /// Status code.
     pub status: u16,
@@ -178,24 +199,32 @@ pub struct BasicAuth {
     pub realm: String,
 }
 
-/// Affinity by a cookie.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CookieAffinity {
-    /// Name of the cookie.
-    pub cookie: String,
-    /// Its attributes after the value, such as `; Path=/; HttpOnly`.
-    pub attributes: String,
-    /// Whether clients get a new endpoint when theirs fails.
-    pub change_on_failure: bool,
+/// The requests that a canary Ingress gets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Canary {
+    /// Header that decides first.
+    pub header: Option<String>,
+    /// Value of the header that selects the canary, instead of `always` and `never`.
+    pub header_value: Option<String>,
+    /// Regular expression for the same purpose, if there is no value.
+    pub header_pattern: Option<String>,
+    /// Cookie that decides next, by `always` or `never`.
+    pub cookie: Option<String>,
+    /// Share of the remaining requests.
+    pub weight: u32,
+    /// Total of which `weight` is a share; at least 100.
+    pub weight_total: u32,
 }
 
-/// An annotation that is not obeyed, with the reason.
+/// An annotation that has no effect, with the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unsupported {
     /// Name of the annotation.
     pub name: String,
-    /// Reason; `None` if the annotation is unknown.
-    pub reason: Option<&'static str>,
+    /// Reason.
+    pub reason: &'static str,
+    /// Whether requests are rejected because of it.
+    pub is_refused: bool,
 }
 
 impl Annotations {
@@ -209,35 +238,30 @@ impl Annotations {
 
     /// Like [`Annotations::of`], from names and values.
     pub fn parse<'a>(all: impl Iterator<Item = (&'a str, &'a str)>, namespace: &str) -> (Self, Vec<Unsupported>) {
-        let mut draft = Draft::default();
-        let mut unsupported = Vec::new();
-        for (name, value) in all {
-            let outcome = if let Some(short) = name.strip_prefix(NGINX) {
-                draft.set_nginx(short, value.trim(), namespace)
-            } else if let Some(short) = name.strip_prefix(TRAEFIK) {
-                draft.set_traefik(short, value.trim())
-            } else {
-                continue;
-            };
-            let Some(annotation) = outcome.unsupported(name) else { continue };
-            draft.annotations.is_refused |= PROTECTING.iter().any(|part| name.contains(part));
-            unsupported.push(annotation);
-        }
-        (draft.finish(), unsupported)
+        Reader::new(all, namespace).read_ingress()
     }
 
     /// Adds what Traefik reads from the annotations of a Service, and returns those that are not obeyed.
     pub fn add_service<'a>(&mut self, service: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<Unsupported> {
-        let mut draft = Draft::default();
-        let set = |(name, value): (&str, &str)| {
-            draft.set_traefik_service(name.strip_prefix(TRAEFIK)?, value.trim()).unsupported(name)
-        };
-        let unsupported = service.filter_map(set).collect();
-        self.protocol = self.protocol.or(draft.annotations.protocol);
-        if draft.affinity && self.affinity.is_none() {
-            self.affinity = Some(draft.cookie.affinity());
+        let (own, unsupported) = Reader::new(service, "").read_service();
+        self.protocol = self.protocol.or(own.protocol);
+        self.is_refused |= own.is_refused;
+        if self.affinity.is_none() {
+            self.affinity = own.affinity;
         }
         unsupported
+    }
+
+    /// The target to which requests for a path of the Ingress are rewritten. A target that equals the path has no effect.
+    #[must_use]
+    pub fn rewrite_of(&self, path: &str) -> Option<&str> {
+        self.rewrite_target.as_deref().filter(|target| *target != path)
+    }
+
+    /// Whether the paths of the Ingress with these annotations are regular expressions.
+    #[must_use]
+    pub fn has_regex_paths(&self, ingress: &Value) -> bool {
+        self.use_regex || super::paths(ingress).any(|(_, path)| self.rewrite_of(super::path_text(path)).is_some())
     }
 }
 

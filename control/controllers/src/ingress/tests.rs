@@ -60,16 +60,83 @@ fn ingresses_of_other_controllers_are_left_alone() {
 }
 
 #[test]
+fn an_ingress_without_a_class_belongs_to_the_default_class() {
+    let with_default = |controller: &str| {
+        let class = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "spec": {"controller": controller},
+            "metadata": {"name": "main", "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}}});
+        decide_about(vec![ingress(None, json!({})), class])
+    };
+    assert!(with_default("traefik.io/ingress-controller").is_empty());
+    assert!(!with_default(CONTROLLER).is_empty());
+}
+
+#[test]
+fn addresses_of_another_controller_are_replaced_only_after_the_class_is_set() {
+    let first_change = |manager: &str, class_set: i64| {
+        let mut ingress = ingress(Some(CLASS), json!({}));
+        ingress["status"] = json!({"loadBalancer": {"ingress": [{"hostname": "other.example"}]}});
+        ingress["metadata"]["managedFields"] = json!([
+            {"manager": "helm", "time": time(class_set), "fieldsV1": {"f:spec": {"f:ingressClassName": {}}}},
+            {"manager": manager, "time": time(NOW - 5), "fieldsV1": {"f:status": {"f:loadBalancer": {"f:ingress": {}}}}},
+        ]);
+        decide_about(vec![ingress, node("a", "192.0.2.1", "80,443", "True")]).remove(0)
+    };
+    assert!(first_change("traefik", NOW - 5).starts_with("event StatusConflict the addresses that traefik wrote"));
+    assert!(first_change("traefik", NOW - 4).starts_with("patch ingresses/status"));
+    assert!(first_change(OWN_MANAGER, NOW - 5).starts_with("patch ingresses/status"));
+}
+
+#[test]
+fn a_secret_or_service_concerns_only_the_ingresses_that_name_it() {
+    let view = view(vec![ingress(None, json!({"nginx.ingress.kubernetes.io/auth-secret": "shop/users\n"}))]);
+    let counts = ["cert", "web", "users", "we", "other"].map(|name| mentioning(&view, "shop", name).len());
+    assert_eq!(counts, [1, 1, 1, 0, 0]);
+}
+
+#[test]
+fn a_canary_needs_a_main_ingress_in_its_namespace() {
+    let with_path = |namespace: &str, name: &str, annotations: Value| {
+        let mut ingress = ingress(None, annotations);
+        let path = json!({"path": "/", "pathType": "Prefix", "backend": ingress["spec"]["defaultBackend"]});
+        ingress["spec"] = json!({"rules": [{"host": "h", "http": {"paths": [path]}}]});
+        (ingress["metadata"]["namespace"], ingress["metadata"]["name"]) = (namespace.into(), name.into());
+        ingress
+    };
+    let with_main_in = |namespace: &str| {
+        let canary = with_path("shop", "i", json!({"nginx.ingress.kubernetes.io/canary": "true"}));
+        decide_about(vec![canary, with_path(namespace, "main", json!({})), service()])
+    };
+    assert!(with_main_in("shop").is_empty());
+    let message = "the canary is not served, because no other Ingress in shop has h/ with the same pathType";
+    assert_eq!(with_main_in("other"), [format!("event MainIngressNotFound {message}")]);
+}
+
+#[test]
+fn password_hashes_that_nothing_matches_are_reported() {
+    let annotations =
+        json!({"nginx.ingress.kubernetes.io/auth-type": "basic", "nginx.ingress.kubernetes.io/auth-secret": "users"});
+    // `a:pw`, with a password instead of a hash.
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "users", "namespace": "shop"},
+        "data": {"auth": "YTpwdw=="}});
+    let changes = decide_about(vec![ingress(None, annotations), service(), secret]);
+    assert!(
+        changes[1].starts_with("event InvalidSecret Secret shop/users has an unknown hash format for 1"),
+        "{changes:?}"
+    );
+}
+
+#[test]
 fn annotations_that_are_not_obeyed_are_named_once() {
     let annotations =
         json!({"nginx.ingress.kubernetes.io/server-snippet": "x", "nginx.ingress.kubernetes.io/auth-url": "y"});
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "cert", "namespace": "shop"},
         "data": {"tls.crt": "eA==", "tls.key": "eA=="}});
     let mut objects = vec![ingress(None, annotations), service(), secret];
-    let message = "ignored settings: nginx.ingress.kubernetes.io/auth-url, nginx.ingress.kubernetes.io/server-snippet; \
-                   all requests are rejected, because ignoring these settings would weaken access control";
+    let message = "all requests for its hosts are rejected, because ignoring these settings would weaken access control: \
+                   nginx.ingress.kubernetes.io/auth-url (external authentication is not supported), \
+                   nginx.ingress.kubernetes.io/server-snippet (nginx directives are not run)";
     assert_eq!(decide_about(objects.clone()), [format!("event Unsupported {message}")]);
-    objects.push(json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "e", "namespace": "shop"},
+    objects.push(json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "i.0", "namespace": "shop"},
         "involvedObject": {"uid": "uid-i"}, "reason": "Unsupported", "message": message}));
     assert!(decide_about(objects).is_empty());
 }
@@ -118,6 +185,6 @@ fn annotations_of_a_service_that_are_not_obeyed_are_named() {
         json!({name: "true", "traefik.ingress.kubernetes.io/service.sticky.cookie": "true"});
     assert_eq!(
         decide_about_backend(json!({"service": {"name": "web", "port": {"number": 80}}}), web),
-        [format!("event Unsupported ignored annotations on Service shop/web: {name}")]
+        [format!("event Unsupported ignored annotations on Service shop/web: {name} (requests go directly to pods)")]
     );
 }

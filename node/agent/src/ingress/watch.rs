@@ -102,7 +102,8 @@ impl ObjectCaches {
             let class = classes.get(&(String::new(), name.to_owned()))?;
             Some(json::text(class, "/spec/controller").to_owned())
         };
-        let served = |ingress: &&Arc<Value>| objects::is_served_class(objects::class(ingress), controller);
+        let default = objects::default_class(classes.values().map(Arc::as_ref));
+        let served = |ingress: &&Arc<Value>| objects::is_served_class(objects::class(ingress).or(default), controller);
         Some(ingresses.values().filter(served).cloned().collect())
     }
 

@@ -6,9 +6,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ingress::Credentials;
 use serde_json::{Value, json};
-use tokio::net::TcpSocket;
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpSocket};
 
-use crate::support::{Bench, annotate, assert_response, echo, echo_on, refusing};
+use crate::support::{Bench, annotate, assert_response, echo, echo_on, read_until, refusing};
 
 /// Gives an Ingress paths, each with its type, instead of its default backend.
 fn set_paths(ingress: &mut Value, paths: &[(&str, &str)]) {
@@ -69,7 +70,7 @@ async fn paths_are_rewritten() {
     });
     let response = bench.request("GET /app/a%20b?c=d", &[]).await;
     assert_response(&response, 200, &["HTTP/1.1 GET /v1/a%20b?c=d\n", "\nx-forwarded-prefix: /app\n"]);
-    assert_response(&bench.request("GET /", &[]).await, 302, &["location: /app/\r\n"]);
+    assert_response(&bench.request("GET /", &[]).await, 302, &["location: http://h/app/\r\n"]);
     assert_response(&bench.request("GET /apple", &[]).await, 404, &[]);
 }
 
@@ -96,7 +97,7 @@ async fn only_clients_with_a_password_get_through() {
         assert_response(&request(credentials).await, status, &[]);
     }
     serve("missing");
-    assert_response(&request("ada:secret").await, 401, &[]);
+    assert_response(&request("ada:secret").await, 503, &[]);
 }
 
 #[tokio::test]
@@ -115,6 +116,32 @@ async fn scripts_of_named_sites_get_permission() {
     let foreign = bench.request("GET /", &["origin: https://other.example"]).await;
     assert_response(&foreign, 200, &[]);
     assert!(!foreign.contains("access-control-"), "{foreign}");
+}
+
+#[tokio::test]
+async fn cors_and_sessions_add_to_the_headers_of_the_backend() {
+    let bench = Bench::start().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    bench.serve(&[listener.local_addr().unwrap()], |ingress, _| {
+        set_paths(ingress, &[("/app", "Prefix")]);
+        for (name, value) in
+            [("enable-cors", "true"), ("cors-allow-origin", "https://a.example"), ("affinity", "cookie")]
+        {
+            annotate(ingress, name, value);
+        }
+    });
+    let backend = async {
+        let mut stream = listener.accept().await.unwrap().0;
+        read_until(&mut stream, "\r\n\r\n").await;
+        stream.write_all(b"HTTP/1.1 204 No Content\r\nvary: Cookie\r\nset-cookie: a=b\r\n\r\n").await.unwrap();
+    };
+    let (response, ()) = tokio::join!(bench.request("GET /app", &["origin: https://a.example"]), backend);
+    // The cookie's path is from `balancer/sticky.lua` of ingress-nginx, not from a recording.
+    assert_response(
+        &response,
+        204,
+        &["vary: Cookie\r\n", "vary: Origin\r\n", "set-cookie: a=b\r\n", "; Path=/app; HttpOnly\r\n"],
+    );
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ mod support;
 
 mod requests;
 mod annotations;
+mod recorded;
 mod tls;
 mod gateways;
 mod timeouts;

@@ -3,10 +3,15 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::{Annotations, BackendProtocol, BasicAuth, CookieAffinity, Cors, HttpsRedirect, Redirect, Unsupported};
+use regex::Regex;
+
+use super::{
+    Annotations, BackendProtocol, BasicAuth, Canary, CookieAffinity, Cors, HttpsRedirect, REQUEST_URI, Redirect,
+};
 use crate::ip_range::IpRange;
 
 /// The outcome of reading an annotation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Set,
     Unknown,
@@ -24,16 +29,6 @@ impl Outcome {
             None => Self::Invalid(expected),
         }
     }
-
-    /// The annotation of this name, if it is not obeyed.
-    pub(super) fn unsupported(self, name: &str) -> Option<Unsupported> {
-        let reason = match self {
-            Self::Set => return None,
-            Self::Invalid(reason) => Some(reason),
-            Self::Unknown => None,
-        };
-        Some(Unsupported { name: name.to_owned(), reason })
-    }
 }
 
 /// Settings that depend on others, until all annotations are read.
@@ -42,9 +37,11 @@ pub(super) struct Draft {
     pub annotations: Annotations,
     cors: Cors,
     has_cors: bool,
-    pub cookie: Cookie,
-    pub affinity: bool,
-    auth: Option<BasicAuth>,
+    cookie: CookieAffinity,
+    affinity: bool,
+    canary: Canary,
+    is_canary: bool,
+    has_auth: bool,
     auth_secret: Option<String>,
     auth_is_map: bool,
     auth_realm: Option<String>,
@@ -56,42 +53,8 @@ pub(super) struct Draft {
     force_ssl_redirect: bool,
 }
 
-/// Attributes of the cookie for affinity.
-pub(super) struct Cookie {
-    name: String,
-    path: Option<String>,
-    domain: Option<String>,
-    same_site: Option<String>,
-    max_age: Option<u64>,
-    secure: bool,
-    change_on_failure: bool,
-}
-
-impl Default for Cookie {
-    fn default() -> Self {
-        Self {
-            name: "INGRESSCOOKIE".to_owned(),
-            path: None,
-            domain: None,
-            same_site: None,
-            max_age: None,
-            secure: false,
-            change_on_failure: false,
-        }
-    }
-}
-
-impl Cookie {
-    pub(super) fn affinity(self) -> CookieAffinity {
-        let mut attributes = format!("; Path={}", self.path.as_deref().unwrap_or("/"));
-        let text = |name: &str, value: Option<String>| value.map(|value| format!("; {name}={value}"));
-        attributes.extend(text("Max-Age", self.max_age.map(|age| age.to_string())));
-        attributes.extend(text("Domain", self.domain));
-        attributes.extend(text("SameSite", self.same_site));
-        attributes.push_str(if self.secure { "; Secure; HttpOnly" } else { "; HttpOnly" });
-        CookieAffinity { cookie: self.name, attributes, change_on_failure: self.change_on_failure }
-    }
-}
+/// The smallest total of canary weights.
+const WEIGHT_TOTAL_MIN: u32 = 100;
 
 const A_BOOLEAN: &str = "must be \"true\" or \"false\"";
 const A_NUMBER: &str = "must be a number";
@@ -100,6 +63,7 @@ const AN_ADDRESS: &str = "must be a path or an address without spaces and variab
 const RANGES: &str = "must be addresses or ranges (CIDR), separated by commas";
 const A_HEADER: &str = "must be printable characters";
 const A_TOKEN: &str = "must not have spaces or separators";
+const NO_VARIABLES: &str = "must not have spaces, separators or variables";
 
 impl Draft {
     pub(super) fn set_nginx(&mut self, name: &str, value: &str, namespace: &str) -> Outcome {
@@ -108,18 +72,8 @@ impl Draft {
             "rewrite-target" => Outcome::store(&mut own.rewrite_target, address(value).map(Some), AN_ADDRESS),
             "use-regex" => Outcome::store(&mut own.use_regex, boolean(value), A_BOOLEAN),
             "app-root" => {
-                let path = address(value).filter(|path| path.starts_with('/'));
+                let path = address(value).filter(|path| path.starts_with('/') && !path.contains('$'));
                 Outcome::store(&mut own.app_root, path.map(Some), "must be a path")
-            }
-            "ssl-redirect" => Outcome::store(&mut self.ssl_redirect, boolean(value).map(Some), A_BOOLEAN),
-            "force-ssl-redirect" => Outcome::store(&mut self.force_ssl_redirect, boolean(value), A_BOOLEAN),
-            "permanent-redirect" => Outcome::store(&mut self.permanent, address(value).map(Some), AN_ADDRESS),
-            "temporal-redirect" => Outcome::store(&mut self.temporal, address(value).map(Some), AN_ADDRESS),
-            "permanent-redirect-code" => {
-                Outcome::store(&mut self.permanent_status, status(value), "must be a 3xx status code")
-            }
-            "temporal-redirect-code" => {
-                Outcome::store(&mut self.temporal_status, status(value), "must be a 3xx status code")
             }
             "proxy-body-size" => Outcome::store(&mut own.body_max, size(value), "must be a size such as 8m"),
             "proxy-connect-timeout" => Outcome::store(&mut own.timeouts.connect, seconds(value), SECONDS),
@@ -128,28 +82,89 @@ impl Draft {
             "backend-protocol" => {
                 Outcome::store(&mut own.protocol, protocol(value).map(Some), "must be HTTP, HTTPS, GRPC or GRPCS")
             }
+            // The newer name is read first, and wins.
+            "whitelist-source-range" if !own.allowed.is_empty() => Outcome::Set,
             "whitelist-source-range" | "allowlist-source-range" => {
                 Outcome::store(&mut own.allowed, ranges(value), RANGES)
             }
+            "satisfy" => {
+                let is_any = matches!(value, "any" | "all").then_some(value == "any");
+                Outcome::store(&mut own.satisfy_any, is_any, "must be any or all")
+            }
             "denylist-source-range" => Outcome::store(&mut own.denied, ranges(value), RANGES),
-            "upstream-vhost" => Outcome::store(&mut own.upstream_host, token(value).map(Some), A_TOKEN),
-            "x-forwarded-prefix" => Outcome::store(&mut own.forwarded_prefix, header(value).map(Some), A_HEADER),
+            "upstream-vhost" => Outcome::store(&mut own.upstream_host, literal(value).map(Some), NO_VARIABLES),
+            "x-forwarded-prefix" => Outcome::store(&mut own.forwarded_prefix, literal(value).map(Some), NO_VARIABLES),
             "server-alias" => {
                 Outcome::store(&mut own.aliases, list(value, token), "must be hosts, separated by commas")
             }
             // Nothing is ever stored before it is passed on.
             "proxy-buffering" | "proxy-request-buffering" if value == "off" => Outcome::Set,
+            "proxy-buffering" | "proxy-request-buffering" => Outcome::Invalid("bodies are streamed"),
             "proxy-http-version" if value == "1.1" => Outcome::Set,
+            "proxy-http-version" => Outcome::Invalid("must be 1.1"),
+            _ if name.contains("-redirect") || name == "preserve-trailing-slash" => self.set_redirect(name, value),
+            _ if name.starts_with("canary") => self.set_canary(name, value),
             _ if name.starts_with("auth-") => self.set_auth(name, value, namespace),
             _ if name.starts_with("cors-") || name == "enable-cors" => self.set_cors(name, value),
             _ => self.set_affinity(name, value),
         }
     }
 
+    fn set_redirect(&mut self, name: &str, value: &str) -> Outcome {
+        match name {
+            "ssl-redirect" => Outcome::store(&mut self.ssl_redirect, boolean(value).map(Some), A_BOOLEAN),
+            "force-ssl-redirect" => self.require_https(boolean(value)),
+            "preserve-trailing-slash" => {
+                Outcome::store(&mut self.annotations.keeps_trailing_slash, boolean(value), A_BOOLEAN)
+            }
+            "permanent-redirect" => Outcome::store(&mut self.permanent, location(value).map(Some), AN_ADDRESS),
+            "temporal-redirect" => Outcome::store(&mut self.temporal, location(value).map(Some), AN_ADDRESS),
+            "permanent-redirect-code" => {
+                Outcome::store(&mut self.permanent_status, status(value).map(Some), "must be 301, 302, 303, 307 or 308")
+            }
+            "temporal-redirect-code" => {
+                let status = status(value).filter(|status| *status != 308);
+                Outcome::store(&mut self.temporal_status, status.map(Some), "must be 301, 302, 303 or 307")
+            }
+            _ => Outcome::Unknown,
+        }
+    }
+
+    /// Several annotations can require HTTPS, and none takes back what another requires.
+    pub(super) fn require_https(&mut self, is_required: Option<bool>) -> Outcome {
+        let is_required = is_required.map(|is_required| is_required || self.force_ssl_redirect);
+        Outcome::store(&mut self.force_ssl_redirect, is_required, A_BOOLEAN)
+    }
+
+    fn set_canary(&mut self, name: &str, value: &str) -> Outcome {
+        let canary = &mut self.canary;
+        match name {
+            "canary" => {
+                // With a misspelled value, a canary must not take all requests as an ordinary Ingress.
+                self.is_canary = true;
+                Outcome::store(
+                    &mut self.is_canary,
+                    boolean(value),
+                    "must be \"true\" or \"false\"; \"true\" is assumed",
+                )
+            }
+            "canary-weight" => Outcome::store(&mut canary.weight, value.parse().ok(), A_NUMBER),
+            "canary-weight-total" => Outcome::store(&mut canary.weight_total, value.parse().ok(), A_NUMBER),
+            "canary-by-header" => Outcome::store(&mut canary.header, token(value).map(Some), A_TOKEN),
+            "canary-by-header-value" => Outcome::store(&mut canary.header_value, header(value).map(Some), A_HEADER),
+            "canary-by-header-pattern" => {
+                let pattern = header(value).filter(|pattern| Regex::new(pattern).is_ok());
+                Outcome::store(&mut canary.header_pattern, pattern.map(Some), "must be a regular expression")
+            }
+            "canary-by-cookie" => Outcome::store(&mut canary.cookie, token(value).map(Some), A_TOKEN),
+            _ => Outcome::Unknown,
+        }
+    }
+
     fn set_auth(&mut self, name: &str, value: &str, namespace: &str) -> Outcome {
         match (name, value) {
             ("auth-type", "basic") => {
-                self.auth = Some(BasicAuth { secret: String::new(), is_map: false, realm: String::new() });
+                self.has_auth = true;
                 Outcome::Set
             }
             ("auth-type", _) => Outcome::Invalid("must be basic"),
@@ -162,6 +177,7 @@ impl Draft {
                 self.auth_is_map = true;
                 Outcome::Set
             }
+            ("auth-secret-type", _) => Outcome::Invalid("must be auth-file or auth-map"),
             ("auth-realm", _) => {
                 let realm = header(value).filter(|realm| !realm.contains(['"', '\\']));
                 Outcome::store(&mut self.auth_realm, realm.map(Some), "must not contain quotes or backslashes")
@@ -174,6 +190,7 @@ impl Draft {
         let cors = &mut self.cors;
         match name {
             "enable-cors" => Outcome::store(&mut self.has_cors, boolean(value), A_BOOLEAN),
+            "cors-allow-origin" | "cors-allow-credentials" if value.is_empty() => Outcome::Set,
             "cors-allow-origin" => {
                 Outcome::store(&mut cors.origins, list(value, token), "must be a comma-separated list of origins")
             }
@@ -192,14 +209,15 @@ impl Draft {
             "affinity" => Outcome::store(&mut self.affinity, (value == "cookie").then_some(true), "must be cookie"),
             // Clients stay with an endpoint as long as it exists, which satisfies both.
             "affinity-mode" if matches!(value, "balanced" | "persistent") => Outcome::Set,
-            "session-cookie-name" => Outcome::store(&mut cookie.name, token(value), A_TOKEN),
+            "affinity-mode" => Outcome::Invalid("must be balanced or persistent"),
+            "affinity-canary-behavior" if value == "sticky" => Outcome::Set,
+            "affinity-canary-behavior" => Outcome::Invalid("must be sticky"),
+            "session-cookie-name" => Outcome::store(&mut cookie.cookie, token(value), A_TOKEN),
             "session-cookie-path" => Outcome::store(&mut cookie.path, token(value).map(Some), A_TOKEN),
             "session-cookie-domain" => Outcome::store(&mut cookie.domain, token(value).map(Some), A_TOKEN),
             "session-cookie-samesite" => Outcome::store(&mut cookie.same_site, token(value).map(Some), A_TOKEN),
-            // All browsers since 2011 prefer the age.
-            "session-cookie-max-age" | "session-cookie-expires" => {
-                Outcome::store(&mut cookie.max_age, value.parse().ok().map(Some), SECONDS)
-            }
+            "session-cookie-max-age" => Outcome::store(&mut cookie.max_age, value.parse().ok().map(Some), SECONDS),
+            "session-cookie-expires" => Outcome::store(&mut cookie.expires, value.parse().ok().map(Some), SECONDS),
             "session-cookie-secure" => Outcome::store(&mut cookie.secure, boolean(value), A_BOOLEAN),
             "session-cookie-change-on-failure" => {
                 Outcome::store(&mut cookie.change_on_failure, boolean(value), A_BOOLEAN)
@@ -210,19 +228,19 @@ impl Draft {
 
     pub(super) fn set_traefik(&mut self, name: &str, value: &str) -> Outcome {
         match name {
-            // The usual names of the ports 80 and 443.
-            "router.entrypoints" => match value.split(',').map(str::trim).collect::<Vec<_>>().as_slice() {
-                ["websecure"] => {
-                    self.force_ssl_redirect = true;
-                    Outcome::Set
-                }
-                ["web"] | ["web", "websecure"] | ["websecure", "web"] => {
+            "router.entrypoints" => {
+                // The usual names of the ports 80 and 443. Other entry points may be internal ones.
+                let has = |names: [&str; 2]| value.split(',').any(|name| names.contains(&name.trim()));
+                if value.is_empty() || has(["web", "http"]) {
                     self.ssl_redirect = Some(false);
                     Outcome::Set
+                } else if has(["websecure", "https"]) {
+                    self.require_https(Some(true))
+                } else {
+                    Outcome::Invalid("must include web, websecure, http or https")
                 }
-                _ => Outcome::Invalid("must be web, websecure or both"),
-            },
-            "router.tls" => Outcome::store(&mut self.force_ssl_redirect, boolean(value), A_BOOLEAN),
+            }
+            "router.tls" => self.require_https(boolean(value).or(value.is_empty().then_some(true))),
             "router.pathmatcher" => {
                 let is_exact = matches!(value, "Path" | "PathPrefix").then_some(value == "Path");
                 Outcome::store(&mut self.annotations.exact_paths, is_exact, "must be Path or PathPrefix")
@@ -242,11 +260,18 @@ impl Draft {
                 cookie.change_on_failure = true;
                 Outcome::store(&mut self.affinity, boolean(value), A_BOOLEAN)
             }
-            "service.sticky.cookie.name" => Outcome::store(&mut cookie.name, token(value), A_TOKEN),
+            "service.sticky.cookie.name" => Outcome::store(&mut cookie.cookie, token(value), A_TOKEN),
+            "service.sticky.cookie.path" => Outcome::store(&mut cookie.path, token(value).map(Some), A_TOKEN),
+            "service.sticky.cookie.domain" => Outcome::store(&mut cookie.domain, token(value).map(Some), A_TOKEN),
+            "service.sticky.cookie.maxage" => {
+                let age = value.parse::<u32>().ok().map(|age| (age > 0).then_some(age));
+                Outcome::store(&mut cookie.max_age, age, SECONDS)
+            }
             "service.sticky.cookie.secure" => Outcome::store(&mut cookie.secure, boolean(value), A_BOOLEAN),
             "service.sticky.cookie.samesite" => Outcome::store(&mut cookie.same_site, token(value).map(Some), A_TOKEN),
             // That is how every cookie and every request is made.
             "service.sticky.cookie.httponly" | "service.passhostheader" if value == "true" => Outcome::Set,
+            "service.sticky.cookie.httponly" | "service.passhostheader" => Outcome::Invalid("must be true"),
             _ => Outcome::Unknown,
         }
     }
@@ -262,18 +287,25 @@ impl Draft {
         all.redirect = redirect(self.temporal, self.temporal_status.unwrap_or(302))
             .or_else(|| redirect(self.permanent, self.permanent_status.unwrap_or(301)));
         all.cors = self.has_cors.then_some(self.cors);
-        all.affinity = self.affinity.then(|| self.cookie.affinity());
-        all.basic_auth = self.auth.map(|_| BasicAuth {
+        all.affinity = self.affinity.then_some(self.cookie);
+        let weight_total = self.canary.weight_total.max(WEIGHT_TOTAL_MIN);
+        all.canary = self.is_canary.then_some(Canary { weight_total, ..self.canary });
+        all.basic_auth = self.has_auth.then(|| BasicAuth {
             secret: self.auth_secret.unwrap_or_default(),
             is_map: self.auth_is_map,
-            realm: self.auth_realm.unwrap_or_else(|| "Authentication Required".to_owned()),
+            realm: self.auth_realm.unwrap_or_default(),
         });
         all
     }
 }
 
-fn boolean(value: &str) -> Option<bool> {
-    value.parse().ok()
+/// A boolean as Go reads it.
+pub(super) fn boolean(value: &str) -> Option<bool> {
+    match value {
+        "true" | "True" | "TRUE" | "t" | "T" | "1" => Some(true),
+        "false" | "False" | "FALSE" | "f" | "F" | "0" => Some(false),
+        _ => None,
+    }
 }
 
 /// A positive number of seconds. Kubernetes users write units at times, which ingress-nginx ignores too.
@@ -281,8 +313,8 @@ fn seconds(value: &str) -> Option<Duration> {
     value.parse().ok().filter(|seconds| *seconds > 0).map(Duration::from_secs)
 }
 
-fn status(value: &str) -> Option<Option<u16>> {
-    value.parse().ok().filter(|status| (300..400).contains(status)).map(Some)
+fn status(value: &str) -> Option<u16> {
+    value.parse().ok().filter(|status| matches!(status, 301..=303 | 307 | 308))
 }
 
 /// A size as nginx writes it. Zero means no limit.
@@ -336,6 +368,17 @@ fn is_token(value: &str) -> bool {
 /// A word within a header.
 fn token(value: &str) -> Option<String> {
     is_token(value).then(|| value.to_owned())
+}
+
+/// A word without variables of nginx.
+fn literal(value: &str) -> Option<String> {
+    token(value).filter(|value| !value.contains('$'))
+}
+
+/// The address of a redirect.
+fn location(value: &str) -> Option<String> {
+    let fixed = value.strip_suffix(REQUEST_URI).unwrap_or(value);
+    address(fixed).filter(|fixed| !fixed.contains('$')).map(|_| value.to_owned())
 }
 
 /// An address or a path. Variables of nginx don't exist here, but `$1` and the like are groups of the path.

@@ -1,5 +1,7 @@
 //! Annotations as users write them.
 
+use super::draft::{Draft, Outcome};
+use super::table::{Row, Support};
 use super::*;
 
 fn parse(all: &[(&str, &str)]) -> (Annotations, Vec<String>) {
@@ -9,7 +11,7 @@ fn parse(all: &[(&str, &str)]) -> (Annotations, Vec<String>) {
         .collect();
     let (annotations, unsupported) =
         Annotations::parse(names.iter().map(|(name, value)| (name.as_str(), *value)), "shop");
-    let line = |one: Unsupported| format!("{}: {}", one.name, one.reason.unwrap_or("unknown"));
+    let line = |one: Unsupported| format!("{}: {}", one.name, one.reason);
     (annotations, unsupported.into_iter().map(line).collect())
 }
 
@@ -30,37 +32,170 @@ fn sizes_times_and_ranges_are_read_as_ingress_nginx_reads_them() {
     assert_eq!(parse(&[("proxy-body-size", "0")]).0.body_max, None);
 }
 
+const TLS_OPTIONS: &str = "traefik.ingress.kubernetes.io/router.tls.options";
+const ENTRY_POINTS: &str = "traefik.ingress.kubernetes.io/router.entrypoints";
+
 #[test]
-fn unknown_annotations_are_named() {
-    let (all, unsupported) = parse(&[("configuration-snippet", "x"), ("proxy-read-timeout", "60s")]);
-    assert_eq!(unsupported.len(), 2, "{unsupported:?}");
-    assert!(unsupported[0].ends_with("configuration-snippet: unknown"), "{unsupported:?}");
-    assert!(!all.is_refused);
+fn annotations_that_restrict_nothing_are_named_and_ignored() {
+    for (name, value) in [
+        ("proxy-read-timeout", "60s"),
+        ("proxy-buffer-size", "16k"),
+        ("secure-backends", "true"),
+        ("auth-secret", "users"),
+        ("configuration-snippet", "more_set_headers \"X-A: b; deny all;\"; # deny all;\nproxy_set_header Upgrade $a;"),
+        ("server-snippet", "add_header X-A 'it\\'s {';\n large_client_header_buffers 4 32k;"),
+        ("ingress.kubernetes.io/ssl-redirect", "true"),
+        ("ingress.kubernetes.io/proxy-body-size", "0"),
+        ("ingress.kubernetes.io/cors-allow-origin", "*"),
+        ("traefik.ingress.kubernetes.io/router.tls.domains.0.main", "shop.example"),
+    ] {
+        let (all, unsupported) = parse(&[(name, value)]);
+        assert!(!all.is_refused && unsupported.len() == 1, "{name}: {unsupported:?}");
+    }
+}
+
+#[test]
+fn values_that_turn_a_restriction_off_need_no_event() {
+    let range = "10.0.0.0/8";
+    for annotations in [
+        &[("enable-global-auth", "false"), ("enable-modsecurity", "False"), ("limit-rps", "0")][..],
+        &[("proxy-ssl-verify", "off"), ("configuration-snippet", " "), (TLS_OPTIONS, "")],
+        &[("auth-tls-verify-client", "off"), ("auth-tls-secret", "shop/ca")],
+        &[("ingress.kubernetes.io/whitelist-source-range", range), ("whitelist-source-range", range)],
+        &[(ENTRY_POINTS, "internal, websecure")],
+    ] {
+        let (all, unsupported) = parse(annotations);
+        assert!(!all.is_refused && unsupported.is_empty(), "{annotations:?}: {unsupported:?}");
+    }
 }
 
 #[test]
 fn access_stays_closed_when_a_restriction_cannot_be_obeyed() {
-    for (name, value) in [
-        ("auth-url", "http://auth/"),
-        ("auth-type", "digest"),
-        ("auth-secret", "other/users"),
-        ("whitelist-source-range", "office"),
-        ("traefik.ingress.kubernetes.io/router.middlewares", "shop-auth@kubernetescrd"),
+    for (name, value, covers_host) in [
+        ("auth-url", "http://auth/", false),
+        ("auth-type", "digest", false),
+        ("auth-secret", "other/users", false),
+        ("auth-tls-secret", "shop/ca", true),
+        ("enable-global-auth", "no", false),
+        ("enable-modsecurity", "true", false),
+        ("whitelist-source-range", "office", false),
+        ("whitelist-source-ranges", "10.0.0.0/8", false),
+        ("cors-allow-origin", "https://a.example https://b.example", false),
+        ("force-ssl-redirect", "yes", false),
+        ("rewrite-target", "/tenant$uri", false),
+        ("limit-rps", "5", false),
+        ("configuration-snippet", "add_header a b#c; deny all;", false),
+        ("configuration-snippet", "add_header a b", false),
+        ("configuration-snippet", "proxy_set_header X-User \"\";", false),
+        ("server-snippet", "location /admin { deny all; }", true),
+        ("ingress.kubernetes.io/auth-type", "basic", false),
+        ("ingress.kubernetes.io/whitelist-source-range", "10.0.0.0/8", false),
+        ("ingress.kubernetes.io/server-snippet", "deny all;", true),
+        ("kubernetes.io/ingress.allow-http", "never", false),
+        ("traefik.ingress.kubernetes.io/router.Middlewares", "shop-auth@kubernetescrd", false),
+        (ENTRY_POINTS, "internal", false),
+        (TLS_OPTIONS, "shop-clients@kubernetescrd", true),
     ] {
-        assert!(parse(&[(name, value)]).0.is_refused, "{name}");
+        let (all, unsupported) = parse(&[(name, value)]);
+        assert_eq!((all.is_refused, all.is_host_refused, unsupported.len()), (true, covers_host, 1), "{name}: {value}");
+    }
+
+    let mut all = Annotations::default();
+    all.add_service([("traefik.ingress.kubernetes.io/service.middlewares", "shop-auth@kubernetescrd")].into_iter());
+    assert!(all.is_refused);
+}
+
+#[test]
+fn every_way_to_require_https_is_enforced() {
+    for annotations in [
+        &[("kubernetes.io/ingress.allow-http", "false")][..],
+        &[("ingress.kubernetes.io/force-ssl-redirect", "True")],
+        &[("traefik.ingress.kubernetes.io/router.tls.certresolver", "acme")],
+        &[(ENTRY_POINTS, "websecure"), ("traefik.ingress.kubernetes.io/router.tls", "false")],
+    ] {
+        assert_eq!(parse(annotations).0.https_redirect, HttpsRedirect::Always, "{annotations:?}");
     }
 }
 
+#[test]
+fn a_canary_has_no_restrictions_of_its_own() {
+    let (all, unsupported) = parse(&[("canary", "true"), ("canary-weight", "5"), ("auth-tls-secret", "shop/ca")]);
+    assert_eq!(all.canary, Some(Canary { weight: 5, weight_total: 100, ..Canary::default() }));
+    assert!(!all.is_refused && !all.is_host_refused);
+    assert_eq!(unsupported, [format!("{NGINX}auth-tls-secret: a canary has the settings of its main Ingress")]);
+    assert!(parse(&[("canary", "yes")]).0.canary.is_some());
+    assert!(parse(&[("canary", "false"), ("canary-weight", "5")]).0.canary.is_none());
+}
+
+/// The order of attributes is from `balancer/sticky.lua` of ingress-nginx and its cookie library, not from a recording.
 #[test]
 fn a_cookie_has_the_wanted_attributes() {
     let (all, _) = parse(&[
         ("affinity", "cookie"),
         ("session-cookie-name", "route"),
         ("session-cookie-max-age", "600"),
+        ("session-cookie-expires", "60"),
+        ("session-cookie-domain", "shop.example"),
         ("session-cookie-samesite", "Lax"),
     ]);
-    let affinity = all.affinity.unwrap();
-    assert_eq!(affinity.cookie + &affinity.attributes, "route; Path=/; Max-Age=600; SameSite=Lax; HttpOnly");
+    let now = "2026-11-23T12:00:00Z".parse().unwrap();
+    assert_eq!(
+        all.affinity.unwrap().set_cookie("1", true, now),
+        "route=1; Expires=Mon, 23-Nov-26 12:01:00 GMT; Max-Age=600; Domain=shop.example; Path=/; Secure; HttpOnly; SameSite=Lax"
+    );
+    assert_eq!(CookieAffinity::default().set_cookie("1", false, now), "INGRESSCOOKIE=1; Path=/; HttpOnly");
+}
+
+#[test]
+fn each_name_has_one_row_and_implemented_ones_are_read() {
+    type Set = fn(&mut Draft, &str) -> Outcome;
+    let tables: [(&[Row], Set); 3] = [
+        (table::NGINX, |draft, name| draft.set_nginx(name, "?", "shop")),
+        (table::TRAEFIK, |draft, name| draft.set_traefik(name, "?")),
+        (table::TRAEFIK_SERVICE, |draft, name| draft.set_traefik_service(name, "?")),
+    ];
+    for (rows, set) in tables {
+        let mut seen = std::collections::BTreeSet::new();
+        for (row, name) in rows.iter().flat_map(|row| row.names.split(' ').map(move |name| (row, name))) {
+            assert!(seen.insert(name), "{name} has two rows");
+            let is_implemented = matches!(row.support, Support::Implemented | Support::Enforced);
+            assert_eq!(set(&mut Draft::default(), name) != Outcome::Unknown, is_implemented, "{name}");
+        }
+    }
+}
+
+#[test]
+fn the_manual_shows_the_table() {
+    let page =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/ingress-annotations.md")).unwrap();
+    let code = |words: &str| words.split(' ').map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ");
+    let line = |row: &Row| {
+        let support = match row.support {
+            Support::Refused([]) => "Refused".to_owned(),
+            Support::Refused(values) => {
+                format!(
+                    "Refused unless {}",
+                    values.iter().map(|value| format!("`{value:?}`")).collect::<Vec<_>>().join(" or ")
+                )
+            }
+            Support::Snippet => "Refused unless [harmless](#snippets)".to_owned(),
+            other => format!("{other:?}"),
+        };
+        format!(
+            "| {} | {support}{} | {} |\n",
+            code(row.names),
+            if row.covers_host { " (whole host)" } else { "" },
+            row.note
+        )
+    };
+
+    let tables = [table::NGINX, table::TRAEFIK, table::TRAEFIK_SERVICE]
+        .map(|rows| format!("| --- | --- | --- |\n{}\n", rows.iter().map(line).collect::<String>()));
+    let lists = [table::RESTRICTING_WORDS, snippet::HARMLESS_DIRECTIVES, snippet::HARMLESS_HEADERS]
+        .map(|words| format!(": {}.\n", code(words)));
+    for text in tables.iter().chain(&lists) {
+        assert!(page.contains(text), "docs/ingress-annotations.md must contain:\n{text}");
+    }
 }
 
 #[test]

@@ -1,0 +1,171 @@
+//! Applies the table of annotations to those of one object.
+
+use std::collections::BTreeMap;
+
+use super::draft::{Draft, Outcome, boolean};
+use super::table::{self, RESTRICTING_WORDS, Row, Support};
+use super::{Annotations, LEGACY, NGINX, TRAEFIK, Unsupported, snippet};
+
+/// The annotation of GKE that turns HTTP off, which many charts set.
+const ALLOW_HTTP: &str = "kubernetes.io/ingress.allow-http";
+const UNKNOWN: &str = "unknown annotation";
+const OLD_PREFIX: &str = "use the prefix nginx.ingress.kubernetes.io/";
+
+/// What reading an annotation means for the Ingress.
+enum Verdict {
+    /// It takes effect, or asks for nothing.
+    Accepted,
+    /// It has no effect, for this reason.
+    Ignored(&'static str),
+    /// Requests are rejected, for this reason.
+    Refused { reason: &'static str, covers_host: bool },
+}
+
+impl Verdict {
+    /// The verdict about a name that has a row. `set` reads the value of an implemented one.
+    fn of_row(row: &Row, value: &str, set: impl FnOnce() -> Outcome) -> Self {
+        let refused = |reason| Self::Refused { reason, covers_host: row.covers_host };
+        let is_off = |off: &&str| *off == value || (*off == "false" && boolean(value) == Some(false));
+        match row.support {
+            Support::Implemented | Support::Enforced => match set() {
+                Outcome::Set => Self::Accepted,
+                Outcome::Invalid(reason)
+                    if row.support == Support::Implemented || value.is_empty() && is_optional(row) =>
+                {
+                    Self::Ignored(reason)
+                }
+                Outcome::Invalid(reason) => refused(reason),
+                Outcome::Unknown => refused(UNKNOWN),
+            },
+            Support::Refused(values) if values.iter().any(is_off) => Self::Accepted,
+            Support::Snippet if value.is_empty() => Self::Accepted,
+            Support::Snippet if snippet::is_harmless(value) => Self::Ignored(row.note),
+            Support::Ignored => Self::Ignored(row.note),
+            Support::Refused(_) | Support::Snippet => refused(row.note),
+        }
+    }
+
+    /// The verdict about an annotation of which only the name is understood.
+    fn of_name(name: &str, reason: &'static str) -> Self {
+        if may_restrict(name) { Self::Refused { reason, covers_host: false } } else { Self::Ignored(reason) }
+    }
+
+    fn of(rows: &'static [Row], name: &str, value: &str, set: impl FnOnce() -> Outcome) -> Self {
+        table::find(rows, name).map_or_else(|| Self::of_name(name, UNKNOWN), |row| Self::of_row(row, value, set))
+    }
+}
+
+/// Whether an empty value means "not set", as charts write it. For an allowlist or a password it means "nobody".
+fn is_optional(row: &Row) -> bool {
+    !may_restrict(row.names)
+}
+
+fn may_restrict(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    !name.starts_with("cors-") && RESTRICTING_WORDS.split(' ').any(|word| name.contains(word))
+}
+
+/// The annotations of one object while they are read.
+pub(super) struct Reader<'a> {
+    all: BTreeMap<&'a str, &'a str>,
+    namespace: &'a str,
+    draft: Draft,
+    unsupported: Vec<Unsupported>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new<'b: 'a>(all: impl Iterator<Item = (&'b str, &'b str)>, namespace: &'a str) -> Self {
+        let all = all.filter(|(name, _)| name.contains("kubernetes.io/")).map(|(name, value)| (name, value.trim()));
+        Self { all: all.collect(), namespace, draft: Draft::default(), unsupported: Vec::new() }
+    }
+
+    pub(super) fn read_ingress(mut self) -> (Annotations, Vec<Unsupported>) {
+        let is_canary = self.nginx_value("canary").is_some_and(|value| boolean(value) != Some(false));
+        for (name, value) in self.all.clone() {
+            let short =
+                [NGINX, TRAEFIK, LEGACY].into_iter().find_map(|prefix| Some((prefix, name.strip_prefix(prefix)?)));
+            let verdict = match short {
+                Some((NGINX, short)) if short.contains("canary") => self.nginx(short, value),
+                Some(_) if is_canary => Verdict::Ignored("a canary has the settings of its main Ingress"),
+                Some((NGINX, short)) => self.nginx(short, value),
+                Some((TRAEFIK, short)) => self.traefik(&short.to_ascii_lowercase(), value),
+                Some((_, short)) => self.legacy(short, value),
+                None if name == ALLOW_HTTP && !is_canary => {
+                    match self.draft.require_https(boolean(value).map(|is_allowed| !is_allowed)) {
+                        Outcome::Invalid(reason) => Verdict::Refused { reason, covers_host: false },
+                        Outcome::Set | Outcome::Unknown => Verdict::Accepted,
+                    }
+                }
+                None => Verdict::Accepted,
+            };
+            self.record(name, &verdict);
+        }
+        (self.draft.finish(), self.unsupported)
+    }
+
+    pub(super) fn read_service(mut self) -> (Annotations, Vec<Unsupported>) {
+        for (name, value) in std::mem::take(&mut self.all) {
+            let Some(short) = name.strip_prefix(TRAEFIK).map(str::to_ascii_lowercase) else { continue };
+            let verdict = if short.starts_with("router.") {
+                Verdict::Ignored("it belongs on the Ingress")
+            } else {
+                Verdict::of(table::TRAEFIK_SERVICE, &short, value, || self.draft.set_traefik_service(&short, value))
+            };
+            self.record(name, &verdict);
+        }
+        (self.draft.finish(), self.unsupported)
+    }
+
+    fn nginx_value(&self, short: &str) -> Option<&'a str> {
+        self.all.get(format!("{NGINX}{short}").as_str()).copied()
+    }
+
+    fn nginx(&mut self, short: &str, value: &str) -> Verdict {
+        if short.starts_with("auth-tls-") && self.nginx_value("auth-tls-verify-client") == Some("off") {
+            return Verdict::Accepted;
+        }
+        match Verdict::of(table::NGINX, short, value, || self.draft.set_nginx(short, value, self.namespace)) {
+            Verdict::Accepted if short == "auth-secret" && self.nginx_value("auth-type").is_none() => {
+                Verdict::Ignored("no password is asked for without auth-type")
+            }
+            verdict => verdict,
+        }
+    }
+
+    fn traefik(&mut self, short: &str, value: &str) -> Verdict {
+        self.draft.annotations.keeps_trailing_slash = true;
+        // Any TLS setting takes a router of Traefik off plain HTTP.
+        if short.starts_with("router.tls.") && !value.is_empty() {
+            self.draft.require_https(Some(true));
+        }
+        Verdict::of(table::TRAEFIK, short, value, || self.draft.set_traefik(short, value))
+    }
+
+    fn legacy(&mut self, short: &str, value: &str) -> Verdict {
+        // Charts often set an annotation with both prefixes.
+        if self.nginx_value(short) == Some(value) {
+            return Verdict::Accepted;
+        }
+        match table::find(table::NGINX, short) {
+            _ if short == "force-ssl-redirect" => self.nginx(short, value),
+            Some(row) if !matches!(row.support, Support::Implemented | Support::Enforced) => {
+                Verdict::of_row(row, value, || Outcome::Unknown)
+            }
+            Some(_) => Verdict::of_name(short, OLD_PREFIX),
+            None => Verdict::of_name(short, UNKNOWN),
+        }
+    }
+
+    fn record(&mut self, name: &str, verdict: &Verdict) {
+        let (reason, is_refused) = match *verdict {
+            Verdict::Accepted => return,
+            Verdict::Ignored(reason) => (reason, false),
+            Verdict::Refused { reason, covers_host } => {
+                self.draft.annotations.is_refused = true;
+                self.draft.annotations.is_host_refused |= covers_host;
+                (reason, true)
+            }
+        };
+        self.unsupported.push(Unsupported { name: name.to_owned(), reason, is_refused });
+    }
+}

@@ -1,0 +1,102 @@
+//! Events about settings of an Ingress that have no effect, or that close it.
+
+use std::collections::BTreeMap;
+
+use api::gateway::Problem;
+use api::ingress::annotations::{Annotations, BasicAuth, Unsupported, path_regex};
+use api::ingress::htpasswd::{self, HashFormat};
+use api::ingress::{GROUP, PLURAL, is_served, mentions, path_text, paths};
+use api::json;
+use api::meta::Resource;
+use api::view::View;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+use crate::objects::decode;
+
+/// One event for the settings because of which requests are rejected, and one for those that are ignored.
+pub(super) fn of_ingress(ingress: &Value, annotations: &Annotations, unsupported: &[Unsupported]) -> Vec<Problem> {
+    let mut ignored = describe(unsupported, false);
+    if annotations.has_regex_paths(ingress) {
+        let invalid = paths(ingress).map(|(_, path)| path_text(path)).filter(|path| path_regex(path).is_err());
+        ignored.extend(invalid.map(|path| format!("path {path} (invalid regular expression)")));
+    }
+
+    let requests = if annotations.is_host_refused { "all requests for its hosts" } else { "all requests" };
+    events([(format!("{requests} {REJECTED}"), describe(unsupported, true)), ("ignored settings".to_owned(), ignored)])
+}
+
+const REJECTED: &str = "are rejected, because ignoring these settings would weaken access control";
+
+/// Like [`of_ingress`], for the annotations of a Service.
+pub(super) fn of_service(service: &Value) -> Vec<Problem> {
+    let (namespace, name) = api::gateway::identity(service);
+    let annotations = json::entries(service, "/metadata/annotations");
+    let unsupported =
+        Annotations::default().add_service(annotations.filter_map(|(name, value)| Some((name, value.as_str()?))));
+    events([
+        (format!("requests for Service {namespace}/{name} {REJECTED}"), describe(&unsupported, true)),
+        (format!("ignored annotations on Service {namespace}/{name}"), describe(&unsupported, false)),
+    ])
+}
+
+fn events(lists: [(String, Vec<String>); 2]) -> Vec<Problem> {
+    let lists = lists.into_iter().filter(|(_, parts)| !parts.is_empty());
+    lists.map(|(title, parts)| ("Unsupported", format!("{title}: {}", parts.join(", ")))).collect()
+}
+
+/// Names of the refused or of the ignored annotations, each with the reason.
+fn describe(annotations: &[Unsupported], is_refused: bool) -> Vec<String> {
+    let chosen = annotations.iter().filter(|annotation| annotation.is_refused == is_refused);
+    chosen.map(|annotation| format!("{} ({})", annotation.name, annotation.reason)).collect()
+}
+
+/// What keeps the users in the Secret of basic authentication from logging in.
+pub(super) fn of_passwords(view: &View, namespace: &str, auth: &BasicAuth) -> Option<Problem> {
+    let name = &auth.secret;
+    if name.is_empty() {
+        return Some(("SecretNotFound", "basic authentication needs auth-secret to name a Secret".to_owned()));
+    }
+
+    let secret: Value = decode(view.find("", "secrets", namespace, name)?).ok()?;
+    let entries = json::entries(&secret, "/data");
+    let data: BTreeMap<String, Vec<u8>> =
+        entries.filter_map(|(key, value)| Some((key.to_owned(), STANDARD.decode(value.as_str()?).ok()?))).collect();
+    let users = htpasswd::users(&data, auth.is_map);
+
+    // Names stay out of the event, which more people can read than the Secret.
+    let problem = match users.values().filter(|hash| HashFormat::of(hash).is_none()).count() {
+        0 if users.is_empty() => format!("no users; put an htpasswd file in its key {}", htpasswd::FILE_KEY),
+        0 => return None,
+        count => format!("an unknown hash format for {count} of its users; create the hashes with htpasswd -B"),
+    };
+    Some(("InvalidSecret", format!("Secret {namespace}/{name} has {problem}")))
+}
+
+/// The first path of a canary for which its namespace has no main Ingress.
+pub(super) fn of_canary(view: &View, canary: &Value) -> Option<Problem> {
+    let namespace = json::text(canary, "/metadata/namespace");
+    let has_main = |host: &str, is_main: &dyn Fn(&Value) -> bool| {
+        let candidates = view.list(&Resource::new(GROUP, PLURAL), Some(namespace));
+        let mut candidates =
+            candidates.filter(|record| mentions(record, host)).filter_map(|record| decode::<Value>(record).ok());
+        candidates.any(|other| is_main(&other) && Annotations::of(&other).0.canary.is_none() && is_served(&other, view))
+    };
+
+    let is_same =
+        |one: &Value, other: &Value| path_text(one) == path_text(other) && one["pathType"] == other["pathType"];
+    let alone = paths(canary).find(|(host, path)| {
+        !has_main(host, &|other| paths(other).any(|(its_host, its_path)| its_host == *host && is_same(path, its_path)))
+    });
+    let has_default = |ingress: &Value| ingress["spec"]["defaultBackend"].is_object();
+    let missing = match alone {
+        Some((host, path)) => format!("{host}{} with the same pathType", path_text(path)),
+        None if has_default(canary) && !has_main("", &has_default) => "a default backend".to_owned(),
+        None => return None,
+    };
+    Some((
+        "MainIngressNotFound",
+        format!("the canary is not served, because no other Ingress in {namespace} has {missing}"),
+    ))
+}
