@@ -75,7 +75,7 @@ pub fn mentions(ingress: &Record, name: &str) -> bool {
     let (_, members) = ingress.body.split_at_revision();
     let Ok(text) = std::str::from_utf8(&members) else { return true };
     // The name of a Secret in an annotation may have spaces after it.
-    ['"', ' ', '\\'].into_iter().any(|end| text.contains(&format!("{name}{end}")))
+    text.contains(name) && ['"', ' ', '\\'].into_iter().any(|end| text.contains(&format!("{name}{end}")))
 }
 
 /// The paths of all rules of an Ingress, each with its host, which is empty for all hosts.
@@ -131,7 +131,10 @@ mod tests {
 
     #[test]
     fn the_newest_default_class_counts() {
-        let class = |name: &str, created: &str, is_default: &str| json!({"metadata": {"name": name, "creationTimestamp": created, "annotations": {DEFAULT_ANNOTATION: is_default}}});
+        let class = |name: &str, created: &str, is_default: &str| {
+            json!({"metadata": {"name": name, "creationTimestamp": created,
+                "annotations": {DEFAULT_ANNOTATION: is_default}}})
+        };
         let all = [class("a", "1", "true"), class("c", "2", "true"), class("b", "2", "true"), class("d", "3", "false")];
         assert_eq!(default_class(all.iter()), Some("b"));
         assert_eq!(default_class(all[3..].iter()), None);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
-    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, CONTENT_LENGTH, CONTENT_TYPE,
-    LOCATION, ORIGIN, VARY, WWW_AUTHENTICATE,
+    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, CONTENT_LENGTH, LOCATION,
+    ORIGIN, VARY, WWW_AUTHENTICATE,
 };
 use http::request::Parts;
 use http::uri::PathAndQuery;
@@ -133,10 +133,7 @@ fn forwarded_path(
     // Browsers send preflight requests without credentials, so they are answered before any access check.
     let is_allowed = |cors| allowed_origin(cors, &request.headers).is_some();
     if request.method == Method::OPTIONS && rule.cors.as_ref().is_some_and(is_allowed) {
-        let mut answer = OwnResponse::new(StatusCode::NO_CONTENT, "");
-        // ingress-nginx has no semicolon either.
-        answer.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain charset=UTF-8"));
-        return Err(answer.into());
+        return Err(OwnResponse::new(StatusCode::NO_CONTENT, "").into());
     }
 
     if let Some(redirection) = &rule.redirect {

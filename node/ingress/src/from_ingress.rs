@@ -125,11 +125,11 @@ pub(crate) fn add(tables: &mut Tables, objects: &Objects, metrics: &Metrics, bac
 }
 
 /// Namespace, host, path and path type of a backend. For a default backend, only the namespace is not empty.
-type Place<'a> = [&'a str; 4];
+type BackendPosition<'a> = [&'a str; 4];
 /// Canary Ingresses with their annotations and backend, by the place of the backend that they take requests from.
-type Canaries<'a> = HashMap<Place<'a>, (&'a Value, &'a Annotations, &'a Value)>;
+type Canaries<'a> = HashMap<BackendPosition<'a>, (&'a Value, &'a Annotations, &'a Value)>;
 
-fn place<'a>(ingress: &'a Value, path: Option<(&'a str, &'a Value)>) -> Place<'a> {
+fn place<'a>(ingress: &'a Value, path: Option<(&'a str, &'a Value)>) -> BackendPosition<'a> {
     let namespace = json::text(ingress, "/metadata/namespace");
     path.map_or([namespace, "", "", ""], |(host, path)| {
         [namespace, host, path_text(path), json::text(path, "/pathType")]
@@ -259,7 +259,7 @@ impl<'a> IngressRules<'a> {
     }
 
     /// The rule of a backend. Its canary gets the same settings, so it has the same restrictions.
-    fn rule_with_canary(&mut self, backend: &Value, host: &str, path: &str, place: Place<'a>) -> Rule {
+    fn rule_with_canary(&mut self, backend: &Value, host: &str, path: &str, place: BackendPosition<'a>) -> Rule {
         let mut rule = self.rule(backend, host, path);
         if let Some((ingress, Annotations { canary: Some(settings), .. }, backend)) = self.canaries.get(&place) {
             let metrics = self.metrics.of(self.namespace(), json::text(ingress, "/metadata/name"));

@@ -52,7 +52,7 @@ fn describe(annotations: &[Unsupported], is_refused: bool) -> Vec<String> {
     chosen.map(|annotation| format!("{} ({})", annotation.name, annotation.reason)).collect()
 }
 
-/// What keeps the users in the Secret of basic authentication from logging in.
+/// The problem that keeps users in the Secret of basic authentication from logging in.
 pub(super) fn of_passwords(view: &View, namespace: &str, auth: &BasicAuth) -> Option<Problem> {
     let name = &auth.secret;
     if name.is_empty() {

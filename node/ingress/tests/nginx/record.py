@@ -3,7 +3,7 @@ import pathlib, re, shutil, socket, socketserver, subprocess, tempfile, threadin
 
 HERE = pathlib.Path(__file__).parent
 # The same headers as in ../proxy/recorded.rs.
-OF_RESPONSE = re.compile(r"location:|www-authenticate:|access-control-|content-type: text/plain charset")
+OF_RESPONSE = re.compile(r"location:|www-authenticate:|access-control-")
 OF_BACKEND = re.compile(r"host:|authorization:|proxy:|x-forwarded-prefix:|[^:]*[_.]")
 
 

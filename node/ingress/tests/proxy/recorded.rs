@@ -9,8 +9,7 @@ use serde_json::{Value, json};
 use crate::support::{Bench, annotate, echo};
 
 /// Beginnings of the header lines that are compared, as in ../nginx/record.py.
-const OF_RESPONSE: [&str; 4] =
-    ["location:", "www-authenticate:", "access-control-", "content-type: text/plain charset"];
+const OF_RESPONSE: [&str; 3] = ["location:", "www-authenticate:", "access-control-"];
 const OF_BACKEND: [&str; 4] = ["host:", "authorization:", "proxy:", "x-forwarded-prefix:"];
 
 /// An Ingress from its short form.

@@ -11,7 +11,7 @@ const ALLOW_HTTP: &str = "kubernetes.io/ingress.allow-http";
 const UNKNOWN: &str = "unknown annotation";
 const OLD_PREFIX: &str = "use the prefix nginx.ingress.kubernetes.io/";
 
-/// What reading an annotation means for the Ingress.
+/// The consequence of an annotation for its Ingress.
 enum Verdict {
     /// It takes effect, or asks for nothing.
     Accepted,

@@ -4,7 +4,7 @@
 
 use Support::{Enforced, Ignored, Implemented, Refused, Snippet};
 
-/// What happens to an annotation.
+/// The treatment of an annotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Support {
     /// It takes effect. An invalid value is ignored.
@@ -25,7 +25,7 @@ pub(super) struct Row {
     /// Names without the prefix, separated by spaces. `N` stands for a number.
     pub names: &'static str,
     pub support: Support,
-    /// What they do, or the reason why they have no effect.
+    /// Their purpose, or the reason why they have no effect.
     pub note: &'static str,
     /// Whether a restriction also covers the paths of other Ingresses for the same hosts.
     pub covers_host: bool,
