@@ -14,7 +14,9 @@ mod frontend_tls;
 mod backend_tls;
 
 mod route;
+mod rewrite;
 mod rule;
+mod canary;
 mod backend;
 mod listener;
 mod table;
