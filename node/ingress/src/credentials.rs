@@ -58,8 +58,8 @@ impl Credentials {
     }
 }
 
-/// A SHA-256 hash that identifies TLS settings.
-pub(crate) type Fingerprint = [u8; 32];
+/// The first half of a SHA-256 hash, which identifies TLS settings. Every request to an endpoint carries one.
+pub(crate) type Fingerprint = [u8; 16];
 
 pub(crate) fn fingerprint<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Fingerprint {
     let mut hash = digest::Context::new(&digest::SHA256);
@@ -67,9 +67,7 @@ pub(crate) fn fingerprint<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Fingerpr
         hash.update(&part.len().to_be_bytes());
         hash.update(part);
     }
-    let mut fingerprint = Fingerprint::default();
-    fingerprint.copy_from_slice(hash.finish().as_ref());
-    fingerprint
+    hash.finish().as_ref().first_chunk().copied().unwrap_or_default()
 }
 
 /// A set of trusted CAs.
