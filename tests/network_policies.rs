@@ -3,6 +3,7 @@
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use crate::support::cluster::Cluster;
 use crate::support::fixture::fixture;
 use crate::support::kubectl::Kubectl;
 use crate::support::netns::Netns;
@@ -71,6 +72,19 @@ metadata: {name: nobody}
 spec: {podSelector: {}, policyTypes: [Ingress, Egress]}
 ";
 
+/// Checks that a pod without egress reaches the API server of its own node only by a rule for its Service's address.
+fn check_api_access(cluster: &Cluster, kubectl: &Kubectl, client: &PodNetns) {
+    let address = field(&cluster.kubectl(), "service/kubernetes", ".spec.clusterIP");
+    let api = [SocketAddr::new(address.parse().unwrap(), 443)];
+    client.expect(&api, [false]);
+    let rule = format!("{{to: [{{ipBlock: {{cidr: {address}/32}}}}], ports: [{{port: 443}}]}}");
+    let spec = format!("{{podSelector: {{}}, policyTypes: [Egress], egress: [{rule}]}}");
+    kubectl.create(&format!(
+        "{{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {{name: api}}, spec: {spec}}}"
+    ));
+    client.expect(&api, [true]);
+}
+
 #[test]
 fn linux_and_wasm_pods_obey_policies_from_their_start() {
     let fixture = fixture();
@@ -108,6 +122,8 @@ fn linux_and_wasm_pods_obey_policies_from_their_start() {
     for server in servers {
         TcpStream::connect(server).expect("the node reaches its pods");
     }
+
+    check_api_access(cluster, &kubectl, &client);
 
     kubectl.ok(&["label", "pod", "client", "role=friend"]);
     client.expect(&servers, [true; 3]);

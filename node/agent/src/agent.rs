@@ -220,7 +220,7 @@ async fn start_context(
         privileges: config.privileges,
         seam: seam.clone(),
         runtime: Arc::clone(runtime),
-        policies: PolicyWatch::new(Arc::clone(&network), seam.metrics()).with_api(api, &config.addresses),
+        policies: PolicyWatch::new(Arc::clone(&network), seam.metrics()).with_api(api, &config.addresses, &services),
         network,
         cluster,
         pulls: PullContext::open(config.protection.images.clone(), config.dir.join("images.json"), &images),

@@ -33,6 +33,7 @@ use self::rules::{Labels, SelectablePod};
 use self::stream::PolicyStream;
 use crate::contract::{NetworkError, PodNetworking};
 use crate::pod;
+use crate::service_watch::ServiceWatch;
 use crate::services::sync_metrics::SyncMetrics;
 
 /// Changes that come this close together are applied at once.
@@ -79,6 +80,8 @@ pub(crate) struct PolicyWatch {
     network: Arc<dyn PodNetworking>,
     /// The addresses by which policies can allow an API server that pods reach through a relay.
     api: Vec<SocketAddr>,
+    /// Knows one more such address, that of the Service of the API.
+    services: Option<ServiceWatch>,
     caches: Arc<Mutex<PolicyCaches>>,
     version: Arc<watch::Sender<u64>>,
     /// Locked while rules are computed and loaded, so that older ones never replace newer ones.
@@ -99,6 +102,7 @@ impl PolicyWatch {
         Self {
             network,
             api: Vec::new(),
+            services: None,
             caches,
             version,
             turn,
@@ -108,9 +112,10 @@ impl PolicyWatch {
         }
     }
 
-    /// Sets the API server that this node uses, and the node's addresses.
-    pub(crate) fn with_api(self, api: Option<SocketAddr>, node: &[IpAddr]) -> Self {
-        Self { api: api.map(|api| node_servers::api_addresses(api, node)).unwrap_or_default(), ..self }
+    /// Sets the API server that this node uses, the node's addresses, and the watch of Services.
+    pub(crate) fn with_api(self, api: Option<SocketAddr>, node: &[IpAddr], services: &ServiceWatch) -> Self {
+        let api = api.map(|api| node_servers::api_addresses(api, node)).unwrap_or_default();
+        Self { api, services: Some(services.clone()), ..self }
     }
 
     /// Follows the policies. `dir` is the agent's directory, and `sandboxes` are the pods that run already.
@@ -224,7 +229,9 @@ impl PolicyWatch {
         let (node, others) = (self.network.node_addresses(), self.network.other_node_addresses());
         let rules = self.lock().rules(&node, &others);
         let Some(rules) = rules else { return Ok(()) };
-        let result = self.network.set_policies(&PolicyRules { relayed: self.api.clone(), ..rules }).await;
+        let relayed = self.services.iter().flat_map(ServiceWatch::api_addresses).chain(self.api.iter().copied());
+        let rules = PolicyRules { relayed: relayed.collect(), ..rules };
+        let result = self.network.set_policies(&rules).await;
         self.syncs.count(seam, started, result.is_ok());
         result
     }

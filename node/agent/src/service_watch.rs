@@ -171,6 +171,16 @@ impl ServiceWatch {
         ports.iter().filter_map(|port| caches.on_demand.get(port).cloned()).collect()
     }
 
+    /// The addresses of the Service of the API; none until the Services are listed.
+    pub(crate) fn api_addresses(&self) -> Vec<SocketAddr> {
+        let caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let service = caches.services.get(&(API_SERVICE.0.to_owned(), API_SERVICE.1.to_owned()));
+        let Some(spec) = service.and_then(|service| service.spec.as_ref()) else { return Vec::new() };
+        let address = spec.cluster_ip.as_ref().and_then(|address| address.parse().ok());
+        let ports = spec.ports.iter().flatten();
+        ports.filter_map(|port| Some(SocketAddr::new(address?, port.port.try_into().ok()?))).collect()
+    }
+
     /// Variables of a namespace's Services; waits for the first list.
     pub(crate) async fn environment(&self, namespace: &str, links: bool) -> Vec<(String, String)> {
         let mut version = self.version.subscribe();
