@@ -36,9 +36,7 @@ fn main() -> ExitCode {
 
 fn run() -> anyhow::Result<ExitCode> {
     // The TLS provider must be installed before anything uses TLS.
-    rustls::crypto::ring::default_provider()
-        .install_default()
-        .map_err(|_| anyhow::anyhow!("a TLS provider was installed twice"))?;
+    crypto::provider().install_default().map_err(|_| anyhow::anyhow!("a TLS provider was installed twice"))?;
     match std::env::args().nth(1).as_deref() {
         Some(roles::launch::SERVER) => return run_with_log(roles::server::run).map(success),
         Some(roles::launch::NODE) => return run_with_log(roles::node::run).map(success),

@@ -9,14 +9,15 @@ use super::check;
 use super::files::root;
 
 /// The packages of the workspace, and those that each may use. Only the binary may use all of them.
-const MAY_USE: [(&str, &[&str]); 22] = [
+const MAY_USE: [(&str, &[&str]); 23] = [
     ("api", &[]),
     ("api-wire", &["api"]),
     ("api-kinds", &["api", "api-wire"]),
     ("seam", &[]),
+    ("crypto", &[]),
     ("registry-client", &[]),
     ("cli", &["api-wire", "registry-client"]),
-    ("wasm", &[]),
+    ("wasm", &["crypto"]),
     ("streams", &[]),
     ("xtask", &[]),
     ("scheduler", &["api"]),
@@ -25,13 +26,13 @@ const MAY_USE: [(&str, &[&str]); 22] = [
     ("dns", &["seam"]),
     ("ingress", &["api"]),
     ("store", &["api", "seam"]),
-    ("server", &["api", "api-wire", "api-kinds", "seam", "store"]),
+    ("server", &["api", "api-wire", "api-kinds", "crypto", "seam", "store"]),
     ("manager", &["api", "seam", "scheduler", "controllers"]),
     ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "wasm"]),
     ("runtime", &["wasm", "registry-client", "streams"]),
     ("cri", &["runtime", "streams"]),
     ("fuzz", &["api", "api-wire", "api-kinds", "registry-client", "runtime", "streams", "dns"]),
-    ("agent", &["api", "api-wire", "api-kinds", "seam", "runtime", "network", "dns", "ingress", "streams"]),
+    ("agent", &["api", "api-wire", "api-kinds", "crypto", "seam", "runtime", "network", "dns", "ingress", "streams"]),
 ];
 /// Packages without side effects, and the libraries that would allow some.
 const PURE: [&str; 5] = ["api", "api-wire", "api-kinds", "scheduler", "controllers"];

@@ -212,6 +212,12 @@ fn describe_certificate_error(problem: &CertificateError) -> String {
         | CertificateError::ExpiredContext { .. }
         | CertificateError::NotValidYet
         | CertificateError::NotValidYetContext { .. } => "certificate has expired or is not yet valid".to_owned(),
+        // The library's own message lists the bytes of every algorithm that it supports.
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "cannot verify signature: algorithm unimplemented; use RSA or ECDSA with SHA-256, SHA-384 or SHA-512, or Ed25519"
+                .to_owned()
+        }
         other => other.to_string(),
     }
 }
@@ -247,6 +253,22 @@ mod tests {
         assert!(matches!(expired, HandshakeError::Certificate(CertificateError::Expired)));
         let reset = HandshakeError::from(io::Error::from(io::ErrorKind::ConnectionReset));
         assert!(matches!(reset, HandshakeError::Failed(cause) if cause.kind() == io::ErrorKind::ConnectionReset));
+    }
+
+    /// The certificates are from `openssl req -x509`: a CA on P-521, and two that it has signed, with SHA-512 and SHA-1.
+    #[test]
+    fn a_chain_on_p521_is_verified_and_an_unsupported_algorithm_has_a_short_message() {
+        let chain = CertificateDer::pem_slice_iter(include_bytes!("remote_tls/p521.pem")).map(Result::unwrap);
+        let [authority, strong, weak] = <[_; 3]>::try_from(chain.collect::<Vec<_>>()).unwrap();
+        let issued = X509Certificate::from_der(&weak).unwrap().1.validity().not_before.timestamp();
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(issued + DAY).unwrap()));
+        let verifier = Authorities::new(vec![authority], &tls::provider(), TlsConfigError::EmptyBundle).unwrap();
+        let name = ServerName::try_from("a.example").unwrap();
+        let verify = |server| verifier.chain_verifier.verify_server_cert(server, &[], &name, &[], now);
+
+        verify(&strong).unwrap();
+        let message = HandshakeError::from(io::Error::other(verify(&weak).unwrap_err())).to_string();
+        assert!(message.contains("algorithm unimplemented") && message.len() < 200, "{message}");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::meta::Timestamp;
 use rustls::client::ResolvesClientCert;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ClientCertVerifierBuilder, ClientHello, ResolvesServerCert, WebPkiClientVerifier};
@@ -142,7 +142,7 @@ pub(crate) fn is_client_of(certificate: &CertificateDer<'_>, authorities: &str, 
 }
 
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(crypto::provider())
 }
 
 fn roots(pem: &str) -> Result<RootCertStore, String> {

@@ -84,7 +84,7 @@ pub(crate) async fn tls(target: &Target, stream: TcpStream) -> Result<TlsStream<
 /// # Errors
 /// If the TLS versions are not supported.
 pub fn insecure_client_config() -> Result<ClientConfig, rustls::Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crypto::provider());
     let schemes = provider.signature_verification_algorithms.supported_schemes();
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(builder

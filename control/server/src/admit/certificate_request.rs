@@ -121,7 +121,7 @@ fn check_request(object: &Value) -> Result<Vec<String>, String> {
     let info = &request.certification_request_info;
     let key = &info.subject_pki.subject_public_key.data;
     let signature = &request.signature_value.data;
-    let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms.all;
+    let algorithms = crypto::provider().signature_verification_algorithms.all;
     // A key matches algorithms of its own type only, so all can be tried.
     if !algorithms.iter().any(|algorithm| algorithm.verify_signature(key, info.raw, signature).is_ok()) {
         return Err("x509: the request is not signed by its own key".to_owned());

@@ -68,7 +68,7 @@ pub(super) fn connector() -> Result<TlsConnector, Error> {
     }
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates.certs);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crypto::provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|_| Error::ConfigurationError)?;
