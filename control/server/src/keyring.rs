@@ -17,7 +17,7 @@ use tokio::sync::{Mutex, watch};
 use crate::config::{self, StartError};
 use crate::pki::{CertificateKeyPair, KeySet, Pki, PkiError, Rotation, Stage};
 use crate::tls::{self, RenewingCertificate};
-use crate::tokens::TokenKeys;
+use crate::tokens::{TokenAlgorithm, TokenKeys};
 pub(crate) use access::is_marked;
 pub(crate) use peers::{Peer, PeerStream};
 
@@ -32,7 +32,7 @@ pub(crate) struct Keyring {
     pub(crate) advancing: Mutex<()>,
 }
 
-/// Clock, key directory and subject alternative names, with which the certificates of [`ActiveKeys`] are issued.
+/// Clock, key directory, subject alternative names and algorithms, with which [`ActiveKeys`] issue certificates and tokens.
 #[derive(Debug)]
 struct CertificateSettings {
     seam: Seam,
@@ -40,6 +40,7 @@ struct CertificateSettings {
     /// DNS names and addresses in the serving certificate.
     names: Vec<String>,
     addresses: Vec<IpAddr>,
+    token_algorithms: Vec<TokenAlgorithm>,
 }
 
 /// TLS settings and token keys in one stage of a rotation. Each has a session cache of its own, so no TLS session is resumed
@@ -67,6 +68,7 @@ impl Keyring {
             dir: config.pki_dir.clone(),
             names: config::certificate_names(config),
             addresses: config::certificate_addresses(config),
+            token_algorithms: config.authentication.service_account_algorithms.clone(),
         };
         let active = watch::Sender::new(settings.derive(KeySet::open(&settings.dir, seam.now())?)?);
         Ok(Self { settings, active, connections: Connections::default(), advancing: Mutex::default() })
@@ -141,7 +143,7 @@ impl CertificateSettings {
             member_client: Arc::new(member_client),
             node_client: Arc::new(tls::client_config(node_caller, &keys.trusted(|pki| &pki.nodes), dir)?),
             front_proxy: certificate(for_others, Pki::front_proxy_client)?,
-            tokens: TokenKeys::of(&keys)?,
+            tokens: TokenKeys::of(&keys, &self.token_algorithms)?,
             keys,
         }))
     }

@@ -97,6 +97,6 @@ pub use route::Verb;
 pub use server::{RunningServer, Server};
 pub use tokens::{
     AnonymousCondition, AnonymousConfig, AuthenticationConfig, ClaimMappings, ClaimOrExpression, ClaimRule,
-    ExtraMapping, IssuerConfig, JwtConfig, KeyError, PrefixedClaimOrExpression, UserRule,
+    ExtraMapping, IssuerConfig, JwtConfig, KeyError, PrefixedClaimOrExpression, TokenAlgorithm, UserRule,
 };
 pub use web_socket::take_token as take_web_socket_token;

@@ -12,7 +12,7 @@ use crate::query::Query;
 use crate::response::{self, Reply, not_found_text};
 use crate::route::NonResource;
 use crate::state::App;
-use crate::tokens::{ALGORITHM, BOUND_ISSUER};
+use crate::tokens::BOUND_ISSUER;
 use crate::{aggregation, discovery, errors, flow_control, full_backup, health, openapi};
 
 /// Handles a request to a non-resource URL.
@@ -93,7 +93,7 @@ fn token_document(app: &App, url: &NonResource, headers: &HeaderMap) -> Reply {
             "jwks_uri": format!("https://{}/openid/v1/jwks", app.server_address),
             "response_types_supported": ["id_token"],
             "subject_types_supported": ["public"],
-            "id_token_signing_alg_values_supported": [ALGORITHM],
+            "id_token_signing_alg_values_supported": app.core.keyring.active().tokens.algorithms,
         })
     };
     let mut reply = response::json(json_bytes(&document), headers);

@@ -17,8 +17,8 @@ pub use issuers::{
 };
 pub(crate) use keys::TokenKeys;
 pub(crate) use service_account::{BOUND_ISSUER, LEGACY_ISSUER, Subject, bound_claims, legacy_claims};
-pub use signer::KeyError;
-pub(crate) use signer::{ALGORITHM, TokenSigner};
+pub(crate) use signer::TokenSigner;
+pub use signer::{KeyError, TokenAlgorithm};
 
 use api::bootstrap_token::{self, BootstrapToken};
 use api::meta::Key;

@@ -1,5 +1,6 @@
 //! Identity of requests: certificates, tokens of service accounts and of outside issuers, and nobody.
 
+mod algorithms;
 mod issuer;
 mod refused;
 

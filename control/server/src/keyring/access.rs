@@ -129,7 +129,13 @@ mod tests {
         let rotation = Rotation::generate(seam.now()).unwrap().at(Stage::Issue);
         let id = rotation.status().id;
         let keys = KeySet::open(dir.path(), seam.now()).unwrap().with_rotation(rotation, seam.now()).unwrap();
-        let settings = CertificateSettings { seam, dir: dir.path().into(), names: Vec::new(), addresses: Vec::new() };
+        let settings = CertificateSettings {
+            seam,
+            dir: dir.path().into(),
+            names: Vec::new(),
+            addresses: Vec::new(),
+            token_algorithms: vec![crate::TokenAlgorithm::Es256],
+        };
         let active = settings.derive(keys).unwrap();
 
         let (admin, node, jane) = (("admin", MASTERS), ("system:node:a", NODES), ("jane", "team"));

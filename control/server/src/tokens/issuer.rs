@@ -38,10 +38,7 @@ impl Issuer {
     /// # Errors
     /// The reason to refuse it.
     pub(super) async fn authenticate(&self, token: &Token<'_>, seam: &Seam) -> Result<Requester, String> {
-        let keys = self.keys.find(token.key_id(), seam).await?;
-        let claims = keys.iter().find_map(|key| token.verified_claims(key));
-        let claims =
-            claims.ok_or("oidc: verify token: failed to verify signature: failed to verify id token signature")?;
+        let claims = self.keys.verify(token, seam).await?;
         self.user(claims, seam.now().as_second())
     }
 

@@ -10,7 +10,7 @@ use seam::{Elapsed, Moment, Seam};
 use serde_json::Value;
 
 use super::issuers::IssuerConfig;
-use super::jwt::PublicKey;
+use super::jwt::{PublicKey, Token};
 use crate::http_client::{self, HttpError};
 use crate::remote_tls::{self, TlsConfigError, Trust};
 
@@ -61,7 +61,7 @@ pub(super) struct IssuerKeys {
     discovery_url: String,
     tls: Arc<rustls::ClientConfig>,
     cache: Mutex<Cache>,
-    /// Held by the one request that asks the issuer for an unknown key. Requests with known keys do not wait for it.
+    /// Held by the one request that asks the issuer for an unknown key. Requests with valid tokens do not wait for it.
     turn: tokio::sync::Mutex<()>,
 }
 
@@ -122,41 +122,56 @@ impl IssuerKeys {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The keys with this id; all keys if the id is empty.
+    /// The claims of a token. If no known key has signed it, the keys are fetched again: an issuer may replace a key and keep
+    /// its id, or use no ids.
     ///
     /// # Errors
-    /// If the issuer has no such key, or cannot be reached.
-    pub(super) async fn find(self: &Arc<Self>, id: &str, seam: &Seam) -> Result<Vec<PublicKey>, String> {
-        if let Some(known) = self.find_known(id, seam) {
-            return Ok(known);
+    /// If no key of the issuer has signed it, or the issuer cannot be reached.
+    pub(super) async fn verify<'a>(self: &Arc<Self>, token: &'a Token<'_>, seam: &Seam) -> Result<&'a Value, String> {
+        let id = token.key_id();
+        // Each key is tried once.
+        let mut tried = Vec::new();
+        let mut verify = || {
+            let found = self.cache().find(id);
+            let claims = found.iter().filter(|key| !tried.contains(*key)).find_map(|key| token.verified_claims(key));
+            tried = found;
+            claims
+        };
+        if let Some(claims) = verify() {
+            self.refresh_if_stale(seam);
+            return Ok(claims);
         }
+
         let _turn = self.turn.lock().await;
-        // The request before may have fetched it.
-        if let Some(known) = self.find_known(id, seam) {
-            return Ok(known);
+        // The request before may have fetched the key.
+        if let Some(claims) = verify() {
+            return Ok(claims);
         }
         let is_due = self.cache().start_attempt(seam.moment());
         if is_due {
             self.refresh(seam).await;
         }
-        let cache = self.cache();
-        match cache.find(id) {
-            found if !found.is_empty() => Ok(found),
-            _ if cache.failed => Err(format!("oidc: authenticator for issuer {:?} is not initialized", self.url)),
-            _ => Err(format!("oidc: verify token: the issuer has no key {id:?}")),
+
+        match verify() {
+            Some(claims) => Ok(claims),
+            None if !tried.is_empty() => {
+                Err("oidc: verify token: failed to verify signature: failed to verify id token signature".to_owned())
+            }
+            None if self.cache().failed => {
+                Err(format!("oidc: authenticator for issuer {:?} is not initialized", self.url))
+            }
+            None => Err(format!("oidc: verify token: the issuer has no key {id:?}")),
         }
     }
 
-    /// Keys in the cache, which is refreshed in the background once it is old: the issuer may be away for a while.
-    fn find_known(self: &Arc<Self>, id: &str, seam: &Seam) -> Option<Vec<PublicKey>> {
+    /// Refreshes old keys in the background, because the issuer may be away for a while.
+    fn refresh_if_stale(self: &Arc<Self>, seam: &Seam) {
         let mut cache = self.cache();
-        let found = cache.find(id);
         let now = seam.moment();
-        if !found.is_empty() && cache.is_stale(now) && cache.start_attempt(now) {
+        if cache.is_stale(now) && cache.start_attempt(now) {
             let (keys, background) = (Arc::clone(self), seam.clone());
             seam.spawn("keys of a token issuer", async move { keys.refresh(&background).await });
         }
-        (!found.is_empty()).then_some(found)
     }
 
     /// Replaces the keys by those that the issuer has now. If that fails, the old ones stay.

@@ -8,19 +8,28 @@ use serde::{Deserialize, Serialize};
 use super::claim_expressions::ClaimExpressions;
 use super::issuer::Issuer;
 use super::jwt::Token;
-use super::{BOUND_ISSUER, LEGACY_ISSUER, TokenUser};
+use super::{BOUND_ISSUER, LEGACY_ISSUER, TokenAlgorithm, TokenUser};
 
 /// Most outside issuers; as in Kubernetes.
 const ISSUERS_MAX: usize = 64;
 
 /// Credentials that are accepted besides certificates and tokens of this cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", default)]
 pub struct AuthenticationConfig {
     /// Requests without credentials.
     pub anonymous: AnonymousConfig,
     /// Outside issuers of tokens.
     pub jwt: Vec<JwtConfig>,
+    /// The algorithms whose keys for ServiceAccount tokens are published. The first one signs.
+    pub service_account_algorithms: Vec<TokenAlgorithm>,
+}
+
+impl Default for AuthenticationConfig {
+    fn default() -> Self {
+        let service_account_algorithms = vec![TokenAlgorithm::default()];
+        Self { anonymous: AnonymousConfig::default(), jwt: Vec::new(), service_account_algorithms }
+    }
 }
 
 /// Requests without credentials. What they may do is up to authorization.
@@ -185,6 +194,10 @@ impl AuthenticationConfig {
                 "anonymous.conditions: anonymous requests are disabled: remove the conditions, or set enabled: true"
                     .into(),
             );
+        }
+        let algorithms = &self.service_account_algorithms;
+        if !matches!(algorithms[..], [_] | [_, _]) || algorithms.first() == algorithms.get(1) {
+            return Err("serviceAccountAlgorithms: list ES256, RS256, or each of them once".into());
         }
         if self.jwt.len() > ISSUERS_MAX {
             return Err(format!("jwt: {} issuers are configured, but the maximum is {ISSUERS_MAX}", self.jwt.len()));

@@ -7,7 +7,7 @@ use ring::signature::{
     RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512,
     RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// A token whose signature is not verified yet.
 #[derive(Clone, Debug)]
@@ -75,6 +75,27 @@ impl PublicKey {
         Self { id: id.to_owned(), material: Material::Elliptic { curve: "P-256".to_owned(), point: point.to_vec() } }
     }
 
+    /// An RSA key from its modulus and exponent.
+    pub(super) fn rsa(id: &str, n: Vec<u8>, e: Vec<u8>) -> Self {
+        Self { id: id.to_owned(), material: Material::Rsa { n, e } }
+    }
+
+    /// The JSON form of the key.
+    pub(super) fn to_jwk(&self) -> Value {
+        let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
+        match &self.material {
+            Material::Rsa { n, e } => {
+                json!({"use": "sig", "kty": "RSA", "kid": self.id, "n": encode(n), "e": encode(e)})
+            }
+            Material::Elliptic { curve, point } => {
+                // The point is uncompressed: a mark and two coordinates of equal length.
+                let coordinates = point.get(1..).unwrap_or_default();
+                let (x, y) = coordinates.split_at(coordinates.len() / 2);
+                json!({"use": "sig", "kty": "EC", "kid": self.id, "crv": curve, "x": encode(x), "y": encode(y)})
+            }
+        }
+    }
+
     /// Reads a key from its JSON form; `None` if it does not sign tokens or its type is unknown.
     pub(super) fn from_jwk(jwk: &Value) -> Option<Self> {
         if jwk["use"].as_str().is_some_and(|usage| usage != "sig") {
@@ -102,6 +123,7 @@ impl PublicKey {
                 let algorithm = match (algorithm, curve.as_str()) {
                     ("ES256", "P-256") => &ECDSA_P256_SHA256_FIXED,
                     ("ES384", "P-384") => &ECDSA_P384_SHA384_FIXED,
+                    ("ES512", "P-521") => return crypto::ecdsa::P521_SHA512.verifies_fixed(point, signed, signature),
                     _ => return false,
                 };
                 UnparsedPublicKey::new(algorithm, point).verify(signed, signature).is_ok()
@@ -125,7 +147,6 @@ fn rsa_parameters(algorithm: &str) -> Option<&'static RsaParameters> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     /// The example of RFC 7515, appendix A.2.
     #[test]
@@ -139,6 +160,17 @@ mod tests {
         assert_eq!(parsed.verified_claims(&key).unwrap()["iss"], "joe");
         let forged = token.replace(".cC4h", ".cC4i");
         assert_eq!(Token::parse(&forged).unwrap().verified_claims(&key), None);
+    }
+
+    /// The signature is from `openssl dgst -sign`.
+    #[test]
+    fn an_es512_signature_is_verified() {
+        let key = json!({"kty": "EC", "crv": "P-521",
+            "x": "AeXSiYXIyBNPik7xrhIse-MLe0lcRsURo6FetHkzj2I5cM4sFPOgbsFHJW3A9s3Vpb4k8meKJIHX7onlP9ro2b1u",
+            "y": "AS9Q3n0vGYdUaq49HDzSVlsnhe5OsZTkORAa-x7oku1KAhuhx-XOc6d61AL6NlonswsjgZlGpGPRRbyS2t98zFb_"});
+        let token = "eyJhbGciOiJFUzUxMiJ9.eyJpc3MiOiJqb2UifQ.ABi0CR8WTsQ09H2P6-jEnSrLbDBMZYL2DHfW-cTQCbL8ohGC6ug8TD0iMa5aOREw62JHAEmhBtravbbFz7aeOUYGAYHLDvnbp36XeF4Uju6gyXq2MS5uA0U29WGhwenGe_T6Xd16JS3yHZ0IPk0mwwzFNeT3_Q7J870jMZVkVHCyKrC5";
+        let key = PublicKey::from_jwk(&key).unwrap();
+        assert_eq!(Token::parse(token).unwrap().verified_claims(&key).unwrap()["iss"], "joe");
     }
 
     #[test]

@@ -76,7 +76,7 @@ impl TokenSigner {
         view: &View,
         now: Timestamp,
     ) -> Result<TokenUser, String> {
-        let claims = token.verified_claims(&self.public_key);
+        let claims = self.verified_claims(token);
         let claims = claims.ok_or("go-jose/go-jose: error in cryptographic primitive")?;
         // Tokens without an audience are for the API.
         let own: Vec<&str> = match &claims["aud"] {

@@ -116,12 +116,45 @@ async fn tokens_of_an_outside_issuer_are_accepted() {
         sign(&key, &claims(json!({"exp": now - 600}))),
         sign(&key, &claims(json!({"aud": "other"}))),
         sign(&key, &claims(json!({"iss": "https://localhost:1"}))),
-        sign(&rcgen::KeyPair::generate().unwrap().serialize_pem(), &claims(json!({}))),
     ];
     for token in refused {
         assert_eq!(code_with(&anonymous, &token).await, 401, "{}", super::claims(&token));
     }
     assert_eq!(issuer.requests.lock().unwrap().len(), 2, "refused tokens do not reach the issuer");
+    let forged = sign(&rcgen::KeyPair::generate().unwrap().serialize_pem(), &claims(json!({})));
+    assert_eq!(code_with(&anonymous, &forged).await, 401);
+    running.shutdown().await;
+    store.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_key_that_is_replaced_without_a_new_id_is_fetched() {
+    let issuer = Issuer::start().await;
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(StoreConfig::new(dir.path().join("store")), Seam::real()).await.unwrap();
+    let config = ServerConfig {
+        authentication: serde_json::from_value(issuer.config()).unwrap(),
+        ..support::config(dir.path())
+    };
+    let (seam, clock) = Seam::real().with_adjustable_clock();
+    let running = Server::start(config, store.clone(), seam.clone()).await.unwrap();
+    let anonymous = Client::anonymous(&running.admin_kubeconfig().unwrap());
+    let claims = json!({"iss": issuer.url, "aud": "kubectl", "exp": seam.now().as_second() + 3600, "sub": "jane",
+        "hd": "example.com"});
+
+    let old = sign(&issuer.add_key(""), &claims);
+    assert_eq!(code_with(&anonymous, &old).await, 200);
+    issuer.keys.lock().unwrap().clear();
+    let new = sign(&issuer.add_key(""), &claims);
+    clock.advance(std::time::Duration::from_secs(10));
+    assert_eq!(code_with(&anonymous, &new).await, 200);
+
+    let (started, before) = (seam.moment(), issuer.requests.lock().unwrap().len());
+    for _ in 0..5 {
+        assert_eq!(code_with(&anonymous, &old).await, 401);
+    }
+    let fetches = (issuer.requests.lock().unwrap().len() - before) as u64 / 2;
+    assert!(fetches <= 1 + seam.moment().since(started).as_secs() / 10, "at most one fetch in ten seconds");
     running.shutdown().await;
     store.close().await.unwrap();
 }
