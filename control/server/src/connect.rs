@@ -26,7 +26,7 @@ use crate::route::{Target, Verb};
 use crate::state::App;
 use api::operation::Operation;
 
-pub(crate) use forward::{ForwardedRequest, forward, is_upgrade};
+pub(crate) use forward::{ForwardedRequest, forward, is_upgrade, refuse_redirect};
 
 /// A request for a connection.
 #[derive(Clone, Copy, Debug)]
@@ -99,7 +99,7 @@ impl ConnectRequest<'_> {
         let target = ProxyTarget::Node { name: node, port: None };
         let stream = self.app.node_client.connect(&view, &target).await?;
         let request = ForwardedRequest { parts: self.parts, path, host: &target.host(), prefix: "" };
-        forward(&self.app.core.seam, stream, request, body).await
+        forward(&self.app.core.seam, stream, request, body).await.and_then(refuse_redirect)
     }
 }
 

@@ -33,6 +33,9 @@ async fn respond(request: Request<Incoming>) -> Result<Response<Body>, Infallibl
     let text = match parts.uri.path() {
         GROUP => json!({"kind": "APIResourceList", "groupVersion": "figures.example/v1", "resources": [things]}),
         "/openapi/v3/apis/figures.example/v1" => json!({"openapi": "3.0.0", "paths": {}}),
+        "/apis/figures.example/v1/moved" => {
+            return Ok(Response::builder().status(302).header("location", "/version").body(Body::empty()).unwrap());
+        }
         "/openapi/v2" => json!({"paths": {"/apis/figures.example/v1/things": {}}, "definitions": {}}),
         _ => {
             let header =
@@ -162,6 +165,7 @@ async fn an_api_of_a_pod_is_served_in_the_name_of_its_user() {
     let message = "things.figures.example is forbidden: User \"bob\" cannot list resource \"things\" in API group \
         \"figures.example\" in the namespace \"default\"";
     assert_eq!((code, status["message"].as_str().unwrap()), (403, message));
+    assert_eq!(admin.get(&format!("{GROUP}/moved")).await.0, 502, "a redirect must not reach the client");
 
     assert_eq!(discovered(admin).await, json!([["v1", "Current", 1]]));
     assert_eq!(admin.get("/apis/figures.example").await.1["preferredVersion"]["version"], "v1");

@@ -12,7 +12,7 @@ use http::{Request, StatusCode};
 use seam::socket::Stream;
 
 use super::api_service::RemoteApi;
-use crate::connect::{ForwardedRequest, forward as forward_request};
+use crate::connect::{ForwardedRequest, forward as forward_request, refuse_redirect};
 use crate::core::Core;
 use crate::errors;
 use crate::http_client::{self, HttpError};
@@ -42,7 +42,7 @@ pub(super) async fn forward(
     request_header::set_identity(&mut parts.headers, requester);
     let path = parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
     let request = ForwardedRequest { parts: &parts, path, host: &api.service.host(), prefix: "" };
-    forward_request(&app.core.seam, stream, request, body).await
+    forward_request(&app.core.seam, stream, request, body).await.and_then(refuse_redirect)
 }
 
 /// Fetches a document.

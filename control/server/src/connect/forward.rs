@@ -87,6 +87,15 @@ pub(crate) async fn forward(
     Ok(forwarded.rewrite_response(reply.map(|_| body)))
 }
 
+/// Refuses a redirect from a server that speaks for the API, because the client would follow it with its credentials. The
+/// message is that of Kubernetes.
+pub(crate) fn refuse_redirect(reply: Reply) -> Result<Reply, Status> {
+    if reply.status().is_redirection() && reply.headers().contains_key(LOCATION) {
+        return Err(Status::new(502, "", "the backend attempted to redirect this request, which is not permitted"));
+    }
+    Ok(reply)
+}
+
 /// Copies bytes between client and target until both sides are closed.
 async fn join(client: OnUpgrade, target: OnUpgrade) {
     let copy = async {
