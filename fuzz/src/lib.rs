@@ -11,6 +11,7 @@ mod bodies;
 mod continue_tokens;
 mod dns_messages;
 mod expressions;
+mod extensions;
 #[cfg(feature = "node")]
 mod frames;
 mod images;
@@ -61,6 +62,10 @@ pub const TARGETS: &[Target] = &[
     Target { name: "manifest", run: manifests::file },
     Target { name: "protobuf", run: bodies::protobuf },
     Target { name: "object", run: bodies::object },
+    Target { name: "mutation", run: extensions::mutation },
+    Target { name: "plugin-effects", run: extensions::effects },
+    Target { name: "plugin-object", run: extensions::new_object },
+    Target { name: "conversion-review", run: extensions::conversion },
     Target { name: "image-reference", run: images::reference },
     Target { name: "image-manifest", run: images::manifest },
     Target { name: "layer", run: layers::layer },

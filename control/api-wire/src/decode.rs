@@ -12,6 +12,7 @@ pub(crate) mod paths;
 pub(crate) mod read;
 mod conform;
 mod custom;
+mod returned;
 mod target;
 mod go_type_errors;
 
@@ -24,6 +25,7 @@ use serde_json::Value;
 
 pub use apply_configuration::{decode_applied, decode_apply_configuration};
 pub use field_validation::{FieldValidation, STRICT_ERRORS_MAX, StrictError};
+pub use returned::decode_returned;
 pub use target::Target;
 
 use crate::patch::PatchType;

@@ -2,8 +2,10 @@
 //! tokens and OpenAPI documents. Its reader of YAML also serves files. Pure, like `api`.
 
 pub mod continue_token;
+pub mod conversion_review;
 pub mod decode;
 mod go_syntax_errors;
+pub mod limits;
 pub mod managed_fields;
 pub mod openapi;
 pub mod patch;

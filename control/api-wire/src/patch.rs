@@ -5,6 +5,7 @@
 
 mod json;
 mod merge;
+pub mod pointer;
 mod strategic;
 
 use api::schema::Type;

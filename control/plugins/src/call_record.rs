@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::error::PluginError;
+use crate::error::{PluginError, shorten};
 
 /// Failures in a row after which a plugin is not called for a while.
 const FAILURES_MAX: u32 = 5;
@@ -62,7 +62,7 @@ impl CallRecord {
 
     /// Counts an error that is no reason for a pause, such as a refused write.
     pub(crate) fn add_error(&self, error: &str) {
-        error.clone_into(&mut self.last_failure.lock().unwrap_or_else(PoisonError::into_inner));
+        shorten(error).clone_into(&mut self.last_failure.lock().unwrap_or_else(PoisonError::into_inner));
         self.errors.fetch_add(1, Ordering::Relaxed);
     }
 

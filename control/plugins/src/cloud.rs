@@ -262,13 +262,9 @@ pub(crate) fn accept(call: &CloudCall, reply: Reply) -> Result<Result<CloudReply
             )));
         }
         (_, Ok(CloudReply::Pools(pools))) => {
-            let is_object =
-                |json: &str| serde_json::from_str(json).is_ok_and(|node: serde_json::Value| node.is_object());
-            if let Some(pool) = pools.iter().find(|pool| !is_object(&pool.node)) {
-                return Err(PluginError::InvalidReply(format!(
-                    "the node template of its pool {} is not a JSON object",
-                    pool.name
-                )));
+            for pool in pools {
+                let invalid = |why| format!("the node template of its pool {} is not a valid Node: {why}", pool.name);
+                pools::template(pool).map_err(|why| PluginError::InvalidReply(invalid(why)))?;
             }
         }
         _ => {}

@@ -1,17 +1,27 @@
 //! Effects of admission components on the object of a request.
 
 use api::plugins::ReviewAnswer;
-use serde_json::{Map, Value};
+use api_wire::limits::{self, LENGTH_MAX};
+use api_wire::patch::{OPERATIONS_MAX, pointer};
+use serde_json::Value;
 use wasm::plugins::admission::{Annotation, Effect, Field};
 
-/// Longest list that a pointer may extend.
-const LIST_MAX: usize = 100_000;
+/// Characters of a pointer that a message shows.
+const POINTER_SHOWN_MAX: usize = 200;
 
-/// Applies effects in order.
+/// Applies effects in order. They have the limits of a client's JSON patch.
 ///
 /// # Errors
-/// One of them is not possible.
+/// One of them is not possible, or they exceed a limit.
 pub(crate) fn apply(effects: Vec<Effect>, object: &Value) -> Result<ReviewAnswer, String> {
+    if effects.len() > OPERATIONS_MAX {
+        return Err(format!("it returned {} effects, but the limit is {OPERATIONS_MAX}", effects.len()));
+    }
+    let bytes: usize = effects.iter().map(length).sum();
+    if bytes > LENGTH_MAX {
+        return Err(format!("it returned effects of {bytes} bytes, but the limit is {LENGTH_MAX}"));
+    }
+
     let mut answer = ReviewAnswer::default();
     for effect in effects {
         match effect {
@@ -26,59 +36,30 @@ pub(crate) fn apply(effects: Vec<Effect>, object: &Value) -> Result<ReviewAnswer
                     .map_err(|error| format!("it sets {pointer} to {value:?}, which is not valid JSON: {error}"))?;
                 set(answer.changed.get_or_insert_with(|| object.clone()), &pointer, value)?;
             }
-            Effect::Remove(pointer) => remove(answer.changed.get_or_insert_with(|| object.clone()), &pointer),
+            Effect::Remove(field) => pointer::remove(answer.changed.get_or_insert_with(|| object.clone()), &field),
         }
+    }
+
+    if let Some(changed) = &answer.changed {
+        limits::check(changed, object).map_err(|status| format!("its change is refused: {}", status.message))?;
     }
     Ok(answer)
 }
 
-/// Splits a JSON pointer into its parts.
-fn parts(pointer: &str) -> impl Iterator<Item = String> {
-    pointer.split('/').skip(1).map(|part| part.replace("~1", "/").replace("~0", "~"))
+/// Length of an effect in bytes.
+fn length(effect: &Effect) -> usize {
+    match effect {
+        Effect::Refuse(text) | Effect::Warn(text) | Effect::Remove(text) => text.len(),
+        Effect::Annotate(Annotation { key, value }) => key.len() + value.len(),
+        Effect::SetText(Field { pointer, value }) | Effect::SetJson(Field { pointer, value }) => {
+            pointer.len() + value.len()
+        }
+    }
 }
 
-/// Sets a value, and creates missing objects on the way to it.
-fn set(object: &mut Value, pointer: &str, value: Value) -> Result<(), String> {
-    let error = |why: &str| format!("it sets {pointer:?}, {why}");
-    if !pointer.starts_with('/') {
-        return Err(error("which is not a JSON pointer to a field"));
-    }
-    let mut target = object;
-    for part in parts(pointer) {
-        if target.is_null() {
-            *target = Value::Object(Map::new());
-        }
-        target = match target {
-            Value::Object(fields) => fields.entry(part).or_insert(Value::Null),
-            Value::Array(items) => {
-                let index = if part == "-" { Some(items.len()) } else { part.parse().ok() };
-                let index = index.filter(|index| *index <= items.len() && *index < LIST_MAX);
-                let index = index.ok_or_else(|| error("which is beyond the end of a list"))?;
-                if index == items.len() {
-                    items.push(Value::Null);
-                }
-                &mut items[index]
-            }
-            _ => return Err(error("but a parent of that field is neither an object nor a list")),
-        };
-    }
-    *target = value;
-    Ok(())
-}
-
-/// Removes a value, if there is one.
-fn remove(object: &mut Value, pointer: &str) {
-    let Some((parent, _)) = pointer.rsplit_once('/') else { return };
-    let last = parts(pointer).last().unwrap_or_default();
-    match object.pointer_mut(parent) {
-        Some(Value::Object(fields)) => drop(fields.remove(&last)),
-        Some(Value::Array(items)) => {
-            if let Some(index) = last.parse().ok().filter(|index| *index < items.len()) {
-                items.remove(index);
-            }
-        }
-        _ => {}
-    }
+fn set(object: &mut Value, field: &str, value: Value) -> Result<(), String> {
+    let shown = &field[..field.floor_char_boundary(POINTER_SHOWN_MAX)];
+    pointer::set(object, field, value).map_err(|why| format!("it sets {shown:?}, {why}"))
 }
 
 #[cfg(test)]
@@ -109,6 +90,24 @@ mod tests {
             answer,
             ReviewAnswer { changed: Some(changed), warnings: vec!["careful".into()], ..ReviewAnswer::default() }
         );
+    }
+
+    #[test]
+    fn effects_have_the_limits_of_a_request() {
+        let deep = |levels| Effect::SetText(field(&"/a".repeat(levels), ""));
+        assert!(apply(vec![deep(limits::DEPTH_MAX)], &json!({})).is_ok());
+
+        let half = "x".repeat(LENGTH_MAX / 2);
+        for (effects, why) in [
+            (vec![deep(100_000)], "more than 115 levels deep"),
+            (vec![Effect::SetJson(field(&"/a".repeat(114), "[[1]]"))], "more than 115 levels deep"),
+            (vec![Effect::Warn(String::new()); OPERATIONS_MAX + 1], "10001 effects"),
+            (vec![Effect::Warn(half.clone()); 3], "effects of 4718592 bytes"),
+            (vec![Effect::SetText(field("/b", &half))], "its change is refused"),
+        ] {
+            let error = apply(effects, &json!({"large": half})).unwrap_err();
+            assert!(error.contains(why) && error.len() < 300, "{error}");
+        }
     }
 
     #[test]

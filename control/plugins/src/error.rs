@@ -22,7 +22,7 @@ pub enum PluginError {
     #[error("it returned an unexpected reply type")]
     UnexpectedReply,
     /// The reply breaks a rule of the plugin's world, which the string explains.
-    #[error("{0}")]
+    #[error("{}", shorten(.0))]
     InvalidReply(String),
     /// The plugin was not called, because it failed too often.
     #[error("it is paused for {pause:?} after {failures} consecutive failures; last error: {last_error}")]
@@ -41,7 +41,15 @@ pub enum PluginError {
 
 /// The message without the backtrace of a trap, which goes to the server's log.
 fn first_line(error: &CallError) -> String {
-    error.to_string().lines().next().unwrap_or_default().to_owned()
+    shorten(error.to_string().lines().next().unwrap_or_default()).to_owned()
+}
+
+/// The beginning of a text from a plugin, so that it fits into the status of an object.
+pub(crate) fn shorten(text: &str) -> &str {
+    /// Maximum length in bytes.
+    const LENGTH_MAX: usize = 4096;
+
+    &text[..text.floor_char_boundary(LENGTH_MAX)]
 }
 
 /// A plugin that cannot be loaded.

@@ -8,6 +8,7 @@ use api::meta::{Key, Resource};
 use api::plugins::{GROUP, PLURAL};
 use api::record::Record;
 use api::view::View;
+use api_wire::limits::LENGTH_MAX;
 use api_wire::patch::PatchType;
 use serde_json::{Value, json};
 use wasm::plugins::controller;
@@ -154,7 +155,12 @@ pub(crate) fn to_changes(
     Ok(changes)
 }
 
-fn parse(json: &str, what: &str) -> Result<Value, String> {
+/// Parses JSON that a component has returned, with the limits of a request body.
+pub(crate) fn parse(json: &str, what: &str) -> Result<Value, String> {
+    if json.len() > LENGTH_MAX {
+        return Err(format!("it returned {what} of {} bytes, but the limit is {LENGTH_MAX}", json.len()));
+    }
+
     serde_json::from_str(json).map_err(|error| format!("it returned {what} that is not valid JSON: {error}"))
 }
 

@@ -12,7 +12,7 @@ use serde_json::Value;
 use wasm::plugins::protocol::{Call, Reply};
 use wasm::plugins::{World, scheduler};
 
-use crate::error::PluginError;
+use crate::error::{PluginError, shorten};
 use crate::follow::SchedulingPlugins;
 use crate::loader::Loaded;
 use crate::plugin::Plugin;
@@ -148,7 +148,7 @@ impl SchedulerComponent {
                         "it rejected the node at index {node}, but there are only {count} nodes"
                     ))
                 };
-                *answers.get_mut(node as usize).ok_or_else(unknown)? = NodeAnswer::Refused(reason);
+                *answers.get_mut(node as usize).ok_or_else(unknown)? = NodeAnswer::Refused(shorten(&reason).to_owned());
             }
         }
 

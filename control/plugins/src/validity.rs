@@ -5,7 +5,7 @@ use api::kind::Kind;
 use api::operation::Operation;
 use api::plugins::ReviewedRequest;
 use api::status::Status;
-use api_wire::decode::{self, FieldValidation, MediaType};
+use api_wire::decode::decode_returned;
 use serde_json::Value;
 
 /// Checks the changed object of a request. Custom resources and subresources are left to the server, which refuses the
@@ -44,8 +44,7 @@ pub(crate) fn check(request: &ReviewedRequest<'_>, changed: &Value) -> Result<()
 
 /// The invalid fields of an object, or the error of decoding it.
 fn validate(kind: &Kind, object: &Value, old: &Value) -> Result<Vec<FieldError>, Status> {
-    let decoded = decode::decode(object.to_string().as_bytes(), MediaType::Json, kind)?;
-    let (mut object, _) = decoded.enforce(FieldValidation::Ignore, kind)?;
+    let mut object = decode_returned(object, old, kind)?;
     let strategy = &kind.strategy;
     strategy.set_defaults(&mut object);
     let mut errors = if old.is_null() {

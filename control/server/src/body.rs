@@ -12,7 +12,7 @@ use crate::request_body::RequestBody;
 use crate::{audit, errors};
 
 /// Longest request body, in bytes; as kube-apiserver.
-pub(crate) const LENGTH_MAX: usize = 3 << 20;
+pub(crate) const LENGTH_MAX: usize = api_wire::limits::LENGTH_MAX;
 
 /// Reads the whole body.
 pub(crate) async fn read(body: RequestBody) -> Result<Bytes, Status> {

@@ -12,6 +12,7 @@ use api::meta::Key;
 use api::record::{Body, Record};
 use api::status::Status;
 use api::view::View;
+use api_wire::conversion_review::converted_objects;
 use futures::FutureExt;
 use serde_json::{Value, json};
 use store::Write;
@@ -140,12 +141,7 @@ impl Core {
         });
         let response = self.webhooks.post(&self.store.view(), &webhook.client_config, TIMEOUT, &review).await;
         let response = response.map_err(|error| failed(to, &error.to_string()))?;
-        let mut converted =
-            converted_objects(&response["response"], &uid, &version, objects).map_err(|why| failed(to, &why))?;
-        if let Some(custom) = &to.custom {
-            converted.iter_mut().for_each(|object| custom.schema.prune(object, &mut Vec::new()));
-        }
-        Ok(converted)
+        converted_objects(&response["response"], &uid, to.into(), &objects).map_err(|why| failed(to, &why))
     }
 }
 
@@ -171,71 +167,4 @@ fn failed(kind: &Kind, why: &str) -> Status {
         "InternalError",
         format!("conversion webhook for {}, Kind={} failed: {why}", kind.api_version(), kind.kind),
     )
-}
-
-/// Checks a response and returns its objects. A webhook may change everything but the metadata, of which it may change
-/// labels and annotations.
-fn converted_objects(response: &Value, uid: &str, version: &str, originals: Vec<Value>) -> Result<Vec<Value>, String> {
-    if response["uid"] != uid {
-        return Err(format!("expected response.uid={uid:?}, got {}", response["uid"]));
-    }
-    if response["result"]["status"] != "Success" {
-        let message = response["result"]["message"].as_str().unwrap_or_default();
-        return Err(if message.is_empty() {
-            "response.result.status is not \"Success\"".to_owned()
-        } else {
-            message.to_owned()
-        });
-    }
-    let converted = response["convertedObjects"].as_array().cloned().unwrap_or_default();
-    if converted.len() != originals.len() {
-        return Err(format!("the webhook returned {} objects, expected {}", converted.len(), originals.len()));
-    }
-    let restore = |(index, (mut object, original)): (usize, (Value, Value))| {
-        if object["apiVersion"] != version {
-            return Err(format!("invalid groupVersion at index {index}: {}, expected {version}", object["apiVersion"]));
-        }
-        if object["kind"] != original["kind"] {
-            return Err(format!("invalid kind at index {index}: {}, expected {}", object["kind"], original["kind"]));
-        }
-        for field in ["name", "namespace", "uid"] {
-            if object["metadata"][field] != original["metadata"][field] {
-                return Err(format!("metadata.{field} of the object at index {index} was changed by the webhook"));
-            }
-        }
-        let changed = object["metadata"].take();
-        object["metadata"] = original["metadata"].clone();
-        for field in ["labels", "annotations"] {
-            match (&changed[field], object["metadata"].as_object_mut()) {
-                (Value::Null, Some(metadata)) => drop(metadata.remove(field)),
-                (value, Some(metadata)) => drop(metadata.insert(field.to_owned(), value.clone())),
-                (_, None) => {}
-            }
-        }
-        Ok(object)
-    };
-    converted.into_iter().zip(originals).enumerate().map(restore).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_webhook_can_change_only_labels_and_annotations_of_the_metadata() {
-        let original =
-            json!({"apiVersion": "a/v1", "kind": "A", "metadata": {"name": "n", "uid": "u", "finalizers": ["f"]}});
-        let answer = |object: Value| {
-            let response = json!({"uid": "1", "result": {"status": "Success"}, "convertedObjects": [object]});
-            converted_objects(&response, "1", "a/v2", vec![original.clone()])
-        };
-        let metadata = json!({"name": "n", "uid": "u", "labels": {"x": "y"}, "finalizers": []});
-        let converted = answer(json!({"apiVersion": "a/v2", "kind": "A", "metadata": metadata, "spec": {}})).unwrap();
-        let expected = json!({"name": "n", "uid": "u", "labels": {"x": "y"}, "finalizers": ["f"]});
-        assert_eq!((&converted[0]["metadata"], &converted[0]["spec"]), (&expected, &json!({})));
-        assert!(answer(json!({"apiVersion": "a/v1", "kind": "A", "metadata": metadata})).is_err());
-        assert!(answer(json!({"apiVersion": "a/v2", "kind": "A", "metadata": {"name": "other", "uid": "u"}})).is_err());
-        let refusal = json!({"uid": "1", "result": {"status": "Failure", "message": "no"}});
-        assert_eq!(converted_objects(&refusal, "1", "a/v2", vec![]), Err("no".to_owned()));
-    }
 }

@@ -1,5 +1,7 @@
 //! `Warning` headers (RFC 7234, section 5.5), which clients print next to a successful response.
 
+use std::collections::HashSet;
+
 use http::header::WARNING;
 use http::{HeaderMap, HeaderValue};
 
@@ -10,14 +12,15 @@ const ALL_MAX: usize = 4 * 1024;
 const ONE_MAX: usize = 256;
 
 /// Adds a header for each distinct text.
-pub(crate) fn add(headers: &mut HeaderMap, texts: &[impl AsRef<str> + PartialEq]) {
+pub(crate) fn add(headers: &mut HeaderMap, texts: &[impl AsRef<str>]) {
     let is_too_long = texts.iter().map(|text| text.as_ref().chars().count()).sum::<usize>() > ALL_MAX;
     let length_max = if is_too_long { ONE_MAX } else { usize::MAX };
     let mut remaining = ALL_MAX;
-    for (index, text) in texts.iter().enumerate() {
+    let mut seen = HashSet::new();
+    for text in texts {
         let warning: String = text.as_ref().chars().take(length_max).collect();
         let length = warning.chars().count();
-        if texts[..index].contains(text) || length > remaining {
+        if length > remaining || !seen.insert(text.as_ref()) {
             continue;
         }
         remaining -= length;
@@ -29,7 +32,7 @@ pub(crate) fn add(headers: &mut HeaderMap, texts: &[impl AsRef<str> + PartialEq]
 }
 
 /// Like [`add`], before the warnings that the response has already.
-pub(crate) fn add_first(headers: &mut HeaderMap, texts: &[impl AsRef<str> + PartialEq]) {
+pub(crate) fn add_first(headers: &mut HeaderMap, texts: &[impl AsRef<str>]) {
     let others: Vec<HeaderValue> = headers.get_all(WARNING).iter().cloned().collect();
     headers.remove(WARNING);
     add(headers, texts);

@@ -22,6 +22,7 @@ mod components;
 mod connections;
 mod custom_resources;
 mod documents;
+mod extreme_objects;
 mod flow_control;
 mod golden;
 mod http;

@@ -237,14 +237,23 @@ impl<'v> Value<'v> {
         }
     }
 
-    /// Whether values are nested in it more deeply than the limit.
+    /// Whether values are nested in it more deeply than the limit. A value whose parts are shared can double its size with each
+    /// level, so the search gives up, and one that is too large to search counts as too deep.
     pub(super) fn is_deeper_than(&self, limit: usize) -> bool {
-        let Some(limit) = limit.checked_sub(1) else { return true };
+        /// Maximum number of parts that are visited.
+        const VISITS_MAX: usize = 4 << 20;
+
+        self.exceeds(limit, &mut { VISITS_MAX })
+    }
+
+    fn exceeds(&self, levels: usize, visits: &mut usize) -> bool {
+        let (Some(levels), Some(left)) = (levels.checked_sub(1), visits.checked_sub(1)) else { return true };
+        *visits = left;
         match self {
-            Self::Optional(Some(value)) => value.is_deeper_than(limit),
-            Self::List(List::Built { items, .. }) => items.iter().any(|item| item.is_deeper_than(limit)),
-            Self::Map(Map::Built(entries)) => entries.values().any(|value| value.is_deeper_than(limit)),
-            Self::Object(object) => object.fields.iter().any(|(_, value)| value.is_deeper_than(limit)),
+            Self::Optional(Some(value)) => value.exceeds(levels, visits),
+            Self::List(List::Built { items, .. }) => items.iter().any(|item| item.exceeds(levels, visits)),
+            Self::Map(Map::Built(entries)) => entries.values().any(|value| value.exceeds(levels, visits)),
+            Self::Object(object) => object.fields.iter().any(|(_, value)| value.exceeds(levels, visits)),
             _ => false,
         }
     }

@@ -29,7 +29,7 @@ impl<'a> Target<'a> {
         Self { group, version, kind, schema: Schema::find_kind(group, version, kind), custom: None }
     }
 
-    pub(super) fn api_version(self) -> String {
+    pub(crate) fn api_version(self) -> String {
         if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }
     }
 }

@@ -6,6 +6,7 @@ use json_patch::PatchOperation;
 use serde_json::{Map, Value};
 
 use super::unprocessable;
+use crate::limits::{depth, too_large};
 
 /// Most operations of one patch, as in Kubernetes.
 pub const OPERATIONS_MAX: usize = 10_000;
@@ -49,7 +50,7 @@ pub(super) fn apply(original: &Value, patch: &[u8]) -> Result<Value, Status> {
         if copied > COPIED_MAX {
             return Err(too_large(&format!("The operations of a JSON patch may copy at most {COPIED_MAX} bytes")));
         }
-        if added.is_some_and(|value| operation.path().count() + depth(value) > DEPTH_MAX) {
+        if added.is_some_and(|value| operation.path().count() + depth(value) >= DEPTH_MAX) {
             return Err(too_large(&format!("The paths of a JSON patch may be at most {DEPTH_MAX} levels deep")));
         }
         json_patch::patch_unsafe(&mut object, std::slice::from_ref(&operation)).map_err(|_| unprocessable())?;
@@ -97,10 +98,6 @@ fn is_absent(object: &Value, path: &str) -> bool {
     parent.is_some_and(Value::is_object) && object.pointer(path).is_none()
 }
 
-fn too_large(reason: &str) -> Status {
-    Status::new(413, "RequestEntityTooLarge", format!("Request entity too large: {reason}"))
-}
-
 /// Estimates the length of the value's JSON in bytes.
 fn size(value: &Value) -> usize {
     match value {
@@ -108,13 +105,5 @@ fn size(value: &Value) -> usize {
         Value::Array(items) => items.iter().map(|item| size(item) + 1).sum::<usize>() + 2,
         Value::Object(fields) => fields.iter().map(|(key, value)| key.len() + size(value) + 4).sum::<usize>() + 2,
         Value::Null | Value::Bool(_) | Value::Number(_) => 8,
-    }
-}
-
-fn depth(value: &Value) -> usize {
-    match value {
-        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
-        Value::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 1,
     }
 }

@@ -1,7 +1,13 @@
 //! Writes YAML in the style of Kubernetes.
 
+use serde::Deserialize;
 use serde_json::Value;
 use serde_saphyr::SerializerOptions;
+
+use crate::limits::text_depth;
+
+/// Maximum depth of JSON text. It leaves room for a list of the deepest objects that earlier releases have stored.
+const JSON_DEPTH_MAX: usize = 140;
 
 /// A value that cannot be written as YAML.
 #[derive(Debug, thiserror::Error)]
@@ -11,9 +17,16 @@ pub struct WriteError(String);
 /// Converts JSON text to YAML.
 ///
 /// # Errors
-/// If the text is no JSON.
+/// If the text is no JSON, or is nested too deeply.
 pub fn write_json(text: &[u8]) -> Result<String, WriteError> {
-    write(&serde_json::from_slice(text).map_err(|error| WriteError(error.to_string()))?)
+    if text_depth(text) > JSON_DEPTH_MAX {
+        return Err(WriteError(format!("it is nested more than {JSON_DEPTH_MAX} levels deep")));
+    }
+
+    let mut reader = serde_json::Deserializer::from_slice(text);
+    reader.disable_recursion_limit();
+    let value = Value::deserialize(&mut reader).and_then(|value| reader.end().map(|()| value));
+    write(&value.map_err(|error| WriteError(error.to_string()))?)
 }
 
 /// Writes fields by name, and quotes around texts that any version of YAML would read as something else.
@@ -60,6 +73,7 @@ mod tests {
         );
         assert_eq!(yaml.replace('"', "'"), expected);
         assert!(write_json(b"{").is_err());
+        assert!(write_json(&b"[".repeat(1 << 20)).is_err());
     }
 
     #[test]

@@ -8,6 +8,7 @@ use api::change::Change;
 use api::meta::{Resource, Revision};
 use api::record::Record;
 use api::view::{Event, View};
+use api_wire::decode::{Target, decode_returned};
 use scheduler::{Placement, Scheduler};
 use serde_json::{Value, json};
 use wasm::plugins::cloud::{Instance, Pool};
@@ -49,6 +50,19 @@ pub(super) fn wanted_sizes(view: &View, pools: &[Pool], instances: &HashMap<Stri
     pools.into_iter().filter(|(pool, size)| *size > pool.size).map(|(pool, size)| (pool.name.clone(), size)).collect()
 }
 
+/// The Node that a new machine of a pool would be, decoded like one from a client.
+///
+/// # Errors
+/// The reason why the template is no Node.
+pub(super) fn template(pool: &Pool) -> Result<Value, String> {
+    let mut node = crate::reconcile::parse(&pool.node, "a template")?;
+    // Its type is implied.
+    if let Some(fields) = node.as_object_mut() {
+        fields.retain(|name, _| name != "apiVersion" && name != "kind");
+    }
+    decode_returned(&node, &Value::Null, Target::of("", "v1", "Node")).map_err(|status| status.message)
+}
+
 /// A scheduler that places pods on machines which do not exist yet.
 struct Trial<'a> {
     scheduler: Scheduler,
@@ -60,10 +74,8 @@ impl Trial<'_> {
     /// Adds a machine of a pool. `None` if the pool describes no valid node.
     fn add(&mut self, pool: &Pool) -> Option<Arc<Record>> {
         let kind = api_kinds::find_stored("", "nodes")?;
-        let mut node: Value = serde_json::from_str(&pool.node).ok().filter(Value::is_object)?;
+        let mut node = template(pool).ok()?;
         let name = format!("{}-{}", pool.name, self.machines);
-        node["apiVersion"] = "v1".into();
-        node["kind"] = "Node".into();
         api::json::object_entry(&mut node, "metadata")?.insert("name".to_owned(), name.into());
         kind.strategy.set_defaults(&mut node);
         let record = api::header::unstored_record(kind, &node)?;

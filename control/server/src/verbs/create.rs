@@ -7,12 +7,14 @@ use api::meta::Key;
 use api::status::Status;
 use api::view::View;
 use api_kinds::pod_spec::drop_disabled_fields;
+use api_wire::limits;
 use serde_json::{Value, json};
 use store::Precondition;
 
 use crate::admit::{self, AdmissionResult, Changed, Review};
 use crate::core::{Core, Object, PendingObject, RETRIES_MAX, WriteRequest, WriteResult};
 use crate::system_fields;
+use crate::verbs::delete::check_room_for_deletion;
 use crate::verbs::field_managers::{self, ManagedFields};
 
 /// Attempts with generated names; as kube-apiserver (KEP-4420).
@@ -112,7 +114,9 @@ impl Core {
             return Ok(Ok(WriteResult { object: Object::Unstored(object), created: true, warnings }));
         }
 
-        let mut writes = vec![self.encode_for_store(request.kind, &key, &object).await?];
+        let write = self.encode_for_store(request.kind, &key, &object).await?;
+        check_room_for_deletion(&write, 0)?;
+        let mut writes = vec![write];
         writes.extend(admission.writes);
         let pending = PendingObject::stored(request.kind, object);
         match self.propose(request.epoch, preconditions, writes).await? {
@@ -150,6 +154,7 @@ impl Core {
         }
 
         admit::complete(&review, &mut object, &mut admission)?;
+        limits::check_depth(&object, &Value::Null)?;
         validate(request, &object, &admission.errors)?;
         admit::validate(&review, &object, &mut admission).await?;
 

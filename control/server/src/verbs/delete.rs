@@ -4,7 +4,7 @@ use api::change::Propagation;
 use api::custom_definition;
 use api::kind::Deletion;
 use api::meta::{Resource, Timestamp, Uid};
-use api::record::Record;
+use api::record::{Body, Record};
 use api::status::Status;
 use api::view::View;
 use serde_json::{Value, json};
@@ -14,13 +14,16 @@ use crate::admit::{AdmissionResult, Review};
 use crate::core::{Core, Object, PendingObject, RETRIES_MAX, WriteRequest, set_revision};
 use crate::options::DeleteOptions;
 use crate::verbs::modify::{finalizers, is_deletable};
-use crate::{admit, request_notes, system_fields};
+use crate::{admit, errors, request_notes, system_fields};
 use api::operation::Operation;
 
 /// Finalizer that keeps an owner until its dependents are gone.
 const FOREGROUND: &str = "foregroundDeletion";
 /// Finalizer that keeps an owner until its dependents no longer refer to it.
 const ORPHAN: &str = "orphan";
+/// Maximum length in bytes of a stored object that is not being deleted. The rest is for the timestamp, finalizers and
+/// conditions that a deletion adds.
+const UNMARKED_LENGTH_MAX: usize = Body::LENGTH_MAX - 4096;
 
 /// The result of a deletion.
 #[derive(Clone, Debug)]
@@ -151,6 +154,18 @@ impl Core {
         let mut admission = admit::admit(&review, &mut Value::Null).await?;
         request_notes::warn(std::mem::take(&mut admission.warnings));
         Ok(admission)
+    }
+}
+
+/// Refuses a write that makes an object too long to be marked for deletion.
+pub(super) fn check_room_for_deletion(write: &Write, length_before: usize) -> Result<(), Status> {
+    match write {
+        Write::Put { header, body, .. }
+            if body.len() > UNMARKED_LENGTH_MAX.max(length_before) && header.deletion.is_none() =>
+        {
+            Err(errors::too_large(UNMARKED_LENGTH_MAX))
+        }
+        _ => Ok(()),
     }
 }
 

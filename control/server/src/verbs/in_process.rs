@@ -6,12 +6,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use api::change::Change;
-use api::kind::{Kind, Subresource};
+use api::kind::{Kind, Scope, Subresource};
 use api::meta::{Epoch, Key, Resource, Revision};
 use api::requester::Requester;
 use api::status::Status;
 use api::verbs::{AppliedChange, ReadRequest, RevisionTooOld, Verbs};
 use api::view::{Event, View};
+use api_wire::decode::decode_returned;
 use async_trait::async_trait;
 use futures::stream::{self, StreamExt};
 use serde_json::{Value, json};
@@ -29,6 +30,8 @@ use crate::{errors, system_fields};
 /// Concurrent changes of a component: enough to share syncs of the log, and few enough to leave room for other
 /// requests.
 const CONCURRENT_MAX: usize = 64;
+/// Beginning of the user names of Bireme's own components. Controller plugins write as ServiceAccounts.
+const COMPONENT_PREFIX: &str = "system:bireme:";
 
 /// Implements [`Verbs`] with the code that serves HTTP.
 #[derive(Clone, Debug)]
@@ -144,6 +147,10 @@ impl InProcess {
         let kind = self.find_kind(resource)?;
         object["apiVersion"] = kind.api_version().into();
         object["kind"] = (&*kind.kind).into();
+        if !actor.requester.user.starts_with(COMPONENT_PREFIX) {
+            object = decode_from_plugin(&kind, &object)?;
+        }
+
         let namespace = system_fields::meta_text(&object, "namespace").to_owned();
         let options = WriteOptions::default();
         let manager = field_managers::of_component(actor.requester);
@@ -211,6 +218,16 @@ impl InProcess {
         };
         to_applied_change(&request, &self.0.core.modify(&request, Part::Finalizers, change).await?)
     }
+}
+
+/// Decodes a new object of a plugin like the body of a request.
+fn decode_from_plugin(kind: &Kind, object: &Value) -> Result<Value, Status> {
+    // The plugin was authorized for that namespace, where a RoleBinding is enough.
+    if kind.scope == Scope::Cluster && !system_fields::meta_text(object, "namespace").is_empty() {
+        let why = format!("cannot create a {} in a namespace, because the kind is cluster-scoped", kind.kind);
+        return Err(Status::bad_request(why));
+    }
+    decode_returned(object, &Value::Null, kind)
 }
 
 fn write_request<'a>(actor: Actor<'a>, kind: &'a Arc<Kind>, key: &'a Key) -> WriteRequest<'a> {

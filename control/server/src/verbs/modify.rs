@@ -8,13 +8,14 @@ use api::record::Record;
 use api::status::Status;
 use api::view::View;
 use api_kinds::metadata;
-use api_wire::managed_fields;
+use api_wire::{limits, managed_fields};
 use serde_json::{Value, json};
 use store::{Precondition, Write};
 
 use crate::admit::{self, AdmissionResult, Changed, Review};
 use crate::core::{Core, Object, Part, PendingObject, RETRIES_MAX, WriteRequest, WriteResult, set_revision};
 use crate::verbs::create::{name_mismatch, name_undeterminable};
+use crate::verbs::delete::check_room_for_deletion;
 use crate::verbs::field_managers::{self, ManagedFields};
 use crate::{conversion, revision, system_fields};
 use api::operation::Operation;
@@ -116,6 +117,7 @@ impl Core {
             } else {
                 self.encode_for_store(request.kind, &key, &object).await?
             };
+            check_room_for_deletion(&write, record.body.len())?;
             let mut preconditions = vec![Precondition::At(key.clone(), record.revision)];
             preconditions.extend(admission.preconditions);
             let cleanup = if can_be_removed { admit::cleanup_writes(&view, request.kind, &old)? } else { Vec::new() };
@@ -160,6 +162,7 @@ impl Core {
         }
 
         admit::complete(&review, object, &mut admission)?;
+        limits::check_depth(object, old)?;
         bump_generation(request, object, old);
         validate(request, part, (object, old), &admission.errors)?;
         admit::validate(&review, object, &mut admission).await?;

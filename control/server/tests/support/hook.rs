@@ -154,6 +154,9 @@ fn answer(path: &str, review: &Value) -> Value {
         "data" => patch(&json!([{"op": "add", "path": "/data", "value": {"by": "hook"}}])),
         "bad-patch" => patch(&json!([{"op": "remove", "path": "/metadata/nothing"}])),
         "bad-type" => patch(&json!([{"op": "add", "path": "/data", "value": 3}])),
+        "deep" => {
+            patch(&json!([{"op": "add", "path": "/a", "value": (0..115).fold(json!(1), |inner, _| json!([inner]))}]))
+        }
         "oars" => patch(&json!([{"op": "replace", "path": "/spec/oars", "value": 7}])),
         "replicas" => patch(&json!([{"op": "replace", "path": "/spec/replicas", "value": 5}])),
         _ => json!({}),

@@ -47,3 +47,12 @@ fn pools_grow_for_the_pods_that_fit_nowhere_else() {
     let unreadable = Pool { node: "none".to_owned(), ..pool("small", 2, [0, 9]) };
     check(&[unreadable], &[]);
 }
+
+#[test]
+fn a_template_is_decoded_like_the_node_of_a_client() {
+    let decode = |node: Value| template(&Pool { node: node.to_string(), ..pool("small", 2, [0, 9]) });
+    assert_eq!(decode(json!({"unknown": 1})).unwrap().get("unknown"), None);
+    for node in [json!([]), json!({"spec": 17}), json!({"status": {"allocatable": {"cpu": "many"}}})] {
+        assert!(decode(node.clone()).is_err(), "{node}");
+    }
+}

@@ -3,7 +3,7 @@
 use api::kind::{Kind, Scope, Subresource};
 use api::scale;
 use api::status::Status;
-use api_wire::decode::{self, FieldValidation, MediaType, Target};
+use api_wire::decode::{Target, decode_returned};
 use serde_json::{Value, json};
 
 use super::super::Review;
@@ -83,14 +83,12 @@ impl<'a> Attributes<'a> {
     /// Takes over an object that a link has changed.
     ///
     /// # Errors
-    /// 500 if the object has a value of a wrong type, as in Kubernetes.
+    /// 500 if the object has a value of a wrong type, as in Kubernetes, or is too large or too deep.
     pub(super) async fn replace(&self, kind: &Kind, object: &mut Value, changed: &Value) -> Result<(), Status> {
         let shown = self.kind_value(kind, object);
         let [group, version, name] = ["group", "version", "kind"].map(|part| shown[part].as_str().unwrap_or_default());
         let target = if self.has_own_kind() { Target::of(group, version, name) } else { kind.into() };
-        let decoded = decode::decode(changed.to_string().as_bytes(), MediaType::Json, target);
-        let decoded = decoded.and_then(|decoded| decoded.enforce(FieldValidation::Ignore, target));
-        let (mut next, _) = decoded.map_err(|status| {
+        let mut next = decode_returned(changed, object, target).map_err(|status| {
             let message = status.message;
             super::internal(message.split_once(": ").map_or(message.as_str(), |(_, cause)| cause))
         })?;

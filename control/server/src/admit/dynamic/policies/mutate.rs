@@ -4,6 +4,7 @@ use api::kind::Kind;
 use api::schema::Schema;
 use api::status::{Cause, Status};
 use api_kinds::policies::{MutatingPolicy, Mutation};
+use api_wire::limits;
 use api_wire::managed_fields::merge_unowned;
 use api_wire::patch::PatchType;
 use serde_json::Value;
@@ -121,6 +122,7 @@ fn apply(mutation: Option<Mutation>, kind: &Kind, object: &Value) -> Result<Opti
     match mutation {
         None => Ok(None),
         Some(Mutation::Apply(configuration)) => {
+            limits::check(&configuration, &Value::Null).map_err(|status| status.message)?;
             let merged = merge_unowned(Schema::find_type(kind.schema), object, &configuration);
             merged.map(Some).map_err(|why| format!("error applying patch: {why}"))
         }
@@ -129,7 +131,7 @@ fn apply(mutation: Option<Mutation>, kind: &Kind, object: &Value) -> Result<Opti
             let has_test = operations.as_array().into_iter().flatten().any(|operation| operation["op"] == "test");
             match PatchType::Json.apply(object, operations.to_string().as_bytes(), None) {
                 Ok(patched) => Ok(Some(patched)),
-                Err(_) if has_test => Ok(None),
+                Err(status) if has_test && status.code == 422 => Ok(None),
                 Err(status) => Err(format!("JSON Patch: {status}")),
             }
         }
