@@ -26,11 +26,46 @@ where
     A: AsyncRead + AsyncWrite + Unpin,
     B: AsyncRead + AsyncWrite + Unpin,
 {
-    let mut a_to_b = Direction::Reading;
+    copy_both(&mut a, &mut b, &mut Direction::Reading).await
+}
+
+/// Copies like [`copy_bidirectional`]. If the client's connection fails, what it has sent is still delivered, while the
+/// target's data is discarded. That lasts until the target closes its connection or `limit`, which starts then, resolves.
+///
+/// # Errors
+/// The I/O error of the connection that failed first.
+pub async fn copy_and_drain<A, B>(mut client: A, mut target: B, limit: impl Future<Output = ()>) -> io::Result<()>
+where
+    A: AsyncRead + AsyncWrite + Unpin,
+    B: AsyncRead + AsyncWrite + Unpin,
+{
+    let mut input = Direction::Reading;
+    let Err(error) = copy_both(&mut client, &mut target, &mut input).await else { return Ok(()) };
+
+    let mut output = Direction::Reading;
+    let drained = poll_fn(|cx| {
+        while let Poll::Ready(Err(_)) = input.poll(cx, &mut client, &mut target) {
+            input = if matches!(input, Direction::Closing) { Direction::Done } else { Direction::Closing };
+        }
+        output.poll(cx, &mut target, &mut tokio::io::sink())
+    });
+    tokio::select! {
+        biased;
+        () = limit => {}
+        _ = drained => {}
+    }
+    Err(error)
+}
+
+async fn copy_both<A, B>(a: &mut A, b: &mut B, a_to_b: &mut Direction) -> io::Result<()>
+where
+    A: AsyncRead + AsyncWrite + Unpin,
+    B: AsyncRead + AsyncWrite + Unpin,
+{
     let mut b_to_a = Direction::Reading;
     poll_fn(|cx| {
-        let a_to_b = a_to_b.poll(cx, &mut a, &mut b)?;
-        let b_to_a = b_to_a.poll(cx, &mut b, &mut a)?;
+        let a_to_b = a_to_b.poll(cx, a, b)?;
+        let b_to_a = b_to_a.poll(cx, b, a)?;
         if a_to_b.is_ready() && b_to_a.is_ready() { Poll::Ready(Ok(())) } else { Poll::Pending }
     })
     .await
@@ -148,5 +183,25 @@ mod tests {
         result.unwrap();
         assert!(received == sent, "{} bytes", received.len());
         assert_eq!(response, "300000");
+    }
+
+    #[tokio::test]
+    async fn the_data_of_a_client_that_is_gone_is_delivered() {
+        let (mut client, client_end) = duplex(300_000);
+        let (server_end, mut server) = duplex(700);
+        client.write_all(&vec![1; 300_000]).await.unwrap();
+        drop(client);
+        let slow_server = async move {
+            server.write_all(&[2; 5000]).await.unwrap();
+            server.read_to_end(&mut Vec::new()).await.unwrap()
+        };
+        let (result, received) =
+            tokio::join!(copy_and_drain(client_end, server_end, std::future::pending()), slow_server);
+        assert_eq!((result.unwrap_err().kind(), received), (io::ErrorKind::BrokenPipe, 300_000));
+
+        let (server_end, mut never_closes) = duplex(700);
+        never_closes.write_all(b"output").await.unwrap();
+        let (client_end, _) = duplex(1);
+        assert!(copy_and_drain(client_end, server_end, std::future::ready(())).await.is_err());
     }
 }

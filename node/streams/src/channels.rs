@@ -1,6 +1,5 @@
 //! Channels in WebSocket messages: each message begins with its channel's number.
 
-use std::future::pending;
 use std::io;
 
 use base64::Engine;
@@ -11,10 +10,12 @@ use futures::{SinkExt, StreamExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::{Error, Message};
 
+use crate::disconnect::Disconnect;
 use crate::stream::{Io, OutgoingFrame, PING_EVERY, StreamWriter, UNSENT_MAX};
 use crate::websocket::{self, next_message, to_io_error};
 
@@ -74,13 +75,14 @@ pub(crate) fn open(
     io: Io,
     encoding: ChannelEncoding,
     readers: Vec<Option<mpsc::Sender<Bytes>>>,
-) -> (impl Future<Output = io::Result<()>>, impl Fn(u8) -> StreamWriter) {
+) -> (impl Future<Output = io::Result<Disconnect>>, impl Fn(u8) -> StreamWriter) {
     let (queue, unsent) = mpsc::channel(UNSENT_MAX);
     let connection = async move {
         let (to, from) = websocket::open(io).await.split();
         tokio::select! {
             result = read_messages(from, encoding, readers) => result,
-            result = write_messages(to, encoding, unsent) => result,
+            // Otherwise the WebSocket is closing, and the reader sees its end.
+            Err(error) = write_messages(to, encoding, unsent) => Err(error),
         }
     };
     (connection, move |channel| StreamWriter::new(channel.into(), queue.clone(), None))
@@ -91,16 +93,22 @@ async fn read_messages(
     mut from: SplitStream<WebSocketStream<Io>>,
     encoding: ChannelEncoding,
     mut readers: Vec<Option<mpsc::Sender<Bytes>>>,
-) -> io::Result<()> {
+) -> io::Result<Disconnect> {
+    let mut disconnect = Disconnect::Vanished;
     while let Some(message) = next_message(from.next().await)? {
         let decoded = match message {
             Message::Binary(bytes) => encoding.decode(&bytes),
             Message::Text(text) => encoding.decode(&text.into()),
-            Message::Ping(_) | Message::Pong(_) | Message::Close(_) | Message::Frame(_) => None,
+            Message::Close(_) => {
+                disconnect = Disconnect::AfterInput;
+                None
+            }
+            Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => None,
         };
         match decoded {
             Some(ChannelMessage::Data(channel, bytes)) => {
                 if let Some(Some(reader)) = readers.get(usize::from(channel)) {
+                    disconnect = Disconnect::AfterInput;
                     // Data that nobody reads any more is dropped.
                     drop(reader.send(bytes).await);
                 }
@@ -113,7 +121,7 @@ async fn read_messages(
             None => {}
         }
     }
-    Ok(())
+    Ok(disconnect)
 }
 
 /// Writes queued messages, then the close frame.
@@ -136,11 +144,20 @@ async fn write_messages(
             Ok(None) => break,
             Err(_) => Message::Ping(Bytes::new()),
         };
-        to.send(message).await.map_err(to_io_error)?;
+        if let Err(error) = to.send(message).await {
+            return unless_closed(error);
+        }
     }
     let end = CloseFrame { code: CloseCode::Normal, reason: "".into() };
-    to.send(Message::Close(Some(end))).await.map_err(to_io_error)?;
-    pending().await
+    to.send(Message::Close(Some(end))).await.or_else(unless_closed)
+}
+
+/// Returns the error of a write, unless its cause is that the client has closed the WebSocket.
+fn unless_closed(error: Error) -> io::Result<()> {
+    match error {
+        Error::ConnectionClosed | Error::AlreadyClosed | Error::Protocol(ProtocolError::SendAfterClosing) => Ok(()),
+        other => Err(to_io_error(other)),
+    }
 }
 
 #[cfg(test)]

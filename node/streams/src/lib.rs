@@ -9,6 +9,7 @@
 
 pub mod channels;
 pub mod client;
+mod disconnect;
 mod exit_status;
 mod negotiation;
 mod port_forward;

@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use crate::channels::{self, ChannelEncoding};
+use crate::disconnect::{CLOSE_TIMEOUT, Disconnect, DrainLimits, SessionWatch};
 use crate::exit_status::{SessionKind, StatusFormat};
 use crate::negotiation::{Negotiated, Transport};
 use crate::session::{Duplex, Input, Output, Session, StreamOptions, TerminalSize};
@@ -21,8 +22,6 @@ use crate::websocket::Tunnel;
 
 /// Longest wait for the client to open its streams; the kubelet's value.
 pub(crate) const STREAM_CREATION_TIMEOUT: Duration = Duration::from_secs(30);
-/// Longest wait for the client to disconnect after the end. Closing at once would lose data in flight.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest message with a terminal's size.
 const RESIZE_MESSAGE_MAX: usize = 256;
 
@@ -41,7 +40,7 @@ struct ClientStreams {
 }
 
 /// Serves a session over an upgraded connection. `start` starts it once the client's streams are open; its error and
-/// the exit code are sent to the client. The session ends if the client disconnects.
+/// the exit code are sent to the client. If the client disconnects, the session ends once its input is processed.
 ///
 /// # Errors
 /// The connection failed.
@@ -58,14 +57,16 @@ where
     F: Future<Output = Result<Session, String>>,
 {
     let options = StreamOptions { stderr: options.stderr && !options.tty, ..options };
+    let (watch, io) = SessionWatch::new(io, DrainLimits::of(kind, options));
     match negotiated.transport {
         Transport::Channels(encoding) => {
             let (client, connection) = ClientStreams::open_channels(Box::new(io), encoding, options);
             let serving = async {
-                client.first_output().send_empty().await?;
-                client.serve(start(options), negotiated.status_format, kind).await
+                // A client that has disconnected already may have sent input.
+                drop(client.first_output().send_empty().await);
+                client.serve(start(options), negotiated.status_format, kind, &watch).await
             };
-            serve_until_closed(connection, serving).await
+            watch.run(connection, serving).await
         }
         Transport::Spdy | Transport::Tunnel => {
             let (connection, mut opened) = spdy::server_connection(open_transport(io, negotiated.transport).await);
@@ -76,11 +77,13 @@ where
                 // Further streams are refused.
                 drop(opened);
                 match streams {
-                    Ok(Some((client, _guards))) => client.serve(start(options), negotiated.status_format, kind).await,
+                    Ok(Some((client, _guards))) => {
+                        client.serve(start(options), negotiated.status_format, kind, &watch).await
+                    }
                     Ok(None) | Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the client opened no streams")),
                 }
             };
-            serve_until_closed(connection, serving).await
+            watch.run(connection, serving).await
         }
     }
 }
@@ -92,15 +95,15 @@ pub(crate) async fn open_transport(io: impl Duplex + 'static, transport: Transpo
 
 /// Serves until `work` is done or the client disconnects, then waits for the client to disconnect.
 pub(crate) async fn serve_until_closed(
-    client: impl Future<Output = io::Result<()>>,
+    client: impl Future<Output = io::Result<Disconnect>>,
     work: impl Future<Output = io::Result<()>>,
 ) -> io::Result<()> {
     let mut client = pin!(client);
     tokio::select! {
-        result = &mut client => return result,
+        result = &mut client => return result.map(drop),
         result = work => result?,
     }
-    timeout(CLOSE_TIMEOUT, client).await.unwrap_or(Ok(()))
+    timeout(CLOSE_TIMEOUT, client).await.map_or(Ok(()), |closed| closed.map(drop))
 }
 
 impl ClientStreams {
@@ -108,7 +111,7 @@ impl ClientStreams {
         io: Io,
         encoding: ChannelEncoding,
         options: StreamOptions,
-    ) -> (Self, impl Future<Output = io::Result<()>>) {
+    ) -> (Self, impl Future<Output = io::Result<Disconnect>>) {
         // One message may wait while another is processed: they can be long.
         let (input, stdin) = mpsc::channel(1);
         let (sizes, resize) = mpsc::channel(1);
@@ -163,12 +166,18 @@ impl ClientStreams {
     }
 
     /// Serves a session from its start, and sends the exit code.
-    async fn serve<F>(mut self, start: F, format: StatusFormat, kind: SessionKind) -> io::Result<()>
+    async fn serve<F>(
+        mut self,
+        start: F,
+        format: StatusFormat,
+        kind: SessionKind,
+        watch: &SessionWatch,
+    ) -> io::Result<()>
     where
         F: Future<Output = Result<Session, String>>,
     {
         let result = match start.await {
-            Ok(session) => self.copy_streams(session).await.map_err(|error| error.to_string()),
+            Ok(session) => self.copy_streams(session, watch).await.map_err(|error| error.to_string()),
             Err(error) => {
                 // Clients read these streams to their ends before they look at the error.
                 for output in [&self.stdout, &self.stderr].into_iter().flatten() {
@@ -182,14 +191,18 @@ impl ClientStreams {
     }
 
     /// Copies all streams until the process has ended and its output is queued.
-    async fn copy_streams(&mut self, session: Session) -> io::Result<i32> {
+    async fn copy_streams(&mut self, session: Session, watch: &SessionWatch) -> io::Result<i32> {
         let Session { stdin, stdout, stderr, terminal_size: size, exit_code } = session;
-        let input = copy_input(self.stdin.take(), stdin);
+        let from_client = self.stdin.take();
+        let input = async {
+            copy_input(from_client, stdin).await;
+            watch.input_delivered();
+        };
         let sizes = copy_terminal_sizes(self.resize.take(), size);
         let outputs = async {
             tokio::join!(
-                copy_output(stdout, self.stdout.as_ref()),
-                copy_output(stderr, self.stderr.as_ref()),
+                copy_or_discard_output(stdout, self.stdout.as_ref()),
+                copy_or_discard_output(stderr, self.stderr.as_ref()),
                 exit_code
             )
         };
@@ -214,11 +227,25 @@ pub(crate) async fn copy_input(from: Option<StreamReader>, to: Option<Input>) {
 }
 
 /// Copies a process's output to the client, and closes the stream.
-pub(crate) async fn copy_output(from: Option<Output>, to: Option<&StreamWriter>) -> io::Result<()> {
+pub(crate) async fn copy_output(mut from: Option<Output>, to: Option<&StreamWriter>) -> io::Result<()> {
+    send_output(from.as_mut(), to).await
+}
+
+/// Copies like [`copy_output`]. Output for a client that has disconnected is discarded, so that the process is neither
+/// blocked nor killed by SIGPIPE before it has read its input.
+async fn copy_or_discard_output(mut from: Option<Output>, to: Option<&StreamWriter>) -> io::Result<()> {
+    let sent = send_output(from.as_mut(), to).await;
+    if let Some(mut from) = from.filter(|_| sent.is_err()) {
+        tokio::io::copy(&mut from, &mut tokio::io::sink()).await?;
+    }
+    sent
+}
+
+async fn send_output(from: Option<&mut Output>, to: Option<&StreamWriter>) -> io::Result<()> {
     let Some(to) = to else { return Ok(()) };
-    if let Some(mut from) = from {
+    if let Some(from) = from {
         loop {
-            let chunk = shared_buffer::read(&mut from, CHUNK_MAX).await?;
+            let chunk = shared_buffer::read(from, CHUNK_MAX).await?;
             if chunk.is_empty() {
                 break;
             }

@@ -51,7 +51,10 @@ impl StreamWriter {
     pub(crate) async fn send(&self, mut bytes: Bytes) -> io::Result<()> {
         while !bytes.is_empty() {
             if let Some(flow) = &self.flow {
-                flow.wait_for_window(self.stream).await;
+                tokio::select! {
+                    () = flow.wait_for_window(self.stream) => {}
+                    () = self.queue.closed() => return Err(connection_closed()),
+                }
             }
             let slot = self.queue.reserve().await.map_err(|_| connection_closed())?;
             let wanted = bytes.len().min(CHUNK_MAX);

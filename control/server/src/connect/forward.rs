@@ -1,5 +1,7 @@
 //! Forwards a request and its response, and all further bytes after a change of protocol.
 
+use std::time::Duration;
+
 use api::status::Status;
 use axum::body::Body;
 use http::header::{
@@ -17,6 +19,9 @@ use super::{links, location};
 use crate::request_body::RequestBody;
 use crate::response::Reply;
 use crate::{errors, http_client};
+
+/// Longest time in which a target may still read what a client sent before it disconnected.
+const DRAIN_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Hop-by-hop headers (RFC 9110, section 7.6.1), besides those that `Connection` lists.
 const HOP_BY_HOP_HEADERS: [&str; 9] = [
@@ -75,8 +80,9 @@ pub(crate) async fn forward(
         let target = hyper::upgrade::on(response);
         // The extensions hold the permit and the metrics of the connection.
         let extensions = forwarded.parts.extensions.clone();
+        let clock = seam.clone();
         seam.spawn("upgraded connection", async move {
-            join(client, target).await;
+            join(&clock, client, target).await;
             drop(extensions);
         });
         return Ok(reply);
@@ -88,10 +94,10 @@ pub(crate) async fn forward(
 }
 
 /// Copies bytes between client and target until both sides are closed.
-async fn join(client: OnUpgrade, target: OnUpgrade) {
+async fn join(seam: &Seam, client: OnUpgrade, target: OnUpgrade) {
     let copy = async {
         let (client, target) = futures::try_join!(client, target).map_err(std::io::Error::other)?;
-        seam::relay::copy_bidirectional(TokioIo::new(client), TokioIo::new(target)).await
+        seam::relay::copy_and_drain(TokioIo::new(client), TokioIo::new(target), seam.sleep(DRAIN_TIMEOUT)).await
     };
     if let Err(error) = copy.await {
         tracing::debug!(%error, "upgraded connection closed with an error");

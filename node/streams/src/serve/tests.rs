@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{SinkExt, StreamExt};
 use tokio::io::{AsyncReadExt, DuplexStream, duplex};
+use tokio::sync::oneshot;
 use tokio_tungstenite::tungstenite::Message;
 
 use super::*;
@@ -137,7 +138,7 @@ fn base64(text: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_client_that_disconnects_ends_the_session() {
+async fn a_client_that_vanishes_without_input_ends_the_session() {
     struct Killed(Arc<AtomicBool>);
     impl Drop for Killed {
         fn drop(&mut self) {
@@ -155,10 +156,73 @@ async fn a_client_that_disconnects_ends_the_session() {
     serve_to(&negotiated, ALL, Ok(session), async |io| {
         let mut client = crate::test_client::websocket(io).await;
         client.next().await.unwrap().unwrap();
-        client.close(None).await.unwrap();
     })
     .await;
     assert!(killed.load(Ordering::Relaxed));
+}
+
+/// Serves a process that reads nothing until the client is gone, and then echoes its input. Returns what it has read,
+/// if it saw the end of the input.
+async fn input_after_disconnect(negotiated: &Negotiated, client: impl AsyncFnOnce(DuplexStream)) -> Option<u64> {
+    let (input, mut process_stdin) = duplex(100);
+    let (mut process_stdout, output) = duplex(100);
+    let (disconnected, is_gone) = oneshot::channel();
+    let (read, mut length) = oneshot::channel();
+    let process = async move {
+        process_stdout.write_all(b"started").await?;
+        is_gone.await.unwrap();
+        read.send(tokio::io::copy(&mut process_stdin, &mut process_stdout).await?).unwrap();
+        Ok(0)
+    };
+    let (stdin, stdout) = (Some(Box::pin(input) as Input), Some(Box::pin(output) as Output));
+    let session = Session { stdin, stdout, stderr: None, terminal_size: None, exit_code: Box::pin(process) };
+
+    let (near, far) = duplex(1 << 20);
+    let options = StreamOptions { stderr: false, ..ALL };
+    let serving = serve_session(near, negotiated, options, SessionKind::Exec, async |_| Ok(session));
+    let sending = async {
+        client(far).await;
+        disconnected.send(()).unwrap();
+    };
+    tokio::join!(serving, sending).0.unwrap();
+    length.try_recv().ok()
+}
+
+#[tokio::test]
+async fn input_that_was_sent_over_a_websocket_is_delivered_after_its_end() {
+    for protocol in ["channel.k8s.io", "v4.channel.k8s.io", "v5.channel.k8s.io"] {
+        for (messages, closes) in [(50, true), (50, false), (1, true), (0, true)] {
+            let negotiated = Negotiated::for_session(&websocket_headers(protocol)).unwrap();
+            let delivered = input_after_disconnect(&negotiated, async |io| {
+                let mut client = crate::test_client::websocket(io).await;
+                for _ in 0..messages {
+                    client.send(Message::binary(vec![0; 2001])).await.unwrap();
+                }
+                if closes {
+                    client.close(None).await.unwrap();
+                }
+            });
+            assert_eq!(delivered.await, Some(messages * 2000), "{protocol} {messages} {closes}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn input_that_was_sent_over_spdy_is_delivered_after_its_end() {
+    let request = headers("upgrade: SPDY/3.1\nx-stream-protocol-version: v4.channel.k8s.io");
+    let negotiated = Negotiated::for_session(&request).unwrap();
+    let delivered = input_after_disconnect(&negotiated, async |io| {
+        let mut client = SpdyClient::new(io);
+        client.open(&[("streamtype", "error")]).await;
+        let stdin = client.open(&[("streamtype", "stdin")]).await;
+        client.open(&[("streamtype", "stdout")]).await;
+        // With flow control, the echo exceeds a window that nobody enlarges any more.
+        client.send(&Frame::WindowUpdate { stream: 0, more: 1 }).await;
+        for _ in 0..40 {
+            client.send_data(stdin, &[0; 2000], false).await;
+        }
+    });
+    assert_eq!(delivered.await, Some(80_000));
 }
 
 #[test]

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use super::frame::{self, Frame, FrameHeader};
 use super::headers::{self, Headers};
 use super::{FlowControl, ProtocolError};
+use crate::disconnect::Disconnect;
 use crate::shared_buffer;
 use crate::stream::{Io, OutgoingFrame, PING_EVERY, StreamReader, StreamWriter, UNSENT_MAX, WindowUpdates};
 
@@ -27,7 +28,7 @@ const UNREAD_MAX: usize = 16;
 const REPLIES_MAX: usize = 8;
 
 /// Returns the server's side of a connection, which has to be polled, and the streams that the client opens.
-pub(crate) fn server_connection(io: Io) -> (impl Future<Output = io::Result<()>>, mpsc::Receiver<Stream>) {
+pub(crate) fn server_connection(io: Io) -> (impl Future<Output = io::Result<Disconnect>>, mpsc::Receiver<Stream>) {
     let (connection, streams, _) = new_connection(io, Side::Server);
     (connection, streams)
 }
@@ -35,7 +36,7 @@ pub(crate) fn server_connection(io: Io) -> (impl Future<Output = io::Result<()>>
 /// Returns the client's side of a connection, which has to be polled, and the opener of its streams.
 pub(crate) fn client_connection(io: Io) -> (impl Future<Output = io::Result<()>>, StreamOpener) {
     let (connection, _, handle) = new_connection(io, Side::Client);
-    (connection, StreamOpener { latest: 0, connection: handle })
+    (async { connection.await.map(drop) }, StreamOpener { latest: 0, connection: handle })
 }
 
 /// Side of the connection. Clients use odd ids, servers even ones (section 2.3.2).
@@ -48,7 +49,7 @@ enum Side {
 fn new_connection(
     io: Io,
     side: Side,
-) -> (impl Future<Output = io::Result<()>>, mpsc::Receiver<Stream>, ConnectionHandle) {
+) -> (impl Future<Output = io::Result<Disconnect>>, mpsc::Receiver<Stream>, ConnectionHandle) {
     let (opened, streams) = mpsc::channel(UNACCEPTED_MAX);
     let (queue, unsent) = mpsc::channel(UNSENT_MAX);
     let (replies, priority) = mpsc::channel(REPLIES_MAX);
@@ -63,12 +64,13 @@ fn new_connection(
         connection: handle.clone(),
         opened,
         window_updates,
+        disconnect: Disconnect::Vanished,
     };
     let open_streams = Arc::clone(&handle.streams);
     let connection = async move {
         let result = tokio::select! {
             result = incoming.run() => result,
-            result = write_frames(side, to, unsent, priority) => result,
+            Err(error) = write_frames(side, to, unsent, priority) => Err(error),
         };
         // Readers of the streams get the data that has arrived, and then the end.
         open_streams.lock().clear();
@@ -234,15 +236,17 @@ struct FrameReader {
     connection: ConnectionHandle,
     opened: mpsc::Sender<Stream>,
     window_updates: WindowUpdates,
+    /// What the end of the connection would mean now.
+    disconnect: Disconnect,
 }
 
 impl FrameReader {
     /// Reads until the peer disconnects.
-    async fn run(mut self) -> io::Result<()> {
+    async fn run(mut self) -> io::Result<Disconnect> {
         loop {
             let mut header = [0; frame::HEADER_LENGTH];
             match self.from.read_exact(&mut header).await {
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(self.disconnect),
                 read => read?,
             };
             match FrameHeader::parse(header)? {
@@ -269,6 +273,7 @@ impl FrameReader {
             remaining -= chunk.len();
             self.window_updates.record(chunk.len());
             if let Some(chunks) = &chunks {
+                self.disconnect = Disconnect::AfterInput;
                 // Data that nobody reads any more is dropped.
                 drop(chunks.send(chunk).await);
             }
@@ -299,7 +304,8 @@ impl FrameReader {
                 // The opener may have been dropped.
                 accepted.map_or(Ok(()), |accepted| accepted.send(())).unwrap_or_default();
             }
-            Frame::Ping(_) | Frame::Settings { window: None } | Frame::Headers { .. } | Frame::GoAway => {}
+            Frame::GoAway => self.disconnect = Disconnect::AfterInput,
+            Frame::Ping(_) | Frame::Settings { window: None } | Frame::Headers { .. } => {}
         }
         Ok(())
     }
