@@ -142,13 +142,11 @@ impl Resolver {
     }
 
     /// Asks other servers. If none responds, an expired answer is better than none.
-    pub(crate) async fn ask(&self, aliases: Vec<Record>, question: &Question, client: IpAddr) -> DnsAnswer {
+    pub(crate) async fn ask(self: &Arc<Self>, aliases: Vec<Record>, question: &Question, client: IpAddr) -> DnsAnswer {
         let expired = self.cache.get(question, self.seam.moment());
-        let asked = self.join_flight(question, client);
-        // With an expired answer to fall back on, the client waits only briefly.
         let answer = match &expired {
-            Some(_) => self.seam.timeout(STALE_PATIENCE, asked).await.ok().flatten(),
-            None => asked.await,
+            Some(_) => self.refresh(question, client).await,
+            None => self.join_flight(question, client).await,
         };
 
         let answer = match (answer, expired) {
@@ -161,6 +159,18 @@ impl Resolver {
             (None, None) => DnsAnswer::empty(ResponseCode::SERVER_FAILURE),
         };
         follow(aliases, answer)
+    }
+
+    /// Queries the upstream servers for a client that waits only briefly, because there is an expired answer. The query
+    /// continues afterwards, or a slow server could never replace that answer.
+    async fn refresh(self: &Arc<Self>, question: &Question, client: IpAddr) -> Option<Arc<DnsAnswer>> {
+        let (resolver, question) = (Arc::clone(self), question.clone());
+        let mut asked = Box::pin(async move { resolver.join_flight(&question, client).await });
+        let answered = self.seam.timeout(STALE_PATIENCE, &mut asked).await;
+        answered.unwrap_or_else(|_| {
+            drop(self.seam.spawn("late DNS answer", async move { drop(asked.await) }));
+            None
+        })
     }
 
     /// Queries the upstream servers. Concurrent identical questions share one query.

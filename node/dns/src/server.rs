@@ -151,7 +151,7 @@ impl Exchange {
 }
 
 /// Completes an answer by asking other servers, if necessary and if not too many wait for them.
-async fn complete(resolver: &Resolver, lookup: Lookup, client: SocketAddr) -> DnsAnswer {
+async fn complete(resolver: &Arc<Resolver>, lookup: Lookup, client: SocketAddr) -> DnsAnswer {
     match lookup {
         Lookup::Answer(answer) => answer,
         Lookup::Ask { aliases, question } => match resolver.wait_for_others() {
@@ -183,7 +183,7 @@ async fn accept(resolver: Arc<Resolver>, listener: TcpListener) {
 }
 
 /// Answers the queries of a connection in turn until the client closes it or is idle.
-async fn serve_connection(resolver: &Resolver, mut stream: TcpStream, client: SocketAddr) -> io::Result<()> {
+async fn serve_connection(resolver: &Arc<Resolver>, mut stream: TcpStream, client: SocketAddr) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let too_late = |_| io::Error::from(io::ErrorKind::TimedOut);
     loop {

@@ -6,6 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use seam::{Moment, Seam};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
@@ -13,8 +15,10 @@ use tokio::net::{TcpStream, UdpSocket};
 use crate::message::{DnsAnswer, Query, Question, Reply, ResponseCode};
 use crate::name::Name;
 
-/// Wait for the response of a server before the next one is asked. Clients wait for five seconds.
-const TIMEOUT: Duration = Duration::from_millis(1500);
+/// Wait for the response of a server before the next one is asked.
+const RETRY_AFTER: Duration = Duration::from_millis(1500);
+/// Wait for any response to a question. Clients wait for five seconds.
+const TIMEOUT: Duration = Duration::from_millis(4500);
 /// Most requests for one question.
 const ATTEMPTS: usize = 3;
 /// Time for which a server that did not respond is asked last.
@@ -54,31 +58,52 @@ impl Upstreams {
 pub(crate) struct Penalties(Mutex<HashMap<SocketAddr, Moment>>);
 
 impl Penalties {
-    /// Asks the servers in turn until one answers. If all refuse, the last refusal is the answer.
+    /// Asks the servers in turn until one answers. Earlier requests stay open, because their server may only be slow. If
+    /// all refuse, the last refusal is the answer.
     pub(crate) async fn ask(&self, seam: &Seam, servers: &[SocketAddr], question: &Question) -> io::Result<DnsAnswer> {
+        let deadline = seam.moment() + TIMEOUT;
+        let mut turns = self.in_order(servers, seam.moment()).into_iter().cycle().take(ATTEMPTS.min(servers.len() * 2));
+        let mut requests = FuturesUnordered::new();
         let mut refusal = None;
         let mut last_error = io::Error::new(io::ErrorKind::NotFound, "no upstream server is configured");
-        for server in self.in_order(servers, seam.moment()).into_iter().cycle().take(ATTEMPTS.min(servers.len() * 2)) {
-            match seam.timeout(TIMEOUT, exchange(seam, server, question)).await {
-                Ok(Ok(answer)) => {
+
+        loop {
+            let asked = turns.next();
+            if let Some(server) = asked {
+                requests.push(async move { (server, exchange(seam, server, question).await) });
+            }
+            let left = deadline.since(seam.moment());
+            match seam.timeout(left.min(RETRY_AFTER), requests.next()).await {
+                Ok(None) => break,
+                Ok(Some((server, Ok(answer)))) => {
                     self.set(server, None);
-                    if !matches!(answer.code, ResponseCode::SERVER_FAILURE | ResponseCode::REFUSED) {
+                    let is_refusal = matches!(answer.code, ResponseCode::SERVER_FAILURE | ResponseCode::REFUSED);
+                    if !is_refusal || servers.len() == 1 {
                         return Ok(answer);
                     }
                     refusal = Some(answer);
-                    if servers.len() == 1 {
+                }
+                Ok(Some((server, Err(error)))) => {
+                    self.penalize(seam, server, question, &error);
+                    last_error = error;
+                }
+                Err(_) => {
+                    last_error = io::ErrorKind::TimedOut.into();
+                    if let Some(server) = asked {
+                        self.penalize(seam, server, question, &last_error);
+                    }
+                    if left <= RETRY_AFTER {
                         break;
                     }
-                }
-                failed => {
-                    self.set(server, Some(seam.moment() + PENALTY));
-                    let error = failed.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).err();
-                    last_error = error.unwrap_or(last_error);
-                    tracing::debug!(%server, error = %last_error, name = %question.name, "upstream DNS server failed");
                 }
             }
         }
         refusal.ok_or(last_error)
+    }
+
+    fn penalize(&self, seam: &Seam, server: SocketAddr, question: &Question, error: &io::Error) {
+        self.set(server, Some(seam.moment() + PENALTY));
+        tracing::debug!(%server, %error, name = %question.name, "upstream DNS server failed");
     }
 
     /// Servers without a penalty come first.

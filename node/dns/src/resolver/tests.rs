@@ -92,7 +92,8 @@ async fn ask(server: SocketAddr, question: &Question) -> DnsAnswer {
 async fn names_outside_the_cluster_are_asked_for_once_and_found_while_their_server_is_away() {
     let upstream = Upstream::start().await;
     let (seam, clock) = Seam::real().with_adjustable_clock();
-    let server = Server::open(&resolver(seam, vec![upstream.address]), LOOPBACK).await.unwrap();
+    let resolver = resolver(seam, vec![upstream.address]);
+    let server = Server::open(&resolver, LOOPBACK).await.unwrap();
     let outside = question(OUTSIDE, RecordType::A);
     let address = |answer: &DnsAnswer| answer.answers.last().map(|record| record.data.to_vec());
 
@@ -106,9 +107,46 @@ async fn names_outside_the_cluster_are_asked_for_once_and_found_while_their_serv
     clock.advance(Duration::from_secs(61));
     let expired = ask(server.udp, &outside).await;
     assert_eq!((address(&expired), expired.answers[0].ttl), (Some(vec![192, 0, 2, 1]), 30));
-    let asked = upstream.queries();
-    ask(server.udp, &outside).await;
-    assert_eq!(upstream.queries(), asked, "it is not asked again at once");
+    assert!(matches!(resolver.look_up(&outside), Lookup::Answer(_)), "it is not asked again at once");
+}
+
+/// Receives a query, and returns a function that builds its response with an address, and the address of its sender.
+async fn receive(socket: &UdpSocket) -> (impl Fn(u8) -> Vec<u8>, SocketAddr) {
+    let mut buffer = [0; 512];
+    let (length, client) = socket.recv_from(&mut buffer).await.unwrap();
+    let query = Query::parse(&buffer[..length]).unwrap();
+    let respond = move |host| {
+        let (name, data) = (query.question.name.clone(), Box::new([192, 0, 2, host]));
+        let answers = vec![Record { name, record_type: RecordType::A, ttl: 60, data }];
+        query.respond(&DnsAnswer { answers, ..DnsAnswer::empty(ResponseCode::NO_ERROR) }, 0, None)
+    };
+    (respond, client)
+}
+
+#[tokio::test]
+async fn late_answers_are_used_and_replace_expired_ones() {
+    let upstream = UdpSocket::bind(LOOPBACK).await.unwrap();
+    let (seam, clock) = Seam::real().with_adjustable_clock();
+    let resolver = resolver(seam, vec![upstream.local_addr().unwrap()]);
+    let outside = question(OUTSIDE, RecordType::A);
+    let host = async || resolver.ask(Vec::new(), &outside, LOOPBACK.ip()).await.answers[0].data[3];
+
+    let answer_after_retry = async {
+        let (respond, client) = receive(&upstream).await;
+        drop(receive(&upstream).await);
+        upstream.send_to(&respond(1), client).await.unwrap();
+    };
+    assert_eq!(tokio::join!(host(), answer_after_retry).0, 1);
+
+    clock.advance(Duration::from_secs(61));
+    let (expired, (respond, client)) = tokio::join!(host(), receive(&upstream));
+    assert_eq!(expired, 1);
+    upstream.send_to(&respond(2), client).await.unwrap();
+    while !resolver.flights.lock().unwrap().is_empty() {
+        resolver.seam.sleep(Duration::from_millis(2)).await;
+    }
+    let Lookup::Answer(cached) = resolver.look_up(&outside) else { panic!("nothing is cached") };
+    assert_eq!(cached.answers[0].data[3], 2);
 }
 
 #[tokio::test]
