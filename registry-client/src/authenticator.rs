@@ -52,6 +52,13 @@ struct TokenResponse {
     access_token: Option<String>,
 }
 
+impl TokenResponse {
+    /// Returns the token. Servers in Go write an empty string for the field that they do not use.
+    fn into_token(self) -> Option<String> {
+        self.token.into_iter().chain(self.access_token).find(|token| !token.is_empty())
+    }
+}
+
 /// Actions that a token must permit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Actions {
@@ -181,9 +188,7 @@ impl Authenticator {
         }
         let body = read_body(response, TOKEN_RESPONSE_MAX).await?;
         let token_response: Option<TokenResponse> = serde_json::from_slice(&body).ok();
-        let token = token_response
-            .and_then(|token_response| token_response.token.or(token_response.access_token))
-            .filter(|token| !token.is_empty());
+        let token = token_response.and_then(TokenResponse::into_token);
         token.ok_or_else(|| RequestError::Permanent("the token server returned no token".to_owned()))
     }
 }
@@ -230,5 +235,13 @@ mod tests {
         {
             assert_eq!(challenge(nothing), None, "{nothing:?}");
         }
+    }
+
+    #[test]
+    fn an_unused_field_of_a_token_response_may_be_null_or_empty() {
+        let token = |text| serde_json::from_str::<TokenResponse>(text).unwrap().into_token();
+        assert_eq!(token(r#"{"token": "", "access_token": "a"}"#).as_deref(), Some("a"));
+        assert_eq!(token(r#"{"token": null, "access_token": "a"}"#).as_deref(), Some("a"));
+        assert_eq!(token(r#"{"token": "", "access_token": null}"#), None);
     }
 }

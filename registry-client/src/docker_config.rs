@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use crate::authenticator::IDENTITY_TOKEN;
 use crate::client::Credentials;
+use crate::go_json::{null_or, nullable_map};
 use crate::reference::Reference;
 
 mod files;
@@ -20,19 +21,26 @@ pub use helper::HelperError;
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct DockerConfig {
+    #[serde(deserialize_with = "nullable_map")]
     auths: BTreeMap<String, Auth>,
     /// Credential helpers by registry.
+    #[serde(deserialize_with = "nullable_map")]
     cred_helpers: BTreeMap<String, String>,
     /// Credential helper for all other registries.
+    #[serde(deserialize_with = "null_or")]
     creds_store: String,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Auth {
+    #[serde(deserialize_with = "null_or")]
     username: String,
+    #[serde(deserialize_with = "null_or")]
     password: String,
+    #[serde(deserialize_with = "null_or")]
     auth: String,
+    #[serde(deserialize_with = "null_or")]
     identitytoken: String,
 }
 
@@ -64,7 +72,7 @@ impl DockerConfig {
     /// # Errors
     /// When the bytes are not valid JSON of that format.
     pub fn parse(bytes: &[u8]) -> Result<Self, serde_json::Error> {
-        serde_json::from_slice(bytes)
+        serde_json::from_slice(bytes).map(Option::unwrap_or_default)
     }
 
     /// Reads the older format `.dockercfg`, which is the content of Secrets of type `kubernetes.io/dockercfg`.
@@ -72,7 +80,10 @@ impl DockerConfig {
     /// # Errors
     /// When the bytes are not valid JSON of that format.
     pub fn parse_dockercfg(bytes: &[u8]) -> Result<Self, serde_json::Error> {
-        Ok(Self { auths: serde_json::from_slice(bytes)?, ..Self::default() })
+        let mut document = serde_json::Deserializer::from_slice(bytes);
+        let auths = nullable_map(&mut document)?;
+        document.end()?;
+        Ok(Self { auths, ..Self::default() })
     }
 
     /// Reads a Secret for registries: its type, and its data by key. `None` if it is of another type, or lacks the key.
@@ -238,5 +249,20 @@ mod tests {
                 assert_eq!(matches(pattern, &image.parse().unwrap()), expected, "{pattern} and {image}");
             }
         }
+    }
+
+    #[test]
+    fn null_is_read_as_absent() {
+        let text = r#"{"credsStore": null, "credHelpers": {"b.example": null}, "auths": {"b.example": null,
+            "a.example": {"auth": "YTpi", "identitytoken": null, "username": null, "password": null},
+            "c.example": {"auth": null, "username": "u", "password": "p"}}}"#;
+        assert_eq!(found(text, "a.example/i"), Some(("a".to_owned(), "b".to_owned())));
+        assert_eq!(found(text, "b.example/i"), None);
+        assert_eq!(found(text, "c.example/i"), Some(("u".to_owned(), "p".to_owned())));
+        for empty in ["null", r#"{"auths": null, "credHelpers": null}"#] {
+            assert_eq!(found(empty, "nginx"), None);
+            assert!(DockerConfig::parse_dockercfg(empty.as_bytes()).is_ok());
+        }
+        assert!(DockerConfig::parse(br#"{"auths": {"a": {"auth": 1}}}"#).is_err());
     }
 }

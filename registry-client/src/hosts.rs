@@ -7,6 +7,7 @@ use std::time::Duration;
 use reqwest::{Certificate, Identity, Proxy, Url};
 use serde::{Deserialize, Serialize};
 
+use crate::go_json::{null_or, nullable_map};
 use crate::proxy::ProxySettings;
 use crate::reference::Reference;
 
@@ -26,6 +27,7 @@ const USER_AGENT: &str = concat!("bireme/", env!("CARGO_PKG_VERSION"));
 #[serde(transparent)]
 pub struct ClientConfig {
     /// Settings by host.
+    #[serde(deserialize_with = "nullable_map")]
     pub registries: BTreeMap<String, HostSettings>,
 }
 
@@ -34,6 +36,7 @@ pub struct ClientConfig {
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct HostSettings {
     /// Mirrors, tried in this order before the registry itself.
+    #[serde(deserialize_with = "null_or")]
     pub mirrors: Vec<Mirror>,
     /// File (PEM) of certificate authorities that are trusted in addition to those of the machine, or a directory of such
     /// files (`*.crt`).
@@ -43,7 +46,7 @@ pub struct HostSettings {
     /// File (PEM) of its private key.
     pub key_file: Option<PathBuf>,
     /// Use HTTP without TLS. This is the default for registries on loopback, unless certificate files are set here.
-    #[serde(rename = "plainHTTP")]
+    #[serde(rename = "plainHTTP", deserialize_with = "null_or")]
     pub plain_http: bool,
 }
 
@@ -230,5 +233,12 @@ mod tests {
         let missing = refused(r#"{"r.example.com": {"caFile": "ca.pem"}}"#);
         assert!(missing.starts_with("registries[r.example.com]: caFile: cannot read /nowhere/ca.pem"), "{missing}");
         assert!(refused(r#"{"r.example.com": {"certFile": "c.pem"}}"#).contains("must be set together"));
+    }
+
+    #[test]
+    fn null_is_read_as_absent() {
+        let text = r#"{"a": null, "b": {"mirrors": null, "caFile": null, "plainHTTP": null}}"#;
+        let config: ClientConfig = serde_json::from_str(text).unwrap();
+        assert_eq!(config.registries.into_values().collect::<Vec<_>>(), vec![HostSettings::default(); 2]);
     }
 }

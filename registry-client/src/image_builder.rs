@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::blobs::BlobStore;
 use crate::digest::Digest;
+use crate::go_json::null_or;
 use crate::manifest::{Descriptor, ImageConfig, Manifest, ProcessConfig, RootFs, host_architecture, media};
 
 /// Time of creation of every Wasm artifact. The time of the build would give the same file another digest each time.
@@ -58,13 +59,16 @@ pub fn linux_image(blobs: &BlobStore, files: &[ImageFile], process: ProcessConfi
 #[serde(rename_all = "camelCase")]
 pub struct WasmConfig {
     /// Time of creation (RFC 3339). `wkg` reads no artifact without it.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_or")]
     pub created: String,
     /// Always `wasm`.
+    #[serde(deserialize_with = "null_or")]
     pub architecture: String,
     /// `wasip1` for modules, `wasip2` for components.
+    #[serde(deserialize_with = "null_or")]
     pub os: String,
     /// Digests of the layers.
+    #[serde(deserialize_with = "null_or")]
     pub layer_digests: Vec<Digest>,
     /// Interfaces of a component.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -75,8 +79,10 @@ pub struct WasmConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WasmComponent {
     /// Exported interfaces.
+    #[serde(deserialize_with = "null_or")]
     pub exports: Vec<String>,
     /// Imported interfaces.
+    #[serde(deserialize_with = "null_or")]
     pub imports: Vec<String>,
 }
 

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::digest::Digest;
+use crate::go_json::{null_or, nullable_map};
 
 /// Media types that are read or written.
 pub mod media {
@@ -38,13 +39,6 @@ pub mod media {
 /// Longest manifest, index or config that is read, in bytes (the distribution specification recommends at least 4 MiB).
 pub const DOCUMENT_LENGTH_MAX: usize = 4 << 20;
 
-/// Reads a field for which builders may write `null` instead of leaving it out: Go treats both alike.
-pub(crate) fn null_or<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
-    deserializer: D,
-) -> Result<T, D::Error> {
-    Option::deserialize(deserializer).map(Option::unwrap_or_default)
-}
-
 /// Reference to a blob: its media type, digest and size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -55,12 +49,13 @@ pub struct Descriptor {
     /// Digest of the content.
     pub digest: Digest,
     /// Size in bytes.
+    #[serde(deserialize_with = "null_or")]
     pub size: u64,
     /// Platform, in an index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub platform: Option<Platform>,
     /// Annotations.
-    #[serde(default, deserialize_with = "null_or", skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, deserialize_with = "nullable_map", skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 }
 
@@ -107,7 +102,7 @@ pub struct Manifest {
     #[serde(default, deserialize_with = "null_or")]
     pub layers: Vec<Descriptor>,
     /// Annotations.
-    #[serde(default, deserialize_with = "null_or", skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, deserialize_with = "nullable_map", skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
 }
 
@@ -200,7 +195,7 @@ impl Document {
     /// When it is neither.
     pub fn parse(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         let value: serde_json::Value = serde_json::from_slice(bytes)?;
-        if value.get("manifests").is_some_and(|manifests| !manifests.is_null()) {
+        if value.get("manifests").is_some_and(|manifests| !manifests.is_null() || value["config"].is_null()) {
             serde_json::from_value(value).map(Self::Index)
         } else {
             serde_json::from_value(value).map(|manifest| Self::Manifest(Box::new(manifest)))

@@ -10,8 +10,9 @@ use super::image_name::ImageName;
 use super::read::ArchivedImage;
 use super::{ArchiveError, DOCKER_INDEX};
 use crate::digest::Digest;
+use crate::go_json::null_or;
 use crate::image_builder::image_manifest;
-use crate::manifest::{Descriptor, ImageConfig, media, null_or};
+use crate::manifest::{Descriptor, ImageConfig, media};
 
 /// First bytes of gzip.
 const GZIP: [u8; 2] = [0x1f, 0x8b];

@@ -24,8 +24,8 @@ pub struct HelperError {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct HelperOutput {
-    username: String,
-    secret: String,
+    username: Option<String>,
+    secret: Option<String>,
 }
 
 impl DockerConfig {
@@ -77,5 +77,6 @@ fn run_helper(name: &str, registry: &str) -> Result<Option<Credentials>, String>
     }
     let credentials: HelperOutput =
         serde_json::from_str(&text).map_err(|error| format!("cannot parse its output: {error}"))?;
-    Ok(Some(Credentials { username: credentials.username, password: credentials.secret }))
+    let (username, password) = (credentials.username.unwrap_or_default(), credentials.secret.unwrap_or_default());
+    Ok((!username.is_empty() || !password.is_empty()).then_some(Credentials { username, password }))
 }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use crate::digest::Digest;
+use crate::go_json::null_or;
 use crate::manifest::{Descriptor, media};
 
 /// Fields of a manifest or index that a registry reads. Unknown fields of other versions of the specification are
@@ -16,12 +17,19 @@ pub(crate) struct ManifestLinks {
     media_type: Option<String>,
     artifact_type: Option<String>,
     config: Option<Descriptor>,
+    #[serde(default, deserialize_with = "present")]
     layers: Option<Vec<Descriptor>>,
+    #[serde(default, deserialize_with = "present")]
     manifests: Option<Vec<Descriptor>>,
     /// Manifest that this one refers to, such as the image of a signature.
     pub(crate) subject: Option<Descriptor>,
     /// Annotations, which are included in lists of referrers.
-    pub(crate) annotations: Option<BTreeMap<String, String>>,
+    pub(crate) annotations: Option<BTreeMap<String, Option<String>>>,
+}
+
+/// Reads a list that is present. Go writes `null` for an empty one.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<Descriptor>>, D::Error> {
+    null_or(deserializer).map(Some)
 }
 
 impl ManifestLinks {
@@ -34,6 +42,8 @@ impl ManifestLinks {
         if links.schema_version != 2 {
             return Err(format!("schemaVersion is {}: expected 2", links.schema_version));
         }
+        // An image with `"manifests": null` is no index.
+        links.manifests.take_if(|manifests| manifests.is_empty() && links.config.is_some());
         if links.manifests.is_none() && (links.config.is_none() || links.layers.is_none()) {
             return Err("it has neither config and layers nor manifests".to_owned());
         }
@@ -86,6 +96,10 @@ mod tests {
         assert_eq!(check(r#"{"schemaVersion": 2, "manifests": []}"#, None).as_deref(), Ok(media::INDEX));
         assert_eq!(check(r#"{"schemaVersion": 2, "manifests": []}"#, Some("a/b")).as_deref(), Ok("a/b"));
         assert!(check(r#"{"schemaVersion": 2, "manifests": [], "mediaType": "x"}"#, Some("y")).is_err());
+        assert_eq!(check(r#"{"schemaVersion": 2, "manifests": null}"#, None).as_deref(), Ok(media::INDEX));
+        let config = format!(r#"{{"digest": "sha256:{}", "size": 2, "annotations": {{"a": null}}}}"#, "0".repeat(64));
+        let artifact = format!(r#"{{"schemaVersion": 2, "config": {config}, "layers": null, "manifests": null}}"#);
+        assert_eq!(check(&artifact, None).as_deref(), Ok(media::MANIFEST));
         for wrong in ["", "[]", r#"{"schemaVersion": 1, "manifests": []}"#, r#"{"schemaVersion": 2, "layers": []}"#] {
             assert!(check(wrong, None).is_err(), "{wrong}");
         }

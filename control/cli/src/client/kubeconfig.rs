@@ -4,9 +4,21 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use kube::config::{Kubeconfig, KubeconfigError};
+use serde_json::Value;
 
 use super::{CommandError, Result};
 use crate::arguments::Target;
+
+/// Fields with paths, which are relative to the kubeconfig: the list, and the field in its items.
+const PATH_FIELDS: [(&str, &str); 5] = [
+    ("clusters", "/cluster/certificate-authority"),
+    ("users", "/user/client-certificate"),
+    ("users", "/user/client-key"),
+    ("users", "/user/tokenFile"),
+    ("users", COMMAND_FIELD),
+];
+/// Program of a credential plugin. A name without a slash is looked up in `PATH`.
+const COMMAND_FIELD: &str = "/user/exec/command";
 
 /// Kubeconfigs of a command, merged.
 #[derive(Debug)]
@@ -45,7 +57,7 @@ fn read(paths: Vec<PathBuf>, must_exist: bool) -> Result<FoundKubeconfig> {
     let mut merged: Option<Kubeconfig> = None;
     let mut missing = None;
     for path in paths {
-        let mut config = match Kubeconfig::read_from(&path) {
+        let mut config = match read_file(&path) {
             Ok(config) => config,
             Err(KubeconfigError::ReadConfig(error, _)) if !must_exist && error.kind() == ErrorKind::NotFound => {
                 missing = Some(CommandError::File(path, error));
@@ -70,6 +82,40 @@ fn read(paths: Vec<PathBuf>, must_exist: bool) -> Result<FoundKubeconfig> {
     match merged {
         Some(config) => Ok(FoundKubeconfig { config, paths: names, only_path }),
         None => Err(missing.unwrap_or(CommandError::NoCluster)),
+    }
+}
+
+/// Reads a file. kube refuses `null` in some fields for which kubectl writes or accepts it.
+fn read_file(path: &Path) -> std::result::Result<Kubeconfig, KubeconfigError> {
+    Kubeconfig::read_from(path).or_else(|error| read_without_nulls(path).ok_or(error))
+}
+
+fn read_without_nulls(path: &Path) -> Option<Kubeconfig> {
+    let mut config = api_wire::yaml::read_document(&std::fs::read(path).ok()?).ok()?.value;
+    remove_nulls(&mut config);
+
+    let dir = path.parent()?;
+    for (list, field) in PATH_FIELDS {
+        let items = config.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+        for value in items.filter_map(|item| item.pointer_mut(field)) {
+            let file = value.as_str()?;
+            if !file.is_empty() && (field != COMMAND_FIELD || file.contains('/')) {
+                *value = dir.join(file).to_str()?.into();
+            }
+        }
+    }
+    serde_json::from_value(config).ok()
+}
+
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            // kube requires this field, and accepts any value.
+            fields.retain(|name, value| !value.is_null() || name == "extension");
+            fields.values_mut().for_each(remove_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        _ => {}
     }
 }
 
@@ -122,5 +168,20 @@ mod tests {
         assert_eq!(found.current_context.as_deref(), Some("two"));
         assert!(read(vec![missing.clone()], false).unwrap_err().to_string().contains("cannot read"));
         assert!(matches!(read(vec![missing], true), Err(CommandError::File(..))));
+    }
+
+    #[test]
+    fn null_is_read_as_absent() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("config");
+        let text = "users:\n- name: u\n  user:\n    tokenFile: token\n    auth-provider: {name: oidc, config: null}\n    \
+                    exec: {command: aws, provideClusterInfo: null}\n";
+        std::fs::write(&path, text).unwrap();
+        let user = read_file(&path).unwrap().auth_infos.remove(0).auth_info.unwrap();
+        assert_eq!(user.token_file.map(PathBuf::from), Some(dir.path().join("token")));
+        assert_eq!(user.exec.unwrap().command.as_deref(), Some("aws"));
+
+        std::fs::write(&path, "users: 5").unwrap();
+        assert!(read_file(&path).is_err());
     }
 }

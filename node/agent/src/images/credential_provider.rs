@@ -59,10 +59,8 @@ struct ProviderEntry {
     api_version: String,
     match_images: Vec<String>,
     default_cache_duration: String,
-    #[serde(default)]
-    args: Vec<String>,
-    #[serde(default)]
-    env: Vec<Variable>,
+    args: Option<Vec<String>>,
+    env: Option<Vec<Variable>>,
 }
 
 /// Parses a `CredentialProviderConfig`; `programs` is the directory of the plugins.
@@ -91,8 +89,8 @@ pub(super) fn parse(text: &str, programs: &Path) -> Result<Vec<CredentialProvide
             format!("{name}: defaultCacheDuration {:?} is not a duration", listed.default_cache_duration)
         })?;
         let images = listed.match_images;
-        let arguments = listed.args;
-        let environment = listed.env;
+        let arguments = listed.args.unwrap_or_default();
+        let environment = listed.env.unwrap_or_default();
         Ok(CredentialProvider { program, images, cached: cache_time, arguments, environment })
     });
     providers.collect()
@@ -118,7 +116,7 @@ struct Response {
     cache_key_type: CacheKeyType,
     cache_duration: Option<String>,
     #[serde(default)]
-    auth: Option<BTreeMap<String, Auth>>,
+    auth: Option<BTreeMap<String, Option<Auth>>>,
 }
 
 /// Images for which a response counts.
@@ -129,12 +127,16 @@ enum CacheKeyType {
     Global,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct Auth {
-    #[serde(default)]
-    username: String,
-    #[serde(default)]
-    password: String,
+    username: Option<String>,
+    password: Option<String>,
+}
+
+impl From<Auth> for Credentials {
+    fn from(auth: Auth) -> Self {
+        Self { username: auth.username.unwrap_or_default(), password: auth.password.unwrap_or_default() }
+    }
 }
 
 /// Credentials with the image patterns that they are for.
@@ -193,7 +195,7 @@ impl ProviderCache {
         };
         let auth = response.auth.unwrap_or_default().into_iter();
         let credentials: ImageCredentials =
-            auth.map(|(pattern, Auth { username, password })| (pattern, Credentials { username, password })).collect();
+            auth.map(|(pattern, auth)| (pattern, auth.unwrap_or_default().into())).collect();
         if cached > Duration::ZERO {
             let mut responses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             responses.retain(|_, (until, _)| *until > now);

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use nix::errno::Errno;
+use registry_client::go_json::null_or;
 use serde::Deserialize;
 
 use super::super::LaunchError;
@@ -14,11 +15,11 @@ use super::{Action, Compare, Condition, Profile, Rule, i386, table};
 struct ProfileFile {
     default_action: String,
     default_errno_ret: Option<i32>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_or")]
     architectures: Vec<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_or")]
     arch_map: Vec<ArchitectureEntry>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_or")]
     syscalls: Vec<Entry>,
 }
 
@@ -27,7 +28,7 @@ struct ProfileFile {
 #[serde(rename_all = "camelCase")]
 struct ArchitectureEntry {
     architecture: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_or")]
     sub_architectures: Vec<String>,
 }
 
@@ -37,19 +38,19 @@ struct Entry {
     names: Vec<String>,
     action: String,
     errno_ret: Option<i32>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_or")]
     args: Vec<Argument>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_or")]
     includes: Filters,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_or")]
     excludes: Filters,
 }
 
 #[derive(Default, Deserialize)]
 struct Filters {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_or")]
     caps: Vec<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_or")]
     arches: Vec<String>,
 }
 
@@ -58,7 +59,7 @@ struct Filters {
 struct Argument {
     index: u8,
     value: u64,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_or")]
     value_two: u64,
     op: String,
 }
@@ -185,5 +186,14 @@ mod tests {
             error.to_string(),
             r#"decoding seccomp profile failed "test": action "SCMP_ACT_NOTIFY" is not supported"#
         );
+    }
+
+    #[test]
+    fn null_is_read_as_absent() {
+        let text = r#"{"defaultAction": "SCMP_ACT_ALLOW", "architectures": null,
+            "archMap": [{"architecture": "SCMP_ARCH_RISCV64", "subArchitectures": null}],
+            "syscalls": [{"names": ["mkdirat"], "action": "SCMP_ACT_ERRNO", "args": null, "includes": null,
+                "excludes": {"caps": null, "arches": null}}]}"#;
+        assert_eq!(parse("p", text, |_| false).unwrap().rules.len(), 1);
     }
 }
