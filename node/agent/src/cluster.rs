@@ -17,6 +17,10 @@ use crate::pod;
 use crate::pod_conditions::{RESIZE_CONDITIONS, is_own};
 use crate::raw_object::{RawApi, RawObject};
 
+/// Fields of a pod's status that are removed if the agent does not set them. A pod that runs here is nominated nowhere.
+const OPTIONAL_STATUS_FIELDS: [&str; 7] =
+    ["reason", "message", "nominatedNodeName", "podIP", "podIPs", "allocatedResources", "resources"];
+
 /// A failed request to the API server.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClusterError {
@@ -231,15 +235,26 @@ fn immediate_deletion(uid: Option<String>) -> DeleteParams {
 }
 
 /// Patch of a pod's status: everything the agent owns, under the pod's uid. Lists of addresses are replaced,
-/// because lists with merge keys only grow otherwise.
+/// because lists with merge keys only grow otherwise. Unset fields are `null`, because a patch keeps what it leaves out.
 fn status_patch(pod: &Pod, status: &PodStatus) -> Value {
-    let mut own_status = status.clone();
+    // The agent's copy of fields that others write may be outdated.
+    let mut own_status = PodStatus {
+        nominated_node_name: None,
+        resource_claim_statuses: None,
+        extended_resource_claim_status: None,
+        node_allocatable_resource_claim_statuses: None,
+        ..status.clone()
+    };
     let order: Vec<Value> = own_status.conditions.iter().flatten().map(|c| json!({ "type": c.type_ })).collect();
     own_status.conditions = own_status.conditions.map(|all| all.into_iter().filter(is_own).collect());
     let is_set = |kind: &str| status.conditions.iter().flatten().any(|condition| condition.type_ == kind);
     let removed = RESIZE_CONDITIONS.into_iter().filter(|kind| !is_set(kind));
     let removed: Vec<Value> = removed.map(|kind| json!({ "type": kind, "$patch": "delete" })).collect();
     let mut patch = json!({ "metadata": { "uid": pod.metadata.uid }, "status": own_status });
+    clear_unset(&mut patch["status"], &OPTIONAL_STATUS_FIELDS);
+    for condition in api::json::items_mut(&mut patch["status"], "conditions") {
+        clear_unset(condition, &["reason", "message"]);
+    }
     // Lists with merge keys keep the order in which they grew, unless the patch names one.
     patch["status"]["$setElementOrder/conditions"] = Value::Array(order);
     // Only a pod that was changed was ever resized. The API's copy may be older than the last reported status.
@@ -254,11 +269,15 @@ fn status_patch(pod: &Pod, status: &PodStatus) -> Value {
             addresses.push(json!({ "$patch": "replace" }));
         }
     }
-    if status.pod_ip.is_none() {
-        patch["status"]["podIP"] = Value::Null;
-        patch["status"]["podIPs"] = Value::Null;
-    }
     patch
+}
+
+/// Makes a patch remove those of the fields that it does not set.
+fn clear_unset(patch: &mut Value, fields: &[&str]) {
+    let Some(patch) = patch.as_object_mut() else { return };
+    for field in fields {
+        patch.entry(*field).or_insert(Value::Null);
+    }
 }
 
 #[cfg(test)]
@@ -278,5 +297,22 @@ mod tests {
 
         let without_sandbox = patch(json!({ "hostIPs": addresses("192.0.2.2") }));
         assert_eq!(["podIP", "podIPs"].map(|name| without_sandbox["status"].get(name)), [Some(&Value::Null); 2]);
+    }
+
+    #[test]
+    fn fields_that_are_no_longer_set_are_removed() {
+        let unready = json!({ "type": "Initialized", "status": "False", "reason": "R", "message": "m" });
+        let status = json!({
+            "conditions": [{ "type": "Ready", "status": "True" }, unready],
+            "nominatedNodeName": "other",
+            "resourceClaimStatuses": [{ "name": "gpu" }],
+        });
+        let patch = status_patch(&Pod::default(), &serde_json::from_value(status).unwrap());
+
+        let ready = json!({ "type": "Ready", "status": "True", "reason": null, "message": null });
+        assert_eq!(patch["status"]["conditions"], json!([ready, unready]));
+        let fields = ["reason", "message", "nominatedNodeName", "resources"];
+        assert_eq!(fields.map(|name| patch["status"].get(name)), [Some(&Value::Null); 4]);
+        assert_eq!(patch["status"].get("resourceClaimStatuses"), None);
     }
 }

@@ -39,10 +39,15 @@ pub(crate) fn is_same_allocatable(stored: &NodeStatus, now: &NodeStatus) -> bool
     names.all(|name| amount(stored, name) == amount(now, name))
 }
 
-/// Patch that sets a status, and removes extended resources from `allocatable` that the node no longer has.
+/// Patch that sets a status, and removes the extended resources and huge pages that the node no longer has.
 pub(crate) fn status_patch(stored: Option<&NodeStatus>, status: &NodeStatus) -> Value {
     let mut patch = json!({ "status": status });
     let is_removed = |name: &str| !status.allocatable.iter().any(|allocatable| allocatable.contains_key(name));
+    let stored_capacity = stored.iter().flat_map(|status| status.capacity.iter().flatten());
+    for (name, _) in stored_capacity.filter(|(name, _)| name.starts_with("hugepages-") && is_removed(name)) {
+        patch["status"]["capacity"][name] = Value::Null;
+        patch["status"]["allocatable"][name] = Value::Null;
+    }
     let stored = extended_entries(stored.and_then(|status| status.allocatable.as_ref()));
     for (name, _) in stored.filter(|(name, _)| is_removed(name)) {
         patch["status"]["allocatable"][name] = Value::Null;
@@ -73,5 +78,16 @@ mod tests {
 
         let reported = json!({ "cpu": "2000m", "example.com/dongle": "3", "attachable-volumes-x": "9" });
         assert!(is_same_allocatable(&status(Value::Null, reported), &now));
+    }
+
+    #[test]
+    fn huge_pages_that_the_kernel_no_longer_has_are_removed() {
+        let status = |list: Value| -> NodeStatus {
+            serde_json::from_value(json!({ "capacity": list, "allocatable": list })).unwrap()
+        };
+        let stored = status(json!({ "hugepages-1Gi": "1Gi", "hugepages-2Mi": "0" }));
+        let patch = status_patch(Some(&stored), &status(json!({ "hugepages-2Mi": "0" })));
+        let expected = json!({ "hugepages-1Gi": null, "hugepages-2Mi": "0" });
+        assert_eq!(patch["status"], json!({ "capacity": expected, "allocatable": expected }));
     }
 }

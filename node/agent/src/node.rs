@@ -433,11 +433,37 @@ fn owner_reference(node: &Node) -> OwnerReference {
 /// Whether two statuses are equal, heartbeats aside.
 fn is_same_status(previous: Option<&NodeStatus>, now: &NodeStatus) -> bool {
     let Some(previous) = previous else { return false };
-    let states = |status: &NodeStatus| -> Vec<(String, String)> {
-        status.conditions.iter().flatten().map(|c| (c.type_.clone(), c.status.clone())).collect()
+    // Further conditions belong to other programs.
+    let is_stored = |own: &NodeCondition| {
+        let mut stored = previous.conditions.iter().flatten();
+        stored.any(|c| {
+            (&c.type_, &c.status, &c.reason, &c.message) == (&own.type_, &own.status, &own.reason, &own.message)
+        })
     };
-    previous.images == now.images
+    previous.images.as_deref().unwrap_or_default() == now.images.as_deref().unwrap_or_default()
         && previous.addresses == now.addresses
-        && states(previous) == states(now)
+        && now.conditions.iter().flatten().all(is_stored)
         && extended_resources::is_same_allocatable(previous, now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_message_is_reported_and_conditions_of_others_are_ignored() {
+        let status = |error: &str| {
+            let snapshot = NodeSnapshot { runtime_error: Some(error.to_owned()), ..NodeSnapshot::default() };
+            NodeStatus {
+                conditions: Some(node_conditions(&snapshot, &[], Timestamp::UNIX_EPOCH)),
+                ..NodeStatus::default()
+            }
+        };
+        let mut stored = status("old");
+        let other = NodeCondition { type_: "KernelDeadlock".to_owned(), ..NodeCondition::default() };
+        stored.conditions.as_mut().unwrap().push(other);
+
+        assert!(is_same_status(Some(&stored), &status("old")));
+        assert!(!is_same_status(Some(&stored), &status("new")));
+    }
 }

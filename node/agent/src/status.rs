@@ -121,5 +121,8 @@ fn set_phase(inputs: &StatusInputs<'_>, desired: &DesiredState, alive: bool, sta
     if let DesiredState::Failed { reason, message, .. } = desired {
         status.reason = Some(reason.clone().into_owned());
         status.message = Some(message.clone());
+    } else if !phase_found.is_terminal() {
+        // Only a pod that has ended keeps the reason that another writer gave.
+        (status.reason, status.message) = (None, None);
     }
 }
