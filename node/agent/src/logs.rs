@@ -35,7 +35,7 @@ pub(crate) struct LogOptions {
 }
 
 /// A log that is being read.
-struct LogStream {
+pub(crate) struct LogStream {
     reader: LogReader,
     query: LogOptions,
     /// Bytes that may still be sent.
@@ -104,15 +104,21 @@ pub(crate) fn tail(path: &Path, most: usize) -> io::Result<String> {
 /// The container whose end ends a followed log, by its pod and name.
 pub(crate) type FollowedContainer = (Arc<PodHandle>, String);
 
+/// Opens a log for [`send_log`].
+pub(crate) async fn open_log(path: &Path, query: &LogOptions) -> io::Result<LogStream> {
+    let (path, query) = (path.to_owned(), query.clone());
+    run_blocking(move || LogStream::open(&path, query)).await
+}
+
 /// Sends a log in chunks until it ends, its reader disconnects, or the limit is reached.
 pub(crate) async fn send_log(
     seam: Seam,
     path: PathBuf,
-    query: LogOptions,
+    source: LogStream,
     writer: Option<FollowedContainer>,
     chunks: mpsc::Sender<io::Result<Bytes>>,
 ) {
-    if let Err(error) = copy(&seam, &path, query, writer, &chunks).await {
+    if let Err(error) = copy(&seam, &path, source, writer, &chunks).await {
         // Fails if the reader has disconnected; then nobody needs the error.
         drop(chunks.send(Err(error)).await);
     }
@@ -121,7 +127,7 @@ pub(crate) async fn send_log(
 async fn copy(
     seam: &Seam,
     path: &Path,
-    query: LogOptions,
+    mut source: LogStream,
     writer: Option<FollowedContainer>,
     chunks: &mpsc::Sender<io::Result<Bytes>>,
 ) -> io::Result<()> {
@@ -131,8 +137,6 @@ async fn copy(
             !handle.is_gone() && files.running && files.current.as_deref() == Some(path)
         })
     };
-    let own_path = path.to_owned();
-    let mut source = run_blocking(move || LogStream::open(&own_path, query)).await?;
     loop {
         // Read both before the file, so that lines written meanwhile are read afterwards.
         let has_ended = !is_running();
@@ -226,7 +230,8 @@ mod tests {
         let query = LogOptions { follow: true, tail: Some(1), ..LogOptions::default() };
         let seam = Seam::real();
         let writer = Some((Arc::clone(&handle), "c".to_owned()));
-        let sending = seam.spawn("logs", send_log(seam.clone(), path.clone(), query, writer, chunks));
+        let source = open_log(&path, &query).await.unwrap();
+        let sending = seam.spawn("logs", send_log(seam.clone(), path.clone(), source, writer, chunks));
         assert_eq!(received.recv().await.unwrap().unwrap(), "\n");
         std::fs::rename(&path, dir.path().join("0.log.1")).unwrap();
         std::fs::write(&path, "2026-11-23T10:41:00Z stdout F fresh\n").unwrap();

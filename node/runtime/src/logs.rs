@@ -86,11 +86,12 @@ impl Log {
         Ok(Log { path: path.to_owned(), file, size, limits, unfinished: [Vec::new(), Vec::new()], lost: 0 })
     }
 
-    /// Continues in the file that has the log's path now, or in a new one.
+    /// Continues in the file that has the log's path now, or in a new one. A missing directory is created again.
     ///
     /// # Errors
     /// The file cannot be opened. The log then continues in the old one.
     pub fn reopen(&mut self) -> io::Result<()> {
+        self.path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
         let Log { file, size, .. } = Log::open(&self.path, self.limits)?;
         (self.file, self.size) = (file, size);
         Ok(())
@@ -156,6 +157,10 @@ impl Log {
     }
 
     fn put(&mut self, entries: &[u8]) -> io::Result<()> {
+        // Nobody could read what is written to a deleted file.
+        if self.file.metadata()?.nlink() == 0 {
+            self.reopen()?;
+        }
         let length = entries.len() as u64;
         if self.size > 0 && self.size + length > self.limits.size {
             self.rotate()?;
@@ -360,5 +365,19 @@ mod tests {
         assert_eq!(files(&path).unwrap().len(), 3);
         remove(&path).unwrap();
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_deleted_log_continues_in_a_new_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("pod/main/0.log");
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        let mut log = Log::open(&path, Limits::default()).unwrap();
+        let now = "2026-11-23T10:40:41.123456789Z".parse().unwrap();
+        log.write(Stream::Stdout, b"old\n", now).unwrap();
+
+        std::fs::remove_dir_all(dir.path().join("pod")).unwrap();
+        log.write(Stream::Stdout, b"new\n", now).unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "2026-11-23T10:40:41.123456789Z stdout F new\n");
     }
 }

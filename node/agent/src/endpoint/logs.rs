@@ -1,6 +1,8 @@
 //! Logs of containers.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::path::Path as FilePath;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,8 +13,10 @@ use http::StatusCode;
 use tokio::sync::mpsc;
 
 use super::EndpointContext;
-use crate::logs::{self, LogOptions};
+use super::sessions::running_container;
+use crate::logs::{self, LogOptions, LogStream};
 use crate::pod;
+use crate::pod_handle::PodHandle;
 
 /// Chunks of a log, of 64 KiB and more, that may wait for a slow reader.
 const CHUNKS_MAX: usize = 2;
@@ -48,11 +52,42 @@ pub(super) async fn container_logs(
         };
         return (StatusCode::BAD_REQUEST, message).into_response();
     };
+
+    let source = match open_or_recreate(&context, &handle, &container, &path, &options).await {
+        Ok(source) => source,
+        Err(error) => {
+            tracing::warn!(%error, file = %path.display(), "cannot open the log of a container");
+            let message = format!("cannot open the log of container \"{container}\", {}: {error}", path.display());
+            return (StatusCode::INTERNAL_SERVER_ERROR, message).into_response();
+        }
+    };
     let followed = (options.follow && !previous).then(|| (Arc::clone(&handle), container.clone()));
     let (chunks, received) = mpsc::channel(CHUNKS_MAX);
-    drop(context.seam.spawn("logs", logs::send_log(context.seam.clone(), path, options, followed, chunks)));
+    drop(context.seam.spawn("logs", logs::send_log(context.seam.clone(), path, source, followed, chunks)));
     let body = Body::from_stream(tokio_stream::wrappers::ReceiverStream::new(received));
     ([("content-type", "text/plain")], body).into_response()
+}
+
+/// Opens a log. If its file was deleted, a running container gets a new one, even if it has written nothing since.
+async fn open_or_recreate(
+    context: &EndpointContext,
+    handle: &PodHandle,
+    container: &str,
+    path: &FilePath,
+    options: &LogOptions,
+) -> io::Result<LogStream> {
+    match logs::open_log(path, options).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        opened => return opened,
+    }
+
+    let deleted = || io::Error::new(io::ErrorKind::NotFound, "the file has been deleted");
+    let id = running_container(context, handle, container).await.map_err(|_| deleted())?;
+    if let Err(error) = context.pods.runtime().reopen_log(&id).await {
+        tracing::debug!(%error, container = %id.0, "cannot reopen the log of a container");
+    }
+    let opened = logs::open_log(path, options).await;
+    opened.map_err(|error| if error.kind() == io::ErrorKind::NotFound { deleted() } else { error })
 }
 
 /// Reason why a container waits, from its status.

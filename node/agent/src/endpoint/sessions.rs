@@ -90,7 +90,7 @@ fn stream_options(parameters: &Parameters) -> Result<StreamOptions, ErrorReply> 
 }
 
 /// The running container of this name.
-async fn running_container(
+pub(super) async fn running_container(
     context: &EndpointContext,
     handle: &PodHandle,
     name: &str,

@@ -34,13 +34,15 @@ pub(super) async fn rotate_logs(inner: Arc<Inner>) {
     }
 }
 
-/// Rotates the file if it is full. A missing file was renamed earlier, but the runtime was not asked to reopen it.
+/// Rotates the file if it is full. A missing file was deleted, or renamed without asking the runtime to reopen it.
 async fn rotate_if_full(inner: &Inner, container: &Container, limits: LogLimits) -> Result<(), String> {
     let path = container.log_path.clone();
     let rotated = run_blocking("rotate a container log", move || match std::fs::metadata(&path) {
         Ok(file) if file.len() <= limits.size => Ok(false),
         Ok(_) => runtime::logs::rotate_files(&path, limits).map(|()| true),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(true),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            path.parent().map_or(Ok(()), std::fs::create_dir_all).map(|()| true)
+        }
         Err(error) => Err(error),
     });
     if !rotated.await.map_err(|error| error.to_string())? {
