@@ -111,6 +111,30 @@ fn projected_volumes_have_the_requested_files_and_follow_changes() {
 }
 
 #[test]
+fn a_token_is_private_to_the_user_of_its_pod_unless_a_wasm_container_mounts_it() {
+    let fixture = fixture();
+    let kubectl = fixture.kubectl("token-modes");
+    let volume = |name: &str, token: &str| {
+        format!("{{name: {name}, projected: {{sources: [{{serviceAccountToken: {token}}}]}}}}")
+    };
+    let volumes = format!("volumes: [{}, {}]", volume("own", "{path: token}"), volume("shared", "{path: token}"));
+    let shared = "{name: shared, mountPath: /shared}";
+    let guest = format!("- {}", fixture.guest("guest", "cat=/shared/token", shared));
+    let script = "stat -L -c \"%a %u\" /own/token /shared/token; sleep 1000";
+    let shell = fixture.shell("shell", script, &format!("{{name: own, mountPath: /own}}, {shared}"));
+    create(
+        &kubectl,
+        &pod("user", &[&shell], &["securityContext: {runAsUser: 1000}", "initContainers:", &guest, &volumes]),
+    );
+
+    let log =
+        wait::poll(LIMIT, || Some(container_log(&kubectl, "user", "shell")).filter(|log| log.lines().count() == 2));
+    assert_eq!(log.as_deref(), Some("600 1000\n644 1000"), "{}", fixture.cluster.logs());
+    assert!(container_log(&kubectl, "user", "guest").starts_with("file: ey"), "the guest cannot read its token");
+    kubectl.ok(&["delete", "pod", "user", "--wait=false"]);
+}
+
+#[test]
 fn a_projected_token_authenticates_its_pod() {
     let fixture = fixture();
     let kubectl = fixture.kubectl("tokens");

@@ -36,7 +36,12 @@ const SERVICE_PORT: u16 = 443;
 /// Creates missing objects, and updates the addresses of the API.
 pub(crate) async fn run(core: &Core, addresses: &[SocketAddr]) -> Result<(), Status> {
     for name in NAMESPACES {
-        ensure_object(core, ("", "namespaces", "", name), json!({"metadata": {"name": name}}), &[]).await?;
+        let mut namespace = json!({"metadata": {"name": name}});
+        if name == "kube-system" {
+            // Nodes read it. An existing Namespace is left unchanged, so only new clusters get this default.
+            namespace["metadata"]["annotations"] = json!({"bireme.dev/default-apparmor-profile": "RuntimeDefault"});
+        }
+        ensure_object(core, ("", "namespaces", "", name), namespace, &[]).await?;
     }
     service_addresses::create_missing(core).await?;
     // Only the leader writes the port and endpoints of the API.

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use crate::allocation::AllocationManager;
 use crate::api_failover::{ClientCredentials, FailoverConnector};
+use crate::apparmor_default::AppArmorDefault;
 use crate::capacity;
 use crate::cluster::{ApiServer, Cluster};
 use crate::cluster_dns::NodeDns;
@@ -211,7 +212,12 @@ async fn start_context(
     tasks.extend(dns.iter().flat_map(|dns| dns.start(seam, client, events.clone(), services.clone())));
     let facts = node_facts(config, capacity);
     let images = runtime.list_images().await?;
+    let is_supported = config.privileges == Privileges::Root && runtime.supports_default_apparmor();
+    let (apparmor_default, apparmor_task) =
+        AppArmorDefault::start(seam, client, is_supported, config.protection.app_armor_default);
+    tasks.extend(apparmor_task);
     let context = Context {
+        apparmor_default,
         handlers: HandlerCache::default(),
         allocations: AllocationManager::new(config.dir.join("pods"), &facts.allocatable),
         facts,

@@ -13,6 +13,7 @@ use seam::{Seam, Timestamp};
 use tokio::sync::watch;
 
 use crate::allocation::AllocationManager;
+use crate::apparmor_default::AppArmorDefault;
 use crate::cluster::{Cluster, ClusterError, Token};
 use crate::container_records::ContainerRecords;
 use crate::contract::PodNetworking;
@@ -30,9 +31,9 @@ use crate::spec::references::References;
 use crate::spec::{FetchedObjects, NodeFacts};
 use crate::static_pods::MirrorPods;
 use crate::steps::runtime_class::HandlerCache;
-use crate::volumes::Volumes;
 use crate::volumes::ownership::FsGroup;
 use crate::volumes::source_cache::VolumeSourceCache;
+use crate::volumes::{Volumes, token_files};
 
 /// Time for which a container's start waits for the first list of Services before it fails and is retried.
 const SERVICES_WAIT: Duration = Duration::from_secs(5);
@@ -64,6 +65,7 @@ pub(crate) struct Context {
     pub allocations: AllocationManager,
     /// Handlers of RuntimeClasses that pods of this node have used.
     pub handlers: HandlerCache,
+    pub apparmor_default: AppArmorDefault,
 }
 
 impl Context {
@@ -91,7 +93,8 @@ impl Context {
             let only_on_mismatch = security.fs_group_change_policy.as_deref() == Some("OnRootMismatch");
             Some(FsGroup { id: u32::try_from(security.fs_group?).ok()?, only_on_mismatch })
         });
-        Volumes::new(self.pod_dir(pod::uid(pod)), group)
+        let user = pod.spec.as_ref().filter(|_| self.privileges == Privileges::Root).and_then(token_files::common_user);
+        Volumes::new(self.pod_dir(pod::uid(pod)), group).with_user(user)
     }
 
     /// Fetches the referenced objects.

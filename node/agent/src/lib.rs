@@ -65,6 +65,7 @@ mod pod_logs;
 mod container_records;
 mod required_file;
 mod images;
+mod apparmor_default;
 mod volumes;
 mod object_watch;
 mod probes;

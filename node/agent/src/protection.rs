@@ -57,6 +57,7 @@ pub struct ProtectionConfig {
     shutdown_grace_period_by_pod_priority: Vec<PriorityGracePeriod>,
     resolv_conf: Option<PathBuf>,
     enable_system_log_handler: Option<bool>,
+    app_armor_default: Option<bool>,
     #[serde(flatten)]
     images: ImageConfig,
 }
@@ -86,6 +87,8 @@ pub struct Protection {
     pub(crate) resolv_conf: PathBuf,
     /// Whether the node's endpoint serves the machine's log files.
     pub(crate) serves_system_logs: bool,
+    /// Whether containers that name no AppArmor profile get the default one; the cluster decides if absent.
+    pub(crate) app_armor_default: Option<bool>,
 }
 
 impl Default for Protection {
@@ -102,6 +105,7 @@ impl Default for Protection {
             images: ImageSettings::default(),
             resolv_conf: RESOLV_CONF.into(),
             serves_system_logs: true,
+            app_armor_default: None,
         }
     }
 }
@@ -154,6 +158,7 @@ impl ProtectionConfig {
             images: self.images.parse()?,
             resolv_conf: self.resolv_conf.clone().unwrap_or_else(|| RESOLV_CONF.into()),
             serves_system_logs: self.enable_system_log_handler.unwrap_or(true),
+            app_armor_default: self.app_armor_default,
         })
     }
 

@@ -11,6 +11,7 @@ pub(crate) mod limits;
 pub(crate) mod mounts;
 pub(crate) mod references;
 mod security;
+pub(crate) mod unsupported;
 mod wasm;
 
 #[cfg(test)]
@@ -213,6 +214,7 @@ pub(crate) fn container_config(
     objects: &FetchedObjects,
 ) -> Result<ContainerConfig, ConfigError> {
     let ContainerInputs { pod, container, attempt, image, mounts, addresses, processes_of, kind } = inputs;
+    unsupported::check_container(container)?;
     let no_spec = PodSpec::default();
     let spec = pod.spec.as_ref().unwrap_or(&no_spec);
     let env = environment(pod, container, node, objects, addresses)?;

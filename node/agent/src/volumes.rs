@@ -14,16 +14,19 @@ pub(crate) mod persistent;
 pub(crate) mod source;
 pub(crate) mod source_cache;
 mod sub_path;
+pub(crate) mod token_files;
 mod writer;
 
 #[cfg(test)]
 mod tests;
 
-use std::fs::{self, Permissions};
+use std::borrow::Cow;
+use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
+use nix::fcntl::{Flock, FlockArg};
 use runtime::contract::Mount;
 
 use crate::pod_logs;
@@ -31,7 +34,7 @@ use crate::spec::mounts::MountRequest;
 use crate::volumes::ownership::FsGroup;
 use crate::volumes::payload::Payload;
 use crate::volumes::persistent::LocalPersistentVolume;
-use crate::volumes::source::{Medium, VolumeSource};
+use crate::volumes::source::{Medium, Projection, VolumeSource};
 
 /// A volume that cannot be used. The message goes into a `FailedMount` event.
 #[derive(Debug, thiserror::Error)]
@@ -117,12 +120,19 @@ pub(crate) struct Volumes {
     dir: PathBuf,
     /// Group that may read and write them: `fsGroup`.
     group: Option<FsGroup>,
+    /// User of all containers, who owns the tokens.
+    user: Option<u32>,
 }
 
 impl Volumes {
     /// The volumes of the pod with this directory.
     pub(crate) fn new(dir: PathBuf, group: Option<FsGroup>) -> Self {
-        Self { dir, group }
+        Self { dir, group, user: None }
+    }
+
+    /// The same volumes, for containers that all run as this user.
+    pub(crate) fn with_user(self, user: Option<u32>) -> Self {
+        Self { user, ..self }
     }
 
     /// Path of a volume.
@@ -168,16 +178,48 @@ impl Volumes {
                 let mounted = mounted.map_err(failed)?;
                 if is_new || mounted { self.set_permissions(&path, *mode).map_err(failed) } else { Ok(()) }
             }
-            VolumeSource::Files { secret, .. } => {
+            VolumeSource::Files { secret, parts, .. } => {
                 fs::create_dir_all(&path).map_err(failed)?;
                 if *secret {
                     mounts::tmpfs(&path, None).map_err(failed)?;
                 }
-                fs::set_permissions(&path, Permissions::from_mode(0o755)).map_err(failed)?;
                 let write = |cause| VolumeError::node(&setup.name, format!("write files to {}", path.display()), cause);
-                writer::write(&path, &setup.payload, self.group.map(|group| group.id), stamp).map_err(write).map(drop)
+                self.write_files(&path, parts, &setup.payload, stamp).map_err(write)
             }
         }
+    }
+
+    fn write_files(&self, dir: &Path, parts: &[Projection], payload: &Payload, stamp: &str) -> io::Result<()> {
+        let group = self.group.map(|group| group.id);
+        let is_private = (self.user.is_some() || group.is_some()) && token_files::paths(parts).next().is_some();
+        let _lock = is_private.then(|| self.lock_tokens()).transpose()?;
+        let payload = if is_private {
+            Cow::Owned(token_files::restrict(dir, parts, payload, self.user))
+        } else {
+            Cow::Borrowed(payload)
+        };
+        writer::write(dir, &payload, group, stamp).map(drop)
+    }
+
+    /// Lets a Wasm container read the tokens in the volumes that it mounts. With `fsGroup`, it reads them as a member.
+    ///
+    /// # Errors
+    /// If the mode of a token cannot be changed.
+    pub(crate) fn share_tokens(&self, setups: &[VolumeSetup], requests: &[MountRequest]) -> Result<(), VolumeError> {
+        if self.user.is_none() || self.group.is_some() {
+            return Ok(());
+        }
+        for setup in setups.iter().filter(|setup| requests.iter().any(|request| request.volume == setup.name)) {
+            let VolumeSource::Files { parts, mode, .. } = &setup.source else { continue };
+            let shared = self.lock_tokens().and_then(|_lock| token_files::share(&self.path(&setup.name), parts, *mode));
+            shared.map_err(|cause| VolumeError::node(&setup.name, "change the mode of its token", cause))?;
+        }
+        Ok(())
+    }
+
+    /// Keeps a refresh of the tokens from undoing a change of their mode. No container sees the locked directory.
+    fn lock_tokens(&self) -> io::Result<Flock<File>> {
+        Flock::lock(File::open(self.dir.join("volumes"))?, FlockArg::LockExclusive).map_err(|(_, errno)| errno.into())
     }
 
     /// Lets everybody write to an `emptyDir`. With `fsGroup`, new files in it belong to that group.

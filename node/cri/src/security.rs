@@ -6,7 +6,7 @@ use crate::v1::security_profile::ProfileType;
 use crate::v1::{
     Capability, Int64Value, LinuxContainerSecurityContext, SeLinuxOption, SecurityProfile, SupplementalGroupsPolicy,
 };
-use runtime::contract::{APPARMOR_DEFAULT, Seccomp, Security};
+use runtime::contract::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, Seccomp, Security};
 use runtime::linux::{MASKED_PATHS, READ_ONLY_PATHS};
 use tonic::Status;
 
@@ -121,6 +121,7 @@ pub(crate) fn to_cri(security: &Security, image_user: Option<&str>) -> LinuxCont
     // No profile means the runtime's default, as with a kubelet.
     let apparmor = security.apparmor.as_deref().map(|name| match name {
         APPARMOR_DEFAULT => profile(ProfileType::RuntimeDefault, String::new()),
+        APPARMOR_UNCONFINED => profile(ProfileType::Unconfined, String::new()),
         name => profile(ProfileType::Localhost, name.to_owned()),
     });
     LinuxContainerSecurityContext {
@@ -194,5 +195,12 @@ mod tests {
         };
         assert_eq!(from_cri(&to_cri(&security, None), None).unwrap(), security);
         assert_eq!(from_cri(&to_cri(&Security::default(), None), None).unwrap(), Security::default());
+    }
+
+    #[test]
+    fn an_unconfined_container_does_not_get_the_default_of_the_runtime() {
+        let unconfined = Security { apparmor: Some(APPARMOR_UNCONFINED.to_owned()), ..Security::default() };
+        assert_eq!(to_cri(&unconfined, None).apparmor.unwrap().profile_type(), ProfileType::Unconfined);
+        assert_eq!(to_cri(&Security::default(), None).apparmor, None);
     }
 }

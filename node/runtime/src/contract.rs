@@ -30,7 +30,7 @@ pub use features::RuntimeFeatures;
 pub use images::{ArchiveStream, IMAGE_IN_USE, ImageDetails, ImageRemoval, ImageService, Layer, NamedImage};
 pub use limits::{Limits, QosClass};
 pub use mount::{ImageFiles, Mount, Propagation};
-pub use security::{APPARMOR_DEFAULT, LinuxUser, Seccomp, Security};
+pub use security::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, LinuxUser, Seccomp, Security};
 pub use streams::{Duplex, Session, StreamOptions, TerminalSize};
 pub use usage::{ContainerUsage, DeviceIo, DiskUsage, IoCounts, PodUsage, Usage};
 pub use wasm::{
@@ -375,6 +375,12 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
     /// Features that this runtime supports.
     fn features(&self) -> RuntimeFeatures {
         RuntimeFeatures { wasm: true, user_namespaces: true, recursive_read_only: true, strict_groups: true }
+    }
+
+    /// Whether containers that name no profile should be given [`APPARMOR_DEFAULT`], where that is the default. Other
+    /// runtimes apply a default of their own.
+    fn supports_default_apparmor(&self) -> bool {
+        false
     }
 
     /// Checks whether it can run pods now. An error describes the problem and makes the node not ready.

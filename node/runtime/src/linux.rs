@@ -36,7 +36,7 @@ mod tty;
 mod user_namespace;
 mod wasm_rootfs;
 
-pub use apparmor::load_default_profile;
+pub use apparmor::{can_load_default_profile, load_default_profile};
 pub use error::LaunchError;
 pub use exec::exec;
 pub use identity::verify_non_root;

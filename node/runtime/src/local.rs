@@ -262,6 +262,10 @@ impl Runtime for LocalRuntime {
         Ok(self.inner.state().inspect_containers())
     }
 
+    fn supports_default_apparmor(&self) -> bool {
+        crate::linux::can_load_default_profile()
+    }
+
     async fn reopen_log(&self, id: &ContainerId) -> Result<()> {
         containers::reopen_log(&self.inner, id).await
     }

@@ -8,12 +8,14 @@ use crate::backoff::BackoffPolicy;
 use crate::pod_worker::PodWorker;
 use crate::spec::references;
 use crate::steps::StepFailure;
+use crate::volumes::token_files;
 
-/// Whether a volume shows the pod's own fields.
+/// Whether a volume shows the pod's own fields. The owner of a token is one.
 fn shows_own_fields(spec: &PodSpec) -> bool {
     spec.volumes.iter().flatten().any(|volume| {
         let mut projected = volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
-        volume.downward_api.is_some() || projected.any(|source| source.downward_api.is_some())
+        volume.downward_api.is_some()
+            || projected.any(|source| source.downward_api.is_some() || source.service_account_token.is_some())
     })
 }
 
@@ -22,10 +24,12 @@ fn shown_fields_differ(old_pod: &Pod, new_pod: &Pod) -> bool {
     let resources = |pod: &Pod| -> Vec<_> {
         pod.spec.iter().flat_map(|spec| &spec.containers).map(|container| container.resources.clone()).collect()
     };
+    let user = |pod: &Pod| pod.spec.as_ref().and_then(token_files::common_user);
     let old_metadata = &old_pod.metadata;
     let new_metadata = &new_pod.metadata;
     (&old_metadata.labels, &old_metadata.annotations) != (&new_metadata.labels, &new_metadata.annotations)
         || resources(old_pod) != resources(new_pod)
+        || user(old_pod) != user(new_pod)
 }
 
 impl PodWorker {

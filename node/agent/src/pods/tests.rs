@@ -85,6 +85,7 @@ impl Node {
             node_state: tokio::sync::watch::Sender::default(),
             allocations: AllocationManager::new(dir.path().join("pods"), &CAPACITY),
             handlers: crate::steps::runtime_class::HandlerCache::default(),
+            apparmor_default: crate::apparmor_default::AppArmorDefault::fixed(false),
         });
         let pods = Arc::new(Pods::new(context).await.unwrap());
         Self { seam, runtime, cluster, pods, dir }
@@ -174,6 +175,18 @@ async fn a_pod_of_linux_and_wasm_containers_runs_and_is_deleted() {
     let calls = node.calls();
     assert!(calls.ends_with(&["stop sandbox".to_owned(), "remove sandbox".to_owned()]), "{calls:?}");
     assert_eq!(calls.iter().filter(|call| call.starts_with("create")).count(), 2, "{calls:?}");
+}
+
+#[tokio::test]
+async fn a_pod_does_not_start_without_the_devices_of_its_claim() {
+    let node = Node::new(FakeRuntime::new()).await;
+    node.pods.apply(pod(json!({
+        "resourceClaims": [{ "name": "gpu", "resourceClaimName": "gpu" }],
+        "containers": [{ "name": "c", "image": "r/linux" }],
+    })));
+    node.wait_for_event("FailedPrepareDynamicResources").await;
+    node.until("the container waits", |status| waits(status, "c", "ContainerCreating")).await;
+    assert_eq!(node.calls(), Vec::<String>::new());
 }
 
 #[tokio::test]

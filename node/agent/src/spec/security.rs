@@ -1,7 +1,7 @@
 //! Security context of a container, merged with its pod's.
 
 use k8s_openapi::api::core::v1::{AppArmorProfile, Container, Pod, PodSpec, SeccompProfile};
-use runtime::contract::{APPARMOR_DEFAULT, Image, SandboxKind, Seccomp, Security};
+use runtime::contract::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, Image, SandboxKind, Seccomp, Security};
 
 use crate::pod;
 use crate::spec::ConfigError;
@@ -61,11 +61,12 @@ fn id(id: i64) -> Option<u32> {
     u32::try_from(id).ok()
 }
 
-/// Name of the AppArmor profile; `None` if the container is unconfined.
+/// Name of the AppArmor profile.
 fn apparmor(profile: &AppArmorProfile) -> Option<String> {
     match (profile.type_.as_str(), &profile.localhost_profile) {
         ("Localhost", Some(name)) => Some(name.clone()),
         ("RuntimeDefault", _) => Some(APPARMOR_DEFAULT.to_owned()),
+        ("Unconfined", _) => Some(APPARMOR_UNCONFINED.to_owned()),
         _ => None,
     }
 }

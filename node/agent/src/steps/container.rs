@@ -1,7 +1,9 @@
 //! The steps that create and start a container.
 
 use k8s_openapi::api::core::v1::Container as Spec;
-use runtime::contract::{Container, ContainerConfig, ContainerId, ContainerState, Exit, Image, RuntimeError};
+use runtime::contract::{
+    Container, ContainerConfig, ContainerId, ContainerState, Exit, Image, RuntimeError, SandboxKind,
+};
 
 use super::{StepFailure, StepResult, StepRunner, blocking, step_failure};
 use crate::events::EventType;
@@ -159,14 +161,27 @@ impl StepRunner {
         let setups = self.volume_setups_without_files().await.map_err(|error| step_failure(REASON, error))?;
         let volumes = context.volumes(&self.pod);
         let name = container.name.clone();
-        let mounts = blocking(move || volumes.mounts(&setups, &name, &requests)).await;
+        let kind = self.sandbox_kind().await;
+        let is_wasm = kind.unwrap_or(image.kind) == SandboxKind::Wasm;
+        let mounts = blocking(move || {
+            if is_wasm {
+                volumes.share_tokens(&setups, &requests)?;
+            }
+            volumes.mounts(&setups, &name, &requests)
+        })
+        .await;
         let mounts = mounts.map_err(|error| step_failure(REASON, error))?;
         let addresses = &self.addresses;
         let processes_of = self.debugged_container(&container.name)?;
-        let kind = self.sandbox_kind().await;
         let inputs =
             ContainerInputs { pod: &self.pod, container, attempt, image, mounts, addresses, processes_of, kind };
-        spec::container_config(inputs, &context.facts, &objects).map_err(|error| step_failure(REASON, error))
+        let config = spec::container_config(inputs, &context.facts, &objects);
+        let mut config = config.map_err(|error| step_failure(REASON, error))?;
+        if !is_wasm {
+            let applied = context.apparmor_default.apply(&context.seam, &mut config.security).await;
+            applied.map_err(|error| step_failure(REASON, error))?;
+        }
+        Ok(config)
     }
 
     /// The running container that the named ephemeral container debugs.

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::PodSpec;
 
 use super::{StepResult, StepRunner, step_failure};
 use crate::events::EventType;
-use crate::spec::{MachineNames, SandboxInputs};
+use crate::spec::{MachineNames, SandboxInputs, unsupported};
 use crate::{dense, pod, spec};
 
 /// The machine's file with names of hosts.
@@ -44,6 +44,10 @@ async fn read_machine_names() -> Option<MachineNames> {
 impl StepRunner {
     /// Attaches the pod to the network and creates its sandbox.
     pub(crate) async fn create_sandbox(self) -> StepResult {
+        if let Some((reason, message)) = self.pod.spec.as_ref().and_then(unsupported::sandbox_blocker) {
+            self.record_event(None, EventType::Warning, reason, message.clone());
+            return StepResult::Sandbox(Err(("ContainerCreating".to_owned(), message)));
+        }
         let outcome = self.attach_and_run().await;
         StepResult::Sandbox(outcome.map_err(|message| {
             let message = format!("Failed to create pod sandbox: {message}");
@@ -85,6 +89,9 @@ impl StepRunner {
         }
         if uses_sctp(&spec) && !network::has_sctp() {
             self.record_event(None, EventType::Warning, "SCTPNotSupported", NO_SCTP);
+        }
+        if let Some(message) = unsupported::bandwidth_warning(&self.pod) {
+            self.record_event(None, EventType::Warning, "BandwidthNotLimited", message);
         }
         let config = spec::sandbox_config(&self.pod, &spec, &facts, inputs);
         let is_dense = config.dense;

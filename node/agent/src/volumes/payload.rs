@@ -20,6 +20,8 @@ pub(crate) struct FileContent {
     pub bytes: Vec<u8>,
     /// Permissions.
     pub mode: u32,
+    /// Owner, if that is not the agent's user.
+    pub owner: Option<u32>,
 }
 
 /// Collects the files of a volume.
@@ -117,7 +119,7 @@ impl PayloadBuilder<'_> {
         if !inside || path.starts_with("..") {
             return Err(VolumeError::refused(self.volume, format!("the path \"{path}\" leaves the volume")));
         }
-        self.files.insert(path.to_owned(), FileContent { bytes, mode });
+        self.files.insert(path.to_owned(), FileContent { bytes, mode, owner: None });
         Ok(())
     }
 }

@@ -152,7 +152,9 @@ pub(crate) fn parse(volume: &Volume, spec: &PodSpec) -> Result<VolumeSource, Vol
         // Memory volumes count toward the pod's memory limit (KEP-1967).
         let memory_limit = limits::of_pod(spec).memory.filter(|_| medium == Medium::Memory);
         let limit = size_limit.into_iter().chain(memory_limit).min();
-        return Ok(VolumeSource::EmptyDir { medium, limit, mode: 0o777 });
+        let mode = source.mode.and_then(|mode| u32::try_from(mode).ok()).map(|mode| mode & 0o1777);
+        let mode = mode.unwrap_or(if medium == Medium::Memory { 0o1777 } else { 0o777 });
+        return Ok(VolumeSource::EmptyDir { medium, limit, mode });
     }
     Err(VolumeError::refused(
         &volume.name,

@@ -15,6 +15,9 @@ use nix::unistd::geteuid;
 use crate::volumes::mounts;
 use crate::volumes::ownership::fd_path;
 
+/// Bits of its volume's mode that a new directory gets: the permissions, setgid and sticky.
+const INHERITED_BITS: u32 = 0o3777;
+
 /// Opens `sub_path` below `root`, creating missing directories, and bind-mounts it at `place`, which the container's
 /// processes cannot replace. Returns the path to mount.
 pub(super) fn bind_sub_path(root: &Path, sub_path: &str, target: &Path) -> io::Result<PathBuf> {
@@ -44,7 +47,7 @@ fn open_below(root: &Path, sub_path: &Path) -> io::Result<OwnedFd> {
     let path = OFlag::O_PATH | OFlag::O_CLOEXEC;
     let root = OwnedFd::from(OpenOptions::new().read(true).custom_flags(path.bits()).open(root)?);
     let beneath = OpenHow::new().flags(path).resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    let mode = File::from(root.try_clone()?).metadata()?.mode() & 0o777;
+    let mode = File::from(root.try_clone()?).metadata()?.mode() & INHERITED_BITS;
     let mut path_so_far = PathBuf::new();
     let mut current = openat2(&root, ".", beneath)?;
     for component in sub_path.components().filter(|component| matches!(component, Component::Normal(_))) {

@@ -1,7 +1,7 @@
 //! Volumes on a real file system. Needs root, for tmpfs and bind mounts.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
@@ -11,7 +11,7 @@ use super::payload::FileContent;
 use super::*;
 
 fn files(secret: bool, files: &[(&str, &str)]) -> VolumeSetup {
-    let content = |text: &str| FileContent { bytes: text.as_bytes().to_vec(), mode: 0o640 };
+    let content = |text: &str| FileContent { bytes: text.as_bytes().to_vec(), mode: 0o640, owner: None };
     let payload: BTreeMap<_, _> = files.iter().map(|(path, text)| ((*path).to_owned(), content(text))).collect();
     VolumeSetup {
         name: "v".to_owned(),
@@ -47,6 +47,73 @@ fn changed_files_are_exchanged_all_at_once() {
     assert!(!at.join("d").exists() && !at.join("..one").exists());
     volumes.remove_pod().unwrap();
     assert!(!dir.path().join("pod").exists());
+}
+
+/// Mode, owner and group of a file.
+fn ownership_of(path: &Path) -> (u32, u32, u32) {
+    let metadata = fs::metadata(path).unwrap();
+    (metadata.mode() & 0o7777, metadata.uid(), metadata.gid())
+}
+
+fn token_volume(token: &str) -> [VolumeSetup; 1] {
+    let content = |text: &str| FileContent { bytes: text.as_bytes().to_vec(), mode: 0o644, owner: None };
+    let parts = vec![Projection::Token { path: "t/token".to_owned(), audience: String::new(), seconds: 3600 }];
+    let payload = [("t/token".to_owned(), content(token)), ("ca.crt".to_owned(), content("ca"))].into();
+    [VolumeSetup { name: "v".to_owned(), source: VolumeSource::Files { parts, mode: 0o644, secret: false }, payload }]
+}
+
+/// The expected values are those of kubelet 1.34.
+#[test]
+fn a_token_is_private_to_the_user_or_group_of_its_pod() {
+    assert!(nix::unistd::geteuid().is_root(), "giving files away needs root");
+    for (user, group, expected) in [
+        (None, None, (0o644, 0, 0)),
+        (Some(0), None, (0o600, 0, 0)),
+        (Some(1000), None, (0o600, 1000, 0)),
+        (None, Some(2000), (0o640, 0, 2000)),
+        (Some(1000), Some(2000), (0o640, 1000, 2000)),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let fs_group = group.map(|id| FsGroup { id, only_on_mismatch: false });
+        let volumes = Volumes::new(dir.path().to_owned(), fs_group).with_user(user);
+        let at = dir.path().join("volumes/v");
+        for token in ["first", "refreshed"] {
+            volumes.prepare(&token_volume(token), token).unwrap();
+            assert_eq!(ownership_of(&at.join("t/token")), expected, "{token}");
+            assert_eq!(ownership_of(&at.join("ca.crt")), (0o644, 0, expected.2));
+            assert_eq!(ownership_of(&at.join("t")), (group.map_or(0o755, |_| 0o2755), 0, expected.2));
+        }
+    }
+}
+
+#[test]
+fn a_token_that_a_wasm_container_mounts_stays_readable() {
+    assert!(nix::unistd::geteuid().is_root(), "giving files away needs root");
+    let dir = tempfile::tempdir().unwrap();
+    let volumes = Volumes::new(dir.path().to_owned(), None).with_user(Some(1000));
+    let mode = || ownership_of(&dir.path().join("volumes/v/t/token")).0;
+    volumes.prepare(&token_volume("first"), "one").unwrap();
+    volumes.share_tokens(&token_volume(""), &[]).unwrap();
+    assert_eq!(mode(), 0o600);
+
+    volumes.share_tokens(&token_volume(""), &[mount_request("")]).unwrap();
+    assert_eq!(mode(), 0o644);
+    volumes.prepare(&token_volume("refreshed"), "two").unwrap();
+    assert_eq!(mode(), 0o644);
+}
+
+#[test]
+fn a_new_sub_path_passes_the_group_on() {
+    assert!(nix::unistd::geteuid().is_root(), "bind mounts need root");
+    let dir = tempfile::tempdir().unwrap();
+    let volumes = Volumes::new(dir.path().join("pod"), Some(FsGroup { id: 2000, only_on_mismatch: false }));
+    let source = VolumeSource::EmptyDir { medium: Medium::Disk, limit: None, mode: 0o777 };
+    let setups = [VolumeSetup { name: "v".to_owned(), source, payload: BTreeMap::new() }];
+    volumes.prepare(&setups, "one").unwrap();
+    let mounts = volumes.mounts(&setups, "c", &[mount_request("a/b")]).unwrap();
+    let created = ownership_of(&mounts[0].host);
+    volumes.remove_pod().unwrap();
+    assert_eq!(created, (0o2777, 0, 2000));
 }
 
 #[test]

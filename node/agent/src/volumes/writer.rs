@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, chown, symlink};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, symlink};
 use std::path::Path;
 
 use crate::volumes::payload::{FileContent, Payload};
@@ -23,6 +23,7 @@ pub(super) fn write(dir: &Path, payload: &Payload, group: Option<u32>, stamp: &s
     {
         return Ok(false);
     }
+    set_directory_permissions(dir, group)?;
     let name = format!("..{stamp}");
     let result = write_version(dir, &name, payload, group);
     if result.is_err() {
@@ -39,12 +40,20 @@ pub(super) fn write(dir: &Path, payload: &Payload, group: Option<u32>, stamp: &s
 fn write_version(dir: &Path, name: &str, payload: &Payload, group: Option<u32>) -> io::Result<()> {
     let new_dir = dir.join(name);
     fs::create_dir(&new_dir)?;
-    fs::set_permissions(&new_dir, Permissions::from_mode(0o755))?;
+    set_directory_permissions(&new_dir, group)?;
     payload.iter().try_for_each(|(path, content)| write_file(&new_dir, path, content, group))?;
     let new_link = dir.join(DATA_NEXT);
     remove_file(&new_link)?;
     symlink(name, &new_link)?;
     fs::rename(&new_link, dir.join(DATA))
+}
+
+/// Lets everybody enter a directory. With `fsGroup`, it and all that is created in it belong to the group.
+fn set_directory_permissions(dir: &Path, group: Option<u32>) -> io::Result<()> {
+    if group.is_some() {
+        chown(dir, None, group)?;
+    }
+    fs::set_permissions(dir, Permissions::from_mode(if group.is_some() { 0o2755 } else { 0o755 }))
 }
 
 /// Removes the directories of earlier writes, including interrupted ones.
@@ -65,7 +74,9 @@ fn is_up_to_date(dir: &Path, payload: &Payload, group: Option<u32>) -> io::Resul
         let path = dir.join(path);
         let is_same = match fs::metadata(&path) {
             Ok(metadata) => {
-                metadata.permissions().mode() & 0o777 == file_mode(content, group) && fs::read(&path)? == content.bytes
+                metadata.permissions().mode() & 0o777 == file_mode(content, group)
+                    && content.owner.is_none_or(|owner| owner == metadata.uid())
+                    && fs::read(&path)? == content.bytes
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => false,
             Err(error) => return Err(error),
@@ -93,11 +104,13 @@ fn write_file(dir: &Path, path: &str, content: &FileContent, group: Option<u32>)
     let path = dir.join(path);
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent)?;
+        let mut below = parent.ancestors().take_while(|ancestor| *ancestor != dir);
+        below.try_for_each(|ancestor| set_directory_permissions(ancestor, group))?;
     }
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
     file.write_all(&content.bytes)?;
-    if let Some(group) = group {
-        chown(&path, None, Some(group))?;
+    if content.owner.is_some() || group.is_some() {
+        chown(&path, content.owner, group)?;
     }
     // Set after the creation, because the agent's umask would reduce the mode.
     fs::set_permissions(&path, Permissions::from_mode(file_mode(content, group)))

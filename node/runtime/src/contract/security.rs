@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// The profile for `RuntimeDefault` of AppArmor, which the node loads unless an administrator has.
 pub const APPARMOR_DEFAULT: &str = "bireme-default";
+/// The name for `Unconfined` of AppArmor. Unlike the absence of a profile, it also rules out a default.
+pub const APPARMOR_UNCONFINED: &str = "unconfined";
 
 /// `securityContext` of a container, merged with its pod's.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ mod default_profile;
 use std::fs;
 use std::path::Path;
 
-pub use default_profile::load_default_profile;
+pub use default_profile::{can_load_default_profile, load_default_profile};
 
 use super::LaunchError;
 

@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::contract::{ContainerConfig, ContainerId, Mount, Result, RuntimeError, SandboxConfig, SandboxKind};
+use crate::contract::{
+    APPARMOR_UNCONFINED, ContainerConfig, ContainerId, Mount, Result, RuntimeError, SandboxConfig, SandboxKind,
+};
 use crate::images::{ImageContent, StoredImage};
 use crate::layout::PodDir;
 use crate::protocol::{LinuxPlan, PlannedSandbox, StartPlan, WasmPlan, WasmRootfs};
@@ -165,13 +167,16 @@ fn working_dir<'a>(input: &PlanInput<'a>) -> Option<&'a str> {
 
 fn linux(input: &PlanInput<'_>) -> LinuxPlan {
     let directory = working_dir(input).unwrap_or("/");
+    let mut security = input.config.security.clone();
+    // The shim would ask the kernel for it, which fails without AppArmor.
+    security.apparmor.take_if(|profile| profile == APPARMOR_UNCONFINED);
     LinuxPlan {
         layers: input.layers.clone(),
         writable: input.writable.clone(),
         mounts: mounts(input),
         working_dir: PathBuf::from(directory),
         image_user: input.image.image.user.clone(),
-        security: input.config.security.clone(),
+        security,
         oom_score_adj: input.config.oom_score_adj,
         processes_of: input.config.processes_of.clone(),
     }

@@ -14,6 +14,8 @@ use crate::contract::APPARMOR_DEFAULT;
 /// The kernel's list of profiles, one a line: `name (mode)`. Tools that reload an administrator's profiles may remove
 /// ours, so it is read before each use.
 const LOADED: &str = "/sys/kernel/security/apparmor/profiles";
+/// File that exists if systemd runs in a container.
+const CONTAINER_MARK: &str = "/run/systemd/container";
 /// Profile of this process.
 const OWN: &str = "/proc/self/attr/current";
 /// Rules of AppArmor 3.0: with these, later releases do not restrict what this profile does not mention.
@@ -43,6 +45,16 @@ const RULES: &str = "  file,
   deny /sys/{devices/virtual/powercap,firmware,kernel/security}/** rwklx,
   deny /sys/{block,bus,class,dev,devices,hypervisor,kernel,module,power}/** wklx,
 ";
+
+/// Whether this machine can use the profile, by containerd's conditions: the kernel has AppArmor, its file system is
+/// mounted, the parser is installed, and the node does not itself run in a container.
+pub fn can_load_default_profile() -> bool {
+    let has_parser = || PARSER_PATH.split(':').any(|dir| Path::new(dir).join(PARSER).is_file());
+    // systemd does not pass the variable `container` on to services, but records it in this file.
+    let is_in_container =
+        || std::env::var_os("container").is_some_and(|name| !name.is_empty()) || Path::new(CONTAINER_MARK).exists();
+    super::is_enabled() && fs::File::open(LOADED).is_ok() && has_parser() && !is_in_container()
+}
 
 /// Loads the default profile, unless the kernel has it.
 ///
