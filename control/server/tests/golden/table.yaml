@@ -203,6 +203,10 @@ pairs:
     - {op: add, path: "/body/rows/3/object/metadata/managedFields/0/fieldsV1/f:metadata", value: {"f:labels": {".": {}, "f:kubernetes.io/metadata.name": {}}}}
     - {op: remove, path: "/body/rows/3/object/metadata/managedFields/0/fieldsV1/f:status"}
     - {op: replace, path: /body/rows/3/object/metadata/managedFields/0/manager, value: bireme-server}
+  - why: kube-system records the default AppArmor profile of a new cluster
+    patch:
+    - {op: add, path: /body/rows/3/object/metadata/annotations, value: {bireme.dev/default-apparmor-profile: RuntimeDefault}}
+    - {op: add, path: "/body/rows/3/object/metadata/managedFields/0/fieldsV1/f:metadata/f:annotations", value: {".": {}, "f:bireme.dev/default-apparmor-profile": {}}}
   - why: a new cluster creates the namespace default first, not last
     patch: [{op: replace, path: /body/rows/0/object/metadata/resourceVersion, value: "15"}]
 - pair: 053-partial-meta
