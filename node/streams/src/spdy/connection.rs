@@ -236,7 +236,7 @@ struct FrameReader {
     connection: ConnectionHandle,
     opened: mpsc::Sender<Stream>,
     window_updates: WindowUpdates,
-    /// What the end of the connection would mean now.
+    /// Kind of disconnect if the connection ends now.
     disconnect: Disconnect,
 }
 
