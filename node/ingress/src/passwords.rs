@@ -1,7 +1,5 @@
 //! Names and passwords for basic authentication, with the hashes that htpasswd files have.
 
-mod des;
-
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Mutex, PoisonError};
 
@@ -90,7 +88,6 @@ fn matches(hash: &str, password: &[u8]) -> bool {
                 equals(expected, digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, &[password, salt].concat()).as_ref())
             })
         }
-        Some(HashFormat::DesCrypt) => is_hash(des::crypt(password, hash)),
         Some(_) if password.len() > PASSWORD_MAX => false,
         Some(HashFormat::Md5Crypt) => is_hash(md5_crypt(password, hash)),
         Some(format @ (HashFormat::Sha256Crypt | HashFormat::Sha512Crypt)) => {

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 
 /// Key of the htpasswd file in a Secret.
 pub const FILE_KEY: &str = "auth";
-/// Length of a hash of the traditional crypt(3), with its salt.
-const DES_LENGTH: usize = 13;
 
 /// The format of a password hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,8 +16,6 @@ pub enum HashFormat {
     Sha256Crypt,
     /// `$6$`.
     Sha512Crypt,
-    /// The traditional crypt(3), without a prefix.
-    DesCrypt,
     /// `{SHA}`, or `{SSHA}` with a salt.
     Sha1,
     /// `{PLAIN}`.
@@ -40,10 +36,7 @@ impl HashFormat {
             ("{SSHA}", Self::Sha1),
             ("{PLAIN}", Self::Plain),
         ];
-        let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || b"./".contains(&byte);
-        let is_des = hash.len() == DES_LENGTH && hash.bytes().all(is_digit);
-        let named = prefixes.into_iter().find(|(prefix, _)| hash.starts_with(prefix));
-        named.map(|(_, format)| format).or(is_des.then_some(Self::DesCrypt))
+        prefixes.into_iter().find(|(prefix, _)| hash.starts_with(prefix)).map(|(_, format)| format)
     }
 }
 
