@@ -15,6 +15,7 @@ mod extensions;
 #[cfg(feature = "node")]
 mod frames;
 mod images;
+mod ingresses;
 mod layers;
 #[cfg(feature = "node")]
 mod logs;
@@ -73,6 +74,9 @@ pub const TARGETS: &[Target] = &[
     Target { name: "spdy", run: stream_protocols::spdy },
     Target { name: "channel", run: stream_protocols::channels },
     Target { name: "dns-message", run: dns_messages::message },
+    Target { name: "ingress-annotations", run: ingresses::annotations },
+    #[cfg(feature = "node")]
+    Target { name: "request-target", run: ingresses::request_target },
     #[cfg(feature = "node")]
     Target { name: "frame", run: frames::all },
     #[cfg(feature = "node")]

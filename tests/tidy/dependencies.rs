@@ -24,14 +24,14 @@ const MAY_USE: [(&str, &[&str]); 23] = [
     ("controllers", &["api", "api-kinds"]),
     ("network", &["api"]),
     ("dns", &["seam"]),
-    ("ingress", &["api"]),
+    ("ingress", &["api", "crypto"]),
     ("store", &["api", "seam"]),
     ("server", &["api", "api-wire", "api-kinds", "crypto", "seam", "store"]),
     ("manager", &["api", "seam", "scheduler", "controllers"]),
     ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "wasm"]),
     ("runtime", &["wasm", "registry-client", "streams"]),
     ("cri", &["runtime", "streams"]),
-    ("fuzz", &["api", "api-wire", "api-kinds", "registry-client", "runtime", "streams", "dns"]),
+    ("fuzz", &["api", "api-wire", "api-kinds", "registry-client", "runtime", "streams", "dns", "ingress"]),
     ("agent", &["api", "api-wire", "api-kinds", "crypto", "seam", "runtime", "network", "dns", "ingress", "streams"]),
 ];
 /// Packages without side effects, and the libraries that would allow some.

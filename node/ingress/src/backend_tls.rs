@@ -5,7 +5,6 @@ use std::sync::Arc;
 use api::gateway::{BackendTlsPolicy, SubjectAltName};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -37,7 +36,7 @@ impl BackendTls {
         let own_chain = client_certificate.into_iter().flat_map(|key| &key.cert).map(AsRef::as_ref);
         let fingerprint = fingerprint([names.as_bytes(), &cas.fingerprint].into_iter().chain(own_chain));
 
-        let provider = default_provider();
+        let provider = crypto::provider();
         let algorithms = provider.signature_verification_algorithms;
         let builder =
             ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions().ok()?;

@@ -74,14 +74,16 @@ fn listener_table(objects: &Objects, gateway: &Gateway, listener: &Listener) -> 
         return Some(table);
     }
 
+    let mut verifier = None;
     if let Some(validation) = &listener.client_validation {
         let check = ClientCertificateCheck::new(objects.trusted_cas(&validation.ca_certificates))?;
+        verifier = Some(check.verifier(validation.is_optional));
         table.client_check = (!validation.is_optional).then_some(check);
     }
 
     let certificates = listener.certificates.iter().map(|secret| objects.certificate(secret.as_ref().ok()?).cloned());
     let certificates = ListenerCertificates(certificates.collect::<Option<_>>()?);
-    table.tls = Some(Arc::new(server_config(Arc::new(certificates), table.client_check.as_ref()).ok()?));
+    table.tls = Some(Arc::new(server_config(Arc::new(certificates), verifier).ok()?));
     Some(table)
 }
 

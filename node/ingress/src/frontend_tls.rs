@@ -2,14 +2,15 @@
 
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
+use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::verify_server_name;
-use rustls::crypto::ring::{Ticketer, default_provider};
-use rustls::server::danger::ClientCertVerifier;
+use rustls::crypto::ring::Ticketer;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{
     ClientHello, NoServerSessionStorage, ParsedCertificate, ProducesTickets, ResolvesServerCert, WebPkiClientVerifier,
 };
 use rustls::sign::CertifiedKey;
-use rustls::{ServerConfig, ServerConnection};
+use rustls::{DigitallySignedStruct, DistinguishedName, ServerConfig, ServerConnection, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::credentials::{Fingerprint, TrustedCas};
@@ -20,16 +21,16 @@ static TICKETER: LazyLock<Result<Arc<dyn ProducesTickets>, rustls::Error>> = Laz
 /// The configuration of a server that offers HTTP/2 and HTTP/1.1.
 pub(crate) fn server_config(
     certificates: Arc<dyn ResolvesServerCert>,
-    client_check: Option<&ClientCertificateCheck>,
+    client_verifier: Option<Arc<dyn ClientCertVerifier>>,
 ) -> Result<ServerConfig, rustls::Error> {
-    let verifier = client_check.map_or_else(WebPkiClientVerifier::no_client_auth, |it| Arc::clone(&it.verifier));
-    let mut config = ServerConfig::builder_with_provider(default_provider().into())
+    let asks_clients = client_verifier.is_some();
+    let mut config = ServerConfig::builder_with_provider(crypto::provider().into())
         .with_safe_default_protocol_versions()?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(client_verifier.unwrap_or_else(WebPkiClientVerifier::no_client_auth))
         .with_cert_resolver(certificates);
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
 
-    if client_check.is_some() {
+    if asks_clients {
         // A resumed session would skip the check, even if it began at another listener.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
@@ -71,8 +72,61 @@ impl ClientCertificateCheck {
     /// Returns `None` if there is no usable CA.
     pub(crate) fn new(cas: TrustedCas) -> Option<Self> {
         let verifier =
-            WebPkiClientVerifier::builder_with_provider(cas.roots, default_provider().into()).build().ok()?;
+            WebPkiClientVerifier::builder_with_provider(cas.roots, crypto::provider().into()).build().ok()?;
         Some(Self { verifier, fingerprint: cas.fingerprint })
+    }
+
+    /// The verifier for handshakes. An optional one asks for a certificate, but accepts any or none.
+    pub(crate) fn verifier(&self, is_optional: bool) -> Arc<dyn ClientCertVerifier> {
+        let verifier = Arc::clone(&self.verifier);
+        if is_optional { Arc::new(InsecureFallback(verifier)) } else { verifier }
+    }
+}
+
+/// A verifier that trusts every certificate. It still checks that the client has the key, on which
+/// [`TlsSession::passes`] relies when the listener becomes strict.
+#[derive(Debug)]
+struct InsecureFallback(Arc<dyn ClientCertVerifier>);
+
+impl ClientCertVerifier for InsecureFallback {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        // Clients withhold a certificate whose CA is not among the hints.
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.0.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.0.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
     }
 }
 

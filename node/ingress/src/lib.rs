@@ -49,6 +49,7 @@ pub use from_ingress::{HttpPorts, Objects};
 pub use metrics::Metrics;
 pub use port_owner::{has_listener, port_owner};
 pub use proxy::{ClientLimits, Listener, Proxy};
+pub use request_target::TargetEncoder;
 pub use table::Tables;
 
 /// Makes the routing tables.

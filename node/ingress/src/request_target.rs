@@ -89,7 +89,7 @@ impl Position {
 
 /// Encodes the request targets in the bytes of one connection.
 #[derive(Debug, Default)]
-pub(crate) struct TargetEncoder {
+pub struct TargetEncoder {
     position: Position,
     /// The rest of an encoded byte.
     encoded: &'static [u8],
@@ -99,22 +99,24 @@ pub(crate) struct TargetEncoder {
 
 impl TargetEncoder {
     /// Whether the end of a head has been passed on, so that [`TargetEncoder::resume`] must be called.
-    pub(crate) fn is_at_head_end(&self) -> bool {
+    #[must_use]
+    pub fn is_at_head_end(&self) -> bool {
         self.position == Position::HeadEnd
     }
 
     /// Continues after a head whose body has this length, if that is known.
-    pub(crate) fn resume(&mut self, body_length: Option<u64>) {
+    pub fn resume(&mut self, body_length: Option<u64>) {
         self.position = body_length.map_or(Position::Unknown, Position::in_body);
     }
 
     /// Whether everything that was received has been passed on.
-    pub(crate) fn is_empty(&self) -> bool {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
         self.held.is_empty() && self.encoded.is_empty()
     }
 
     /// Takes back those new bytes of a buffer, from `start` on, that cannot stay there. Usually there are none.
-    pub(crate) fn receive(&mut self, buffer: &mut ReadBuf<'_>, start: usize) {
+    pub fn receive(&mut self, buffer: &mut ReadBuf<'_>, start: usize) {
         let end = start + self.position.advance(&buffer.filled()[start..]);
         if end < buffer.filled().len() {
             self.held = Bytes::copy_from_slice(&buffer.filled()[end..]);
@@ -123,7 +125,7 @@ impl TargetEncoder {
     }
 
     /// Passes on the bytes that were taken back, up to the end of a head.
-    pub(crate) fn fill(&mut self, buffer: &mut ReadBuf<'_>) {
+    pub fn fill(&mut self, buffer: &mut ReadBuf<'_>) {
         while !self.is_empty() && !self.is_at_head_end() && buffer.remaining() > 0 {
             if let Some((first, rest)) = self.encoded.split_first() {
                 buffer.put_slice(&[*first]);

@@ -47,7 +47,8 @@ fn outcome(table: &Tables, uri: &str) -> String {
 fn outcome_with(table: &Tables, uri: &str, headers: &[(&str, &str)]) -> String {
     let request = headers.iter().fold(Request::get(uri), |request, (name, value)| request.header(*name, *value));
     let request = request.body(()).unwrap().into_parts().0;
-    let client = Client::new("192.0.2.7:5000".parse().unwrap(), uri.starts_with("https"), 80);
+    let is_https = uri.starts_with("https");
+    let client = Client::new("192.0.2.7:5000".parse().unwrap(), is_https, if is_https { 443 } else { 80 });
     let host = request.uri.host().unwrap().to_owned();
     match decide(table, &request, &host, &client, 443) {
         Decision::Answer(answer) => {

@@ -201,6 +201,31 @@ async fn clients_need_a_certificate_of_the_gateways_current_ca() {
 }
 
 #[tokio::test]
+async fn an_insecure_fallback_ends_for_open_connections_when_it_is_turned_off() {
+    let bench = Bench::start().await;
+    let (ca, stranger) = (Authority::new("ca"), Authority::new("other").issue(&["alice"]));
+    let endpoint = echo().await;
+    let serve = |mode: &str| {
+        let mut objects = objects(endpoint);
+        objects.secrets.insert(key("cert"), ca.issue(&["bank.test"]));
+        objects.config_maps.insert(key("ca"), ca.config_map());
+        let mut spec = https("bank.test");
+        spec["tls"]["frontend"]["default"]["validation"] = json!({"caCertificateRefs": [{"name": "ca"}], "mode": mode});
+        add_gateway(&mut objects, "shop/g", 1, spec);
+        bench.serve_objects(&objects);
+    };
+
+    serve("AllowInsecureFallback");
+    for own in [None, Some(&stranger)] {
+        assert_eq!(status(ca.connect(&bench, "bank.test", own).await, "bank.test").await, 200);
+    }
+
+    let before = ca.connect(&bench, "bank.test", Some(&stranger)).await;
+    serve("AllowValidOnly");
+    assert_eq!(status(before, "bank.test").await, 421);
+}
+
+#[tokio::test]
 async fn a_listener_presents_the_certificate_that_has_the_server_name() {
     let bench = Bench::start().await;
     let ca = Authority::new("ca");
