@@ -14,6 +14,11 @@ fn a_client_in_a_pod_reads_the_api_with_its_token() {
     let kubectl = fixture.cluster.kubectl();
     kubectl.create_namespace("inside");
     let kubectl = Kubectl { namespace: "inside".to_owned(), ..kubectl };
+    // Programs that read the endpoints get the address that the pod uses below.
+    let default = Kubectl { namespace: "default".to_owned(), ..fixture.cluster.kubectl() };
+    let address = default.ok(&["get", "service", "kubernetes", "-o", "jsonpath={.spec.clusterIP}"]);
+    wait_for_field(&fixture.cluster, &default, "endpointslice/kubernetes", ".endpoints[0].addresses[0]", &address);
+    wait_for_field(&fixture.cluster, &default, "endpoints/kubernetes", ".subsets[0].ports[0].port", "443");
     // A node that has just started may run the pod before it has loaded the rules of Services.
     let script = "until kubectl get --raw /apis 2>/dev/null | grep -o APIGroupList; do sleep 1; done; \
                   kubectl get pods 2>&1; true";

@@ -129,11 +129,19 @@ impl PatchContext<'_> {
     /// is a JSON patch.
     ///
     /// # Errors
-    /// 422 about the field `patch`, as in Kubernetes, if the patched object has a value of a wrong type; 400 if it
-    /// names another kind or version.
+    /// 422 about the field `patch`, as in Kubernetes, if the patched object has a value of a wrong type, or names
+    /// another kind or version (400 for a custom resource). A strategic merge patch cannot change those, and may name any.
     pub fn decode_result<'t>(&self, mut object: Value, target: impl Into<Target<'t>>) -> Result<Decoded, Status> {
         let target = target.into();
-        gvk::resolve_gvk(&mut object, target).map_err(|error| Status::bad_request(error.to_string()))?;
+        if self.patch_type == PatchType::Strategic {
+            // Ansible patches a Scale with the kind of its workload.
+            api::json::set(&mut object, "apiVersion", target.api_version());
+            api::json::set(&mut object, "kind", target.kind);
+        }
+        gvk::resolve_gvk(&mut object, target).map_err(|error| match target.schema {
+            Some(_) => self.invalid_patch(&error),
+            None => Status::bad_request(error.to_string()),
+        })?;
         let mut duplicates = Vec::new();
         if self.patch_type != PatchType::Json {
             read::json(self.text, &mut duplicates).map_err(|error| self.invalid_patch(&error))?;

@@ -2,7 +2,7 @@
 
 mod editor;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,6 +12,8 @@ use crate::facts::Facts;
 use crate::intern::intern_in_place;
 use crate::json::Omitted;
 use crate::meta::{Key, Revision, Uid};
+use crate::schema::Schema;
+use crate::schema::zero_values::{self, Edit};
 pub use editor::{BodyEditor, Members};
 
 /// Canonical JSON of an object without `metadata.resourceVersion`, and the offset at which that is inserted.
@@ -23,7 +25,22 @@ pub use editor::{BodyEditor, Members};
 pub struct Body {
     bytes: Bytes,
     splice: u32,
+    #[serde(skip)]
+    edits: ResponseEdits,
 }
+
+/// The edits that turn a body into a response, which are found when it is first served. They follow from the body, so
+/// they take no part in comparisons.
+#[derive(Clone, Debug, Default)]
+struct ResponseEdits(OnceLock<Box<[Edit]>>);
+
+impl PartialEq for ResponseEdits {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for ResponseEdits {}
 
 /// A value that cannot be stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -93,7 +110,7 @@ impl Body {
         }
         let splice = u32::try_from(splice).map_err(|_| EncodeError::NoMetadata)?;
         // It is stored for long, so it is copied: of a buffer that is shrunk, the allocator keeps up to half unused.
-        Ok(Self { bytes: Bytes::copy_from_slice(text), splice })
+        Ok(Self { bytes: Bytes::copy_from_slice(text), splice, edits: ResponseEdits::default() })
     }
 
     /// Returns the bytes before and after the offset at which `"resourceVersion":"N",` is inserted.
@@ -103,12 +120,20 @@ impl Body {
         (self.bytes.slice(..splice), self.bytes.slice(splice..))
     }
 
-    /// Appends the object with its revision, as clients see it.
+    /// Appends the object as it is stored, with its revision.
     pub fn write(&self, revision: Revision, out: &mut Vec<u8>) {
         let splice = self.splice as usize;
         out.extend_from_slice(&self.bytes[..splice]);
         out.extend_from_slice(revision_member(revision).as_bytes());
         out.extend_from_slice(&self.bytes[splice..]);
+    }
+
+    /// Appends the object as clients see it: with its revision, and with the zero values that Kubernetes writes. `schema`
+    /// is the name of its type, which must be the same in each call.
+    pub fn write_response(&self, schema: &str, revision: Revision, out: &mut Vec<u8>) {
+        let find = || Schema::find_type(schema).map(|ty| zero_values::find_edits(&self.bytes, ty)).unwrap_or_default();
+        let edits = self.edits.0.get_or_init(|| find().into());
+        zero_values::write_edited(&self.bytes, edits, (self.splice as usize, &revision_member(revision)), out);
     }
 
     /// Returns the text between the braces of `metadata`, without the revision. Its end is found without parsing.
@@ -133,9 +158,9 @@ impl Body {
     }
 
     /// Appends the object as an item of a list: without `apiVersion` and `kind`, as in Kubernetes.
-    pub fn write_item(&self, revision: Revision, out: &mut Vec<u8>) {
+    pub fn write_item(&self, schema: &str, revision: Revision, out: &mut Vec<u8>) {
         let start = out.len();
-        self.write(revision, out);
+        self.write_response(schema, revision, out);
         let end = end_of_type_meta(&out[start..]);
         // Keeps the opening brace.
         out.drain(start + 1..start + end);
@@ -344,6 +369,17 @@ mod tests {
     }
 
     #[test]
+    fn a_response_has_the_revision_between_its_edits() {
+        let object = json!({"data": {}, "metadata": {"annotations": {}, "name": "a"}, "spec": {"finalizers": []}});
+        let body = Body::encode(&object).unwrap();
+        let mut out = Vec::new();
+        body.write_response("io.k8s.api.core.v1.Namespace", Revision(7), &mut out);
+        let expected = r#"{"data":{},"metadata":{"resourceVersion":"7","name":"a"},"spec":{},"status":{}}"#;
+        assert_eq!(String::from_utf8(out).unwrap(), expected);
+        assert_eq!(body, Body::encode(&object).unwrap());
+    }
+
+    #[test]
     fn metadata_with_braces_and_quotes_is_found() {
         let object = json!({"a": "{", "metadata": {"annotations": {"x": "}\\\"{"}, "name": "a"}, "spec": {"b": 1}});
         let body = Body::encode(&object).unwrap();
@@ -355,7 +391,7 @@ mod tests {
     fn an_item_of_a_list_has_no_kind_and_version() {
         let check = |object: &Value, item: &str| {
             let mut out = b"[".to_vec();
-            Body::encode(object).unwrap().write_item(Revision(7), &mut out);
+            Body::encode(object).unwrap().write_item("", Revision(7), &mut out);
             assert_eq!(String::from_utf8(out).unwrap(), format!("[{item}"));
         };
         let object = json!({"apiVersion": "v1", "data": {"a": "b"}, "kind": "ConfigMap", "metadata": {"name": "a"}});

@@ -8,6 +8,7 @@ mod field;
 mod prune;
 mod shape;
 mod table;
+pub(crate) mod zero_values;
 
 use std::fmt;
 
@@ -16,6 +17,7 @@ pub use field::{Field, FieldNumber, ListType, MapType, PatchStrategy};
 pub use prune::prune;
 pub use shape::{Scalar, Shape};
 use table::{TypeEntry, table};
+pub use zero_values::{restore_stored_form, to_response, with_zero_values};
 
 /// The Kubernetes version of the table's API, e.g. `1.37.0`.
 #[must_use]

@@ -27,7 +27,7 @@ use crate::state::App;
 use crate::verbs::field_managers;
 use crate::{
     aggregation, audit, body, connect, deadline, errors, identity, impersonation, membership, non_resource,
-    request_notes, warning, web_socket,
+    request_notes, transcode, warning, web_socket,
 };
 
 impl App {
@@ -42,12 +42,12 @@ impl App {
         let id = audit::audit_id(&parts.headers, &self.core.seam);
         let span = tracing::debug_span!("request", request_id = ?id, method = %parts.method, path = parts.uri.path());
 
-        let mut encoding = Encoding::Json;
+        let encoding;
         let mut accepts_compression = None;
         let (result, labels) = match self.parse_request(&parts) {
             Ok((route, query)) => {
                 encoding = Encoding::of(&route, &parts.headers);
-                if encoding == Encoding::Yaml {
+                if encoding != Encoding::Json {
                     // Only the final text is compressed.
                     accepts_compression = parts.headers.remove(ACCEPT_ENCODING);
                 }
@@ -65,12 +65,15 @@ impl App {
                 };
                 (response.instrument(span).await.unwrap_or_else(panicked), labels)
             }
-            Err(status) => (Err(self.refuse_unserved(&parts, requester, status).await), None),
+            Err(status) => {
+                encoding = Encoding::of_error(&parts.headers);
+                (Err(self.refuse_unserved(&parts, requester, status).await), None)
+            }
         };
 
         let mut reply = result.unwrap_or_else(|status| response::error(&status));
-        if encoding == Encoding::Yaml {
-            reply = Box::pin(response::to_yaml(reply, accepts_compression.as_ref())).await;
+        if encoding != Encoding::Json {
+            reply = Box::pin(transcode::from_json(reply, encoding, accepts_compression.as_ref())).await;
         }
 
         if let Some(labels) = labels {

@@ -10,6 +10,7 @@ use api::meta::{Epoch, Key, Revision};
 use api::plugins::AdmissionPlugins;
 use api::record::{Body, Record};
 use api::requester::Requester;
+use api::schema::{self, Schema};
 use api::status::Status;
 use api::wasm_imports::ImportInspector;
 use seam::Seam;
@@ -109,9 +110,13 @@ impl Object {
                 write_object(kind, record, record.revision, &mut out)?;
                 Ok(out)
             }
-            Self::Subresource(value) => Ok(value.to_string().into_bytes()),
-            Self::Unstored(value) if kind.is_stored() => Ok(value.to_string().into_bytes()),
-            Self::Unstored(value) => Ok(to_served_version(kind, value.clone()).to_string().into_bytes()),
+            Self::Subresource(value) => {
+                let text = |name: &str| value[name].as_str().unwrap_or_default();
+                let (group, version) = text("apiVersion").split_once('/').unwrap_or(("", text("apiVersion")));
+                Ok(schema::to_response(value, Schema::find_kind(group, version, text("kind"))))
+            }
+            Self::Unstored(value) if kind.is_stored() => Ok(response_text(kind, value)),
+            Self::Unstored(value) => Ok(response_text(kind, &to_served_version(kind, value.clone()))),
         }
     }
 
@@ -127,27 +132,32 @@ impl Object {
 /// Appends a stored object at a revision, in the version of the kind. The storage version needs no parsing.
 pub(crate) fn write_object(kind: &Kind, record: &Record, revision: Revision, out: &mut Vec<u8>) -> Result<(), Status> {
     if kind.is_current(record.revision) {
-        record.body.write(revision, out);
+        record.body.write_response(kind.schema, revision, out);
         return Ok(());
     }
     let mut object = decode_record(record)?;
     set_revision(&mut object, revision);
-    out.extend_from_slice(to_served_version(kind, object).to_string().as_bytes());
+    out.extend_from_slice(&response_text(kind, &to_served_version(kind, object)));
     Ok(())
 }
 
 /// Appends a stored object as an item of a list, without the `apiVersion` and `kind` that the list has.
 pub(crate) fn write_item(kind: &Kind, record: &Record, out: &mut Vec<u8>) -> Result<(), Status> {
     if kind.is_current(record.revision) {
-        record.body.write_item(record.revision, out);
+        record.body.write_item(kind.schema, record.revision, out);
         return Ok(());
     }
     let mut object = to_served_version(kind, decode_record(record)?);
     if let Some(fields) = object.as_object_mut() {
         fields.retain(|name, _| name != "apiVersion" && name != "kind");
     }
-    out.extend_from_slice(object.to_string().as_bytes());
+    out.extend_from_slice(&response_text(kind, &object));
     Ok(())
+}
+
+/// The JSON text of an object in the version of the kind, with the zero values that Kubernetes writes.
+fn response_text(kind: &Kind, object: &Value) -> Vec<u8> {
+    schema::to_response(object, Schema::find_type(kind.schema))
 }
 
 /// Converts an object from the storage version to the version of the kind.

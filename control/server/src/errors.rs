@@ -39,9 +39,10 @@ pub(crate) fn not_acceptable(available: &str) -> Status {
 }
 
 /// 406 for a response that is only available as JSON.
-pub(crate) fn too_long_for_yaml(limit: usize) -> Status {
+pub(crate) fn too_long_to_convert(encoding: &str, limit: usize) -> Status {
     let remedy = "ask for fewer objects with `limit`, or for application/json";
-    let message = format!("the response is too long for YAML, which is limited to {limit} bytes of JSON: {remedy}");
+    let message =
+        format!("the response is too long for {encoding}, which is limited to {limit} bytes of JSON: {remedy}");
     empty_details(Status::new(406, "NotAcceptable", message))
 }
 

@@ -73,6 +73,7 @@ mod resource_metrics;
 // Writes.
 mod core;
 mod conversion;
+mod transcode;
 mod verbs;
 mod admit;
 mod request_notes;

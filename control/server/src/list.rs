@@ -16,7 +16,7 @@ use crate::query::Query;
 use crate::response::{self, Reply};
 use crate::revision::{self, VersionConstraint};
 use crate::selection::Selection;
-use crate::table::{self, IncludeObject};
+use crate::table::{self, IncludeObject, TableOptions};
 
 /// Size of a chunk of the response, in bytes.
 const CHUNK_SIZE: usize = 64 << 10;
@@ -111,13 +111,14 @@ pub(crate) fn respond(
             let head = list_head(&format!("{}List", kind.kind), &kind.api_version());
             (head, Box::new(move |record, out| write_item(&kind, record, out)))
         }
-        Representation::Partial => {
-            let head = list_head("PartialObjectMetadataList", "meta.k8s.io/v1");
-            (head, Box::new(move |record, out| table::write_partial(&kind, record, record.revision, out)))
+        Representation::Partial(version) => {
+            let head = list_head("PartialObjectMetadataList", version.api_version());
+            (head, Box::new(move |record, out| table::write_partial(&kind, record, record.revision, version, out)))
         }
-        Representation::Table => {
-            let head = table::list_head(&page.metadata(), &kind);
-            (head, Box::new(move |record, out| table::write_row(record, &kind, include, now, out)))
+        Representation::Table(version) => {
+            let head = table::list_head(&page.metadata(), &kind, version);
+            let options = TableOptions { version, include };
+            (head, Box::new(move |record, out| table::write_row(record, &kind, options, now, out)))
         }
     };
     response::stream(chunks(head, page.records, item_writer), headers)

@@ -1,11 +1,34 @@
-//! Content negotiation: the object itself, a table, or its metadata; in JSON or YAML.
+//! Content negotiation: the object itself, a table, or its metadata; in JSON, YAML or protobuf.
 
+use api::schema::Schema;
 use api::status::Status;
+use api_wire::decode::MediaType;
+use api_wire::protobuf;
 use http::HeaderMap;
-use http::header::ACCEPT;
+use http::header::{ACCEPT, UPGRADE};
 
 use crate::errors;
-use crate::route::{NonResource, Route, Verb};
+use crate::route::{NonResource, Route, Target, Verb};
+
+/// Media type of protobuf.
+pub(crate) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
+
+/// A version of the group `meta.k8s.io`. Both have the same fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum MetaVersion {
+    V1,
+    V1Beta1,
+}
+
+impl MetaVersion {
+    /// The `apiVersion`.
+    pub(crate) fn api_version(self) -> &'static str {
+        match self {
+            Self::V1 => "meta.k8s.io/v1",
+            Self::V1Beta1 => "meta.k8s.io/v1beta1",
+        }
+    }
+}
 
 /// Content of a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -13,13 +36,13 @@ pub(crate) enum Representation {
     /// The object or list itself.
     #[default]
     Object,
-    /// `meta.k8s.io/v1 Table`.
-    Table,
-    /// `meta.k8s.io/v1 PartialObjectMetadata` or its list.
-    Partial,
+    /// `Table`.
+    Table(MetaVersion),
+    /// `PartialObjectMetadata` or its list.
+    Partial(MetaVersion),
 }
 
-/// Encoding of a response. Clients that prefer protobuf also accept JSON.
+/// Encoding of a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Encoding {
     /// JSON.
@@ -27,20 +50,28 @@ pub(crate) enum Encoding {
     Json,
     /// YAML, for people.
     Yaml,
+    /// Protobuf, for clients that accept nothing else. Those that merely prefer it get JSON, which needs no conversion.
+    Protobuf,
 }
 
 impl Encoding {
-    /// The encoding that the client prefers. Streams, forwarded responses and documents for programs have only their own.
+    /// The encoding for a client. Streams of bytes, forwarded responses and documents for programs have only their own.
     pub(crate) fn of(route: &Route, headers: &HeaderMap) -> Self {
-        let has_choice = match route {
-            Route::Resource(target) => !target.is_long_running(),
-            Route::Aggregated => false,
-            Route::NonResource(url) => matches!(
-                url,
-                NonResource::CoreVersions | NonResource::Groups | NonResource::Group(_) | NonResource::Resources(..)
-            ),
+        let choice = match route {
+            Route::Resource(target) if target.verb == Verb::Watch || !target.is_long_running() => {
+                choose(headers, |choice| is_available(choice, target, headers))
+            }
+            Route::NonResource(
+                NonResource::CoreVersions | NonResource::Groups | NonResource::Group(_) | NonResource::Resources(..),
+            ) => choose(headers, |_| true),
+            Route::Resource(_) | Route::Aggregated | Route::NonResource(_) => None,
         };
-        if has_choice { choose(headers, true).map_or(Self::Json, |(_, encoding)| encoding) } else { Self::Json }
+        choice.unwrap_or_default().1
+    }
+
+    /// The encoding of the error for a request without a route.
+    pub(crate) fn of_error(headers: &HeaderMap) -> Self {
+        choose(headers, |_| true).unwrap_or_default().1
     }
 }
 
@@ -48,30 +79,49 @@ impl Encoding {
 ///
 /// # Errors
 /// 406 if there is none.
-pub(crate) fn representation(headers: &HeaderMap, verb: Verb) -> Result<Representation, Status> {
-    if !headers.contains_key(ACCEPT) {
-        return Ok(Representation::Object);
-    }
-    let (allows_yaml, available) = match verb {
-        Verb::Watch => (false, "application/json;stream=watch"),
-        _ => (true, "application/json, application/yaml"),
-    };
-    choose(headers, allows_yaml)
-        .map(|(representation, _)| representation)
-        .ok_or_else(|| errors::not_acceptable(available))
+pub(crate) fn representation(headers: &HeaderMap, target: &Target) -> Result<Representation, Status> {
+    let choice = choose(headers, |choice| is_available(choice, target, headers));
+    choice.map(|(representation, _)| representation).ok_or_else(|| {
+        let has_protobuf = is_available((Representation::Object, Encoding::Protobuf), target, headers);
+        errors::not_acceptable(match (target.verb == Verb::Watch, has_protobuf) {
+            (true, true) => "application/json;stream=watch, application/vnd.kubernetes.protobuf;stream=watch",
+            (true, false) => "application/json;stream=watch",
+            (false, true) => MediaType::ALL,
+            (false, false) => MediaType::CUSTOM_RESOURCE,
+        })
+    })
 }
 
-/// The first supported choice among those of the highest quality; an empty header allows everything.
-fn choose(headers: &HeaderMap, allows_yaml: bool) -> Option<(Representation, Encoding)> {
+/// Whether the response to a request can have this form.
+fn is_available(choice: (Representation, Encoding), target: &Target, headers: &HeaderMap) -> bool {
+    match choice {
+        (_, Encoding::Json) => true,
+        (_, Encoding::Yaml) => target.verb != Verb::Watch,
+        // The messages of a WebSocket are not converted.
+        (_, Encoding::Protobuf) if headers.contains_key(UPGRADE) => false,
+        (Representation::Object, Encoding::Protobuf) => {
+            Schema::find_type(target.kind.schema).is_some_and(protobuf::has_message)
+        }
+        (Representation::Partial(_), Encoding::Protobuf) => true,
+        (Representation::Table(_), Encoding::Protobuf) => false,
+    }
+}
+
+/// The first available choice among those of the highest quality, with protobuf last; an empty header allows everything.
+fn choose(
+    headers: &HeaderMap,
+    is_available: impl Fn((Representation, Encoding)) -> bool,
+) -> Option<(Representation, Encoding)> {
     let values = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
     let mut choices: Vec<&str> =
         values.flat_map(|value| value.split(',')).map(str::trim).filter(|choice| !choice.is_empty()).collect();
     if choices.is_empty() {
         return Some(Default::default());
     }
-    choices.sort_by(|a, b| quality(b).total_cmp(&quality(a)));
-    let supported = choices.into_iter().filter_map(parse_media_range);
-    supported.into_iter().find(|(_, encoding)| allows_yaml || *encoding == Encoding::Json)
+    choices.sort_by(|a, b| {
+        a.starts_with(PROTOBUF).cmp(&b.starts_with(PROTOBUF)).then_with(|| quality(b).total_cmp(&quality(a)))
+    });
+    choices.into_iter().filter_map(parse_media_range).find(|choice| is_available(*choice))
 }
 
 /// The quality of a media range (RFC 9110, section 12.4.2).
@@ -85,6 +135,7 @@ fn parse_media_range(choice: &str) -> Option<(Representation, Encoding)> {
     let encoding = match parts.next()? {
         "application/json" | "application/*" | "*/*" => Encoding::Json,
         "application/yaml" => Encoding::Yaml,
+        PROTOBUF => Encoding::Protobuf,
         _ => return None,
     };
     let mut name = None;
@@ -92,14 +143,17 @@ fn parse_media_range(choice: &str) -> Option<(Representation, Encoding)> {
     for part in parts {
         match part.split_once('=') {
             Some(("as", value)) => name = Some(value),
-            Some(("v", value)) => version = Some(value),
+            Some(("v", "v1")) => version = Some(MetaVersion::V1),
+            Some(("v", "v1beta1")) => version = Some(MetaVersion::V1Beta1),
             _ => {}
         }
     }
     let representation = match (name, version) {
         (None, _) => Representation::Object,
-        (Some("Table"), Some("v1")) => Representation::Table,
-        (Some("PartialObjectMetadata" | "PartialObjectMetadataList"), Some("v1")) => Representation::Partial,
+        (Some("Table"), Some(version)) => Representation::Table(version),
+        (Some("PartialObjectMetadata" | "PartialObjectMetadataList"), Some(version)) => {
+            Representation::Partial(version)
+        }
         // Discovery negotiates its own formats.
         _ => return None,
     };
@@ -108,36 +162,58 @@ fn parse_media_range(choice: &str) -> Option<(Representation, Encoding)> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use super::Encoding::{Json, Protobuf, Yaml};
+    use super::MetaVersion::{V1, V1Beta1};
+    use super::Representation::{Object, Partial, Table};
     use super::*;
 
-    fn accept(value: &str) -> HeaderMap {
-        [(ACCEPT, value.parse().unwrap())].into_iter().collect()
-    }
-
-    fn check(value: &str, expected: Result<Representation, u16>) {
-        let chosen = representation(&accept(value), Verb::Get);
-        assert_eq!(chosen.map_err(|status| status.code), expected, "{value}");
+    fn negotiate(verb: Verb, plural: &str, accept: &str) -> Option<(Representation, Encoding)> {
+        let (plural, group) = plural.split_once('.').unwrap_or((plural, ""));
+        let kind = Arc::clone(api_kinds::find_stored(group, plural).unwrap());
+        let target = Target { verb, kind, subresource: None, namespace: String::new(), name: String::new() };
+        let headers: HeaderMap =
+            [(ACCEPT, accept.replace("$PROTOBUF", PROTOBUF).parse().unwrap())].into_iter().collect();
+        let representation = representation(&headers, &target).ok()?;
+        Some((representation, Encoding::of(&Route::Resource(Box::new(target)), &headers)))
     }
 
     #[test]
     fn the_first_supported_representation_is_chosen() {
-        check("application/json;as=Table;v=v1;g=meta.k8s.io,application/json", Ok(Representation::Table));
-        check("application/json;as=Table;v=v1beta1;g=meta.k8s.io, application/json", Ok(Representation::Object));
-        check("application/vnd.kubernetes.protobuf,application/json", Ok(Representation::Object));
-        check("application/vnd.kubernetes.protobuf, */*", Ok(Representation::Object));
-        check("application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io", Ok(Representation::Partial));
-        check("application/json;q=0.5, application/yaml;as=Table;v=v1;g=meta.k8s.io", Ok(Representation::Table));
-        check("text/foo", Err(406));
-        assert_eq!(representation(&HeaderMap::new(), Verb::Get), Ok(Representation::Object));
+        for (accept, expected) in [
+            ("application/json;as=Table;v=v1;g=meta.k8s.io,application/json", Some((Table(V1), Json))),
+            ("application/json;as=Table;v=v1beta1;g=meta.k8s.io, application/json", Some((Table(V1Beta1), Json))),
+            ("application/json;as=Table;v=v2;g=meta.k8s.io, application/json", Some((Object, Json))),
+            ("application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io", Some((Partial(V1), Json))),
+            ("application/json;q=0.5, application/yaml;as=Table;v=v1;g=meta.k8s.io", Some((Table(V1), Yaml))),
+            ("application/yaml;q=0.9, application/json", Some((Object, Json))),
+            ("text/html, */*", Some((Object, Json))),
+            ("", Some((Object, Json))),
+            ("text/foo", None),
+        ] {
+            assert_eq!(negotiate(Verb::Get, "pods", accept), expected, "{accept}");
+        }
+    }
+
+    #[test]
+    fn protobuf_is_for_clients_that_accept_nothing_else() {
+        for (accept, expected) in [
+            ("$PROTOBUF", Some((Object, Protobuf))),
+            ("$PROTOBUF,application/json", Some((Object, Json))),
+            ("$PROTOBUF, */*", Some((Object, Json))),
+            ("$PROTOBUF;as=PartialObjectMetadata;v=v1;g=meta.k8s.io", Some((Partial(V1), Protobuf))),
+            ("$PROTOBUF;as=Table;v=v1;g=meta.k8s.io", None),
+        ] {
+            assert_eq!(negotiate(Verb::Get, "pods", accept), expected, "{accept}");
+        }
+        assert_eq!(negotiate(Verb::List, "pods.metrics.k8s.io", "$PROTOBUF"), None);
     }
 
     #[test]
     fn yaml_is_available_for_everything_but_streams() {
-        let chosen = |value: &str| choose(&accept(value), true).map(|(_, encoding)| encoding);
-        assert_eq!(chosen("application/yaml"), Some(Encoding::Yaml));
-        assert_eq!(chosen("application/yaml;q=0.9, application/json"), Some(Encoding::Json));
-        assert_eq!(chosen("text/html, */*"), Some(Encoding::Json));
-        assert!(representation(&accept("application/yaml"), Verb::Watch).is_err());
-        assert!(representation(&accept("application/yaml, application/json"), Verb::Watch).is_ok());
+        assert_eq!(negotiate(Verb::List, "pods", "application/yaml"), Some((Object, Yaml)));
+        assert_eq!(negotiate(Verb::Watch, "pods", "application/yaml"), None);
+        assert_eq!(negotiate(Verb::Watch, "pods", "application/yaml, application/json"), Some((Object, Json)));
     }
 }

@@ -22,7 +22,7 @@ use crate::revision::{self, VersionConstraint};
 use crate::route::{Target, Verb};
 use crate::selection::Selection;
 use crate::state::App;
-use crate::table::{self, IncludeObject};
+use crate::table::{self, IncludeObject, TableOptions};
 use crate::verbs::apply::ApplyConfiguration;
 use crate::verbs::bind::Binding;
 use crate::verbs::{Deleted, Patch, evict, patch};
@@ -55,7 +55,7 @@ impl<'a> ResourceRequest<'a> {
             let pod = view.get(&request.key(request.name)?).cloned().ok_or_else(|| request.not_found())?;
             return pod_log::stream_log(&self.app.node_client, &view, &pod, self.query).await;
         }
-        let representation = negotiate::representation(self.headers, self.target.verb)?;
+        let representation = negotiate::representation(self.headers, self.target)?;
         match self.target.verb {
             Verb::Get => self.get(representation).await,
             Verb::List => {
@@ -314,18 +314,18 @@ impl<'a> ResourceRequest<'a> {
         let now = self.app.core.seam.now();
         let body = match (representation, object) {
             (Representation::Object, _) => object.to_bytes(kind)?,
-            (Representation::Partial, Object::Subresource(scale)) => {
-                table::partial_metadata(scale.clone()).to_string().into_bytes()
+            (Representation::Partial(version), Object::Subresource(scale)) => {
+                table::partial_metadata(scale.clone(), version).to_string().into_bytes()
             }
-            (Representation::Partial, _) => {
-                table::partial_metadata(to_served_version(kind, object.to_value()?)).to_string().into_bytes()
+            (Representation::Partial(version), _) => {
+                table::partial_metadata(to_served_version(kind, object.to_value()?), version).to_string().into_bytes()
             }
-            (Representation::Table, Object::Subresource(scale)) => {
-                table::scale_table(scale.clone(), IncludeObject::of(self.query)?, now).to_string().into_bytes()
+            (Representation::Table(version), Object::Subresource(scale)) => {
+                table::scale_table(scale.clone(), TableOptions::of(version, self.query)?, now).to_string().into_bytes()
             }
-            (Representation::Table, _) => {
-                let include = IncludeObject::of(self.query)?;
-                table::object_table(object.to_value()?, kind, include, true, now).to_string().into_bytes()
+            (Representation::Table(version), _) => {
+                let options = TableOptions::of(version, self.query)?;
+                table::object_table(object.to_value()?, kind, options, true, now).to_string().into_bytes()
             }
         };
         let mut reply = response::json(body, self.headers);

@@ -9,19 +9,13 @@ use axum::body::Body;
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use http::header::{
-    ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, VARY, X_CONTENT_TYPE_OPTIONS,
-};
+use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, VARY, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
-use http_body_util::{BodyExt, LengthLimitError, Limited};
 
-use crate::{audit, errors};
+use crate::audit;
 
 /// Smallest response that is compressed, in bytes; as kube-apiserver.
 const GZIP_FROM: usize = 128 << 10;
-
-/// Longest JSON text that is rewritten as YAML, in bytes: it is held in memory meanwhile.
-const YAML_FROM_MAX: usize = 32 << 20;
 
 /// An HTTP response.
 pub(crate) type Reply = Response<Body>;
@@ -92,29 +86,6 @@ fn gzip(
 /// A response with a complete JSON text.
 pub(crate) fn json(body: Vec<u8>, headers: &HeaderMap) -> Reply {
     stream(std::iter::once(Ok(body)), headers)
-}
-
-/// Rewrites a JSON response as YAML, and compresses it if the client accepts that.
-pub(crate) async fn to_yaml(reply: Reply, accepts_compression: Option<&HeaderValue>) -> Reply {
-    if reply.headers().get(CONTENT_TYPE).is_none_or(|content_type| content_type != "application/json") {
-        return reply;
-    }
-    let (mut parts, body) = reply.into_parts();
-    let text = match Limited::new(body, YAML_FROM_MAX).collect().await {
-        Ok(collected) => collected.to_bytes(),
-        Err(failure) if failure.is::<LengthLimitError>() => return error(&errors::too_long_for_yaml(YAML_FROM_MAX)),
-        Err(failure) => return error(&Status::internal(failure)),
-    };
-    let yaml = match api_wire::yaml::write_json(&text) {
-        Ok(yaml) => yaml.into_bytes(),
-        Err(failure) => return error(&Status::internal(failure)),
-    };
-    let headers = accepts_compression.map(|value| (ACCEPT_ENCODING, value.clone())).into_iter().collect();
-    let (compressed, body) = json(yaml, &headers).into_parts();
-    parts.headers.remove(CONTENT_LENGTH);
-    parts.headers.extend(compressed.headers);
-    parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/yaml"));
-    Response::from_parts(parts, body)
 }
 
 fn json_response(body: Body) -> Reply {

@@ -3,10 +3,12 @@
 use api::kind::{Column, Kind};
 use api::meta::{Revision, Timestamp};
 use api::record::{Record, revision_member};
+use api::schema::{Schema, with_zero_values};
 use api::status::Status;
 use serde_json::{Value, json};
 
 use crate::core::{decode_record, set_revision, to_served_version};
+use crate::negotiate::MetaVersion;
 use crate::query::Query;
 use crate::revision;
 
@@ -38,11 +40,26 @@ impl IncludeObject {
     }
 }
 
+/// The form of a table that a client has asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct TableOptions {
+    pub(crate) version: MetaVersion,
+    pub(crate) include: IncludeObject,
+}
+
+impl TableOptions {
+    /// Reads the options from the query.
+    pub(crate) fn of(version: MetaVersion, query: &Query) -> Result<Self, Status> {
+        Ok(Self { version, include: IncludeObject::of(query)? })
+    }
+}
+
 /// The start of a table for a page of a list, up to its rows.
-pub(crate) fn list_head(metadata: &Value, kind: &Kind) -> String {
+pub(crate) fn list_head(metadata: &Value, kind: &Kind, version: MetaVersion) -> String {
+    let version = version.api_version();
     let columns = json!(column_definitions(&kind.columns));
     format!(
-        "{{\"kind\":\"Table\",\"apiVersion\":\"meta.k8s.io/v1\",\"metadata\":{metadata},\"columnDefinitions\":{columns},\
+        "{{\"kind\":\"Table\",\"apiVersion\":\"{version}\",\"metadata\":{metadata},\"columnDefinitions\":{columns},\
          \"rows\":["
     )
 }
@@ -51,11 +68,11 @@ pub(crate) fn list_head(metadata: &Value, kind: &Kind) -> String {
 pub(crate) fn write_row(
     record: &Record,
     kind: &Kind,
-    include: IncludeObject,
+    options: TableOptions,
     now: Timestamp,
     out: &mut Vec<u8>,
 ) -> Result<(), Status> {
-    out.extend_from_slice(row(decode_record(record)?, kind, include, now).to_string().as_bytes());
+    out.extend_from_slice(row(decode_record(record)?, kind, options, now).to_string().as_bytes());
     Ok(())
 }
 
@@ -64,23 +81,28 @@ pub(crate) fn write_row(
 pub(crate) fn object_table(
     object: Value,
     kind: &Kind,
-    include: IncludeObject,
+    options: TableOptions,
     with_columns: bool,
     now: Timestamp,
 ) -> Value {
-    table(&table_metadata(&object), with_columns.then_some(&*kind.columns), &[row(object, kind, include, now)])
+    table(
+        options.version,
+        &table_metadata(&object),
+        with_columns.then_some(&*kind.columns),
+        &[row(object, kind, options, now)],
+    )
 }
 
 /// A table with one Scale.
-pub(crate) fn scale_table(scale: Value, include: IncludeObject, now: Timestamp) -> Value {
+pub(crate) fn scale_table(scale: Value, options: TableOptions, now: Timestamp) -> Value {
     let meta = table_metadata(&scale);
     let cells = api::scale::cells(&scale, now);
-    let object = match include {
+    let object = match options.include {
         IncludeObject::Nothing => Value::Null,
-        IncludeObject::Metadata => partial_metadata(scale),
+        IncludeObject::Metadata => partial_metadata(scale, options.version),
         IncludeObject::Object => scale,
     };
-    table(&meta, Some(api::scale::COLUMNS), &[json!({"cells": cells, "object": object})])
+    table(options.version, &meta, Some(api::scale::COLUMNS), &[json!({"cells": cells, "object": object})])
 }
 
 /// The metadata of a table with one object.
@@ -89,9 +111,9 @@ fn table_metadata(object: &Value) -> Value {
     revision.map_or_else(|| json!({}), |revision| json!({"resourceVersion": revision}))
 }
 
-fn table(meta: &Value, columns: Option<&[Column]>, rows: &[Value]) -> Value {
+fn table(version: MetaVersion, meta: &Value, columns: Option<&[Column]>, rows: &[Value]) -> Value {
     json!({
-        "kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": meta,
+        "kind": "Table", "apiVersion": version.api_version(), "metadata": meta,
         "columnDefinitions": columns.map(column_definitions), "rows": rows,
     })
 }
@@ -106,16 +128,18 @@ fn column_definitions(columns: &[Column]) -> Vec<Value> {
     columns.iter().map(definition).collect()
 }
 
-fn row(object: Value, kind: &Kind, include: IncludeObject, now: Timestamp) -> Value {
+fn row(object: Value, kind: &Kind, options: TableOptions, now: Timestamp) -> Value {
     let cells = kind.strategy.cells(&object, now);
     let mut row = json!({"cells": cells});
     if let Some(condition) = completed_condition(&object) {
         row["conditions"] = json!([condition]);
     }
-    match include {
+    match options.include {
         IncludeObject::Nothing => row["object"] = Value::Null,
-        IncludeObject::Metadata => row["object"] = partial_metadata(to_served_version(kind, object)),
-        IncludeObject::Object => row["object"] = to_served_version(kind, object),
+        IncludeObject::Metadata => row["object"] = partial_metadata(to_served_version(kind, object), options.version),
+        IncludeObject::Object => {
+            row["object"] = with_zero_values(to_served_version(kind, object), Schema::find_type(kind.schema));
+        }
     }
     row
 }
@@ -132,22 +156,30 @@ fn completed_condition(object: &Value) -> Option<Value> {
 }
 
 /// An object with nothing but the metadata of another one.
-pub(crate) fn partial_metadata(mut object: Value) -> Value {
-    json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": object["metadata"].take()})
+pub(crate) fn partial_metadata(mut object: Value, version: MetaVersion) -> Value {
+    json!({"kind": "PartialObjectMetadata", "apiVersion": version.api_version(), "metadata": object["metadata"].take()})
 }
 
 /// Appends the metadata of a stored object at a revision. In the storage version this needs no parsing.
-pub(crate) fn write_partial(kind: &Kind, record: &Record, revision: Revision, out: &mut Vec<u8>) -> Result<(), Status> {
+pub(crate) fn write_partial(
+    kind: &Kind,
+    record: &Record,
+    revision: Revision,
+    version: MetaVersion,
+    out: &mut Vec<u8>,
+) -> Result<(), Status> {
     if !kind.is_current(record.revision) {
         let mut object = decode_record(record)?;
         set_revision(&mut object, revision);
-        out.extend_from_slice(partial_metadata(to_served_version(kind, object)).to_string().as_bytes());
+        out.extend_from_slice(partial_metadata(to_served_version(kind, object), version).to_string().as_bytes());
         return Ok(());
     }
     let metadata = record.body.metadata();
     let metadata =
         metadata.ok_or_else(|| Status::internal(format!("the stored object {} is corrupted", record.key)))?;
-    out.extend_from_slice(b"{\"kind\":\"PartialObjectMetadata\",\"apiVersion\":\"meta.k8s.io/v1\",\"metadata\":{");
+    out.extend_from_slice(b"{\"kind\":\"PartialObjectMetadata\",\"apiVersion\":\"");
+    out.extend_from_slice(version.api_version().as_bytes());
+    out.extend_from_slice(b"\",\"metadata\":{");
     out.extend_from_slice(revision_member(revision).as_bytes());
     out.extend_from_slice(metadata);
     out.extend_from_slice(b"}}");

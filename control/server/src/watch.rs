@@ -22,6 +22,7 @@ use crate::negotiate::Representation;
 use crate::query::Query;
 use crate::response::Reply;
 use crate::selection::Selection;
+use crate::transcode::WatchStream;
 
 use encode::EventFormat;
 pub(crate) use hub::Hub;
@@ -81,6 +82,7 @@ pub(crate) async fn open(
     });
     let mut reply = Response::new(Body::from_stream(chunks));
     reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    reply.extensions_mut().insert(WatchStream);
     Ok(reply)
 }
 

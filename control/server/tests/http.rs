@@ -221,7 +221,7 @@ async fn invalid_requests_get_the_errors_of_kubernetes() {
     check(Method::POST, CONFIG_MAPS, &[("content-type", "application/vnd.kubernetes.protobuf")], "x", 400, envelope)
         .await;
     check(Method::PATCH, &format!("{CONFIG_MAPS}/a"), &[("content-type", "application/json")], "", 415, patches).await;
-    let not_acceptable = "406: Not Acceptable\n\nAvailable representations: application/json, application/yaml";
+    let not_acceptable = "406: Not Acceptable\n\nAvailable representations: application/json, application/yaml, application/vnd.kubernetes.protobuf";
     check(Method::GET, CONFIG_MAPS, &[("accept", "text/foo")], "", 406, not_acceptable).await;
     let method = "the server does not allow this method on the requested resource";
     check(Method::PUT, CONFIG_MAPS, &[], "{}", 405, method).await;

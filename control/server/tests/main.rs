@@ -46,3 +46,4 @@ mod subresources;
 mod versions;
 mod watches;
 mod webhooks;
+mod zero_values;

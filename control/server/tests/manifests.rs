@@ -17,7 +17,7 @@ use crate::statuses::collection;
 use crate::support::{Client, Cluster};
 
 /// Metadata that differs between any two servers.
-const SERVER_METADATA: [&str; 4] = ["uid", "creationTimestamp", "resourceVersion", "managedFields"];
+pub const SERVER_METADATA: [&str; 4] = ["uid", "creationTimestamp", "resourceVersion", "managedFields"];
 
 /// A manifest that kube-apiserver accepts.
 #[derive(Debug, Deserialize)]
@@ -32,10 +32,10 @@ struct Manifest {
 /// Patches that turn recorded answers into ours.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Exception {
+pub struct Exception {
     #[expect(dead_code, reason = "for readers of the table")]
     why: String,
-    manifests: BTreeMap<String, json_patch::Patch>,
+    pub manifests: BTreeMap<String, json_patch::Patch>,
 }
 
 fn manifests() -> Vec<Manifest> {

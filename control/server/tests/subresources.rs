@@ -246,3 +246,22 @@ async fn a_pod_can_be_bound_only_once_and_by_its_own_name() {
     );
     cluster.stop().await;
 }
+
+/// As Ansible's `k8s_scale` does it.
+#[tokio::test]
+async fn a_strategic_patch_of_a_scale_may_name_the_kind_of_its_workload() {
+    let cluster = Cluster::start().await;
+    let deployments = "/apis/apps/v1/namespaces/default/deployments";
+    let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    let spec = json!({"selector": {"matchLabels": {"a": "b"}}, "template": template});
+    cluster.admin.post(deployments, &json!({"metadata": {"name": "web"}, "spec": spec})).await;
+
+    let path = format!("{deployments}/web/scale");
+    let patch =
+        json!({"kind": "Deployment", "metadata": {"name": "web", "namespace": "default"}, "spec": {"replicas": 3}});
+    let headers = [("content-type", "application/strategic-merge-patch+json")];
+    let (code, scale) = cluster.admin.request(Method::PATCH, &path, &headers, patch.to_string()).await;
+    assert_eq!((code, &scale["kind"], &scale["spec"]["replicas"]), (200, &json!("Scale"), &json!(3)), "{scale}");
+    assert_eq!(cluster.admin.merge(&path, &patch).await.0, 422);
+    cluster.stop().await;
+}

@@ -154,6 +154,7 @@ impl NodeDescription {
             images: Some(images.into_iter().map(container_image).collect()),
             node_info: Some(self.info.clone()),
             runtime_handlers: Some(runtime_handlers(root, features)),
+            declared_features: Some(declared_features(root)),
             features: Some(NodeFeatures { supplemental_groups_policy: Some(root && features.strict_groups) }),
             ..NodeStatus::default()
         }
@@ -162,6 +163,12 @@ impl NodeDescription {
 
 fn container_image(image: Image) -> ContainerImage {
     ContainerImage { names: Some(vec![image.id, image.reference]), size_bytes: i64::try_from(image.size).ok() }
+}
+
+/// Features on which the control plane can rely, sorted. Without root there are no rules for Services, and no relay.
+fn declared_features(root: bool) -> Vec<String> {
+    let relay = root.then_some(api::node_features::API_RELAY);
+    relay.into_iter().chain([api::node_features::ANNOUNCED_CONDITION]).map(str::to_owned).collect()
 }
 
 /// Handlers that a `runtimeClassName` can name, with their features. The first is the default.

@@ -118,7 +118,8 @@ fn warning((namespace, name): &ObjectKey, uid: &str, reason: &'static str, messa
 /// Gives the Service of the API an endpoint that pods can use, and returns it if the node must relay connections to it.
 ///
 /// A server that listens on the loopback, or only on addresses of another family than the Service, cannot be reached by
-/// packets of pods. They get the server that the agent itself uses, and no other server of the loopback.
+/// packets of pods. They get the server that the agent itself uses, and no other server of the loopback. The
+/// published endpoint of such a server is the Service's own address.
 pub(crate) fn relay_api(
     table: &mut [ServicePort],
     service: Option<&Service>,
@@ -130,7 +131,7 @@ pub(crate) fn relay_api(
         spec.and_then(|spec| spec.cluster_ip.as_ref()).into_iter().filter_map(|address| address.parse().ok()).collect();
     let mut relayed = Vec::new();
     for port in table.iter_mut().filter(|port| addresses.contains(&port.address)) {
-        port.endpoints.retain(|(address, _)| !address.is_loopback());
+        port.endpoints.retain(|(address, _)| !address.is_loopback() && !addresses.contains(address));
         let needs_relay = api.ip().is_loopback() || api.is_ipv4() != port.address.is_ipv4();
         if port.endpoints.is_empty() && needs_relay {
             port.endpoints.push((api.ip(), api.port()));

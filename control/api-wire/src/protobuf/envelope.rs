@@ -3,7 +3,7 @@
 use super::wire::{DecodeError, DecodeProblem, Reader};
 
 /// First bytes of every body.
-const MAGIC: &[u8] = b"k8s\0";
+pub(super) const MAGIC: &[u8] = b"k8s\0";
 
 /// Content type of the object inside; most clients leave it out.
 const CONTENT_TYPE: &str = "application/vnd.kubernetes.protobuf";

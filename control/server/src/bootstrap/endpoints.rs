@@ -1,5 +1,8 @@
 //! The EndpointSlices and Endpoints of the Service `kubernetes`, with the addresses of all members that respond. The
 //! leader maintains them.
+//!
+//! Pods cannot reach a loopback address. If there is no other, the endpoint is the Service's own cluster IP, which is in the
+//! server's certificate, and from which each node relays the connections of its pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -7,12 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::meta::Resource;
+use api::node_features;
 use api::status::Status;
+use api::view::View;
 use serde_json::{Value, json};
 use store::MemberId;
 use tokio_util::sync::CancellationToken;
 
-use super::ensure_object;
+use super::{SERVICE_PORT, ensure_object, service_address};
 use crate::core::{Core, decode_record};
 
 /// Interval of checks.
@@ -59,8 +64,25 @@ fn reachable_addresses<'a>(
     addresses
 }
 
-/// Writes the slices and Endpoints for these addresses.
+/// The addresses that are published for those of the members. Loopback addresses stay if there is no relay: for pods of a
+/// node without root, which use the host network, and for nodes of the previous release.
+fn published_addresses(addresses: &BTreeSet<SocketAddr>, service: Option<IpAddr>, view: &View) -> BTreeSet<SocketAddr> {
+    let has_relays = || {
+        let mut nodes = view.list(&Resource::new("", "nodes"), None).peekable();
+        nodes.peek().is_some() && nodes.all(|node| node_features::is_declared(node, node_features::API_RELAY))
+    };
+    let routable: BTreeSet<SocketAddr> =
+        addresses.iter().copied().filter(|address| !address.ip().is_loopback()).collect();
+    match service {
+        _ if !routable.is_empty() => routable,
+        Some(service) if !addresses.is_empty() && has_relays() => [SocketAddr::new(service, SERVICE_PORT)].into(),
+        _ => addresses.clone(),
+    }
+}
+
+/// Writes the slices and Endpoints for the addresses of the members.
 pub(crate) async fn write(core: &Core, addresses: &BTreeSet<SocketAddr>) -> Result<(), Status> {
+    let addresses = &published_addresses(addresses, service_address(&core.service_cidrs), &core.store.view());
     write_slices(core, addresses).await?;
     let endpoints = endpoints(addresses);
     let (_, service) = SERVICE;
@@ -147,6 +169,27 @@ mod tests {
             assert_eq!(addresses(false), 2);
         }
         assert_eq!([addresses(false), addresses(false), addresses(true), addresses(false)], [1, 1, 2, 2]);
+    }
+
+    #[test]
+    fn the_cluster_ip_replaces_loopback_addresses_if_all_nodes_relay_it() {
+        let published = |addresses: &[&str], features: &[&str]| {
+            let mut view = View::new();
+            for (index, feature) in features.iter().enumerate() {
+                let node =
+                    json!({"metadata": {"name": format!("n{index}")}, "status": {"declaredFeatures": [feature]}});
+                let kind = crate::core::stored_kind("", "nodes").unwrap();
+                view.put(api::header::unstored_record(kind, &node).unwrap());
+            }
+            let addresses: BTreeSet<SocketAddr> = addresses.iter().map(|address| address.parse().unwrap()).collect();
+            let published = published_addresses(&addresses, "10.96.0.1".parse().ok(), &view);
+            published.iter().map(ToString::to_string).collect::<Vec<_>>()
+        };
+        let relay = node_features::API_RELAY;
+        assert_eq!(published(&["127.0.0.1:6443", "[::1]:6443"], &[relay]), ["10.96.0.1:443"]);
+        assert_eq!(published(&["127.0.0.1:6443", "192.0.2.1:6443"], &[relay]), ["192.0.2.1:6443"]);
+        assert_eq!(published(&["127.0.0.1:6443"], &[relay, "Other"]), ["127.0.0.1:6443"]);
+        assert_eq!(published(&["127.0.0.1:6443"], &[]), ["127.0.0.1:6443"]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api::field_error::FieldError;
 use api::kind::{Scope, Subresource};
 use api::record::Record;
+use api::schema::{self, Schema};
 use api::status::Status;
 use api::view::View;
 use api_kinds::metadata;
@@ -84,6 +85,7 @@ impl Core {
                 set_revision(&mut object, record.revision);
             }
 
+            self.restore_stored_form(request, part, &mut object, &old);
             set_defaults(request, part, &mut object);
             if new_state.managed_fields == ManagedFields::Outdated {
                 field_managers::record_update(request, part, &old, &mut object, self);
@@ -136,6 +138,18 @@ impl Core {
             }
         }
         Err(Status::modified(&request.kind.resource(), request.name))
+    }
+
+    /// Removes the zero values that a client has only read in a response. They do no harm in a status, and our own
+    /// components read no responses, so the most frequent writes are spared this.
+    fn restore_stored_form(&self, request: &WriteRequest<'_>, part: Part, object: &mut Value, old: &Value) {
+        if part != Part::Status
+            && request.epoch.is_none()
+            && request.kind.custom.is_none()
+            && let Some(ty) = Schema::find_type(self.stored_kind(request.kind).schema)
+        {
+            schema::restore_stored_form(object, old, ty);
+        }
     }
 
     /// Runs admission and validation for the new state of an object.

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use api::schema::{Schema, Type};
+use api::schema::{Schema, Type, with_zero_values};
 use api::status::Status;
 use api_wire::decode::{FieldValidation, PatchContext, Target};
 use api_wire::patch::PatchType;
@@ -51,7 +51,12 @@ impl Patch {
         target: impl Into<Target<'a>>,
         validation: FieldValidation,
     ) -> Result<(Value, Vec<String>), Status> {
-        let apply = || self.patch_type.apply(object, &self.text, schema);
+        // The paths of a JSON patch refer to the object as the client has read it.
+        let object = match self.patch_type {
+            PatchType::Json => Cow::Owned(with_zero_values(object.clone(), schema)),
+            PatchType::Merge | PatchType::Strategic => Cow::Borrowed(object),
+        };
+        let apply = || self.patch_type.apply(&object, &self.text, schema);
         let patched_object = || apply().unwrap_or_default();
         let context = PatchContext { patch_type: self.patch_type, text: &self.text, patched_object: &patched_object };
         context.decode_result(apply()?, target)?.enforce_for_patch(validation, &context)

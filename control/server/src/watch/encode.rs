@@ -5,15 +5,16 @@ use std::sync::Arc;
 use api::kind::Kind;
 use api::meta::{Revision, Timestamp};
 use api::record::Record;
+use api::schema::{Schema, with_zero_values};
 use api::status::Status;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::core::{decode_record, set_revision, write_object};
-use crate::negotiate::Representation;
+use crate::negotiate::{MetaVersion, Representation};
 use crate::query::Query;
 use crate::selection::WatchEventType;
-use crate::table::{self, IncludeObject};
+use crate::table::{self, TableOptions};
 
 /// Format of the objects in events. All watchers with the same format receive the same bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -21,9 +22,9 @@ pub(super) enum EventFormat {
     /// Whole objects.
     Object,
     /// Metadata only.
-    Partial,
+    Partial(MetaVersion),
     /// Table rows.
-    Table(IncludeObject),
+    Table(TableOptions),
 }
 
 impl EventFormat {
@@ -31,8 +32,8 @@ impl EventFormat {
     pub(super) fn of(representation: Representation, query: &Query) -> Result<Self, Status> {
         Ok(match representation {
             Representation::Object => Self::Object,
-            Representation::Partial => Self::Partial,
-            Representation::Table => Self::Table(IncludeObject::of(query)?),
+            Representation::Partial(version) => Self::Partial(version),
+            Representation::Table(version) => Self::Table(TableOptions::of(version, query)?),
         })
     }
 }
@@ -79,11 +80,11 @@ impl EventEncoder {
     fn object(&self, record: &Record, revision: Revision, with_columns: bool, out: &mut Vec<u8>) -> Result<(), Status> {
         match self.format {
             EventFormat::Object => write_object(&self.kind, record, revision, out)?,
-            EventFormat::Partial => table::write_partial(&self.kind, record, revision, out)?,
-            EventFormat::Table(include) => {
+            EventFormat::Partial(version) => table::write_partial(&self.kind, record, revision, version, out)?,
+            EventFormat::Table(options) => {
                 let mut object = decode_record(record)?;
                 set_revision(&mut object, revision);
-                let table = table::object_table(object, &self.kind, include, with_columns, self.now);
+                let table = table::object_table(object, &self.kind, options, with_columns, self.now);
                 out.extend_from_slice(table.to_string().as_bytes());
             }
         }
@@ -98,9 +99,9 @@ impl EventEncoder {
         }
         let object = json!({"kind": &*self.kind.kind, "apiVersion": self.kind.api_version(), "metadata": meta});
         let object = match self.format {
-            EventFormat::Object => object,
-            EventFormat::Partial => table::partial_metadata(object),
-            EventFormat::Table(include) => table::object_table(object, &self.kind, include, with_columns, self.now),
+            EventFormat::Object => with_zero_values(object, Schema::find_type(self.kind.schema)),
+            EventFormat::Partial(version) => table::partial_metadata(object, version),
+            EventFormat::Table(options) => table::object_table(object, &self.kind, options, with_columns, self.now),
         };
         encode_line("BOOKMARK", &object)
     }

@@ -105,7 +105,7 @@ pairs:
 - pair: 026-accept-406
   differs:
   - why: newer releases list the available media types
-    patch: [{op: replace, path: /body/message, value: "406: Not Acceptable\n\nAvailable representations: application/json, application/yaml"}]
+    patch: [{op: replace, path: /body/message, value: "406: Not Acceptable\n\nAvailable representations: application/json, application/yaml, application/vnd.kubernetes.protobuf"}]
 - pair: 034-create-wrong-apiversion
   differs:
   - why: errors do not contain the path of the Go module since 1.22

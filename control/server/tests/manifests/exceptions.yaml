@@ -1,21 +1,5 @@
 # Differences between our answers and those of kube-apiserver 1.34.3: JSON patches that turn recorded answers into ours.
 
-- why: fields without a value, which Go prints
-  manifests:
-    cluster-role-of-others:
-    - {op: remove, path: /object/rules}
-    event:
-    - {op: remove, path: /object/eventTime}
-    - {op: remove, path: /object/firstTimestamp}
-    - {op: remove, path: /object/lastTimestamp}
-    - {op: remove, path: /object/reportingComponent}
-    - {op: remove, path: /object/reportingInstance}
-    - {op: remove, path: /object/source}
-    node-old-fields:
-    - {op: remove, path: /object/status/daemonEndpoints}
-    - {op: remove, path: /object/status/nodeInfo}
-    stateful-set-old-fields:
-    - {op: remove, path: /object/spec/serviceName}
 - why: default and warning of a later release
   manifests:
     service-old-fields:

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use api::ip_range::IpRange;
+use api::load_balancer::{self, ANNOUNCED, ANNOUNCED_BY};
 use api::scale_from_zero;
 use k8s_openapi::api::core::v1::{Service, ServicePort as Port, ServiceSpec};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -16,8 +17,6 @@ use super::parse_range;
 
 /// The API's default for `sessionAffinityConfig.clientIP.timeoutSeconds`.
 const AFFINITY_SECONDS: i32 = 10_800;
-/// Annotation of a Service with the name of the node that answers for its load balancer's addresses.
-const ANNOUNCED_BY: &str = "bireme.dev/announced-by";
 /// The older place of `loadBalancerSourceRanges`.
 const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 
@@ -66,8 +65,7 @@ impl ServedService {
         let Some(spec) = service.spec.as_ref().filter(|_| served.external_name.is_none()) else { return served };
         let balancer = load_balancer_addresses(service);
         let addresses = addresses(spec, &balancer);
-        let annotations = service.metadata.annotations.as_ref();
-        let is_announced = annotations.and_then(|all| all.get(ANNOUNCED_BY)).is_some_and(|name| *name == node.name);
+        let is_announced = announcing_node(service) == Some(node.name.as_str());
         let sources = source_ranges(service, spec);
         let is_on_demand = scale_from_zero::is_on_demand(service.metadata.labels.as_ref());
         served.announced = if is_announced { balancer } else { Vec::new() };
@@ -107,6 +105,17 @@ impl ServedService {
     pub(super) fn rank(&self, port: &ServicePort) -> (bool, bool, i64) {
         (port.external.is_some(), self.external_ips.contains(&port.address), self.created)
     }
+}
+
+/// The node that answers for the addresses of a Service's load balancer.
+fn announcing_node(service: &Service) -> Option<&str> {
+    let mut conditions = service.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let condition = conditions.find(|condition| condition.type_ == ANNOUNCED && condition.status == "True");
+    let annotation = service.metadata.annotations.as_ref().and_then(|all| all.get(ANNOUNCED_BY));
+    load_balancer::announcing_node(
+        condition.map(|condition| condition.message.as_str()),
+        annotation.map(String::as_str),
+    )
 }
 
 /// The address that means every address of the node.

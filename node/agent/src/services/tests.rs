@@ -141,6 +141,22 @@ fn api_service() -> Service {
 }
 
 #[test]
+fn the_node_in_the_condition_announces_unless_an_older_leader_has_named_another() {
+    let announces = |status: &str, reported: &str, annotations: serde_json::Value| {
+        let condition = json!({ "type": "bireme.dev/Announced", "status": status, "reason": "Announced", "message": reported,
+            "lastTransitionTime": "2026-01-01T00:00:00Z" });
+        let service = json!({ "metadata": { "annotations": annotations }, "spec": {},
+            "status": { "conditions": [condition], "loadBalancer": { "ingress": [{ "ip": "198.51.100.7" }] } } });
+        let node = LocalNode { name: "n1".to_owned(), zone: None };
+        !ServedService::new(&serde_json::from_value(service).unwrap(), &[], &node).announced.is_empty()
+    };
+    assert!(announces("True", "n1", json!({})));
+    assert!(!announces("True", "n2", json!({})) && !announces("False", "n1", json!({})));
+    assert!(announces("True", "n2", json!({ "bireme.dev/announced-by": "n1" })));
+    assert!(!announces("True", "n1", json!({ "bireme.dev/announced-by": "n2" })));
+}
+
+#[test]
 fn pods_get_a_relay_only_to_an_api_server_that_they_cannot_reach() {
     let check = |listed: &[&str], api: &str, expected: &[&str], expected_relay: bool| {
         let labels = json!({ "kubernetes.io/service-name": "kubernetes" });
@@ -162,6 +178,7 @@ fn pods_get_a_relay_only_to_an_api_server_that_they_cannot_reach() {
         );
     };
     check(&["127.0.0.1"], "127.0.0.1:6443", &["127.0.0.1:6443"], true);
+    check(&["10.96.0.1"], "127.0.0.1:6443", &["127.0.0.1:6443"], true);
     check(&["127.0.0.7"], "127.0.0.1:6443", &["127.0.0.1:6443"], true);
     check(&["127.0.0.1", "192.0.2.1"], "127.0.0.1:6443", &["192.0.2.1:6443"], false);
     check(&[], "[2001:db8::1]:6443", &["[2001:db8::1]:6443"], true);

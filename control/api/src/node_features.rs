@@ -1,0 +1,28 @@
+//! Features that a node lists in `status.declaredFeatures`. The control plane relies on one only for nodes that declare it,
+//! because nodes are upgraded later.
+
+use serde::Deserialize;
+
+use crate::record::Record;
+
+/// The node forwards the cluster IP of the Service `kubernetes` to the API server if that IP is the Service's endpoint.
+pub const API_RELAY: &str = "BiremeAPIRelay";
+/// The node reads the condition [`crate::load_balancer::ANNOUNCED`].
+pub const ANNOUNCED_CONDITION: &str = "BiremeAnnouncedCondition";
+
+#[derive(Deserialize)]
+struct Node {
+    status: NodeStatus,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct NodeStatus {
+    declared_features: Vec<String>,
+}
+
+/// Whether a Node declares a feature.
+#[must_use]
+pub fn is_declared(node: &Record, feature: &str) -> bool {
+    node.decode::<Node>().is_ok_and(|node| node.status.declared_features.iter().any(|declared| declared == feature))
+}
