@@ -1,22 +1,36 @@
-//! Namespace deletion: deletes the content first, then the namespace.
+//! Namespace deletion: deletes the pods, then all other content, then the namespace.
+//!
+//! Pods need their NetworkPolicies, ServiceAccount and Secrets until they have stopped (KEP-5080).
+
+mod conditions;
+
+use std::sync::Arc;
 
 use api::change::Change;
-use api::meta::Key;
+use api::json;
+use api::meta::{Key, Timestamp};
+use api::record::Record;
 use api::view::{Event, View};
+use serde_json::{Value, json};
 
-use crate::decision::{Decision, DecodeError};
-use crate::objects::delete;
+use crate::decision::{Decision, DecodeError, FailureCondition};
+use crate::objects::{decode, delete, patch, pods_resource};
 
-/// Maximum number of objects deleted by one decision; the rest follows when these are gone.
+/// Maximum number of objects deleted by one decision; the rest follows in the next.
 const BATCH: usize = 500;
+/// The entry of `spec.finalizers` that this controller removes.
+const FINALIZER: &str = "kubernetes";
 
 pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
     if key.is_resource("", "namespaces") {
         return vec![key.clone()];
     }
-    // Creation or deletion of an object only matters to a namespace that is being deleted.
-    if event.before.is_some() && event.after.is_some() || key.namespace().is_empty() {
+    // An update matters only if it begins the deletion of an object, or may change the finalizers that delay it.
+    let is_irrelevant = event.before.as_ref().zip(event.after.as_ref()).is_some_and(|(before, after)| {
+        after.header.deletion.is_none() || before.header.deletion.is_some() && !before.header.finalizers
+    });
+    if is_irrelevant || key.namespace().is_empty() {
         return Vec::new();
     }
     view.find("", "namespaces", "", key.namespace())
@@ -26,28 +40,43 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
         .collect()
 }
 
-pub(crate) fn decide(view: &View, key: &Key) -> Result<Decision, DecodeError> {
+pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(namespace) = view.get(key).filter(|namespace| namespace.header.deletion.is_some()) else {
         return Ok(decision);
     };
-    let mut has_content = false;
-    // Also kinds whose definition is gone.
-    for resource in view.resources() {
-        for record in view.list(&resource, Some(key.name())) {
-            has_content = true;
-            if record.header.deletion.is_none() && decision.steps.len() < BATCH {
-                decision.change(delete(record));
-            }
+    let object: Value = decode(namespace)?;
+    let stored = json::items(&object, "/status/conditions");
+    let content = next_content(view, key.name());
+
+    let undeleted = content.iter().filter(|record| record.header.deletion.is_none());
+    undeleted.take(BATCH).for_each(|record| decision.change(delete(record)));
+    if let Some(first) = decision.steps.first_mut() {
+        // Only one step reports its failure. Several would overwrite each other's message without end.
+        let condition = conditions::deletion_failure(stored, now);
+        let present = conditions::of_content(&content, stored, now)?;
+        first.failure = Some(FailureCondition { about: key.clone(), condition, present });
+    } else if content.is_empty() && json::items(&object, "/spec/finalizers").iter().any(|one| one == FINALIZER) {
+        decision.change(Change::FinalizeNamespace { key: key.clone() });
+    } else {
+        let conditions = conditions::of_content(&content, stored, now)?;
+        if conditions != stored {
+            decision.change(patch(namespace, Some("status"), json!({"status": {"conditions": conditions}})));
         }
     }
-    let object: serde_json::Value = crate::objects::decode(namespace)?;
-    let has_finalizers =
-        object.pointer("/spec/finalizers").and_then(serde_json::Value::as_array).is_some_and(|list| !list.is_empty());
-    if !has_content && has_finalizers {
-        decision.change(Change::FinalizeNamespace { key: key.clone() });
-    }
     Ok(decision)
+}
+
+/// The objects that must go next: the pods, or all others if there are none.
+fn next_content<'a>(view: &'a View, namespace: &str) -> Vec<&'a Arc<Record>> {
+    let mut content: Vec<_> = view.list(&pods_resource(), Some(namespace)).collect();
+    if content.is_empty() {
+        // Also kinds whose definition is gone.
+        for resource in view.resources() {
+            content.extend(view.list(&resource, Some(namespace)));
+        }
+    }
+    content
 }
 
 #[cfg(test)]

@@ -82,9 +82,7 @@ pub fn table(kinds: &'static [Arc<Kind>]) -> Vec<Controller> {
             all_of("policy", "poddisruptionbudgets"),
             move |view, key, now| disruption::decide(view, kinds, key, now),
         ),
-        Controller::new("namespace-controller", namespace::due, all_of("", "namespaces"), |view, key, _| {
-            namespace::decide(view, key)
-        }),
+        Controller::new("namespace-controller", namespace::due, all_of("", "namespaces"), namespace::decide),
         Controller::new(
             "service-account-controller",
             service_account::due,

@@ -12,6 +12,7 @@ mod pending_pods;
 mod queue;
 mod runner;
 mod scheduling;
+mod terminating;
 
 use std::sync::Arc;
 

@@ -32,7 +32,7 @@ use crate::events::{EventLimits, to_event};
 use crate::metrics::ManagerMetrics;
 use crate::pending_pods::{PendingPod, PendingPods};
 use crate::queue::{Laned, Queue};
-use crate::scheduling;
+use crate::{scheduling, terminating};
 
 /// Maximum number of pods scheduled in one batch, so that the proposal stays well below the store's limit for a
 /// command.
@@ -277,7 +277,8 @@ impl Runner {
             WorkItem::Controller(index, key) => self.reconcile(&view, index, key, now),
             WorkItem::Scheduler => self.schedule(&view, now),
             WorkItem::Events(name) => {
-                let events = self.events.remove(name).unwrap_or_default();
+                let mut events = self.events.remove(name).unwrap_or_default();
+                events.retain(|event| !terminating::would_be_refused(&view, event));
                 let verbs = Arc::clone(&self.verbs);
                 let epoch = self.epoch;
                 Box::pin(async move {
@@ -435,7 +436,7 @@ fn to_condition(failure: controllers::FailureCondition, status: &Status) -> Opti
     conditions.retain(|other| other["type"] != condition["type"]);
     conditions.push(condition);
     let patch = json!({"status": {"conditions": conditions}});
-    let is_rejected = status.class() != ErrorClass::Conflict && status.code != 404;
+    let is_rejected = status.class() != ErrorClass::Conflict && status.code != 404 && !terminating::is_refusal(status);
     is_rejected.then_some(Change::Patch { key: about, subresource: Some("status"), if_revision: None, patch })
 }
 
@@ -445,8 +446,12 @@ async fn execute_steps(
     epoch: Epoch,
     name: &'static str,
     key: &Key,
-    steps: Vec<Step>,
+    mut steps: Vec<Step>,
 ) -> (Outcome, Vec<Change>) {
+    if !steps.is_empty() {
+        let view = verbs.view();
+        steps.retain(|step| !terminating::would_be_refused(&view, &step.change));
+    }
     if steps.is_empty() {
         return (Outcome::Done, Vec::new());
     }
@@ -513,6 +518,7 @@ fn classify(name: &'static str, key: Option<&Key>, results: &[Result<AppliedChan
     for status in results.iter().filter_map(|result| result.as_ref().err()) {
         let wait = match status.class() {
             ErrorClass::Invalid if status.code == 404 => continue,
+            ErrorClass::Denied if terminating::is_refusal(status) => continue,
             // Mostly the object of an earlier decision, which is about to be seen. But it may also be somebody else's, which
             // stays.
             ErrorClass::Conflict if status.reason == "AlreadyExists" => CONFLICT_WAIT,
