@@ -11,9 +11,9 @@ pub(crate) mod pools;
 use std::sync::Arc;
 
 use api::meta::{Key, Resource, Timestamp};
-use api::plugins;
 use api::record::Record;
 use api::view::{Event, View};
+use api::{node_features, plugins};
 
 use crate::decision::{Decision, DecodeError};
 use crate::endpoint_slice::SERVICE_NAME;
@@ -31,8 +31,11 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
         let name = states().find_map(|slice| slice.label(SERVICE_NAME)).unwrap_or_default();
         view.find("", "services", key.namespace(), name).is_some_and(|service| is_balanced(service))
     } else if key.is_resource("", "nodes") {
-        let can_announce = |node: &Option<Arc<Record>>| node.as_deref().is_some_and(is_candidate);
-        can_announce(&event.before) != can_announce(&event.after)
+        let ability =
+            |node: &Option<Arc<Record>>| node.as_deref().filter(|node| is_candidate(node)).map(reads_condition);
+        // Nodes change often, and their features must be parsed.
+        let has_pools = || pools::key().is_some_and(|pools| view.get(&pools).is_some());
+        has_pools() && ability(&event.before) != ability(&event.after)
     } else {
         pools::is_config_map(key) || key.is_resource(plugins::GROUP, plugins::PLURAL)
     };
@@ -52,6 +55,11 @@ pub(crate) fn all(view: &View) -> Vec<Key> {
 fn has_provider(view: &View) -> bool {
     let mut plugins = view.list(&Resource::new(plugins::GROUP, plugins::PLURAL), None);
     plugins.any(|plugin| plugin.to_value().is_ok_and(|plugin| plugin["spec"]["cloud"].is_object()))
+}
+
+/// Whether a node announces Services without the annotation. Those of the previous release do not.
+fn reads_condition(node: &Record) -> bool {
+    node_features::is_declared(node, node_features::ANNOUNCED_CONDITION)
 }
 
 fn is_balanced(service: &Record) -> bool {
@@ -85,6 +93,11 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         } else {
             None
         };
+        let is_older_node =
+            || node.and_then(|name| view.find("", "nodes", "", name)).is_some_and(|node| !reads_condition(node));
+        // Terraform would report the annotation as drift.
+        let is_annotated = !service.is_managed_by_terraform() || is_older_node();
+        service.annotate(node.filter(|_| is_annotated), &mut decision);
         service.write(node, now, &mut decision);
     }
     Ok(decision)

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use api::ip_family::IpFamily;
+use api::load_balancer::{ANNOUNCED, ANNOUNCED_BY, announcing_node};
 use api::meta::{Resource, Timestamp};
 use api::record::Record;
 use api::view::View;
@@ -16,8 +17,9 @@ use crate::objects::{decode, format_seconds, patch};
 
 /// Annotation with the pool that a Service wants.
 const POOL: &str = "bireme.dev/load-balancer-pool";
-/// Annotation with the node that announces the addresses.
-const ANNOUNCED_BY: &str = "bireme.dev/announced-by";
+/// Field managers of the Kubernetes provider of Terraform and OpenTofu: the product in its user agent, and its default for
+/// server-side apply.
+const TERRAFORM_MANAGERS: [&str; 2] = ["HashiCorp", "Terraform"];
 /// Condition of the Services that this controller serves.
 const CONDITION: &str = "bireme.dev/AddressAssigned";
 /// Time that other programs have for an address before missing pools are reported, in seconds.
@@ -71,7 +73,16 @@ impl<'a> BalancedService<'a> {
 
     /// The node that announces it now.
     pub(super) fn announced_by(&self) -> &str {
-        self.annotation(ANNOUNCED_BY)
+        let condition = self.condition(ANNOUNCED).filter(|condition| condition["status"] == "True");
+        let reported = condition.and_then(|condition| condition["message"].as_str());
+        announcing_node(reported, Some(self.annotation(ANNOUNCED_BY))).unwrap_or_default()
+    }
+
+    /// Whether Terraform or OpenTofu manages its spec. Their resources for single labels and annotations ignore all others.
+    pub(super) fn is_managed_by_terraform(&self) -> bool {
+        json::items(&self.object, "/metadata/managedFields").iter().any(|entry| {
+            TERRAFORM_MANAGERS.contains(&json::text(entry, "/manager")) && entry["fieldsV1"]["f:spec"].is_object()
+        })
     }
 
     pub(super) fn has_address(&self) -> bool {
@@ -88,13 +99,13 @@ impl<'a> BalancedService<'a> {
         json::text(&self.object, "/spec/loadBalancerClass").is_empty() && self.record.header.deletion.is_none()
     }
 
-    fn condition(&self) -> Option<&Value> {
-        json::items(&self.object, "/status/conditions").iter().find(|condition| condition["type"] == CONDITION)
+    fn condition(&self, condition_type: &str) -> Option<&Value> {
+        json::items(&self.object, "/status/conditions").iter().find(|condition| condition["type"] == condition_type)
     }
 
     /// Whether this controller has written to it.
     pub(super) fn is_marked(&self) -> bool {
-        self.condition().is_some() || !self.announced_by().is_empty()
+        self.condition(CONDITION).is_some() || !self.announced_by().is_empty()
     }
 
     fn families(&self) -> Vec<IpFamily> {
@@ -165,9 +176,8 @@ impl<'a> BalancedService<'a> {
         Ok(requested)
     }
 
-    /// Writes addresses, condition and the node that announces them.
+    /// Writes the status: the addresses, and conditions about them and about the node that announces them.
     pub(super) fn write(&self, node: Option<&str>, now: Timestamp, decision: &mut Decision) {
-        self.announce(node, decision);
         let (status, reason, message) = match &self.problem {
             Some((reason, message)) => ("False", *reason, message.clone()),
             None => ("True", "AddressAssigned", {
@@ -175,28 +185,47 @@ impl<'a> BalancedService<'a> {
                 format!("assigned {}", addresses.join(" and "))
             }),
         };
-        self.write_status((status, reason, &message), now, decision);
+        let announced = self.has_address().then(|| {
+            let no_node = ("False", "NoEligibleNode", "no ready node can announce the address");
+            self.updated_condition(ANNOUNCED, node.map_or(no_node, |node| ("True", "Announced", node)), now)
+        });
+        self.write_status((status, reason, &message), announced, now, decision);
     }
 
-    fn announce(&self, node: Option<&str>, decision: &mut Decision) {
-        if self.announced_by() != node.unwrap_or_default() {
+    /// Sets or removes the annotation with the announcing node.
+    pub(super) fn annotate(&self, node: Option<&str>, decision: &mut Decision) {
+        if self.annotation(ANNOUNCED_BY) != node.unwrap_or_default() {
             let annotations = json!({"metadata": {"annotations": {ANNOUNCED_BY: node}}});
             decision.change(patch(self.record, None, annotations));
         }
     }
 
-    fn write_status(&self, content: (&str, &'static str, &str), now: Timestamp, decision: &mut Decision) {
+    /// The condition of a type with this status, reason and message.
+    fn updated_condition(&self, condition_type: &str, content: (&str, &str, &str), now: Timestamp) -> Value {
         let (status, reason, message) = content;
-        let field = |name: &str| self.condition().and_then(|condition| condition[name].as_str()).unwrap_or_default();
-        let has_condition = (field("status"), field("reason"), field("message")) == content;
-        if has_condition && stored_addresses(&self.object) == self.addresses {
+        let unchanged = self.condition(condition_type).filter(|condition| condition["status"] == status);
+        let time = unchanged.map_or_else(|| format_seconds(now).into(), |old| old["lastTransitionTime"].clone());
+        json!({"type": condition_type, "status": status, "reason": reason, "message": message, "lastTransitionTime": time})
+    }
+
+    fn write_status(
+        &self,
+        content: (&str, &'static str, &str),
+        announced: Option<Value>,
+        now: Timestamp,
+        decision: &mut Decision,
+    ) {
+        let (status, reason, message) = content;
+        let condition = self.updated_condition(CONDITION, content, now);
+        let has_condition = self.condition(CONDITION) == Some(&condition);
+        if has_condition
+            && self.condition(ANNOUNCED) == announced.as_ref()
+            && stored_addresses(&self.object) == self.addresses
+        {
             return;
         }
-        let time = if field("status") == status { field("lastTransitionTime").to_owned() } else { format_seconds(now) };
-        let condition = json!({
-            "type": CONDITION, "status": status, "reason": reason, "message": message, "lastTransitionTime": time,
-        });
-        let conditions: Vec<Value> = self.other_conditions().chain([condition]).collect();
+
+        let conditions: Vec<Value> = self.other_conditions().chain([condition]).chain(announced).collect();
         let ingress: Vec<Value> = self.addresses.iter().map(|ip| json!({"ip": ip, "ipMode": "VIP"})).collect();
         let ingress = if ingress.is_empty() { Value::Null } else { ingress.into() };
         let change = json!({"status": {"loadBalancer": {"ingress": ingress}, "conditions": conditions}});
@@ -212,18 +241,18 @@ impl<'a> BalancedService<'a> {
 
     fn other_conditions(&self) -> impl Iterator<Item = Value> + '_ {
         let conditions = json::items(&self.object, "/status/conditions").iter();
-        conditions.filter(|condition| condition["type"] != CONDITION).cloned()
+        conditions.filter(|condition| condition["type"] != CONDITION && condition["type"] != ANNOUNCED).cloned()
     }
 
     /// Takes back the addresses of a Service that is no longer served here.
     pub(super) fn release(&self, decision: &mut Decision) {
-        self.announce(None, decision);
+        self.annotate(None, decision);
         self.remove_condition(json!({"loadBalancer": {"ingress": null}}), decision);
     }
 
-    /// Removes the condition, together with other changes of the status.
+    /// Removes the conditions, together with other changes of the status.
     fn remove_condition(&self, mut status: Value, decision: &mut Decision) {
-        if self.condition().is_some() {
+        if self.condition(CONDITION).or(self.condition(ANNOUNCED)).is_some() {
             let conditions: Vec<Value> = self.other_conditions().collect();
             status["conditions"] = if conditions.is_empty() { Value::Null } else { conditions.into() };
             decision.change(patch(self.record, Some("status"), json!({"status": status})));
@@ -233,7 +262,7 @@ impl<'a> BalancedService<'a> {
     /// Says why a Service has no address if there are no pools, and takes back those of former pools. Other programs may
     /// serve it, and get some time for it.
     pub(super) fn explain_missing_pools(&mut self, now: Timestamp, decision: &mut Decision) {
-        let is_assigned = self.condition().is_some_and(|condition| condition["status"] == "True");
+        let is_assigned = self.condition(CONDITION).is_some_and(|condition| condition["status"] == "True");
         if !self.wants_address() {
             return;
         }
@@ -248,9 +277,9 @@ impl<'a> BalancedService<'a> {
             decision.requeue(Timestamp::from_second(end).unwrap_or(now));
             return;
         }
-        self.announce(None, decision);
+        self.annotate(None, decision);
         self.addresses.clear();
         let message = format!("no address pools are configured: create the {CONFIG_MAP}");
-        self.write_status(("False", "NoAddressPool", &message), now, decision);
+        self.write_status(("False", "NoAddressPool", &message), None, now, decision);
     }
 }

@@ -55,7 +55,8 @@ impl Cluster {
             let addresses: Vec<&str> = ingress.map(|one| one["ip"].as_str().unwrap()).collect();
             let node = service["metadata"]["annotations"]["bireme.dev/announced-by"].as_str().unwrap_or("-");
             let conditions = service["status"]["conditions"].as_array().into_iter().flatten();
-            let problem = conditions.filter(|condition| condition["status"] == "False");
+            let problem =
+                conditions.filter(|one| one["status"] == "False" && one["type"] == "bireme.dev/AddressAssigned");
             let problem = problem.map(|one| format!(" {}: {}", one["reason"], one["message"]).replace('"', ""));
             format!("{} {} {node}{}", record.key.name(), addresses.join(","), problem.collect::<String>())
         };
@@ -158,6 +159,46 @@ fn another_node_announces_when_one_fails_or_loses_its_pods() {
     assert_eq!(cluster.settle(), ["a 192.0.2.2 n1", "b 192.0.2.3 n2", "c 192.0.2.4 n1"]);
     cluster.put(node("n1", "Unknown"));
     assert_eq!(cluster.settle(), ["a 192.0.2.2 n2", "b 192.0.2.3 n2", "c 192.0.2.4 -"]);
+}
+
+#[test]
+fn services_of_terraform_get_the_annotation_only_for_an_older_node() {
+    let managed = |name: &str, manager: &str, field: &str| {
+        let mut service = service(name, json!({}));
+        service["metadata"]["managedFields"] = json!([{"manager": manager, "fieldsV1": {field: {}}}]);
+        service
+    };
+    let upgraded = |name: &str, ready: &str| {
+        let mut node = node(name, ready);
+        node["status"]["declaredFeatures"] = json!([node_features::ANNOUNCED_CONDITION]);
+        node
+    };
+    let announced = |cluster: &Cluster| {
+        let service: Value = cluster.view.find("", "services", "default", "a").unwrap().decode().unwrap();
+        let condition = &service["status"]["conditions"][1];
+        ["type", "status", "message"].map(|field| condition[field].as_str().unwrap()).join(" ")
+    };
+    let mut cluster = Cluster::new(vec![
+        config(json!({"main": "192.0.2.0/29"})),
+        node("n2", "True"),
+        managed("a", "HashiCorp", "f:spec"),
+        managed("b", "Terraform", "f:spec"),
+        managed("c", "Terraform", "f:metadata"),
+    ]);
+    assert_eq!(cluster.settle(), ["a 192.0.2.2 n2", "b 192.0.2.3 n2", "c 192.0.2.4 n2"]);
+
+    cluster.put(upgraded("n2", "True"));
+    assert_eq!(cluster.settle(), ["a 192.0.2.2 -", "b 192.0.2.3 -", "c 192.0.2.4 n2"]);
+    cluster.put(upgraded("n1", "True"));
+    cluster.settle();
+    assert_eq!(announced(&cluster), "bireme.dev/Announced True n2", "the Service keeps its node");
+
+    cluster.put(upgraded("n2", "Unknown"));
+    assert_eq!(cluster.settle(), ["a 192.0.2.2 -", "b 192.0.2.3 -", "c 192.0.2.4 n1"]);
+    assert_eq!(announced(&cluster), "bireme.dev/Announced True n1");
+    cluster.put(upgraded("n1", "Unknown"));
+    cluster.settle();
+    assert_eq!(announced(&cluster), "bireme.dev/Announced False no ready node can announce the address");
 }
 
 #[test]
