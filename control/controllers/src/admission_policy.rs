@@ -28,7 +28,8 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
         api_kinds::find(group, version, plural).map(|kind| kind.kind.to_string())
     };
     let warnings = api_kinds::policies::type_warnings(&policy, &find);
-    let type_checking = if warnings.is_empty() { json!({}) } else { json!({"expressionWarnings": warnings}) };
+    // Null removes the warnings about an earlier generation.
+    let type_checking = json!({"expressionWarnings": (!warnings.is_empty()).then_some(warnings)});
     decision.change(Change::Patch {
         key: key.clone(),
         subresource: Some("status"),

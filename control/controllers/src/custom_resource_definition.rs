@@ -9,7 +9,7 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, delete, patch};
+use crate::objects::{decode, delete, difference, patch};
 
 /// Most objects that one decision deletes; the rest follows when these are gone.
 const BATCH: usize = 500;
@@ -45,7 +45,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
     }
     let status = custom_definition::status(&definition, &in_use, now);
     if status != definition["status"] {
-        decision.change(patch(record, Some("status"), json!({"status": status})));
+        decision.change(patch(record, Some("status"), json!({"status": difference(&definition["status"], &status)})));
     }
     Ok(decision)
 }

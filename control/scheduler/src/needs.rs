@@ -32,6 +32,8 @@ pub(crate) struct PodNeeds {
     pub(crate) scored: [u64; 2],
     /// Requested amounts of resources that facts don't count: huge pages, devices.
     pub(crate) extended: BTreeMap<String, u64>,
+    /// Whether the pod has `resourceClaims`.
+    pub(crate) has_device_claims: bool,
     pub(crate) tolerations: Vec<Value>,
     pub(crate) node_selector: Vec<(String, String)>,
     pub(crate) node_affinity: Value,
@@ -115,6 +117,7 @@ impl DecodedPod {
             requests: facts.requests,
             scored,
             extended: extended_requests(spec),
+            has_device_claims: !items(spec, "/resourceClaims").is_empty(),
             tolerations: items(spec, "/tolerations").to_vec(),
             node_selector: selector.collect(),
             node_affinity: affinity["nodeAffinity"].clone(),

@@ -147,10 +147,12 @@ const fn volumes(name: &'static str, refuse: fn(&PodClaims<'_>, &Node) -> Vec<Re
 }
 
 /// Number of rules.
-pub(crate) const RULE_COUNT: usize = 15;
+pub(crate) const RULE_COUNT: usize = 16;
 
 /// All rules. A node is refused by the first one that has a reason.
 pub(crate) static RULES: [Rule; RULE_COUNT] = [
+    // First, because the pod cannot run whatever is changed about the nodes.
+    filter("DynamicResources", resources::refuse_device_claims),
     filter("NodeUnschedulable", taints::refuse_cordoned),
     Rule {
         name: "TaintToleration",

@@ -22,3 +22,12 @@ fn a_policy_is_checked_once_for_each_generation() {
     assert!(changes[0].contains("undefined field 'x'"), "{changes:?}");
     assert_eq!(decide(json!({"observedGeneration": 2})), [] as [&str; 0]);
 }
+
+#[test]
+fn warnings_are_removed_when_the_expression_is_fixed() {
+    let mut fixed =
+        policy(&json!({"observedGeneration": 1, "typeChecking": {"expressionWarnings": [{"warning": "old"}]}}));
+    fixed["spec"]["validations"] = json!([{"expression": "true"}]);
+    let decision = super::decide(&view(vec![fixed]), &key(super::GROUP, super::PLURAL, "", "p"), at(NOW)).unwrap();
+    assert!(lines(&decision)[0].contains(r#""typeChecking":{"expressionWarnings":null}"#), "{decision:?}");
+}

@@ -44,6 +44,16 @@ fn a_name_is_free_once_its_definition_is_gone() {
 }
 
 #[test]
+fn a_removed_short_name_is_no_longer_accepted() {
+    let mut ships = definition("ships", "Ship");
+    ships["status"] = custom_definition::status(&ships, &NamesInUse::default(), at(NOW));
+    ships["status"]["acceptedNames"]["shortNames"] = json!(["sh"]);
+    let removal =
+        r#"patch customresourcedefinitions/status ships.example.com {"status":{"acceptedNames":{"shortNames":null}}}"#;
+    assert_eq!(decide_about(&view(vec![ships]), "ships"), [removal]);
+}
+
+#[test]
 fn objects_are_deleted_before_their_definition() {
     let mut ships = definition("ships", "Ship");
     ships["metadata"]["deletionTimestamp"] = time(NOW).into();

@@ -102,7 +102,22 @@ impl ProvisionRequest<'_> {
             on_failure: Some((FAILED, "Error creating provisioned PV object".into())),
         };
         decision.change_with_event(change, event);
+        self.warn_if_shared(host.node, decision);
         Ok(())
+    }
+
+    /// Warns if the claim expects a volume that several nodes can mount.
+    fn warn_if_shared(&self, node: &str, decision: &mut Decision) {
+        if let Some(mode) =
+            self.claim.modes.iter().find(|mode| matches!(mode.as_str(), "ReadWriteMany" | "ReadOnlyMany"))
+        {
+            let message = format!(
+                "The access mode is {mode}, but StorageClass {:?} provides a directory on node {node}. All pods that use \
+                 this PVC run on that node, and cannot start while it is unavailable.",
+                self.class.name
+            );
+            decision.change(event(self.record, true, "SingleNodeVolume", message));
+        }
     }
 
     /// The node that will store the volume.

@@ -219,6 +219,17 @@ fn a_directory_volume_is_created_on_the_node_of_the_first_pod() {
 }
 
 #[test]
+fn a_claim_for_several_nodes_is_warned_that_its_volume_is_on_one() {
+    let shared = claim(json!({"spec": {"storageClassName": "std", "accessModes": ["ReadWriteMany"]}}));
+    check_claim(
+        vec![shared, class(DIRECTORY_PROVISIONER, "Immediate", json!({})), node()],
+        &expect![[r#"
+        create persistentvolumes pvc-uid
+        event SingleNodeVolume The access mode is ReadWriteMany, but StorageClass "std" provides a directory on node n1. All pods that use this PVC run on that node, and cannot start while it is unavailable."#]],
+    );
+}
+
+#[test]
 fn only_claims_on_directory_volumes_are_expanded() {
     let bound = json!({"metadata": {"annotations": {BIND_COMPLETED: "yes"}}, "spec": {"volumeName": "v"},
         "status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}});

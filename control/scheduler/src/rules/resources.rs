@@ -19,6 +19,16 @@ pub(super) fn refuse_used_disks(pod: &PodNeeds, node: &Node, _: &Cluster) -> Vec
     Vec::new()
 }
 
+/// Nothing allocates the devices of ResourceClaims, and a pod must not start without its device.
+pub(super) fn refuse_device_claims(pod: &PodNeeds, _: &Node, _: &Cluster) -> Vec<Refusal> {
+    if pod.has_device_claims {
+        return vec![Refusal::lasting(
+            "node(s) cannot allocate spec.resourceClaims: dynamic resource allocation is not supported",
+        )];
+    }
+    Vec::new()
+}
+
 /// Refuses nodes that lack resources, with all that they lack.
 pub(super) fn refuse_full(pod: &PodNeeds, node: &Node, _: &Cluster) -> Vec<Refusal> {
     let (all, used, requested) = (&node.traits.allocatable, &node.used, &pod.requests);

@@ -123,6 +123,14 @@ fn a_pod_runs_where_its_sandbox_is() {
 }
 
 #[test]
+fn a_pod_with_a_device_claim_stays_unscheduled() {
+    let claims = json!({"spec": {"resourceClaims": [{"name": "gpu", "resourceClaimName": "gpu"}]}});
+    let message = "p: 0/1 nodes are available: 1 node(s) cannot allocate spec.resourceClaims: dynamic resource allocation is \
+                   not supported.";
+    check([node("a", "1", json!({})), pod("p", "1m", claims)], &[message]);
+}
+
+#[test]
 fn a_profile_can_fill_nodes_one_after_another() {
     let config = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"pack": "NodeResourcesFit=-10"},
         "metadata": {"name": "scheduler-profiles", "namespace": "kube-system"}});
