@@ -123,14 +123,21 @@ pub struct AllowedPeers {
     pub groups: BTreeMap<PeerGroup, AllowedPorts>,
     /// Further ports, each list for many groups. In [`AllowedPeers::groups`] they would take the product of both numbers.
     pub shared: BTreeMap<Vec<PortRange>, BTreeSet<PeerGroup>>,
+    /// Further ports for blocks that would span too many groups, each as disjoint ranges of one family. The kernel checks
+    /// them one by one.
+    pub blocks: Vec<(Vec<(IpAddr, IpAddr)>, AllowedPorts)>,
 }
 
 impl AllowedPeers {
-    /// Whether connections with a group are allowed at a port.
+    /// Whether connections with an address, which is in a group, are allowed at a port.
     #[must_use]
-    pub fn allows(&self, group: PeerGroup, protocol: u8, port: u16) -> bool {
+    pub fn allows(&self, peer: IpAddr, group: PeerGroup, protocol: u8, port: u16) -> bool {
         let shared = self.shared.iter().filter(|(_, groups)| groups.contains(&group));
-        std::iter::once(&self.anyone).chain(self.groups.get(&group)).any(|ports| ports.contains(protocol, port))
+        let has_peer =
+            |ranges: &[(IpAddr, IpAddr)]| ranges.iter().any(|(first, last)| (*first..=*last).contains(&peer));
+        let of_blocks = self.blocks.iter().filter(|(ranges, _)| has_peer(ranges)).map(|(_, ports)| ports);
+        let mut ports = std::iter::once(&self.anyone).chain(self.groups.get(&group)).chain(of_blocks);
+        ports.any(|ports| ports.contains(protocol, port))
             || shared.flat_map(|(ranges, _)| ranges).any(|range| range.contains(protocol, port))
     }
 }
@@ -174,7 +181,7 @@ impl PolicyRules {
         let allows = |pods: &BTreeMap<IpAddr, Arc<AllowedPeers>>, pod, peer| {
             // A pod that no policy selects is not restricted.
             let Some(allowed) = pods.get(&pod) else { return true };
-            client == target.ip() || allowed.allows(self.group(peer), protocol, target.port())
+            client == target.ip() || allowed.allows(peer, self.group(peer), protocol, target.port())
         };
 
         ConnectionVerdict {
@@ -185,7 +192,7 @@ impl PolicyRules {
 
     /// Whether a pod with these egress rules may use the relays.
     fn may_use_relays(&self, allowed: &AllowedPeers) -> bool {
-        self.relayed.iter().any(|server| allowed.allows(self.range_group(server.ip()), TCP, server.port()))
+        self.relayed.iter().any(|server| allowed.allows(server.ip(), self.range_group(server.ip()), TCP, server.port()))
     }
 
     fn group(&self, address: IpAddr) -> PeerGroup {

@@ -152,6 +152,16 @@ async fn check_both_directions(config: NetworkConfig, cluster: &str) {
     node.expect_blocked(2, other_port).await;
     node.expect_blocked(0, b).await;
 
+    // Blocks that are checked one by one.
+    let only = |pod: SocketAddr| vec![(pod.ip(), pod.ip())];
+    let (first, last) = (a.ip().min(c.ip()), a.ip().max(c.ip()));
+    let blocks = vec![(only(a), AllowedPorts::All), (vec![(first, last)], ports([(TCP, 80, 80), (TCP, 8081, 8090)]))];
+    rules.ingress = [(b.ip(), Arc::new(AllowedPeers { blocks, ..AllowedPeers::default() }))].into();
+    node.set(&rules).await;
+    node.expect_open(0, b).await;
+    node.expect_open(2, other_port).await;
+    node.expect_blocked(2, b).await;
+
     node.set(&PolicyRules::default()).await;
     node.expect_open(0, other_port).await;
     node.network.cleanup().await.unwrap();

@@ -7,6 +7,34 @@ use api::ip_range::to_number;
 
 use super::policy::Block;
 
+/// Number of boundaries of other blocks from which a block that contains them is wide.
+const WIDE_MIN: usize = 32;
+
+/// The blocks that overlap many others, as ranges, by their numbers. Cutting those would take quadratic space.
+pub(crate) fn wide_blocks<'a>(
+    blocks: &(impl Iterator<Item = (usize, &'a Block)> + Clone),
+) -> BTreeMap<usize, Vec<(IpAddr, IpAddr)>> {
+    let boundaries =
+        |block: &'a Block| block.except.iter().chain([&block.range]).flat_map(|(first, last)| [*first, *last]);
+    let mut all: Vec<IpAddr> = blocks.clone().flat_map(|(_, block)| boundaries(block)).collect();
+    all.sort_unstable();
+
+    let wide = blocks.clone().filter(|(_, block)| {
+        let (first, last) = block.range;
+        let inside = all.partition_point(|it| *it <= last) - all.partition_point(|it| *it < first);
+        inside >= WIDE_MIN + boundaries(block).count()
+    });
+    let ranges = |block: &Block| {
+        let address = |number| to_address(number, block.range.0.is_ipv4());
+        without_exceptions(block).into_iter().map(|(first, last)| (address(first), address(last))).collect()
+    };
+    wide.map(|(number, block)| (number, ranges(block))).collect()
+}
+
+fn to_address(number: u128, is_ipv4: bool) -> IpAddr {
+    if is_ipv4 { IpAddr::V4(u32::try_from(number).unwrap_or(u32::MAX).into()) } else { IpAddr::V6(number.into()) }
+}
+
 /// Ranges of one family, by their first address: the last address, and the numbers of the blocks that contain them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BlockRanges {
@@ -31,8 +59,7 @@ impl BlockRanges {
 
     /// All ranges, as first and last address, with their blocks.
     pub(crate) fn iter(&self) -> impl Iterator<Item = ((IpAddr, IpAddr), &[usize])> {
-        let v4 = |number: u128| IpAddr::V4(u32::try_from(number).unwrap_or(u32::MAX).into());
-        let v6 = |number: u128| IpAddr::V6(number.into());
+        let (v4, v6) = (|number| to_address(number, true), |number| to_address(number, false));
         let first = self.v4.iter().map(move |(first, (last, blocks))| ((v4(*first), v4(*last)), blocks.as_slice()));
         first.chain(self.v6.iter().map(move |(first, (last, blocks))| ((v6(*first), v6(*last)), blocks.as_slice())))
     }

@@ -12,7 +12,7 @@ use api::policy_objects::NamedPort;
 use api::selector::LabelSelector;
 use network::policies::{AllowedPeers, AllowedPorts, PeerGroup, PolicyRules, PortRange};
 
-use super::blocks::BlockRanges;
+use super::blocks::{BlockRanges, wide_blocks};
 use super::policy::{NamespaceChoice, Peer, Policy, PolicyPort, Rule, protocol_number};
 
 /// Number of groups, and of port ranges, from which the ports of a peer are listed once instead of for each of its groups.
@@ -145,6 +145,8 @@ struct PeerGroups<'a> {
     ports: BTreeMap<PeerGroup, Vec<&'a NamedPort>>,
     addresses: BTreeMap<IpAddr, PeerGroup>,
     ranges: BTreeMap<(IpAddr, IpAddr), PeerGroup>,
+    /// Ranges of the blocks that take no part in the groups, by the numbers of their peers.
+    wide: BTreeMap<usize, Vec<(IpAddr, IpAddr)>>,
 }
 
 impl<'a> PeerGroups<'a> {
@@ -157,7 +159,7 @@ impl<'a> PeerGroups<'a> {
         'a: 'r,
     {
         let mut groups = Self::default();
-        let mut named = BTreeSet::new();
+        let (mut named, mut with_names) = (BTreeSet::new(), HashSet::new());
         for (direction, policies) in policies {
             for rule in policies.iter().flat_map(|(_, rules)| rules.iter()) {
                 for peer in &rule.peers {
@@ -168,7 +170,10 @@ impl<'a> PeerGroups<'a> {
                     PolicyPort::Named(name, protocol) => Some((name.as_str(), protocol.as_str())),
                     PolicyPort::Range(_) => None,
                 });
-                named.extend(names.filter(|_| direction == Direction::Egress));
+                for name in names.filter(|_| direction == Direction::Egress) {
+                    named.insert(name);
+                    with_names.extend(rule.peers.iter().filter_map(|peer| groups.peers.get(peer).copied()));
+                }
             }
         }
         groups.selected = vec![Vec::new(); groups.peers.len()];
@@ -176,7 +181,11 @@ impl<'a> PeerGroups<'a> {
             Peer::Block(block) => Some((*number, block)),
             Peer::Pods(..) => None,
         });
-        let blocks = BlockRanges::of(&blocks);
+        groups.wide = wide_blocks(&blocks);
+        // Only its group tells which ports of a pod have a name.
+        groups.wide.retain(|number, _| !with_names.contains(number));
+        let blocks = BlockRanges::of(&blocks.filter(|(number, _)| !groups.wide.contains_key(number)));
+
         let mut numbers = GroupNumbers::new(&groups.peers);
         for (range, containing) in blocks.iter() {
             let selection = Selection { peers: containing.to_vec(), ports: Vec::new() };
@@ -242,6 +251,11 @@ impl<'a> PeerGroups<'a> {
                 Direction::Ingress => resolve(&ports, &own_ports.iter()),
                 Direction::Egress => resolve(&ports, &[].iter()),
             };
+            if let Some(ranges) = peer.and_then(|peer| self.wide.get(&peer)) {
+                allowed.blocks.push((ranges.clone(), common));
+                continue;
+            }
+
             let names: Vec<_> = ports.into_iter().filter(|port| matches!(port, PolicyPort::Named(..))).collect();
             if direction == Direction::Egress && !names.is_empty() {
                 for group in groups.map_or_else(|| self.ports.keys().copied().collect(), <[_]>::to_vec) {

@@ -163,6 +163,7 @@ impl Ruleset {
                 rules.extend(port_matches(ranges).map(|ports| format!("{ports} return")));
             }
         }
+        rules.extend(allowed.blocks.iter().flat_map(|(ranges, ports)| block_rules(direction, ranges, ports)));
         let mut all = Vec::new();
         let mut some = Vec::new();
         let mut ranged: BTreeMap<&PortRange, Vec<String>> = BTreeMap::new();
@@ -325,6 +326,19 @@ fn family(address: IpAddr) -> u8 {
 
 fn interval(first: IpAddr, last: IpAddr) -> String {
     if first == last { first.to_string() } else { format!("{first}-{last}") }
+}
+
+/// Rules that allow some ports for the peers in these ranges.
+fn block_rules(direction: &Direction, ranges: &[(IpAddr, IpAddr)], ports: &AllowedPorts) -> Vec<String> {
+    let Some((first, _)) = ranges.first() else { return Vec::new() };
+    let (keyword, [_, peer]) = (if first.is_ipv4() { "ip" } else { "ip6" }, direction.fields);
+    let intervals: Vec<String> = ranges.iter().map(|(first, last)| interval(*first, *last)).collect();
+    let peers = format!("{keyword} {peer} {{ {} }}", intervals.join(", "));
+
+    match ports {
+        AllowedPorts::All => vec![format!("{peers} return")],
+        AllowedPorts::Some(ranges) => port_matches(ranges).map(|ports| format!("{ports} {peers} return")).collect(),
+    }
 }
 
 /// Expressions that together match some ports: one for all single ports, and one for each longer range.

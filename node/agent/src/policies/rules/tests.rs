@@ -90,7 +90,7 @@ fn allows(rules: &PolicyRules, from: IpAddr, to: IpAddr, protocol: u8, port: u16
         rules.groups.get(&address).or(range.map(|(_, group)| group)).copied().unwrap_or(PeerGroup(0))
     };
     let permits = |isolated: Option<&Arc<AllowedPeers>>, peer: IpAddr| {
-        isolated.is_none_or(|allowed| allowed.allows(group(peer), protocol, port))
+        isolated.is_none_or(|allowed| allowed.allows(peer, group(peer), protocol, port))
     };
     from == to || (permits(rules.egress.get(&from), to) && permits(rules.ingress.get(&to), from))
 }
@@ -291,6 +291,22 @@ fn rules_grow_linearly_if_each_policy_opens_a_port_to_all_pods() {
         assert!(open("10.2.0.3", 10) && open("x/b", 10) && open("10.2.0.3", 1003));
         assert!(!open("10.2.0.3", 11) && !open("y/b", 10) && !open("10.2.0.3", 1004));
     }
+}
+
+#[test]
+fn rules_grow_linearly_if_all_blocks_overlap() {
+    let spec = |nth: u8| {
+        let block = json!({"ipBlock": {"cidr": "172.16.0.0/12", "except": [format!("172.16.{nth}.0/24")]}});
+        to_a(json!({"ingress": [{"from": [block], "ports": [{"port": 2 * nth}]}]}))
+    };
+    let cluster = TestCluster::new(&(1..=100).map(spec).collect::<Vec<_>>());
+
+    let rules = cluster.rules();
+    let allowed = &rules.ingress[&cluster.address("x/a")];
+    assert_eq!((allowed.blocks.len(), allowed.groups.len(), rules.ranges.len()), (100, 0, 0));
+    let open = |from, port| allows(&rules, cluster.address(from), cluster.address("x/a"), TCP, port);
+    assert!(open("172.16.3.1", 8) && open("172.31.255.255", 6));
+    assert!(!open("172.16.3.1", 6) && !open("172.16.3.1", 7) && !open("172.32.0.0", 6));
 }
 
 #[test]
