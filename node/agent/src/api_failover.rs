@@ -185,7 +185,10 @@ impl FailoverConnector {
         let mut changes = services.changes();
         while changes.changed().await.is_ok() {
             changes.borrow_and_update();
-            let advertised = services.with_slices(|slices| api_members(slices, is_near));
+            // A server on loopback publishes the cluster IP, which is no member: it leads to this agent's own relay.
+            let Some(cluster_ip) = services.api_cluster_ip() else { continue };
+            let mut advertised = services.with_slices(|slices| api_members(slices, is_near));
+            advertised.retain(|member| member.parse::<SocketAddr>().is_ok_and(|member| member.ip() != cluster_ip));
             if advertised.is_empty() || advertised == stored {
                 continue;
             }

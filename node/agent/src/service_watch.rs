@@ -171,6 +171,13 @@ impl ServiceWatch {
         ports.iter().filter_map(|port| caches.on_demand.get(port).cloned()).collect()
     }
 
+    /// The cluster IP of the API's Service, if it is known.
+    pub(crate) fn api_cluster_ip(&self) -> Option<std::net::IpAddr> {
+        let caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let service = caches.services.get(&(API_SERVICE.0.to_owned(), API_SERVICE.1.to_owned()))?;
+        service.spec.as_ref()?.cluster_ip.as_ref()?.parse().ok()
+    }
+
     /// Variables of a namespace's Services; waits for the first list.
     pub(crate) async fn environment(&self, namespace: &str, links: bool) -> Vec<(String, String)> {
         let mut version = self.version.subscribe();

@@ -68,14 +68,15 @@ fn reachable_addresses<'a>(
 /// node without root, which use the host network, and for nodes of the previous release.
 fn published_addresses(addresses: &BTreeSet<SocketAddr>, service: Option<IpAddr>, view: &View) -> BTreeSet<SocketAddr> {
     let has_relays = || {
-        let mut nodes = view.list(&Resource::new("", "nodes"), None).peekable();
-        nodes.peek().is_some() && nodes.all(|node| node_features::is_declared(node, node_features::API_RELAY))
+        let mut nodes = view.list(&Resource::new("", "nodes"), None);
+        nodes.all(|node| node_features::is_declared(node, node_features::API_RELAY))
     };
     let routable: BTreeSet<SocketAddr> =
         addresses.iter().copied().filter(|address| !address.ip().is_loopback()).collect();
     match service {
         _ if !routable.is_empty() => routable,
-        Some(service) if !addresses.is_empty() && has_relays() => [SocketAddr::new(service, SERVICE_PORT)].into(),
+        // Agents find the other members in the endpoints, so only a single address is replaced.
+        Some(service) if addresses.len() == 1 && has_relays() => [SocketAddr::new(service, SERVICE_PORT)].into(),
         _ => addresses.clone(),
     }
 }
@@ -186,10 +187,11 @@ mod tests {
             published.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         let relay = node_features::API_RELAY;
-        assert_eq!(published(&["127.0.0.1:6443", "[::1]:6443"], &[relay]), ["10.96.0.1:443"]);
+        assert_eq!(published(&["127.0.0.1:6443"], &[relay]), ["10.96.0.1:443"]);
         assert_eq!(published(&["127.0.0.1:6443", "192.0.2.1:6443"], &[relay]), ["192.0.2.1:6443"]);
         assert_eq!(published(&["127.0.0.1:6443"], &[relay, "Other"]), ["127.0.0.1:6443"]);
-        assert_eq!(published(&["127.0.0.1:6443"], &[]), ["127.0.0.1:6443"]);
+        assert_eq!(published(&["127.0.0.1:6443"], &[]), ["10.96.0.1:443"]);
+        assert_eq!(published(&["127.0.0.1:6443", "127.0.0.2:6443"], &[relay]), ["127.0.0.1:6443", "127.0.0.2:6443"]);
     }
 
     #[test]
