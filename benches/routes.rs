@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::common::cluster_dir::ClusterDir;
 use crate::common::table::{Table, load_average, progress};
 use crate::common::{cpu_time, memory};
-use crate::support;
+use crate::support::unused_port::unused_port;
 
 /// Numbers of routes.
 const SIZES: [usize; 3] = [500, 1000, 2000];
@@ -91,7 +91,7 @@ async fn create_gateway(client: &Client) -> anyhow::Result<()> {
         wait_for(client, &format!("/apis/{GROUP}/v1/{plural}"), "/items").await?;
     }
 
-    let listener = json!({"name": "http", "port": support::unused_port(), "protocol": "HTTP"});
+    let listener = json!({"name": "http", "port": unused_port(), "protocol": "HTTP"});
     create_custom(client, "gateways", "Gateway", "g", json!({"gatewayClassName": "bireme", "listeners": [listener]}))
         .await?;
     wait_for(client, &format!("{}/g", path("gateways")), "/status/addresses/0").await

@@ -91,14 +91,17 @@ fn is_installed(view: &View) -> bool {
 }
 
 /// The annotations of the built-in IngressClass that tell the nodes which kinds to watch; `null` for an absent one.
+/// Nodes wait for these kinds, so only served versions count.
 pub(crate) fn class_annotations(view: &View) -> [(&'static str, Value); 2] {
-    let enabled = if definition(view, GRPC_ROUTES).is_some() { WITH_GRPC_ROUTES } else { "true" };
-    let policy_version = definition(view, POLICIES).and_then(|definition| {
-        let is_served = |version: &&str| custom_definition::served_versions(definition).any(|it| it == *version);
-        POLICY_VERSIONS.into_iter().find(is_served)
-    });
+    let is_served = |plural: &str, version: &str| {
+        definition(view, plural)
+            .is_some_and(|record| custom_definition::served_versions(record).any(|it| it == version))
+    };
+    let has_gateways = [CLASSES, GATEWAYS, ROUTES].iter().all(|plural| is_served(plural, "v1"));
+    let enabled = if is_served(GRPC_ROUTES, "v1") { WITH_GRPC_ROUTES } else { "true" };
+    let policy_version = POLICY_VERSIONS.into_iter().find(|version| is_served(POLICIES, version));
 
-    let value = |text: Option<&str>| json!(text.filter(|_| is_installed(view)));
+    let value = |text: Option<&str>| json!(text.filter(|_| has_gateways));
     [(ENABLED_ANNOTATION, value(Some(enabled))), (POLICIES_ANNOTATION, value(policy_version))]
 }
 

@@ -131,12 +131,20 @@ impl ObjectCaches {
         class["metadata"]["annotations"][name].as_str().map(str::to_owned)
     }
 
-    /// The objects of the Gateway API, as far as they are known. If the cluster has BackendTLSPolicies, it returns
-    /// `None` until they are listed, because a route would otherwise send plain text to a backend that requires TLS.
+    /// The objects of the Gateway API; `None` until the kinds that restrict access are listed. Before that, an Ingress
+    /// could get the requests of a listener, or a route could send plain text to a backend that requires TLS.
     pub(super) fn gateways(&self) -> Option<gateway::Objects> {
         let has_policies = self.class_annotation(gateway::POLICIES_ANNOTATION).is_some();
+        let (has_gateways, has_grpc_routes) = self.gateway_api();
         let caches = self.lock();
-        if has_policies && !caches.contains_key(&Watched::BackendTlsPolicies) {
+        let required = [
+            (Watched::GatewayClasses, has_gateways),
+            (Watched::Gateways, has_gateways),
+            (Watched::Routes, has_gateways),
+            (Watched::GrpcRoutes, has_grpc_routes),
+            (Watched::BackendTlsPolicies, has_policies),
+        ];
+        if required.iter().any(|(watched, is_installed)| *is_installed && !caches.contains_key(watched)) {
             return None;
         }
 
