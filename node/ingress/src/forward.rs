@@ -96,19 +96,7 @@ impl Forwarding<'_> {
                 _ => backend.choose(&tried).filter(|_| tried.len() < ATTEMPTS_MAX),
             };
             let Some(endpoint) = endpoint else {
-                let (namespace, name) = &backend.service;
-                let text = match tried.as_slice() {
-                    [] => format!("the Service {namespace}/{name} has no endpoint that is ready\n"),
-                    _ if bound.is_some() && !may_change => {
-                        "the endpoint of this session accepts no connections\n".to_owned()
-                    }
-                    _ if backend.tls.is_some() => {
-                        format!(
-                            "no endpoint of the Service {namespace}/{name} passes its BackendTLSPolicy or accepts connections\n"
-                        )
-                    }
-                    _ => format!("no endpoint of the Service {namespace}/{name} accepts connections\n"),
-                };
+                let text = unavailable(backend, &tried, bound.is_some() && !may_change);
                 active.status = StatusCode::SERVICE_UNAVAILABLE;
                 return Err((active.status, text));
             };
@@ -245,6 +233,20 @@ impl Forwarding<'_> {
             }
             None => Err(Failure::timed_out()),
         }
+    }
+}
+
+/// The explanation for a request that no endpoint has accepted. `is_bound` means that it may use only one.
+fn unavailable(backend: &Backend, tried: &[SocketAddr], is_bound: bool) -> String {
+    let (namespace, name) = &backend.service;
+    let service = format!("the Service {namespace}/{name}");
+    match tried {
+        [] => format!("{service} has no endpoint that is ready\n"),
+        _ if is_bound => "the endpoint of this session accepts no connections\n".to_owned(),
+        _ if backend.tls.is_some() => {
+            format!("no endpoint of {service} passes its BackendTLSPolicy or accepts connections\n")
+        }
+        _ => format!("no endpoint of {service} accepts connections\n"),
     }
 }
 
