@@ -255,7 +255,9 @@ fn node_server(address: IpAddr, port: u16) -> SocketAddr {
 async fn check_own_node(config: NetworkConfig, cluster: &str, machine: &str) {
     let mut node = Node::start(&config).await;
     let (own, machine): (IpAddr, IpAddr) = (node.network.node_addresses()[0], machine.parse().unwrap());
-    crate::common::run(&format!("ip address add {machine} dev lo"));
+    // Without `nodad`, an IPv6 address cannot be bound until the kernel has checked it in the background.
+    let nodad = if machine.is_ipv6() { " nodad" } else { "" };
+    crate::common::run(&format!("ip address add {machine} dev lo{nodad}"));
     let [dns, kubelet, proxy] = [node_server(own, 53), node_server(own, 10250), node_server(machine, 80)];
     let api = node_server([127, 0, 0, 1].into(), 6443);
     let services = vec![port(cluster, &[(api.ip(), api.port())])];
