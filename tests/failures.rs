@@ -209,10 +209,10 @@ fn a_missing_import_is_named() {
             kubectl,
             "pod/failing",
             &format!("{WAITING}.message"),
-            |message| message.contains("wasi:keyvalue/store@0.2.0-draft"),
+            |message| message.contains("example:unknown/store@1.0.0-rc1"),
         );
         assert!(!message.contains("wasi:cli/environment"), "an available import is named too: {message}");
-        wait_for_event(fixture, kubectl, "failing", "wasi:keyvalue/store@0.2.0-draft");
+        wait_for_event(fixture, kubectl, "failing", "example:unknown/store@1.0.0-rc1");
     });
 }
 

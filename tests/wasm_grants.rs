@@ -16,7 +16,7 @@ use registry_client::image_builder::{WasmComponent, wasm_artifact};
 
 const WAITING: &str = ".status.containerStatuses[0].state.waiting";
 /// Import of the guest `needs-import`, which no node offers.
-const UNKNOWN_IMPORT: &str = "wasi:keyvalue/store@0.2.0-draft";
+const UNKNOWN_IMPORT: &str = "example:unknown/store@1.0.0-rc1";
 
 /// A shared cluster and its registry.
 #[derive(Debug)]

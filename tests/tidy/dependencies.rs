@@ -9,7 +9,7 @@ use super::check;
 use super::files::root;
 
 /// The packages of the workspace, and those that each may use. Only the binary may use all of them.
-const MAY_USE: [(&str, &[&str]); 23] = [
+const MAY_USE: [(&str, &[&str]); 25] = [
     ("api", &[]),
     ("api-wire", &["api"]),
     ("api-kinds", &["api", "api-wire"]),
@@ -17,7 +17,9 @@ const MAY_USE: [(&str, &[&str]); 23] = [
     ("crypto", &[]),
     ("registry-client", &[]),
     ("cli", &["api-wire", "registry-client"]),
-    ("wasm", &["crypto"]),
+    ("backends", &[]),
+    ("spin", &[]),
+    ("wasm", &["backends", "crypto", "spin"]),
     ("streams", &[]),
     ("xtask", &[]),
     ("scheduler", &["api"]),
@@ -29,7 +31,7 @@ const MAY_USE: [(&str, &[&str]); 23] = [
     ("server", &["api", "api-wire", "api-kinds", "crypto", "seam", "store"]),
     ("manager", &["api", "seam", "scheduler", "controllers"]),
     ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "wasm"]),
-    ("runtime", &["wasm", "registry-client", "streams"]),
+    ("runtime", &["spin", "wasm", "registry-client", "streams"]),
     ("cri", &["runtime", "streams"]),
     ("fuzz", &["api", "api-wire", "api-kinds", "registry-client", "runtime", "streams", "dns", "ingress"]),
     ("agent", &["api", "api-wire", "api-kinds", "crypto", "seam", "runtime", "network", "dns", "ingress", "streams"]),

@@ -9,7 +9,7 @@ use anyhow::Context;
 use api::quantity::Quantity;
 use cli::arguments::Run;
 use runtime::privileges::Privileges;
-use wasm::{Cache, CompileLimits, Digest, EntryPoint, PreloadedEngines, Preopen, WorkerSpec};
+use wasm::{BackendSettings, Cache, CompileLimits, Digest, EntryPoint, Grants, PreloadedEngines, Preopen, WorkerSpec};
 
 use super::artifact::{self, Artifact};
 
@@ -59,15 +59,17 @@ fn spec(options: &Run, file: &Artifact, artifact: &wasm::Artifact) -> anyhow::Re
         memory_limit: memory.transpose()?,
         port: Some(options.port),
         addresses: vec![IpAddr::V4(Ipv4Addr::LOCALHOST)],
-        outgoing_hosts: options.outgoing_hosts.clone(),
-        sockets: options.sockets,
-        peers: options.peers.clone(),
-        listen_ports: Vec::new(),
+        grants: Grants {
+            outgoing_hosts: options.outgoing_hosts.clone(),
+            sockets: options.sockets,
+            peers: options.peers.clone(),
+            config: options.config.clone(),
+            ..Grants::default()
+        },
+        backends: BackendSettings::default(),
         request_timeout: options.request_timeout,
         reuse: options.instances.parse().context("--instances")?,
         concurrency: options.concurrency,
-        config: options.config.clone(),
-        secrets: Vec::new(),
         services: None,
     })
 }

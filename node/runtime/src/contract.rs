@@ -34,7 +34,8 @@ pub use security::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, LinuxUser, Seccomp, Se
 pub use streams::{Duplex, Session, StreamOptions, TerminalSize};
 pub use usage::{ContainerUsage, DeviceIo, DiskUsage, IoCounts, PodUsage, Usage};
 pub use wasm::{
-    HttpRequestMetrics, LATENCY_BOUNDS, Reuse, ReuseError, Secret, ServiceEndpoints, ServiceNames, WasmMetrics,
+    AccessKind, BackendSettings, Grants, HttpRequestMetrics, LATENCY_BOUNDS, Reuse, ReuseError, Secret,
+    ServiceEndpoints, ServiceNames, WasmMetrics,
 };
 
 /// Id of a pod sandbox: the pod's uid.
@@ -194,17 +195,12 @@ pub struct ContainerConfig {
 pub struct WasmConfig {
     /// Port on which a `wasi:http` component is served: the first `containerPort`.
     pub port: Option<u16>,
-    /// Hosts (`host`, `*.domain`, each with or without `:port`, or `*`) that outgoing HTTP may reach.
-    pub outgoing_hosts: Vec<String>,
-    /// Whether `wasi:sockets` and name lookup are allowed without restrictions inside the pod's network.
-    pub sockets: bool,
-    /// If `sockets` is false: addresses that sockets may send to, and `name-lookup`, in the form of
-    /// [`wasm::WorkerSpec::peers`].
+    /// What the guest may access.
+    #[serde(flatten)]
+    pub grants: Grants,
+    /// Where its state and messages go.
     #[serde(default)]
-    pub peers: Vec<String>,
-    /// Ports that sockets may listen on: every `containerPort`.
-    #[serde(default)]
-    pub listen_ports: Vec<u16>,
+    pub backends: BackendSettings,
     /// Timeout of an HTTP request, in milliseconds; the worker's default if absent.
     pub request_timeout_ms: Option<u64>,
     /// Number of HTTP requests that one instance serves.
@@ -213,12 +209,6 @@ pub struct WasmConfig {
     /// Most concurrent HTTP requests; the worker's own limit if absent.
     #[serde(default)]
     pub concurrency: Option<NonZeroU32>,
-    /// Configuration that the guest reads through `wasi:config/store`.
-    #[serde(default)]
-    pub config: Vec<(String, String)>,
-    /// Secrets by the names that the guest uses.
-    #[serde(default)]
-    pub secrets: Vec<(String, Secret)>,
     /// Names of Services for outgoing HTTP, on a node without root.
     #[serde(default)]
     pub services: Option<ServiceNames>,

@@ -245,15 +245,11 @@ pub(crate) fn worker_spec(
         memory_limit: wasm.limits.memory,
         port: wasm.config.port,
         addresses: addresses.to_vec(),
-        outgoing_hosts: wasm.config.outgoing_hosts.clone(),
-        sockets: wasm.config.sockets,
-        peers: wasm.config.peers.clone(),
-        listen_ports: wasm.config.listen_ports.clone(),
+        grants: wasm.config.grants.clone(),
+        backends: wasm.config.backends.clone(),
         request_timeout: wasm.config.request_timeout_ms.map(Duration::from_millis),
         reuse: wasm.config.reuse,
         concurrency: wasm.config.concurrency,
-        config: wasm.config.config.clone(),
-        secrets: wasm.config.secrets.clone(),
         services: wasm.config.services.clone(),
     }
 }

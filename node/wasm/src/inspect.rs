@@ -5,7 +5,8 @@ mod host;
 use serde::{Deserialize, Serialize};
 use wasmparser::{ComponentTypeRef, Imports, Parser, Payload};
 
-pub use host::{MissingImport, missing_imports};
+pub(crate) use host::is_host_interface;
+pub use host::{MissingImport, missing_imports, unimplemented_imports};
 
 /// Magic number of every Wasm binary.
 const WASM_MAGIC: &[u8] = b"\0asm";

@@ -18,6 +18,10 @@ pub mod cache;
 
 pub mod engine;
 
+mod grants;
+
+mod host;
+
 mod isolation;
 
 pub mod plugins;
@@ -31,7 +35,10 @@ pub mod worker;
 pub use cache::{Cache, CacheError, Digest, PublicKey, Signer};
 pub use compile::{COMPILE_ROLE, CompileError, CompileLimits, child_main, compile};
 pub use engine::EngineKind;
-pub use inspect::{Artifact, BinaryFormat, EntryPoint, InspectError, MissingImport, inspect, missing_imports};
+pub use grants::{AccessKind, BackendSettings, Grants};
+pub use inspect::{
+    Artifact, BinaryFormat, EntryPoint, InspectError, MissingImport, inspect, missing_imports, unimplemented_imports,
+};
 pub use secret::Secret;
 pub use sys::{receive_with_fds, register_output, send_with_fds};
 pub use worker::link::{CallAnswer, FromWorker, Link, ToWorker};

@@ -12,7 +12,6 @@ mod connection_limit;
 mod files;
 mod guest;
 mod host_header;
-mod host_services;
 mod instance_pool;
 pub mod link;
 mod listen;
@@ -47,15 +46,15 @@ pub use instance_pool::{Reuse, ReuseError};
 pub use listen::bind_listeners;
 pub use outgoing::{AllowedHosts, HostPatternError, ServiceEndpoints, ServiceNames};
 pub(crate) use outgoing::{RemoteNetwork, prepare_tls};
-pub(crate) use output::{Output, Sink};
+pub(crate) use output::{Output, Sink, Stream};
 pub use preloaded_engines::PreloadedEngines;
 pub(crate) use preloaded_engines::component_linker;
 pub(crate) use process::WorkerProcess;
 pub(crate) use state::{ComponentState, StoreFactory};
 pub(crate) use ticker::GuestScheduler;
 
+use crate::grants::{BackendSettings, Grants};
 use crate::inspect::{BinaryFormat, EntryPoint};
-use crate::secret::Secret;
 use crate::sys;
 use call::ExportCalls;
 use call_channel::CallChannel;
@@ -102,17 +101,12 @@ pub struct WorkerSpec {
     pub port: Option<u16>,
     /// Addresses of the pod, which determine the IP families to listen on. Both if empty.
     pub addresses: Vec<IpAddr>,
-    /// Hosts allowed for outgoing HTTP: `host` or `*.domain`, each with or without `:port`, or `*`.
-    pub outgoing_hosts: Vec<String>,
-    /// Whether `wasi:sockets` and name lookup are allowed without restrictions.
-    pub sockets: bool,
-    /// Otherwise, the addresses that sockets may send to (`address`, `range/prefix` or `*`, each with or without
-    /// `:port`), and `name-lookup` if names may be looked up.
+    /// What the guest may access.
+    #[serde(flatten)]
+    pub grants: Grants,
+    /// Where its state and messages go.
     #[serde(default)]
-    pub peers: Vec<String>,
-    /// Ports that sockets may listen on.
-    #[serde(default)]
-    pub listen_ports: Vec<u16>,
+    pub backends: BackendSettings,
     /// Longest time for one HTTP request; by default [`WorkerSpec::DEFAULT_REQUEST_TIMEOUT`].
     pub request_timeout: Option<Duration>,
     /// Number of HTTP requests that one instance handles.
@@ -121,12 +115,6 @@ pub struct WorkerSpec {
     /// Limit of concurrent HTTP requests; at most, and by default, the size of the pool.
     #[serde(default)]
     pub concurrency: Option<NonZeroU32>,
-    /// Values of `wasi:config/store`.
-    #[serde(default)]
-    pub config: Vec<(String, String)>,
-    /// Secrets by name, for `wasmcloud:secrets`.
-    #[serde(default)]
-    pub secrets: Vec<(String, Secret)>,
     /// Names of Services for outgoing HTTP, if their addresses do not work.
     #[serde(default)]
     pub services: Option<ServiceNames>,
@@ -148,15 +136,11 @@ impl WorkerSpec {
             memory_limit: None,
             port: None,
             addresses: Vec::new(),
-            outgoing_hosts: Vec::new(),
-            sockets: false,
-            peers: Vec::new(),
-            listen_ports: Vec::new(),
+            grants: Grants::default(),
+            backends: BackendSettings::default(),
             request_timeout: None,
             reuse: Reuse::default(),
             concurrency: None,
-            config: Vec::new(),
-            secrets: Vec::new(),
             services: None,
         }
     }
@@ -225,7 +209,7 @@ impl WorkerExit {
     }
 
     /// The guest was not started; `what` was attempted.
-    fn not_started(what: &str, error: impl std::fmt::Display) -> Self {
+    pub(crate) fn not_started(what: &str, error: impl std::fmt::Display) -> Self {
         let message = shortened(format!("cannot {what}: {error:#}"));
         Self { code: CODE_START_ERROR, reason: ExitReason::StartError, message }
     }

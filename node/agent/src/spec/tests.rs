@@ -74,7 +74,9 @@ fn check(container: Value, expected: &Expect) {
     let text = match configured(json!({ "containers": [container] })) {
         Ok(config) => {
             let env: String = config.env.iter().map(|(name, value)| format!("{name}={value}\n")).collect();
-            format!("{env}{:?} {:?}\n{:?}\n", config.command, config.args, config.wasm)
+            let (port, grants) = (config.wasm.port, config.wasm.grants);
+            let wasm = format!("{port:?} {:?} {} {:?}", grants.outgoing_hosts, grants.sockets, grants.listen_ports);
+            format!("{env}{:?} {:?}\n{wasm}\n", config.command, config.args)
         }
         Err(error) => format!("{error}\n"),
     };
@@ -109,7 +111,7 @@ fn variables_are_set_and_expanded() {
         URL=http://10.1.0.5/10.96.0.1
         KUBERNETES_SERVICE_HOST=10.96.0.1
         ["run", "1"] ["10.1.0.5:$(NOPE)"]
-        WasmConfig { port: Some(80), outgoing_hosts: ["a.example", "b:80"], sockets: true, peers: [], listen_ports: [80], request_timeout_ms: None, reuse: PerRequest, concurrency: None, config: [], secrets: [], services: None }
+        Some(80) ["a.example", "b:80"] true [80]
     "#]],
     );
 }

@@ -3,16 +3,16 @@
 use std::num::NonZeroU64;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
-use runtime::contract::{ReuseError, ServiceNames, WasmConfig};
+use runtime::contract::{AccessKind, BackendSettings, Grants, ReuseError, ServiceNames, WasmConfig};
 
 use super::{ConfigError, FetchedObjects, NodeFacts, grant_annotations};
 use crate::pod;
 
-/// Hosts that outgoing HTTP requests may reach, separated by commas: `wasm.bireme.dev/outgoing-hosts.<container>`.
-const OUTGOING_HOSTS: &str = "wasm.bireme.dev/outgoing-hosts.";
-/// Addresses that `wasi:sockets` may reach, separated by commas, and `name-lookup`; `"true"` grants the whole pod
-/// network: `wasm.bireme.dev/sockets.<container>`.
-const SOCKETS: &str = "wasm.bireme.dev/sockets.";
+/// Kinds of access that a Spin application grants itself, and that a pod's annotations can restrict.
+const EXPLICIT_KINDS: [AccessKind; 4] =
+    [AccessKind::Host, AccessKind::Socket, AccessKind::KeyValue, AccessKind::Database];
+/// Subjects whose messages the guest receives, separated by commas: `wasm.bireme.dev/subscriptions.<container>`.
+const SUBSCRIPTIONS: &str = "wasm.bireme.dev/subscriptions.";
 /// Longest time for one request, in milliseconds: `wasm.bireme.dev/request-timeout-ms.<container>`.
 const REQUEST_TIMEOUT: &str = "wasm.bireme.dev/request-timeout-ms.";
 /// Number of requests for which an instance is reused: `wasm.bireme.dev/instances.<container>`.
@@ -39,21 +39,34 @@ pub(super) fn config(
     let refused =
         |prefix: &str, why: String| ConfigError::Annotation { name: format!("{prefix}{}", container.name), why };
     let ports = container.ports.iter().flatten().filter_map(|port| u16::try_from(port.container_port).ok());
-    let sockets = annotation(SOCKETS).filter(|grant| *grant != "false");
+    let sockets = annotation(AccessKind::Socket.annotation()).filter(|grant| *grant != "false");
     let reuse = annotation(INSTANCES).map(str::parse).transpose();
     let concurrency = annotation(CONCURRENCY).map(str::parse).transpose();
     let timeout = annotation(REQUEST_TIMEOUT).map(str::parse::<NonZeroU64>).transpose();
-    Ok(WasmConfig {
-        port: ports.clone().next(),
-        outgoing_hosts: split_list(annotation(OUTGOING_HOSTS)),
+    let explicit = EXPLICIT_KINDS.into_iter().filter(|kind| annotation(kind.annotation()).is_some());
+    let granted = |kind: AccessKind| split_list(annotation(kind.annotation()));
+
+    let grants = Grants {
+        outgoing_hosts: granted(AccessKind::Host),
         sockets: sockets == Some("true"),
         peers: split_list(sockets.filter(|grant| *grant != "true")),
-        listen_ports: ports.collect(),
+        listen_ports: ports.clone().collect(),
+        config: grant_annotations::config(pod, container, objects)?,
+        secrets: grant_annotations::secrets(pod, container, objects)?,
+        key_value_stores: granted(AccessKind::KeyValue),
+        databases: granted(AccessKind::Database),
+        blob_containers: granted(AccessKind::Blobs),
+        publish: granted(AccessKind::Publish),
+        subscriptions: split_list(annotation(SUBSCRIPTIONS)),
+        explicit: explicit.collect(),
+    };
+    Ok(WasmConfig {
+        port: ports.clone().next(),
+        grants,
+        backends: BackendSettings::default(),
         request_timeout_ms: timeout.map_err(|_| refused(REQUEST_TIMEOUT, number.to_owned()))?.map(NonZeroU64::get),
         reuse: reuse.map_err(|error: ReuseError| refused(INSTANCES, error.to_string()))?.unwrap_or_default(),
         concurrency: concurrency.map_err(|_| refused(CONCURRENCY, number.to_owned()))?,
-        config: grant_annotations::config(pod, container, objects)?,
-        secrets: grant_annotations::secrets(pod, container, objects)?,
         services: node.service_endpoints.clone().map(|file| {
             let namespace = pod::namespace(pod).to_owned();
             ServiceNames { file, namespace }
@@ -82,8 +95,12 @@ mod tests {
         let pod: Pod = serde_json::from_value(pod).unwrap();
         let config =
             config(&pod, &pod.spec.as_ref().unwrap().containers[0], &node(), &FetchedObjects::default()).unwrap();
-        assert_eq!((config.sockets, config.peers), (all, peers.iter().map(ToString::to_string).collect()), "{sockets}");
-        assert_eq!(config.listen_ports, [80, 53]);
+        assert_eq!(
+            (config.grants.sockets, config.grants.peers),
+            (all, peers.iter().map(ToString::to_string).collect()),
+            "{sockets}"
+        );
+        assert_eq!(config.grants.listen_ports, [80, 53]);
     }
 
     #[test]

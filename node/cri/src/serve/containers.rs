@@ -111,7 +111,8 @@ impl CriService {
             };
             let mut config = container.details.config.clone();
             // Only the guest may see its secrets.
-            config.wasm.secrets.clear();
+            config.wasm.grants.secrets.clear();
+            config.wasm.backends = Default::default();
             json!({ "pid": pid, "sandboxID": container.pod.config.id, "config": config }).to_string()
         });
         let info = info.map(|text| ("info".to_owned(), text)).into_iter().collect();

@@ -14,7 +14,7 @@ pub(super) fn unsupported_reason(input: &PlanInput<'_>, entry: wasm::EntryPoint)
     let config = input.config;
     let name = &input.config.name;
     let wasm_config = &config.wasm;
-    let sockets = wasm_config.sockets || !wasm_config.peers.is_empty();
+    let sockets = wasm_config.grants.sockets || !wasm_config.grants.peers.is_empty();
     // The shim listens for HTTP servers.
     let listens = entry == wasm::EntryPoint::Command
         && !wasm_config.listen_ports.is_empty()

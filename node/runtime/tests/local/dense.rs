@@ -30,7 +30,11 @@ pub(crate) async fn pod(node: &Node, uid: &str, namespace: &str) -> Network {
 }
 
 pub(crate) fn server(uid: &str, image: &str) -> ContainerConfig {
-    let wasm = WasmConfig { port: Some(PORT), outgoing_hosts: vec!["neighbour".to_owned()], ..WasmConfig::default() };
+    let wasm = WasmConfig {
+        port: Some(PORT),
+        grants: wasm::Grants { outgoing_hosts: vec!["neighbour".to_owned()], ..wasm::Grants::default() },
+        ..WasmConfig::default()
+    };
     ContainerConfig { wasm, ..default_config(uid, image) }
 }
 

@@ -46,7 +46,7 @@ pub(crate) async fn missing_imports_are_reported() {
     // It has no entry point either, but missing imports are reported first.
     let image = node.pull("needs-import").await;
     let error = node.runtime.create_container(default_config("pod", &image)).await.unwrap_err().to_string();
-    assert!(error.contains("wasi:keyvalue/store@0.2.0-draft") && !error.contains("wasi:cli"), "{error}");
+    assert!(error.contains("example:unknown/store@1.0.0-rc1") && !error.contains("wasi:cli"), "{error}");
     let library = node.try_pull("library").await.unwrap_err();
     assert!(library.contains("is a library"), "{library}");
     let native = node.try_pull("native").await.unwrap_err();

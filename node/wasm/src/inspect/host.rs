@@ -6,6 +6,7 @@
 use std::fmt;
 
 use super::{Artifact, BinaryFormat};
+use crate::host;
 
 /// Packages with their interfaces.
 type Interfaces = &'static [(&'static str, &'static [&'static str])];
@@ -55,21 +56,13 @@ const TYPES_0_3: Interfaces = &[("wasi:cli", &["types"]), ("wasi:clocks", &["typ
 /// All interfaces, by version prefix.
 const WASI: [(&str, Interfaces); 3] = [("0.2.", INTERFACES_0_2), ("0.3.", INTERFACES_0_3), ("0.3.", TYPES_0_3)];
 
-/// Draft interfaces that every worker links, too. A draft is compatible only with itself.
-const DRAFTS: [&str; 4] = [
-    "wasi:config/store@0.2.0-rc.1",
-    "wasi:logging/logging@0.1.0-draft",
-    "wasmcloud:secrets/reveal@0.1.0-draft",
-    "wasmcloud:secrets/store@0.1.0-draft",
-];
-
 /// Module name of WASI preview 1, the only one from which a core module may import.
 const PREVIEW1: &str = "wasi_snapshot_preview1::";
 
 /// Import that no worker can satisfy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissingImport {
-    /// Name in the artifact: `wasi:keyvalue/store@0.2.0-draft`, `env::log`.
+    /// Name in the artifact: `example:things/store@1.0.0`, `env::log`.
     pub name: String,
 }
 
@@ -84,17 +77,25 @@ impl fmt::Display for MissingImport {
 pub fn missing_imports(artifact: &Artifact) -> Vec<MissingImport> {
     let known = |name: &str| match artifact.form {
         BinaryFormat::Module => name.starts_with(PREVIEW1),
-        BinaryFormat::Component => is_host_interface(name),
+        BinaryFormat::Component => is_wasi(name) || host::is_implemented(name) || host::unimplemented::is_stubbed(name),
     };
     artifact.imports.iter().filter(|name| !known(name)).map(|name| MissingImport { name: name.clone() }).collect()
 }
 
-/// Whether `package/interface@version` is one that workers link.
-fn is_host_interface(name: &str) -> bool {
-    if DRAFTS.contains(&name) {
-        return true;
-    }
+/// Returns the imports that link but whose functions only return errors, in the artifact's order.
+#[must_use]
+pub fn unimplemented_imports(artifact: &Artifact) -> Vec<String> {
+    let is_component = artifact.form == BinaryFormat::Component;
+    artifact.imports.iter().filter(|name| is_component && host::unimplemented::is_stubbed(name)).cloned().collect()
+}
 
+/// Whether plugins have this interface, as containers do.
+pub(crate) fn is_host_interface(name: &str) -> bool {
+    is_wasi(name) || host::is_prelinked(name)
+}
+
+/// Whether `package/interface@version` is one of WASI's own interfaces that workers link.
+fn is_wasi(name: &str) -> bool {
     let Some((interface, version)) = name.split_once('@') else { return false };
     let Some((package, interface)) = interface.split_once('/') else { return false };
 
@@ -141,7 +142,7 @@ mod tests {
                 assert!(is_host_interface(&versioned(0)));
             }
         }
-        for name in DRAFTS.into_iter().chain(UNSUPPORTED) {
+        for name in UNSUPPORTED {
             assert_eq!(is_host_interface(name), linked(name), "{name}");
         }
     }

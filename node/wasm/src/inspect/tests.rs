@@ -51,11 +51,11 @@ fn unknown_interfaces_are_missing() {
     let artifact = parse(
         r#"(component (import "wasi:io/streams@0.2.0" (instance)) (import "wasi:io/streams@0.2.99" (instance))
             (import "wasi:http/outgoing-handler@0.2.3" (instance)) (import "wasi:http/handler@0.3.0" (instance))
-            (import "wasi:keyvalue/store@0.2.0-draft" (instance)) (import "wasi:io/other@0.2.0" (instance))
+            (import "example:unknown/store@1.0.0-rc1" (instance)) (import "wasi:io/other@0.2.0" (instance))
             (import "host" (func)))"#,
     );
     let missing: Vec<String> = missing_imports(&artifact).into_iter().map(|import| import.name).collect();
-    assert_eq!(missing, ["wasi:http/handler@0.3.0", "wasi:keyvalue/store@0.2.0-draft", "wasi:io/other@0.2.0", "host"]);
+    assert_eq!(missing, ["wasi:http/handler@0.3.0", "example:unknown/store@1.0.0-rc1", "wasi:io/other@0.2.0", "host"]);
 }
 
 #[test]

@@ -164,9 +164,12 @@ impl LoadedPlugin {
 fn worker_spec(spec: &PluginSpec) -> WorkerSpec {
     WorkerSpec {
         memory_limit: Some(spec.memory),
-        outgoing_hosts: spec.outgoing_hosts.clone(),
-        config: spec.settings.clone(),
-        secrets: spec.secrets.clone(),
+        grants: crate::Grants {
+            outgoing_hosts: spec.outgoing_hosts.clone(),
+            config: spec.settings.clone(),
+            secrets: spec.secrets.clone(),
+            ..crate::Grants::default()
+        },
         ..WorkerSpec::without_grants(BinaryFormat::Component, EntryPoint::Reactor, &spec.name)
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::inspect::{Artifact, BinaryFormat, missing_imports};
+use crate::inspect::{Artifact, BinaryFormat, is_host_interface};
 
 /// A world for plugins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -124,9 +124,10 @@ pub fn world_of(artifact: &Artifact) -> Result<World, WorldError> {
             return Err(WorldError::Newer { package: world.package(), found: version.to_owned(), provided });
         }
     }
-    let foreign = missing_imports(artifact).into_iter().find(|import| package_version(&import.name, world).is_none());
+    let foreign =
+        artifact.imports.iter().find(|name| !is_host_interface(name) && package_version(name, world).is_none());
     if let Some(import) = foreign {
-        return Err(WorldError::Import(import.name));
+        return Err(WorldError::Import(import.clone()));
     }
     match world.exports().iter().find(|name| !exports(name)) {
         Some(export) => Err(WorldError::Export { package: world.package(), export }),

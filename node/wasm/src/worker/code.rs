@@ -37,7 +37,7 @@ impl CompiledCode {
             return Ok(linked.clone());
         }
         let component = sys::load_component(engine, self.file).map_err(start_error("load the compiled component"))?;
-        let linked = linker.instantiate_pre(&component).map_err(start_error("link the component"))?;
+        let linked = crate::host::link(linker, &component).map_err(start_error("link the component"))?;
         self.program.get_or_init(|| LinkedProgram::Component(linked.clone()));
         Ok(linked)
     }

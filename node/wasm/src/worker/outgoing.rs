@@ -1,6 +1,7 @@
 //! Outgoing HTTP of guests, plain or over TLS, to the hosts that the pod allows.
 
 mod allowed_hosts;
+mod backend_network;
 mod exchange;
 mod send;
 mod service_names;
@@ -19,6 +20,7 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 use super::WorkerSpec;
 use super::output::Output;
 pub use allowed_hosts::{AllowedHosts, HostPatternError};
+pub(super) use backend_network::BackendNetwork;
 use send::Network;
 pub use service_names::{ServiceEndpoints, ServiceNames};
 pub(super) use trace::TraceContext;
@@ -75,7 +77,7 @@ impl OutgoingHttp {
         output: &Output,
         network: Option<Arc<dyn RemoteNetwork>>,
     ) -> Result<Self, HostPatternError> {
-        let (grants, services) = (AllowedHosts::parse(&spec.outgoing_hosts)?, spec.services.clone());
+        let (grants, services) = (AllowedHosts::parse(&spec.grants.outgoing_hosts)?, spec.services.clone());
         let shared = Shared { grants, network, services, reported: Mutex::default(), output: output.clone() };
         Ok(Self { shared: Arc::new(shared), trace: TraceContext::default() })
     }

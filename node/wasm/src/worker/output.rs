@@ -103,7 +103,7 @@ impl Output {
         self.stream(Descriptor::Stdout)
     }
 
-    pub(super) fn stderr(&self) -> Stream {
+    pub(crate) fn stderr(&self) -> Stream {
         self.stream(Descriptor::Stderr)
     }
 
@@ -127,7 +127,7 @@ impl Output {
 
     /// Writes a message of the worker to the container's standard error. It is dropped if the reader is slow, so that a
     /// guest cannot make the worker buffer messages without limit.
-    pub(super) fn write_message(&self, message: &str) {
+    pub(crate) fn write_message(&self, message: &str) {
         let stream = self.stderr();
         if stream.capacity() > 0 {
             stream.push(Bytes::from(format!("bireme: {message}\n")));
@@ -197,7 +197,7 @@ fn write_queued(shared: &SharedQueue, writer: &mut Writer) {
 
 /// One stream of a guest. Writes are never interleaved, even those of concurrent requests.
 #[derive(Clone, Debug)]
-pub(super) struct Stream {
+pub(crate) struct Stream {
     shared: Arc<SharedQueue>,
     source: Source,
 }
@@ -222,7 +222,7 @@ impl Stream {
 
     /// Writes text as room becomes available, in pieces if it is long. If the reader has closed the pipe, the text is
     /// lost.
-    pub(super) async fn write_text(&self, text: String) {
+    pub(crate) async fn write_text(&self, text: String) {
         let mut remaining = Bytes::from(text);
         while !remaining.is_empty() && poll_fn(|cx| self.poll_capacity(cx)).await.is_ok() {
             self.push(remaining.split_to(remaining.len().min(MAX_QUEUED)));

@@ -2,8 +2,8 @@
 
 use wasmtime::{Engine, component};
 
+use super::service_sockets;
 use super::state::{ComponentState, ModuleState};
-use super::{host_services, service_sockets};
 use crate::engine::{EngineError, EngineKind, config};
 
 /// Engines and linkers, created once in the zygote and inherited by every worker. Creating them starts no thread.
@@ -43,14 +43,14 @@ impl PreloadedEngines {
     }
 }
 
-/// Returns a linker with every interface that [`crate::missing_imports`] accepts.
+/// Returns a linker with WASI, and with the interfaces that plugins have too.
 pub(crate) fn component_linker(engine: &Engine) -> wasmtime::Result<component::Linker<ComponentState>> {
     let mut linker = component::Linker::new(engine);
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
     wasmtime_wasi::p3::add_to_linker(&mut linker)?;
     wasmtime_wasi_http::p3::add_to_linker(&mut linker)?;
-    host_services::link(&mut linker)?;
+    crate::host::prelink(&mut linker)?;
     service_sockets::link(&mut linker)?;
     Ok(linker)
 }

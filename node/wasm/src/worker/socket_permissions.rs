@@ -55,11 +55,11 @@ pub(super) struct SocketGrantError(String);
 impl SocketPermissions {
     /// Reads the permissions from a worker's specification.
     pub(super) fn from_spec(spec: &WorkerSpec) -> Result<Self, SocketGrantError> {
-        if spec.sockets {
+        if spec.grants.sockets {
             return Ok(Self::All);
         }
-        let mut allowed = AllowedSockets { ports: spec.listen_ports.clone(), ..AllowedSockets::default() };
-        for grant in &spec.peers {
+        let mut allowed = AllowedSockets { ports: spec.grants.listen_ports.clone(), ..AllowedSockets::default() };
+        for grant in &spec.grants.peers {
             if grant == NAME_LOOKUP {
                 allowed.name_lookup = true;
             } else {

@@ -11,14 +11,14 @@ use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use super::guest::SharedResources;
-use super::host_services::HostServices;
 use super::memory_budget::{MemoryBudget, StoreLimiter};
 use super::metrics::{Counters, WasmMetrics};
-use super::outgoing::{OutgoingHttp, RemoteNetwork};
+use super::outgoing::{BackendNetwork, OutgoingHttp, RemoteNetwork};
 use super::output::Output;
 use super::service_sockets::RedirectedPeers;
 use super::socket_permissions::SocketPermissions;
 use super::{Preopen, WorkerExit, WorkerSpec};
+use crate::host::{self, AccessLog, HostContext};
 
 /// Most resources of one instance: files, streams, sockets, pollables, requests and their parts. They use the worker's
 /// memory, which no limit of linear memory counts. A server with a thousand connections needs six for each.
@@ -37,7 +37,7 @@ pub(crate) struct ComponentState {
     pub(super) outgoing: OutgoingHttp,
     pub(super) sockets: SocketPermissions,
     pub(super) redirected: RedirectedPeers,
-    pub(super) host_services: HostServices,
+    pub(crate) host: Arc<HostContext>,
     pub(super) limiter: StoreLimiter,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct StoreFactory {
     pub(super) preopens: Vec<Preopen>,
     network: SocketPermissions,
     outgoing: OutgoingHttp,
-    host_services: HostServices,
+    pub(super) host: Arc<HostContext>,
     budget: Arc<MemoryBudget>,
     output: Output,
     pub(super) counters: Counters,
@@ -116,6 +116,10 @@ impl StoreFactory {
         network: Option<Arc<dyn RemoteNetwork>>,
         budget: Arc<MemoryBudget>,
     ) -> Result<Self, WorkerExit> {
+        let backend_network = BackendNetwork { remote: network.clone(), services: spec.services.clone() };
+        let backends = host::open_backends(&spec.backends, Arc::new(backend_network))?;
+        let host = HostContext::new(spec, output, backends, Arc::new(AccessLog::new(output)))?;
+
         Ok(Self {
             args: spec.args.clone(),
             env: spec.env.clone(),
@@ -124,7 +128,7 @@ impl StoreFactory {
                 .map_err(|error| WorkerExit::not_started("read the granted sockets", error))?,
             outgoing: OutgoingHttp::new(spec, output, network)
                 .map_err(|error| WorkerExit::not_started("read the granted outgoing hosts", error))?,
-            host_services: HostServices::new(spec, output),
+            host: Arc::new(host),
             budget,
             output: output.clone(),
             counters: Counters::default(),
@@ -170,7 +174,7 @@ impl StoreFactory {
             http: WasiHttpCtx::new(),
             table,
             outgoing: self.outgoing.clone(),
-            host_services: self.host_services.clone(),
+            host: Arc::clone(&self.host),
             limiter: StoreLimiter::new(&self.budget),
         };
         let mut store = Store::new(engine, state);

@@ -63,16 +63,16 @@ pub(crate) fn sockets_need_permission() {
     let connect = format!("connect={}", listener.local_addr().unwrap().port());
     let mut spec = spec("hello-cli.wasm");
     check(&env, &spec, &connect, "connect: access-denied");
-    spec.peers = vec!["127.0.0.1:1".to_owned(), "name-lookup".to_owned()];
+    spec.grants.peers = vec!["127.0.0.1:1".to_owned(), "name-lookup".to_owned()];
     check(&env, &spec, &connect, "connect: access-denied");
-    spec.peers = vec![format!("127.0.0.0/8:{}", listener.local_addr().unwrap().port())];
+    spec.grants.peers = vec![format!("127.0.0.0/8:{}", listener.local_addr().unwrap().port())];
     check(&env, &spec, &connect, "connect: connected");
-    spec.peers = vec!["localhost".to_owned()];
+    spec.grants.peers = vec!["localhost".to_owned()];
     let exit = run(&env, "hello-cli.wasm", &spec).exit;
     assert_eq!(exit.reason, ExitReason::StartError);
     assert!(exit.message.contains("`localhost` is not a valid socket permission"), "{}", exit.message);
-    spec.peers.clear();
-    spec.sockets = true;
+    spec.grants.peers.clear();
+    spec.grants.sockets = true;
     check(&env, &spec, &connect, "connect: connected");
 }
 
@@ -83,8 +83,8 @@ pub(crate) fn configuration_and_secrets_are_available() {
     assert_eq!(run(&env, "grants.wasm", &spec).stderr, "WARN token: not found\nWARN other: not found\n");
     // More than the output queue holds.
     let long = "x".repeat(100_000);
-    spec.config = vec![("long".to_owned(), long.clone())];
-    spec.secrets = vec![("token".to_owned(), b"open sesame".to_vec().into())];
+    spec.grants.config = vec![("long".to_owned(), long.clone())];
+    spec.grants.secrets = vec![("token".to_owned(), b"open sesame".to_vec().into())];
     let result = run(&env, "grants.wasm", &spec);
     assert_eq!(result.stderr, format!("INFO long: {long}\nINFO token: open sesame\nWARN other: not found\n"));
     assert_eq!((result.stdout.as_str(), result.exit.code), ("", 0));
@@ -137,7 +137,7 @@ pub(crate) fn unprivileged_worker_loads_its_code() {
 pub(crate) fn missing_interface_is_reported() {
     let artifact = inspect(&std::fs::read(fixture("needs-import.wasm")).unwrap()).unwrap();
     let missing: Vec<String> = missing_imports(&artifact).iter().map(ToString::to_string).collect();
-    assert_eq!(missing, ["wasi:keyvalue/store@0.2.0-draft"]);
+    assert_eq!(missing, ["example:unknown/store@1.0.0-rc1"]);
     let env = TestEnv::new();
     let mut spec = spec("needs-import.wasm");
     let unchanged = run(&env, "needs-import.wasm", &spec);
@@ -145,5 +145,5 @@ pub(crate) fn missing_interface_is_reported() {
     spec.entry = EntryPoint::Command;
     let as_command = run(&env, "needs-import.wasm", &spec);
     assert_eq!((as_command.exit.code, as_command.exit.reason), (128, ExitReason::StartError));
-    assert!(as_command.exit.message.contains("wasi:keyvalue/store@0.2.0-draft"), "{}", as_command.exit.message);
+    assert!(as_command.exit.message.contains("example:unknown/store@1.0.0-rc1"), "{}", as_command.exit.message);
 }

@@ -132,11 +132,11 @@ pub(crate) fn outgoing_requests_need_permission() {
     respond.send(()).unwrap();
     let port = upstream_server(request_sender, responses);
     let call = format!("/call?127.0.0.1:{port}");
-    let server = serve(|spec| spec.outgoing_hosts = vec![format!("127.0.0.1:{port}")]);
+    let server = serve(|spec| spec.grants.outgoing_hosts = vec![format!("127.0.0.1:{port}")]);
     assert_eq!(post(server.port, &call, "").1, "status 203");
     assert_eq!(post(server.port, "/call?127.0.0.1:1", "").1, "ErrorCode::HttpRequestDenied");
     server.worker.wait_for_stderr("outgoing HTTP to 127.0.0.1:1 denied: grant it with the pod annotation");
-    let server = serve(|spec| spec.outgoing_hosts = vec!["127.0.0.1:1".to_owned()]);
+    let server = serve(|spec| spec.grants.outgoing_hosts = vec!["127.0.0.1:1".to_owned()]);
     assert_eq!(post(server.port, "/call?127.0.0.1:1", "").1, "ErrorCode::ConnectionRefused");
 }
 
@@ -146,7 +146,7 @@ pub(crate) fn trace_context_is_passed_on() {
     let port = upstream_server(request_sender, responses);
     // Both requests share an instance, which must forget the first trace.
     let server = serve(|spec| {
-        spec.outgoing_hosts = vec![format!("127.0.0.1:{port}")];
+        spec.grants.outgoing_hosts = vec![format!("127.0.0.1:{port}")];
         spec.reuse = wasm::Reuse::Requests(NonZeroU32::new(2).unwrap());
     });
     let call = format!("/call?127.0.0.1:{port}");
@@ -281,7 +281,7 @@ pub(crate) fn sigterm_waits_for_running_requests() {
     let (request_sender, requests) = channel();
     let (respond, responses) = channel();
     let port = upstream_server(request_sender, responses);
-    let server = serve(|spec| spec.outgoing_hosts = vec!["*".to_owned()]);
+    let server = serve(|spec| spec.grants.outgoing_hosts = vec!["*".to_owned()]);
     let server_port = server.port;
     let call = format!("/call?127.0.0.1:{port}");
     let request = thread::spawn(move || post(server_port, &call, ""));

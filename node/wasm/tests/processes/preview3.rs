@@ -61,7 +61,7 @@ pub(crate) fn service_requests_need_permission() {
     let (respond, responses) = channel();
     respond.send(()).unwrap();
     let port = upstream_server(request_sender, responses);
-    let server = serve_guest(SERVICE, |spec| spec.outgoing_hosts = vec![format!("127.0.0.1:{port}")]);
+    let server = serve_guest(SERVICE, |spec| spec.grants.outgoing_hosts = vec![format!("127.0.0.1:{port}")]);
     assert_eq!(post(server.port, &format!("/call?127.0.0.1:{port}"), "").1, "status 203");
     assert_eq!(post(server.port, "/call?127.0.0.1:1", "").1, "ErrorCode::HttpRequestDenied");
 }

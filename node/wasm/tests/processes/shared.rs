@@ -204,7 +204,7 @@ pub(crate) fn outgoing_connections_use_the_shims_sockets() {
     let (respond, responses) = channel();
     let port = upstream_server(request_sender, responses);
     (0..2).for_each(|_| respond.send(()).unwrap());
-    let guest_port = worker.serve(1, |spec| spec.outgoing_hosts = vec!["*".to_owned()]);
+    let guest_port = worker.serve(1, |spec| spec.grants.outgoing_hosts = vec!["*".to_owned()]);
     for host in ["127.0.0.1", "upstream"] {
         assert_eq!(worker.post(guest_port, &format!("/call?{host}:{port}")), (200, "status 203".to_owned()), "{host}");
     }

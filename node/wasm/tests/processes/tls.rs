@@ -61,7 +61,7 @@ fn tls_server() -> u16 {
 
 pub(crate) fn tls_certificate_must_match_the_host() {
     let port = tls_server();
-    let server = serve(|spec| spec.outgoing_hosts = vec!["127.0.0.1".to_owned(), NAME.to_owned()]);
+    let server = serve(|spec| spec.grants.outgoing_hosts = vec!["127.0.0.1".to_owned(), NAME.to_owned()]);
     let called = |host: &str| post(server.port, &format!("/call?{host}:{port};tls;body"), "").1;
     assert_eq!(called(NAME), "status 200, secret");
     let refused = called("127.0.0.1");

@@ -4,7 +4,7 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::v1::{self, LinuxContainerSecurityContext, NamespaceMode};
 use runtime::contract::{
-    ClientContainer, ClientPod, ContainerConfig, Image, Limits, LogLimits, Sandbox, Security, WasmConfig,
+    ClientContainer, ClientPod, ContainerConfig, Grants, Image, Limits, LogLimits, Sandbox, Security, WasmConfig,
 };
 use tonic::Status;
 
@@ -69,7 +69,7 @@ pub(in crate::serve) fn container(
         processes_of: None,
         wasm: WasmConfig {
             port: Some(ports.first().copied().unwrap_or(DEFAULT_WASM_PORT)),
-            listen_ports: ports.clone(),
+            grants: Grants { listen_ports: ports.clone(), ..Grants::default() },
             ..WasmConfig::default()
         },
         client: Some(Box::new(ClientContainer {

@@ -156,9 +156,9 @@ fn wasm_containers_with_missing_ports_or_imports_are_refused() {
     config.wasm.port = Some(8080);
     assert_eq!(check(&config, &http).unwrap().argv, ["app", "--verbose"]);
 
-    let keyvalue = image(SandboxKind::Wasm, &["wasi:keyvalue/store@0.2.0-draft"], ProcessConfig::default());
+    let keyvalue = image(SandboxKind::Wasm, &["example:unknown/store@1.0.0-rc1"], ProcessConfig::default());
     let refused = check(&config, &keyvalue).unwrap_err();
-    assert!(refused.contains("wasi:keyvalue/store@0.2.0-draft"), "{refused}");
+    assert!(refused.contains("example:unknown/store@1.0.0-rc1"), "{refused}");
 
     config.kind = Some(SandboxKind::Linux);
     assert!(check(&config, &http).unwrap_err().contains("is a Wasm artifact"));
@@ -194,7 +194,7 @@ fn unsupported_options_of_dense_pods_are_refused() {
         assert!(message.contains(option) && message.contains("runtimeClassName wasm"), "{message}");
         check(&config, &http).unwrap();
     };
-    refused("wasm.bireme.dev/sockets.app", &|config| config.wasm.peers = vec!["name-lookup".to_owned()]);
+    refused("wasm.bireme.dev/sockets.app", &|config| config.wasm.grants.peers = vec!["name-lookup".to_owned()]);
     refused("stdin", &|config| config.stdin = true);
     refused("more than 65536 bytes", &|config| config.args = vec!["x".repeat(70_000)]);
     refused("fsGroup", &|config| {

@@ -124,7 +124,7 @@ pub(super) struct Network<'a> {
 }
 
 impl Network<'_> {
-    async fn connect(&self, target: &Target) -> io::Result<TcpStream> {
+    pub(super) async fn connect(&self, target: &Target) -> io::Result<TcpStream> {
         let endpoints = match self.services {
             Some(services) => services.endpoints(&target.host, target.port).await,
             None => Vec::new(),

@@ -1,0 +1,131 @@
+//! The runtime configuration: the backend behind each label.
+//!
+//! The format is that of Spin's `runtime-config.toml`, with more sections and types.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::Deserialize;
+
+/// Label that works without configuration.
+pub const DEFAULT_LABEL: &str = "default";
+
+/// Backends by label. Unknown sections, types and keys are errors.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RuntimeConfig {
+    /// Key-value stores.
+    pub key_value_store: BTreeMap<String, KeyValueConfig>,
+
+    /// SQLite databases.
+    pub sqlite_database: BTreeMap<String, SqliteConfig>,
+
+    /// PostgreSQL databases of interfaces in which the guest names no address.
+    pub postgres_database: BTreeMap<String, PostgresConfig>,
+
+    /// Blob stores.
+    pub blob_store: BTreeMap<String, BlobConfig>,
+
+    /// Message brokers.
+    pub message_broker: BTreeMap<String, BrokerConfig>,
+}
+
+/// Backend of a key-value store.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
+pub enum KeyValueConfig {
+    /// The default store.
+    #[serde(rename = "default", alias = "spin")]
+    Default {
+        /// File in which Spin keeps the store. It is accepted and not used.
+        path: Option<String>,
+    },
+    /// Redis or Valkey.
+    Redis {
+        /// `redis://` or `rediss://` URL.
+        url: Confidential,
+    },
+    /// A key-value bucket of NATS JetStream.
+    Nats {
+        /// `nats://` or `tls://` URL.
+        url: Confidential,
+        /// Name of the bucket; by default the label.
+        bucket: Option<String>,
+    },
+}
+
+/// Backend of an SQLite database.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
+pub enum SqliteConfig {
+    /// The default store.
+    #[serde(rename = "default", alias = "spin")]
+    Default {
+        /// File in which Spin keeps the database. It is accepted and not used.
+        path: Option<String>,
+    },
+}
+
+/// A PostgreSQL database.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PostgresConfig {
+    /// Connection URL, or `key=value` pairs.
+    pub url: Confidential,
+}
+
+/// Backend of a blob store.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
+pub enum BlobConfig {
+    /// The default store.
+    Default {},
+}
+
+/// A message broker.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
+pub enum BrokerConfig {
+    /// NATS.
+    Nats {
+        /// `nats://` or `tls://` URL.
+        url: Confidential,
+    },
+    /// Redis or Valkey.
+    Redis {
+        /// `redis://` or `rediss://` URL.
+        url: Confidential,
+    },
+}
+
+/// A value that can contain credentials. Its `Debug` output hides it.
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+pub struct Confidential(pub String);
+
+impl fmt::Debug for Confidential {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Confidential(…)")
+    }
+}
+
+/// An invalid runtime configuration. The message does not quote the text, which can contain credentials.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {message}")]
+pub struct ConfigError {
+    line: usize,
+    message: String,
+}
+
+impl RuntimeConfig {
+    /// Parses a runtime configuration in TOML.
+    ///
+    /// # Errors
+    /// The text is invalid, or has something that is not supported.
+    pub fn parse(text: &str) -> Result<Self, ConfigError> {
+        toml::from_str(text).map_err(|error: toml::de::Error| {
+            let offset = error.span().map_or(0, |span| span.start);
+            let line = text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
+            ConfigError { line, message: error.message().to_owned() }
+        })
+    }
+}

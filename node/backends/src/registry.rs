@@ -1,0 +1,124 @@
+//! The backends of one container, opened on first use.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tokio::sync::OnceCell;
+
+use crate::blobs::BlobStore;
+use crate::config::{BlobConfig, DEFAULT_LABEL, KeyValueConfig, RuntimeConfig, SqliteConfig};
+use crate::default_store::{self, DefaultStore, Location};
+use crate::key_value::KeyValueStore;
+use crate::sql::SqliteConnection;
+use crate::{Error, Network, Result};
+
+/// The backends of one container, shared by all its instances. Creating it opens nothing.
+pub struct Backends {
+    config: RuntimeConfig,
+    network: Arc<dyn Network>,
+    location: Option<Location>,
+    default_store: OnceCell<Arc<dyn DefaultStore>>,
+
+    key_value_stores: Opened<dyn KeyValueStore>,
+
+    blob_stores: Opened<dyn BlobStore>,
+}
+
+impl fmt::Debug for Backends {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Backends").field("config", &self.config).finish_non_exhaustive()
+    }
+}
+
+impl Backends {
+    /// Creates the backends of a container. `location` is that of its default store, if it has one.
+    #[must_use]
+    pub fn new(config: RuntimeConfig, network: Arc<dyn Network>, location: Option<Location>) -> Self {
+        Self {
+            config,
+            network,
+            location,
+            default_store: OnceCell::new(),
+
+            key_value_stores: Opened::default(),
+
+            blob_stores: Opened::default(),
+        }
+    }
+
+    /// Opens a key-value store.
+    ///
+    /// # Errors
+    /// The label is not configured, or the store cannot be opened.
+    pub async fn key_value(&self, label: &str) -> Result<Arc<dyn KeyValueStore>> {
+        let open = async {
+            match configured("key_value_store", self.config.key_value_store.get(label), label)? {
+                None | Some(KeyValueConfig::Default { .. }) => self.default_store().await?.key_value(label).await,
+                Some(KeyValueConfig::Redis { .. } | KeyValueConfig::Nats { .. }) => {
+                    Err(Error::InvalidArgument("SKELETON".to_owned()))
+                }
+            }
+        };
+        self.key_value_stores.get_or_open(label, open).await
+    }
+
+    /// Opens a connection to an SQLite database.
+    ///
+    /// # Errors
+    /// The label is not configured, or the database cannot be opened.
+    pub async fn sqlite(&self, label: &str) -> Result<Box<dyn SqliteConnection>> {
+        match configured("sqlite_database", self.config.sqlite_database.get(label), label)? {
+            None | Some(SqliteConfig::Default { .. }) => self.default_store().await?.sqlite(label).await,
+        }
+    }
+
+    /// Opens a blob store.
+    ///
+    /// # Errors
+    /// The label is not configured, or the store cannot be opened.
+    pub async fn blobs(&self, label: &str) -> Result<Arc<dyn BlobStore>> {
+        let open = async {
+            match configured("blob_store", self.config.blob_store.get(label), label)? {
+                None | Some(BlobConfig::Default {}) => self.default_store().await?.blobs().await,
+            }
+        };
+        self.blob_stores.get_or_open(label, open).await
+    }
+
+    async fn default_store(&self) -> Result<&Arc<dyn DefaultStore>> {
+        let missing = || Error::failed("open the default store", "this container has none");
+        let open = async || default_store::open(self.location.as_ref().ok_or_else(missing)?, &self.network);
+        self.default_store.get_or_try_init(open).await
+    }
+}
+
+/// Returns the configuration of a label; `None` for the default label if it has none.
+fn configured<'a, T>(section: &'static str, config: Option<&'a T>, label: &str) -> Result<Option<&'a T>> {
+    if config.is_none() && label != DEFAULT_LABEL {
+        return Err(Error::NotConfigured { section, label: label.to_owned() });
+    }
+    Ok(config)
+}
+
+/// Open backends of one kind, by label. A failed attempt leaves no entry.
+pub(crate) struct Opened<T: ?Sized>(Mutex<HashMap<String, Arc<T>>>);
+
+impl<T: ?Sized> Default for Opened<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T: ?Sized> Opened<T> {
+    /// Returns the backend of a label. If several tasks open it at once, all get the first one that was opened.
+    pub(crate) async fn get_or_open(&self, label: &str, open: impl Future<Output = Result<Arc<T>>>) -> Result<Arc<T>> {
+        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(backend) = lock().get(label) {
+            return Ok(Arc::clone(backend));
+        }
+
+        let backend = open.await?;
+        Ok(Arc::clone(lock().entry(label.to_owned()).or_insert(backend)))
+    }
+}

@@ -1,0 +1,104 @@
+//! What a container may access. Everything else is denied.
+
+use serde::{Deserialize, Serialize};
+
+use crate::secret::Secret;
+
+/// What a container may access. The default grants nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Grants {
+    /// Hosts for outgoing HTTP, and for databases whose address the guest names: `host` or `*.domain`, each with or
+    /// without `:port`, or `*`.
+    pub outgoing_hosts: Vec<String>,
+    /// Whether `wasi:sockets` and name lookup are allowed without restrictions.
+    pub sockets: bool,
+    /// Otherwise, the addresses that sockets may send to (`address`, `range/prefix` or `*`, each with or without
+    /// `:port`), and `name-lookup` if names may be looked up.
+    pub peers: Vec<String>,
+    /// Ports that sockets may listen on.
+    pub listen_ports: Vec<u16>,
+    /// Values of `wasi:config` and of Spin's variables.
+    pub config: Vec<(String, String)>,
+    /// Secrets by the names that the guest uses.
+    pub secrets: Vec<(String, Secret)>,
+    /// Labels of key-value stores.
+    pub key_value_stores: Vec<String>,
+    /// Labels of SQLite and PostgreSQL databases.
+    pub databases: Vec<String>,
+    /// Names of blob containers, or `*`.
+    pub blob_containers: Vec<String>,
+    /// Subjects to which messages may be sent, with the wildcards of NATS.
+    pub publish: Vec<String>,
+    /// Subjects whose messages the guest's handler receives.
+    pub subscriptions: Vec<String>,
+    /// Kinds of access that the pod grants explicitly, even if with an empty list. For these kinds a Spin application
+    /// gets only what both its artifact and the pod grant; for the others, what its artifact grants.
+    pub explicit: Vec<AccessKind>,
+}
+
+/// Kind of access that needs a grant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AccessKind {
+    /// [`Grants::outgoing_hosts`].
+    Host,
+    /// [`Grants::sockets`] and [`Grants::peers`].
+    Socket,
+    /// [`Grants::config`].
+    Config,
+    /// [`Grants::secrets`].
+    Secret,
+    /// [`Grants::key_value_stores`].
+    KeyValue,
+    /// [`Grants::databases`].
+    Database,
+    /// [`Grants::blob_containers`].
+    Blobs,
+    /// [`Grants::publish`].
+    Publish,
+}
+
+impl AccessKind {
+    /// Returns the pod annotation that grants it, up to the container's name.
+    #[must_use]
+    pub fn annotation(self) -> &'static str {
+        match self {
+            Self::Host => "wasm.bireme.dev/outgoing-hosts.",
+            Self::Socket => "wasm.bireme.dev/sockets.",
+            Self::Config => "wasm.bireme.dev/config.",
+            Self::Secret => "wasm.bireme.dev/secrets.",
+            Self::KeyValue => "wasm.bireme.dev/key-value.",
+            Self::Database => "wasm.bireme.dev/databases.",
+            Self::Blobs => "wasm.bireme.dev/blobs.",
+            Self::Publish => "wasm.bireme.dev/publish.",
+        }
+    }
+
+    /// Returns the noun for one thing of this kind.
+    #[must_use]
+    pub fn noun(self) -> &'static str {
+        match self {
+            Self::Host => "host",
+            Self::Socket => "address",
+            Self::Config => "configuration key",
+            Self::Secret => "secret",
+            Self::KeyValue => "key-value store",
+            Self::Database => "database",
+            Self::Blobs => "blob container",
+            Self::Publish => "subject",
+        }
+    }
+}
+
+/// Where a container's state and messages go.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackendSettings {
+    /// Name that all replicas of the workload share.
+    pub workload: String,
+    /// Text of a [`backends::RuntimeConfig`].
+    pub runtime_config: Option<Secret>,
+    /// Location of the workload's default store.
+    pub default_store: Option<backends::default_store::Location>,
+}

@@ -1,0 +1,5 @@
+//! Blob storage interfaces.
+
+use super::HostInterface;
+
+pub(super) const INTERFACES: &[HostInterface] = &[];

@@ -1,0 +1,70 @@
+//! What the host interfaces of a component share.
+
+#![allow(dead_code, reason = "SKELETON")]
+
+use std::sync::Arc;
+
+use backends::{Backends, Network, RuntimeConfig};
+use wasmtime_wasi_config::WasiConfigVariables;
+
+use super::access_log::{AccessDenied, AccessLog};
+use crate::grants::{AccessKind, BackendSettings, Grants};
+use crate::worker::{AllowedHosts, Output, Stream, WorkerExit, WorkerSpec};
+
+/// The grants of a component and the backends of its container. All its instances share one.
+pub(crate) struct HostContext {
+    pub(crate) grants: Grants,
+    /// Name that all replicas of the workload share.
+    pub(crate) workload: String,
+    pub(crate) backends: Arc<Backends>,
+    pub(crate) access: Arc<AccessLog>,
+    hosts: AllowedHosts,
+    pub(super) config: WasiConfigVariables,
+    pub(super) log: Stream,
+}
+
+impl HostContext {
+    pub(crate) fn new(
+        spec: &WorkerSpec,
+        output: &Output,
+        backends: Arc<Backends>,
+        access: Arc<AccessLog>,
+    ) -> Result<Self, WorkerExit> {
+        let hosts = AllowedHosts::parse(&spec.grants.outgoing_hosts);
+        Ok(Self {
+            grants: spec.grants.clone(),
+            workload: spec.backends.workload.clone(),
+            backends,
+            access,
+            hosts: hosts.map_err(|error| WorkerExit::not_started("read the granted outgoing hosts", error))?,
+            config: spec.grants.config.iter().cloned().collect(),
+            log: output.stderr(),
+        })
+    }
+
+    /// Checks that a label is among the `granted` ones.
+    pub(super) fn check_label(&self, kind: AccessKind, granted: &[String], label: &str) -> Result<(), AccessDenied> {
+        self.access.check(kind, label, granted.iter().any(|granted| granted == label))
+    }
+
+    /// Checks a server whose address the guest names. `scheme` is that of its URL, such as `postgres`.
+    pub(super) fn check_server(&self, _scheme: &str, host: &str, port: u16) -> Result<(), AccessDenied> {
+        self.access.check(AccessKind::Host, &format!("{host}:{port}"), self.hosts.allow(host, port))
+    }
+}
+
+/// Creates the backends of a container.
+pub(crate) fn open_backends(
+    settings: &BackendSettings,
+    network: Arc<dyn Network>,
+) -> Result<Arc<Backends>, WorkerExit> {
+    const ATTEMPT: &str = "read the runtime configuration";
+    let config = match &settings.runtime_config {
+        None => RuntimeConfig::default(),
+        Some(text) => {
+            let text = str::from_utf8(text.reveal()).map_err(|error| WorkerExit::not_started(ATTEMPT, error))?;
+            RuntimeConfig::parse(text).map_err(|error| WorkerExit::not_started(ATTEMPT, error))?
+        }
+    };
+    Ok(Arc::new(Backends::new(config, network, settings.default_store.clone())))
+}

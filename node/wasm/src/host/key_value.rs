@@ -1,0 +1,5 @@
+//! Key-value interfaces.
+
+use super::HostInterface;
+
+pub(super) const INTERFACES: &[HostInterface] = &[];

@@ -1,0 +1,5 @@
+//! Messaging interfaces.
+
+use super::HostInterface;
+
+pub(super) const INTERFACES: &[HostInterface] = &[];

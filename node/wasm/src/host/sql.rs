@@ -1,0 +1,5 @@
+//! SQL interfaces.
+
+use super::HostInterface;
+
+pub(super) const INTERFACES: &[HostInterface] = &[];
