@@ -14,6 +14,8 @@ pub mod inspect;
 
 pub mod compile;
 
+mod compose;
+
 pub mod cache;
 
 pub mod engine;
@@ -34,6 +36,7 @@ pub mod worker;
 
 pub use cache::{Cache, CacheError, Digest, PublicKey, Signer};
 pub use compile::{COMPILE_ROLE, CompileError, CompileLimits, child_main, compile};
+pub use compose::{ComposeError, MAX_DEPENDENCIES, Part, compose};
 pub use engine::EngineKind;
 pub use grants::{AccessKind, BackendSettings, Grants};
 pub use inspect::{
