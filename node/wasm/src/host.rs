@@ -9,6 +9,7 @@ mod context;
 mod logging;
 mod secrets;
 pub(crate) mod unimplemented;
+mod variables;
 
 mod key_value;
 
@@ -36,8 +37,13 @@ pub(crate) struct HostInterface {
 const PRELINKED: [HostInterface; 3] = [config::WASI_CONFIG, logging::WASI_LOGGING, secrets::WASMCLOUD_SECRETS];
 
 /// Interfaces of containers that are linked on demand, so that they cost other containers nothing.
-const ON_DEMAND: &[&[HostInterface]] =
-    &[key_value::INTERFACES, sql::INTERFACES, blobs::INTERFACES, messaging::INTERFACES];
+const ON_DEMAND: &[&[HostInterface]] = &[
+    &[config::EARLIER_DRAFTS, logging::UNVERSIONED, secrets::VERSION_2, variables::SPIN_VARIABLES],
+    key_value::INTERFACES,
+    sql::INTERFACES,
+    blobs::INTERFACES,
+    messaging::INTERFACES,
+];
 
 impl HostInterface {
     fn provides(&self, import: &str) -> bool {

@@ -2,10 +2,10 @@
 
 #![allow(dead_code, reason = "SKELETON")]
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use backends::{Backends, Network, RuntimeConfig};
-use wasmtime_wasi_config::WasiConfigVariables;
 
 use super::access_log::{AccessDenied, AccessLog};
 use crate::grants::{AccessKind, BackendSettings, Grants};
@@ -19,7 +19,7 @@ pub(crate) struct HostContext {
     pub(crate) backends: Arc<Backends>,
     pub(crate) access: Arc<AccessLog>,
     hosts: AllowedHosts,
-    pub(super) config: WasiConfigVariables,
+    pub(super) config: BTreeMap<String, String>,
     pub(super) log: Stream,
 }
 

@@ -16,6 +16,17 @@ pub(super) const WASI_LOGGING: HostInterface = HostInterface {
     link: |linker| logging::add_to_linker::<_, HasSelf<_>>(linker, |state| state),
 };
 
+/// The same interface under the name that components for wasmCloud 1 import.
+pub(super) const UNVERSIONED: HostInterface = HostInterface {
+    names: &[UNVERSIONED_NAME],
+    link: |linker| {
+        linker.instance(UNVERSIONED_NAME)?.func_wrap_async("log", |mut store, (level, context, message)| {
+            Box::new(async move { logging::Host::log(store.data_mut(), level, context, message).await })
+        })
+    },
+};
+const UNVERSIONED_NAME: &str = "wasi:logging/logging";
+
 impl logging::Host for ComponentState {
     async fn log(&mut self, level: Level, context: String, message: String) -> wasmtime::Result<()> {
         self.host.log.write_text(log_line(level, &context, &message)).await;

@@ -1,6 +1,6 @@
 //! `wasmcloud:secrets`: the keys of granted Secrets.
 
-use wasmtime::component::{HasSelf, Resource};
+use wasmtime::component::{Accessor, HasSelf, Linker, Resource, ResourceType};
 
 use super::HostInterface;
 use crate::grants::AccessKind;
@@ -25,6 +25,23 @@ pub(super) const WASMCLOUD_SECRETS: HostInterface = HostInterface {
         reveal::add_to_linker::<_, HasSelf<_>>(linker, |state| state)
     },
 };
+
+/// Version 2 has the same types, and asynchronous functions.
+pub(super) const VERSION_2: HostInterface = HostInterface { names: &[STORE_2, REVEAL_2], link: link_version_2 };
+const STORE_2: &str = "wasmcloud:secrets/store@2.1.0";
+const REVEAL_2: &str = "wasmcloud:secrets/reveal@2.1.0";
+
+fn link_version_2(linker: &mut Linker<ComponentState>) -> wasmtime::Result<()> {
+    let mut interface = linker.instance(STORE_2)?;
+    interface.resource("secret", ResourceType::host::<SecretHandle>(), |_, _| Ok(()))?;
+    interface.func_wrap_concurrent("get", |state: &Accessor<ComponentState>, (key,)| {
+        Box::pin(async move { Ok((state.with(|mut state| store::Host::get(state.data_mut(), key))?,)) })
+    })?;
+
+    linker.instance(REVEAL_2)?.func_wrap_concurrent("reveal", |state: &Accessor<ComponentState>, (secret,)| {
+        Box::pin(async move { Ok((state.with(|mut state| reveal::Host::reveal(state.data_mut(), secret))?,)) })
+    })
+}
 
 /// Handle of a secret: a resource whose number is its index among the granted ones.
 #[allow(unreachable_pub, reason = "re-exported by the generated module")]
