@@ -20,14 +20,14 @@ const UNKNOWN_IMPORT: &str = "example:unknown/store@1.0.0-rc1";
 
 /// A shared cluster and its registry.
 #[derive(Debug)]
-struct Fixture {
+pub(crate) struct Fixture {
     // Dropped before the registry that it pulls from.
-    cluster: Cluster,
-    images: Images,
+    pub(crate) cluster: Cluster,
+    pub(crate) images: Images,
 }
 
 /// Returns the shared cluster, and a kubectl for a new namespace.
-fn fixture(namespace: &str) -> (Arc<Fixture>, Kubectl) {
+pub(crate) fn fixture(namespace: &str) -> (Arc<Fixture>, Kubectl) {
     static FIXTURE: Shared<Fixture> = Shared::new();
     let fixture = FIXTURE.get(|| Fixture { cluster: Cluster::start(), images: Images::serve() });
     let kubectl = Kubectl { namespace: namespace.into(), ..fixture.cluster.kubectl() };
@@ -92,6 +92,14 @@ fn configuration_and_secrets_are_granted_by_annotations() {
     let more = ["annotate", "pod", "bare", "wasm.bireme.dev/secrets.app=token=keys/one"];
     let error = kubectl.run(&more).expect_failure(1);
     assert!(error.contains("cannot be changed after the pod is created"), "{error}");
+}
+
+#[test]
+fn kubectl_warns_about_a_mistyped_annotation() {
+    let (fixture, kubectl) = fixture("mistyped");
+    let pod = grants_pod(&fixture.images, "typo", "wasm.bireme.dev/keyvalue.app: default", "");
+    let output = kubectl.run_with(&["apply", "--dry-run=server", "-f", "-"], &pod);
+    assert!(output.stderr.contains(r#""keyvalue" is unknown: did you mean "key-value"?"#), "{output:?}");
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod container;
 mod credentials;
 mod hooks;
 mod image;
+mod imports;
 mod resize;
 pub(crate) mod runtime_class;
 mod sandbox;

@@ -209,6 +209,9 @@ pub struct WasmConfig {
     /// Most concurrent HTTP requests; the worker's own limit if absent.
     #[serde(default)]
     pub concurrency: Option<NonZeroU32>,
+    /// IDs of the images whose components satisfy imports of this one, as [`wasm::compose`] takes them.
+    #[serde(default)]
+    pub dependencies: Vec<String>,
     /// Names of Services for outgoing HTTP, on a node without root.
     #[serde(default)]
     pub services: Option<ServiceNames>,

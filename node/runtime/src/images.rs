@@ -13,6 +13,7 @@
 //! inspected.
 
 mod compiled_code;
+pub mod composition;
 mod damaged_blobs;
 pub mod detect;
 pub mod export;

@@ -65,10 +65,17 @@ fn pulled_images<'a>(pod: &'a Value, namespace: &'a str) -> Vec<ContainerImage<'
     let spec = &pod["spec"];
     let namespace = if pull_secrets(pod).next().is_some() { namespace } else { "" };
     let containers = ["initContainers", "containers"].into_iter().filter_map(|list| spec[list].as_array()).flatten();
-    let images = containers.filter(|container| container["imagePullPolicy"] != "Never").filter_map(|container| {
-        let reference = container["image"].as_str().filter(|image| !image.is_empty())?;
-        Some(ContainerImage { container: container["name"].as_str()?, image: PodImage { reference, namespace } })
-    });
+    // Only the node knows which imports remain after a composition.
+    let is_composed = |container: &Value| {
+        let key = format!("wasm.bireme.dev/imports.{}", container["name"].as_str().unwrap_or_default());
+        pod["metadata"]["annotations"].get(key).is_some()
+    };
+    let images = containers
+        .filter(|container| container["imagePullPolicy"] != "Never" && !is_composed(container))
+        .filter_map(|container| {
+            let reference = container["image"].as_str().filter(|image| !image.is_empty())?;
+            Some(ContainerImage { container: container["name"].as_str()?, image: PodImage { reference, namespace } })
+        });
     images.collect()
 }
 

@@ -177,6 +177,7 @@ impl StepRunner {
             ContainerInputs { pod: &self.pod, container, attempt, image, mounts, addresses, processes_of, kind };
         let config = spec::container_config(inputs, &context.facts, &objects);
         let mut config = config.map_err(|error| step_failure(REASON, error))?;
+        config.wasm.dependencies = self.imported_images(&container.name).await?;
         if !is_wasm {
             let applied = context.apparmor_default.apply(&context.seam, &mut config.security).await;
             applied.map_err(|error| step_failure(REASON, error))?;

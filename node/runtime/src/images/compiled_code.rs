@@ -81,7 +81,9 @@ impl ImageStore {
     /// Removes the code of all artifacts that `images` do not contain. Returns the freed bytes.
     pub(super) fn remove_unused_code(&self, images: &[Arc<StoredImage>]) -> Result<u64, wasm::CacheError> {
         let artifacts = images.iter().filter_map(|image| artifact_digest(image));
-        let used: HashSet<wasm::Digest> = artifacts.filter_map(|digest| digest.as_str().parse().ok()).collect();
+        let compositions = self.compositions_of(images);
+        let used: HashSet<wasm::Digest> =
+            artifacts.chain(&compositions).filter_map(|digest| digest.as_str().parse().ok()).collect();
         self.cache.retain(&used)
     }
 
@@ -106,10 +108,11 @@ fn artifact_digest(image: &StoredImage) -> Option<&Digest> {
     }
 }
 
-/// Whether an image can be compiled: it is an artifact without missing imports.
+/// Whether an image can be compiled: it is an artifact with an entry point and without missing imports.
 fn is_compilable(image: &StoredImage) -> bool {
     let ImageContent::Wasm { form, entry, .. } = &image.content else { return false };
     let imports = image.image.imports.clone();
     let exports = image.image.exports.clone();
-    wasm::missing_imports(&wasm::Artifact { form: *form, imports, exports, entry: *entry }).is_empty()
+    *entry != wasm::EntryPoint::Reactor
+        && wasm::missing_imports(&wasm::Artifact { form: *form, imports, exports, entry: *entry }).is_empty()
 }

@@ -50,6 +50,7 @@ impl ImageStore {
         let mut blobs = BTreeSet::new();
         let registry = self.repositories.pause_writes()?;
         blobs.extend(registry.referenced.iter().map(|digest| digest.hex().to_owned()));
+        blobs.extend(self.compositions_of(images).iter().map(|digest| digest.hex().to_owned()));
         for image in images {
             let manifest = names::digest(&image.image.id);
             let parts = manifest.map(|manifest| referenced_blobs(&self.blobs, &manifest)).transpose();

@@ -87,15 +87,6 @@ pub enum ImageError {
         #[source]
         source: wasm::InspectError,
     },
-    /// The artifact has no entry point.
-    #[error(
-        "{reference}: the Wasm artifact is a library: it exports neither wasi:cli/run, wasi:http/incoming-handler nor \
-         _start; build it as a command or an HTTP component"
-    )]
-    Library {
-        /// The requested reference.
-        reference: String,
-    },
     /// The image's platform is Wasm, but its entrypoint is missing or something else.
     #[error("{reference}: the image's platform is Wasm, but its entrypoint {entrypoint:?} is not a Wasm binary")]
     Entrypoint {
@@ -365,12 +356,8 @@ impl PullJob<'_> {
         let reference = self.reference.to_owned();
         let artifact =
             wasm::inspect(&bytes).map_err(|source| ImageError::Artifact { reference: reference.clone(), source })?;
-        // An artifact with missing imports is not compiled: creating the container reports the import, which says more
-        // than a missing entry point.
-        if wasm::missing_imports(&artifact).is_empty() {
-            if artifact.entry == wasm::EntryPoint::Reactor {
-                return Err(ImageError::Library { reference });
-            }
+        // A library, or an artifact with missing imports, can only be part of a composition, which is compiled as a whole.
+        if artifact.entry != wasm::EntryPoint::Reactor && wasm::missing_imports(&artifact).is_empty() {
             self.store.ensure_compiled(&digest).await.map_err(|source| ImageError::Compile { reference, source })?;
         }
         let content = ImageContent::Wasm { digest, form: artifact.form, entry: artifact.entry, layers: Some(layers) };

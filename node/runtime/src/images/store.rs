@@ -92,6 +92,9 @@ pub(super) struct Index {
     pub(super) images: BTreeMap<String, Arc<StoredImage>>,
     /// Normalized references, with the [`Image::id`] of their images.
     pub(super) references: BTreeMap<String, String>,
+    /// Components that were composed of the artifacts of these images.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) compositions: Vec<super::composition::Composition>,
     /// Whether the images have their volumes, which earlier releases did not store.
     #[serde(default)]
     has_volumes: bool,

@@ -44,6 +44,14 @@ pub(super) async fn create(inner: &Arc<Inner>, config: ContainerConfig) -> Resul
     check_path_component("container name", &config.name)?;
     let image =
         inner.images.get(&config.image).ok_or_else(|| RuntimeError::NotFound(format!("image {}", config.image)))?;
+    let image = match config.wasm.dependencies.as_slice() {
+        [] => image,
+        dependencies => inner
+            .images
+            .composed(&image, dependencies)
+            .await
+            .map_err(|error| RuntimeError::Start { reason: "CreateContainerError", message: error_chain(&error) })?,
+    };
     let id = new_id().map_err(|cause| system_error("read random bytes for a container id", cause))?;
     let mut record = resolve(inner, &config, &image, &id)?;
     if let Err(error) = prepare_and_record(inner, &mut record).await {

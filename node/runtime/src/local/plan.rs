@@ -210,9 +210,18 @@ fn wasm(input: &PlanInput<'_>, form: wasm::BinaryFormat, entry: wasm::EntryPoint
     if !missing.is_empty() {
         let names: Vec<String> = missing.iter().map(ToString::to_string).collect();
         return refuse(format!(
-            "image {} has imports that this node does not support: {}; build it for WASI 0.2 or preview 1",
+            "image {} has imports that this node does not support: {}; build it for WASI, or name components \
+             that export them in the annotation wasm.bireme.dev/imports.{}",
             input.config.image,
-            names.join(", ")
+            names.join(", "),
+            input.config.name
+        ));
+    }
+    if entry == wasm::EntryPoint::Reactor {
+        return refuse(format!(
+            "image {} is a library: it exports neither wasi:cli/run, wasi:http/incoming-handler nor _start; build it as a \
+             command or an HTTP component",
+            input.config.image
         ));
     }
     if entry == wasm::EntryPoint::Http && input.config.wasm.port.is_none() {
@@ -237,7 +246,7 @@ fn wasm(input: &PlanInput<'_>, form: wasm::BinaryFormat, entry: wasm::EntryPoint
         uid: input.worker_uid,
         groups: input.config.security.groups.iter().copied().chain(input.config.security.group).collect(),
         mounts: input.config.mounts.clone(),
-        config: input.config.wasm.clone(),
+        config: Box::new(input.config.wasm.clone()),
         limits: input.config.limits,
         shared: None,
         // Dropped before the start if the container does not need it.

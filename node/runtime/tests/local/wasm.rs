@@ -47,7 +47,8 @@ pub(crate) async fn missing_imports_are_reported() {
     let image = node.pull("needs-import").await;
     let error = node.runtime.create_container(default_config("pod", &image)).await.unwrap_err().to_string();
     assert!(error.contains("example:unknown/store@1.0.0-rc1") && !error.contains("wasi:cli"), "{error}");
-    let library = node.try_pull("library").await.unwrap_err();
+    let image = node.pull("library").await;
+    let library = node.runtime.create_container(default_config("pod", &image)).await.unwrap_err().to_string();
     assert!(library.contains("is a library"), "{library}");
     let native = node.try_pull("native").await.unwrap_err();
     assert!(native.contains("never loaded from an image"), "{native}");

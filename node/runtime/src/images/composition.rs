@@ -1,0 +1,128 @@
+//! Components that are composed of the artifacts of several images.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use registry_client::Digest;
+use serde::{Deserialize, Serialize};
+
+use super::store::{CodeError, ImageContent, ImageStore, StoreError, StoredImage};
+use crate::contract::Image;
+
+/// A composed component. It is a blob of the store for as long as all its parts are.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Composition {
+    /// Digests of the artifacts, the root first.
+    parts: Vec<Digest>,
+    digest: Digest,
+    /// Imports that no part satisfies.
+    imports: Vec<String>,
+}
+
+/// Reason why images cannot be composed.
+#[derive(Debug, thiserror::Error)]
+pub enum CompositionError {
+    /// An image is not on this node, or holds no single Wasm artifact.
+    #[error("image {0} is not a Wasm component on this node")]
+    NotAComponent(String),
+    /// The components do not fit together.
+    #[error(transparent)]
+    Compose(#[from] wasm::ComposeError),
+    /// The result is invalid.
+    #[error("the composed component is invalid")]
+    Inspect(#[from] wasm::InspectError),
+    /// The result cannot be compiled.
+    #[error("the composed component cannot be compiled")]
+    Compile(#[from] CodeError),
+    /// A blob cannot be read or written.
+    #[error("read or write the image store")]
+    Disk(#[from] io::Error),
+    /// The index cannot be updated.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl ImageStore {
+    /// Returns `image` with the component that results from satisfying its imports with these images.
+    ///
+    /// # Errors
+    /// The images cannot be composed, or the result cannot be compiled.
+    pub async fn composed(
+        self: &Arc<Self>,
+        image: &Arc<StoredImage>,
+        dependencies: &[String],
+    ) -> Result<Arc<StoredImage>, CompositionError> {
+        // Prevents garbage collection meanwhile.
+        let _lock = self.pull_lock.read().await;
+        let find = |id: &String| self.get(id).ok_or_else(|| CompositionError::NotAComponent(id.clone()));
+        let images = std::iter::once(Ok(Arc::clone(image))).chain(dependencies.iter().map(find));
+        let parts = images.map(|image| named_artifact(&*image?)).collect::<Result<Vec<_>, _>>()?;
+
+        let store = Arc::clone(self);
+        let composition = tokio::task::spawn_blocking(move || store.find_or_compose(&parts));
+        let Composition { digest: composed, imports, .. } = composition.await.map_err(io::Error::other)??;
+        self.ensure_compiled(&composed).await?;
+
+        let mut content = image.content.clone();
+        if let ImageContent::Wasm { digest, .. } = &mut content {
+            *digest = composed;
+        }
+        Ok(Arc::new(StoredImage {
+            image: Image { imports, ..image.image.clone() },
+            content,
+            ..StoredImage::clone(image)
+        }))
+    }
+
+    fn find_or_compose(&self, parts: &[(String, Digest)]) -> Result<Composition, CompositionError> {
+        let digests: Vec<Digest> = parts.iter().map(|(_, digest)| digest.clone()).collect();
+        let known = self.with_index(|index| index.compositions.iter().find(|known| known.parts == digests).cloned());
+        if let Some(known) = known.filter(|known| self.blobs.path(&known.digest).is_file()) {
+            return Ok(known);
+        }
+
+        let binaries = digests.iter().map(|digest| self.blobs.read(digest)).collect::<Result<Vec<_>, _>>()?;
+        let parts = parts.iter().zip(&binaries).map(|((name, _), bytes)| wasm::Part { name, bytes, provides: None });
+        let parts: Vec<_> = parts.collect();
+        let bytes = wasm::compose(parts[0], &parts[1..])?;
+
+        let imports = wasm::inspect(&bytes)?.imports;
+        let composition = Composition { parts: digests, digest: self.blobs.put(&bytes)?, imports };
+        self.update_index(|index| {
+            let artifacts = artifacts(index.images.values());
+            index.compositions.retain(|other| other.parts != composition.parts && other.is_made_of(&artifacts));
+            index.compositions.push(composition.clone());
+        })?;
+        Ok(composition)
+    }
+
+    /// Returns the composed components whose parts are all among these images.
+    pub(super) fn compositions_of(&self, images: &[Arc<StoredImage>]) -> Vec<Digest> {
+        let artifacts = artifacts(images);
+        self.with_index(|index| {
+            let complete = index.compositions.iter().filter(|composition| composition.is_made_of(&artifacts));
+            complete.map(|composition| composition.digest.clone()).collect()
+        })
+    }
+}
+
+impl Composition {
+    fn is_made_of(&self, artifacts: &BTreeSet<String>) -> bool {
+        self.parts.iter().all(|part| artifacts.contains(part.as_str()))
+    }
+}
+
+fn artifacts<'a>(images: impl IntoIterator<Item = &'a Arc<StoredImage>>) -> BTreeSet<String> {
+    let artifacts = images.into_iter().filter_map(|image| named_artifact(image).ok());
+    artifacts.map(|(_, digest)| digest.as_str().to_owned()).collect()
+}
+
+/// Returns the reference of an image and the digest of its artifact.
+fn named_artifact(image: &StoredImage) -> Result<(String, Digest), CompositionError> {
+    let reference = image.image.reference.clone();
+    let ImageContent::Wasm { digest, .. } = &image.content else {
+        return Err(CompositionError::NotAComponent(reference));
+    };
+    Ok((reference, digest.clone()))
+}
