@@ -177,7 +177,7 @@ fn find_guest(language: Language, kind: GuestKind) -> Sample {
             sample!("samples/python/command": ".gitignore" "README.md" "app.py" "pyproject.toml" "wit/world.wit")
         }
         (Language::Python, GuestKind::Http) => {
-            sample!("samples/python/http": ".gitignore" "README.md" "app.py" "pyproject.toml" "wit/world.wit")
+            sample!("samples/python/http": ".gitignore" "README.md" "app.py" "pyproject.toml")
         }
         (Language::Javascript, GuestKind::Command) => {
             sample!("samples/javascript/command": ".gitignore" "README.md" "main.js" "package.json" "wit/world.wit")

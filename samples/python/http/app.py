@@ -1,18 +1,11 @@
 """Greets whom a request names: `GET /NAME`."""
 
-from urllib.parse import unquote
+from urllib.parse import unquote, urlsplit
 
-from componentize_py_types import Ok
-from wit_world import exports
-from wit_world.imports.types import Fields, IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam
+from spin_sdk.http import Handler, Request, Response
 
 
-class IncomingHandler(exports.IncomingHandler):
-    def handle(self, request: IncomingRequest, response_out: ResponseOutparam) -> None:
-        name = unquote((request.path_with_query() or "/")[1:]) or "world"
-        response = OutgoingResponse(Fields())
-        body = response.body()
-        ResponseOutparam.set(response_out, Ok(response))
-        with body.write() as stream:
-            stream.blocking_write_and_flush(f"Hello, {name}, from Python!\n".encode())
-        OutgoingBody.finish(body, None)
+class HttpHandler(Handler):
+    async def handle_request(self, request: Request) -> Response:
+        name = unquote(urlsplit(request.uri).path[1:]) or "world"
+        return Response(200, {"content-type": "text/plain; charset=utf-8"}, f"Hello, {name}, from Python!\n".encode())

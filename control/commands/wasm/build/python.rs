@@ -5,8 +5,11 @@ use std::process::Command;
 
 use super::tools::{self, MissingTool};
 
-/// Module that implements the world in `wit/`.
+/// Module that implements the world of the project.
 const MODULE: &str = "app";
+
+/// World of a project without a `wit` directory. Spin's SDK brings its definition.
+const SDK_WORLD: &str = "spin:up/http-trigger@4.1.0";
 
 pub(super) struct ComponentizePy(PathBuf);
 
@@ -14,7 +17,7 @@ impl ComponentizePy {
     pub(super) fn find(project: &Path) -> Result<Self, MissingTool> {
         tools::find("componentize-py", Some(project.join(".venv/bin"))).map(Self).ok_or(MissingTool {
             what: "componentize-py",
-            install: "python3 -m venv .venv && .venv/bin/pip install componentize-py==0.25.1",
+            install: "python3 -m venv .venv && .venv/bin/pip install componentize-py==0.25.1 spin-sdk==5.0.0",
         })
     }
 }
@@ -22,15 +25,25 @@ impl ComponentizePy {
 impl super::Toolchain for ComponentizePy {
     fn build(&self, project: &Path, scratch: &Path) -> anyhow::Result<Vec<u8>> {
         let module = project.join(MODULE).with_extension("py");
-        anyhow::ensure!(
-            module.is_file(),
-            "{} is missing: this file must implement the world in wit/",
-            module.display()
-        );
+        anyhow::ensure!(module.is_file(), "{} is missing: this file must implement the component", module.display());
         let output = scratch.join("component.wasm");
         let mut command = Command::new(&self.0);
-        command.args(["--wit-path", "wit", "componentize", MODULE, "--output"]).arg(&output);
-        tools::run(&mut command, project)?;
+        let has_wit = project.join("wit").is_dir();
+        command.args(if has_wit { ["--wit-path", "wit"] } else { ["--world", SDK_WORLD] });
+        command.args(["componentize", MODULE, "--python-path", ".", "--output"]).arg(&output);
+
+        // componentize-py finds packages only in an activated environment, or where it is told to look.
+        let environment = project.join(".venv");
+        if environment.is_dir() {
+            command.env("VIRTUAL_ENV", environment);
+        }
+        let search_path = std::env::var_os("PYTHONPATH").filter(|_| !has_wit).unwrap_or_default();
+        for dir in std::env::split_paths(&search_path).filter(|dir| dir.is_dir()) {
+            command.arg("--python-path").arg(dir);
+        }
+        let hint = "a project without a `wit` directory needs Spin's SDK: pip install spin-sdk==5.0.0";
+        tools::run(&mut command, project)
+            .map_err(|error| if has_wit { error } else { anyhow::anyhow!("{error:#}; {hint}") })?;
         Ok(std::fs::read(output)?)
     }
 }

@@ -1,32 +1,12 @@
 //! Greets whom a request names: `GET /NAME`.
 
-use wasip2::exports::http::incoming_handler::Guest;
-use wasip2::http::types::{
-    Fields, IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam,
-};
+use wstd::http::{Body, Error, Request, Response};
 
-struct Hello;
-
-wasip2::http::proxy::export!(Hello);
-
-impl Guest for Hello {
-    fn handle(request: IncomingRequest, out: ResponseOutparam) {
-        let path = request.path_with_query().unwrap_or_default();
-        let name = match path.trim_start_matches('/') {
-            "" => "world",
-            name => name,
-        };
-        let response = OutgoingResponse::new(Fields::new());
-        let body = response.body().expect("the body is taken once");
-        ResponseOutparam::set(out, Ok(response));
-        let stream = body.write().expect("the stream is taken once");
-        let text = format!("Hello, {name}, from Rust!\n");
-        if let Err(error) = stream.blocking_write_and_flush(text.as_bytes()) {
-            eprintln!("nobody waits for the answer: {error}");
-        }
-        drop(stream);
-        if let Err(error) = OutgoingBody::finish(body, None) {
-            eprintln!("the answer was cut off: {error}");
-        }
-    }
+#[wstd::http_server]
+async fn main(request: Request<Body>) -> Result<Response<Body>, Error> {
+    let name = match request.uri().path().trim_start_matches('/') {
+        "" => "world",
+        name => name,
+    };
+    Ok(Response::new(format!("Hello, {name}, from Rust!\n").into()))
 }
