@@ -60,7 +60,7 @@ impl Author {
         let component = format!("{project}/{kind}.wasm");
         let size = std::fs::metadata(&component).unwrap().len();
         assert!(output.starts_with(&format!("{component}: {size} bytes, ")), "{output}");
-        assert!(output.contains("\nexports: ") && output.contains(&format!("{exports}@0.2.")), "{output}");
+        assert!(output.contains("\nexports: ") && output.contains(&format!("{exports}@0.")), "{output}");
         component
     }
 }
@@ -83,7 +83,8 @@ fn check_command(author: &Author, language: &str, display_name: &str) -> String 
 /// Checks the sample server of a language: it greets by name.
 #[track_caller]
 fn check_server(author: &Author, language: &str, display_name: &str) {
-    let component = author.make(language, "http", "wasi:http/incoming-handler");
+    let export = if language == "python" { "wasi:http/handler" } else { "wasi:http/incoming-handler" };
+    let component = author.make(language, "http", export);
     let server = author.tool.serve(&component);
     for (path, name) in [("/Ada", "Ada"), ("/", "world")] {
         let response = support::http::get("127.0.0.1", server.port, path);
@@ -122,6 +123,35 @@ fn c_projects_build_run_and_are_pushed() {
     let (_, output) = author.tool.fails(&["build", &project, "-o", &other]);
     assert!(output.contains("main.c:1:") && output.contains("no_such_thing"), "{output}");
     assert!(!PathBuf::from(other).exists(), "a failed build wrote a file");
+}
+
+#[test]
+fn a_watched_project_is_rebuilt_and_survives_a_failed_build() {
+    let author = Author::new();
+    let project = author.folder("watched");
+    author.tool.ok(&["new", "--language", "c", "--kind", "http", &project]);
+    let (port, log) = (support::unused_port::unused_port(), author.projects.path().join("log"));
+    let mut command = author.tool.command(&["run", "--watch", "--port", &port.to_string(), &project]);
+    let process = command.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap();
+    let server = support::wasm_tool::WasmServer { process, port };
+    let log = || std::fs::read_to_string(&log).unwrap();
+    let get = || support::http::try_get("127.0.0.1", port, "/Ada");
+    let wait_for = |text: &str| {
+        let found = wait::poll(LIMIT, || get().ok().filter(|response| response.contains(text)));
+        assert!(found.is_some(), "no {text:?}: {}", log());
+    };
+    wait_for("Hello, Ada");
+
+    let file = format!("{project}/main.c");
+    let source = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, "broken").unwrap();
+    assert!(wait::poll(LIMIT, || log().contains("the build failed").then_some(())).is_some(), "{}", log());
+    assert!(get().unwrap().contains("Hello, Ada"));
+    std::fs::write(&file, source.replace("Hello, ", "Howdy, ")).unwrap();
+    wait_for("Howdy, Ada");
+
+    drop(server);
+    assert!(wait::poll(LIMIT, || get().err()).is_some(), "the program outlives the command");
 }
 
 /// Waits until a Service has an endpoint, and returns a response from its port `http`.

@@ -1,5 +1,6 @@
 //! `wasm`: creates, builds, inspects, runs and pushes one artifact, without a cluster.
 
+mod access;
 mod artifact;
 mod build;
 mod inspect;
@@ -7,6 +8,7 @@ mod new;
 mod push;
 mod run;
 mod samples;
+mod watch;
 
 use std::process::ExitCode;
 

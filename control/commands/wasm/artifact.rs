@@ -29,9 +29,18 @@ pub(crate) fn kept_dir(option: &KeptArtifacts, privileges: Privileges) -> anyhow
     option.dir.clone().map_or_else(|| default_data_dir(privileges).map(|data| data.join("wasm")), Ok)
 }
 
-/// Finds an artifact. If there is a file of that name, it wins. A pulled artifact is kept in `dir`.
+/// Finds an artifact. A file or a project directory of that name wins. A pulled artifact is kept in `dir`.
 pub(super) fn find(name_or_reference: &str, dir: &Path) -> anyhow::Result<Artifact> {
     let path = Path::new(name_or_reference);
+    if path.is_dir() {
+        let built = path.join(super::new::name(path)? + ".wasm");
+        anyhow::ensure!(
+            built.is_file(),
+            "{} does not exist: run `bireme wasm build {name_or_reference}`",
+            built.display()
+        );
+        return find(&built.to_string_lossy(), dir);
+    }
     if path.is_file() {
         let name =
             path.file_name().map_or_else(|| name_or_reference.to_owned(), |name| name.to_string_lossy().into_owned());
@@ -42,6 +51,22 @@ pub(super) fn find(name_or_reference: &str, dir: &Path) -> anyhow::Result<Artifa
         .with_context(|| format!("{name_or_reference:?} is neither an existing file nor a valid OCI reference"))?;
     let path = crate::roles::process_setup::single_threaded_runtime()?.block_on(pull(&reference, dir))?;
     Ok(Artifact { bytes: read(&path)?, path, name: reference.repository().to_owned() })
+}
+
+/// Satisfies the imports of an artifact with others. The result is kept in `dir`.
+pub(super) fn composed(root: Artifact, dependencies: &[String], dir: &Path) -> anyhow::Result<Artifact> {
+    if dependencies.is_empty() {
+        return Ok(root);
+    }
+
+    let dependencies = dependencies.iter().map(|name| find(name, dir)).collect::<anyhow::Result<Vec<_>>>()?;
+    let parts = std::iter::once(&root).chain(&dependencies);
+    let parts: Vec<_> = parts.map(|file| wasm::Part { name: &file.name, bytes: &file.bytes, provides: None }).collect();
+    let bytes = wasm::compose(parts[0], &parts[1..])?;
+
+    let keep = || BlobStore::open(&dir.join("blobs")).and_then(|blobs| Ok(blobs.path(&blobs.put(&bytes)?)));
+    let path = keep().with_context(|| format!("cannot write to {}", dir.display()))?;
+    Ok(Artifact { path, bytes, name: root.name })
 }
 
 /// Pulls an artifact with the saved credentials for its registry, unless `dir` has it, and returns the path of its .wasm file.

@@ -9,14 +9,20 @@ use anyhow::Context;
 use api::quantity::Quantity;
 use cli::arguments::Run;
 use runtime::privileges::Privileges;
-use wasm::{BackendSettings, Cache, CompileLimits, Digest, EntryPoint, Grants, PreloadedEngines, Preopen, WorkerSpec};
+use wasm::{Cache, CompileLimits, Digest, EntryPoint, PreloadedEngines, Preopen, WorkerSpec};
 
 use super::artifact::{self, Artifact};
+use super::{access, watch};
 
 /// Runs an artifact until it exits. The process must have only one thread when the worker starts.
 pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitCode> {
+    if options.watch && !watch::is_child() {
+        return watch::run(options);
+    }
+
     let dir = artifact::kept_dir(&options.kept, privileges)?;
     let file = artifact::find(&options.artifact, &dir)?;
+    let file = artifact::composed(file, &options.imports, &dir)?;
     let artifact = wasm::inspect(&file.bytes)?;
     let unknown: Vec<String> = wasm::missing_imports(&artifact).iter().map(ToString::to_string).collect();
     anyhow::ensure!(
@@ -24,7 +30,7 @@ pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitC
         "the artifact has imports that Bireme does not provide: {}",
         unknown.join(", ")
     );
-    let spec = spec(options, &file, &artifact)?;
+    let spec = spec(options, &dir, &file, &artifact)?;
     let code = compiled(&dir, &file)?;
     let preloaded = PreloadedEngines::new()?;
     let serves = (artifact.entry == EntryPoint::Http).then_some(options.port);
@@ -40,7 +46,7 @@ pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitC
     Ok(ExitCode::from(u8::try_from(exit.code).unwrap_or(1)))
 }
 
-fn spec(options: &Run, file: &Artifact, artifact: &wasm::Artifact) -> anyhow::Result<WorkerSpec> {
+fn spec(options: &Run, dir: &Path, file: &Artifact, artifact: &wasm::Artifact) -> anyhow::Result<WorkerSpec> {
     let memory = options.memory.as_ref().map(|text| {
         let quantity: Quantity = text.parse().with_context(|| format!("--memory: {text:?} is not a quantity"))?;
         u64::try_from(quantity.bytes()).ok().filter(|bytes| *bytes > 0).context("--memory: must be greater than zero")
@@ -59,14 +65,8 @@ fn spec(options: &Run, file: &Artifact, artifact: &wasm::Artifact) -> anyhow::Re
         memory_limit: memory.transpose()?,
         port: Some(options.port),
         addresses: vec![IpAddr::V4(Ipv4Addr::LOCALHOST)],
-        grants: Grants {
-            outgoing_hosts: options.outgoing_hosts.clone(),
-            sockets: options.sockets,
-            peers: options.peers.clone(),
-            config: options.config.clone(),
-            ..Grants::default()
-        },
-        backends: BackendSettings::default(),
+        grants: access::grants(options)?,
+        backends: access::backends(options, dir)?,
         request_timeout: options.request_timeout,
         reuse: options.instances.parse().context("--instances")?,
         concurrency: options.concurrency,

@@ -60,6 +60,36 @@ pub struct Run {
     /// Set a configuration value for `wasi:config/store`; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = variable)]
     pub config: Vec<(String, String)>,
+    /// Provide the content of FILE as the secret NAME; can be repeated
+    #[arg(long = "secret", value_name = "NAME=FILE", value_parser = variable)]
+    pub secrets: Vec<(String, String)>,
+    /// Allow the key-value store with this label, such as `default`; can be repeated
+    #[arg(long = "allow-key-value", value_name = "LABEL")]
+    pub key_value_stores: Vec<String>,
+    /// Allow the SQLite or PostgreSQL database with this label, such as `default`; can be repeated
+    #[arg(long = "allow-database", value_name = "LABEL")]
+    pub databases: Vec<String>,
+    /// Allow the blob container with this name, or all with `*`; can be repeated
+    #[arg(long = "allow-blobs", value_name = "CONTAINER")]
+    pub blob_containers: Vec<String>,
+    /// Allow publishing messages to this subject, which can have wildcards; can be repeated
+    #[arg(long = "allow-publish", value_name = "SUBJECT")]
+    pub publish: Vec<String>,
+    /// Deliver the messages of this subject to the component's handler; can be repeated
+    #[arg(long = "subscribe", value_name = "SUBJECT")]
+    pub subscriptions: Vec<String>,
+    /// TOML file that names the servers behind stores, databases and messaging
+    #[arg(long, value_name = "FILE")]
+    pub runtime_config: Option<PathBuf>,
+    /// Directory of the default store [default: one for each artifact, below `stores` in the cache directory]
+    #[arg(long, value_name = "DIR")]
+    pub store_dir: Option<PathBuf>,
+    /// Satisfy imports with the exports of this .wasm file or OCI reference; can be repeated to form a chain
+    #[arg(long = "import", value_name = "ARTIFACT")]
+    pub imports: Vec<String>,
+    /// Rebuild the project and restart the program whenever one of its files changes
+    #[arg(long)]
+    pub watch: bool,
     /// Allow outgoing HTTP requests to `HOST` or `*.DOMAIN`, with an optional `:PORT`, or to any host with `*`; can be
     /// repeated
     #[arg(long = "allow-http", value_name = "HOST")]
