@@ -24,6 +24,19 @@ fn the_recorders_pass_the_type_checker() {
 }
 
 #[test]
+fn the_samples_for_spins_sdk_pass_the_type_checker() {
+    let packages = [tool("mypy/mypy/__init__.py"), tool("componentize-py/spin_sdk/__init__.py")];
+    let path = std::env::join_paths(packages.iter().map(|file| file.ancestors().nth(2).unwrap())).unwrap();
+    let cache = tempfile::tempdir().unwrap();
+    for file in ["samples/jobs/app.py", "samples/python/http/app.py"] {
+        let mut mypy = Command::new("python3");
+        mypy.args(["-m", "mypy", "--strict", file, "--cache-dir"]).arg(cache.path());
+        let printed = check(mypy.env("PYTHONPATH", &path));
+        assert!(printed.starts_with("Success: "), "{printed}");
+    }
+}
+
+#[test]
 fn the_javascript_of_the_dashboard_is_formatted() {
     // To fix a failure, run the same command with --write. prettier fails if the pattern matches no file.
     let mut prettier = Command::new(tool("prettier/node_modules/.bin/prettier"));
