@@ -60,6 +60,8 @@ pub mod time;
 mod tree;
 pub mod verbs;
 pub mod view;
+pub mod wasm_annotations;
+
 pub mod wasm_grants;
 pub mod wasm_imports;
 

@@ -14,6 +14,9 @@ pub const CONFIG_PREFIX: &str = "wasm.bireme.dev/config.";
 /// Prefix of annotations that grant Secrets, separated by commas, each as `name=secret/key` with the name by which the
 /// container asks for it: `wasm.bireme.dev/secrets.<container>`.
 pub const SECRETS_PREFIX: &str = "wasm.bireme.dev/secrets.";
+/// Prefix of annotations that name the `secret/key` with a container's runtime configuration:
+/// `wasm.bireme.dev/runtime-config.<container>`.
+pub const RUNTIME_CONFIG_PREFIX: &str = "wasm.bireme.dev/runtime-config.";
 
 /// A key of a Secret, and the name by which a guest asks for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +50,12 @@ pub fn secret_grants(text: &str) -> impl Iterator<Item = Result<SecretGrant<'_>,
     })
 }
 
+/// Returns the Secret and the key in the value of a [`RUNTIME_CONFIG_PREFIX`] annotation, if it has that form.
+#[must_use]
+pub fn runtime_config_source(text: &str) -> Option<(&str, &str)> {
+    text.trim().split_once('/').filter(|(secret, key)| !secret.is_empty() && !key.is_empty())
+}
+
 /// Returns the names of the ConfigMaps or Secrets that a pod's annotations refer to. Malformed items are ignored.
 #[must_use]
 pub fn referenced_names<'a>(pod: &'a Value, resource: &str) -> BTreeSet<&'a str> {
@@ -60,6 +69,7 @@ pub fn referenced_names<'a>(pod: &'a Value, resource: &str) -> BTreeSet<&'a str>
             .flat_map(secret_grants)
             .filter_map(Result::ok)
             .map(|grant| grant.secret)
+            .chain(values_with(RUNTIME_CONFIG_PREFIX).filter_map(runtime_config_source).map(|(secret, _)| secret))
             .collect(),
         _ => BTreeSet::new(),
     }
@@ -77,7 +87,7 @@ pub fn validate_update(object: &Value, old: &Value) -> Vec<FieldError> {
 }
 
 fn is_grant_annotation(annotation: &str) -> bool {
-    [CONFIG_PREFIX, SECRETS_PREFIX].iter().any(|prefix| annotation.starts_with(prefix))
+    [CONFIG_PREFIX, SECRETS_PREFIX, RUNTIME_CONFIG_PREFIX].iter().any(|prefix| annotation.starts_with(prefix))
 }
 
 fn annotations(pod: &Value) -> Option<&Map<String, Value>> {
@@ -110,9 +120,10 @@ mod tests {
         let pod = pod(&json!({
             "wasm.bireme.dev/config.a": "one, two", "wasm.bireme.dev/config.b": "two,three",
             "wasm.bireme.dev/secrets.a": "x=keys/x,broken", "other": "four",
+            "wasm.bireme.dev/runtime-config.a": "backends/config.toml",
         }));
         assert_eq!(referenced_names(&pod, "configmaps"), ["one", "three", "two"].into());
-        assert_eq!(referenced_names(&pod, "secrets"), ["keys"].into());
+        assert_eq!(referenced_names(&pod, "secrets"), ["backends", "keys"].into());
         assert_eq!(referenced_names(&pod, "serviceaccounts"), BTreeSet::new());
         assert_eq!(referenced_names(&json!({}), "secrets"), BTreeSet::new());
     }
@@ -129,6 +140,8 @@ mod tests {
         let path = ["metadata.annotations[wasm.bireme.dev/secrets.a]"];
         check(Value::Null, granted.clone(), &path);
         check(granted.clone(), Value::Null, &path);
+        let runtime_config = json!({"wasm.bireme.dev/runtime-config.a": "others/x"});
+        check(Value::Null, runtime_config, &["metadata.annotations[wasm.bireme.dev/runtime-config.a]"]);
         check(granted, json!({"wasm.bireme.dev/secrets.a": "x=others/x"}), &path);
     }
 }

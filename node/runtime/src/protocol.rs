@@ -342,7 +342,7 @@ pub struct WasmPlan {
     /// Preopened directories.
     pub mounts: Vec<Mount>,
     /// Granted permissions and other settings.
-    pub config: WasmConfig,
+    pub config: Box<WasmConfig>,
     /// Limits, from which the worker gets its memory limit.
     pub limits: Limits,
     /// Settings of a container in a dense pod, which has no worker of its own. Sent only to shims of shared workers.

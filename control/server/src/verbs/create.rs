@@ -108,6 +108,7 @@ impl Core {
         // Our own components read none.
         if request.epoch.is_none() {
             warnings.extend(request.kind.strategy.warnings(&object));
+            warnings.extend(api::wasm_annotations::warnings(&object));
         }
 
         if request.options.dry_run {

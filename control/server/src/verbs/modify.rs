@@ -183,6 +183,7 @@ impl Core {
 
         if part.is_whole() {
             admission.warnings.extend(request.kind.strategy.update_warnings(object, old));
+            admission.warnings.extend(api::wasm_annotations::warnings(object));
         }
         Ok(admission)
     }

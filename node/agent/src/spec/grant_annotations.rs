@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::wasm_grants::{self, CONFIG_PREFIX, SECRETS_PREFIX};
+use api::wasm_grants::{self, CONFIG_PREFIX, RUNTIME_CONFIG_PREFIX, SECRETS_PREFIX};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use runtime::contract::Secret;
 
@@ -50,18 +50,42 @@ pub(super) fn secrets(
     let mut named = BTreeMap::new();
     for grant in wasm_grants::secret_grants(annotation(pod, container, SECRETS_PREFIX)) {
         let grant = grant.map_err(|error| invalid_annotation(container, SECRETS_PREFIX, error.to_string()))?;
-        let missing = || ConfigError::Secret(grant.secret.to_owned());
-        let secret = object(&objects.secrets, grant.secret).ok_or_else(missing)?;
-        let value = secret.data.as_ref().and_then(|data| data.get(grant.key)).ok_or_else(|| ConfigError::Key {
-            key: grant.key.to_owned(),
-            kind: "Secret",
-            namespace: pod::namespace(pod).to_owned(),
-            name: grant.secret.to_owned(),
-        })?;
-        named.insert(grant.name.to_owned(), &value.0);
+        named.insert(grant.name.to_owned(), secret_value(pod, objects, grant.secret, grant.key)?);
     }
     check_size(container, SECRETS_PREFIX, named.values().map(|value| value.len()).sum())?;
-    Ok(named.into_iter().map(|(name, value)| (name, value.clone().into())).collect())
+    Ok(named.into_iter().map(|(name, value)| (name, value.to_vec().into())).collect())
+}
+
+/// Text of the container's runtime configuration, if it has one.
+///
+/// # Errors
+/// If the annotation is invalid, the Secret or its key is missing, or the text is too large.
+pub(super) fn runtime_config(
+    pod: &Pod,
+    container: &Container,
+    objects: &FetchedObjects,
+) -> Result<Option<Secret>, ConfigError> {
+    let source = annotation(pod, container, RUNTIME_CONFIG_PREFIX);
+    if source.is_empty() {
+        return Ok(None);
+    }
+
+    let invalid = || invalid_annotation(container, RUNTIME_CONFIG_PREFIX, "expected `secret/key`".to_owned());
+    let (secret, key) = wasm_grants::runtime_config_source(source).ok_or_else(invalid)?;
+    let text = secret_value(pod, objects, secret, key)?;
+    check_size(container, RUNTIME_CONFIG_PREFIX, text.len())?;
+    Ok(Some(text.to_vec().into()))
+}
+
+fn secret_value<'a>(pod: &Pod, objects: &'a FetchedObjects, name: &str, key: &str) -> Result<&'a [u8], ConfigError> {
+    let secret = object(&objects.secrets, name).ok_or_else(|| ConfigError::Secret(name.to_owned()))?;
+    let value = secret.data.as_ref().and_then(|data| data.get(key)).ok_or_else(|| ConfigError::Key {
+        key: key.to_owned(),
+        kind: "Secret",
+        namespace: pod::namespace(pod).to_owned(),
+        name: name.to_owned(),
+    })?;
+    Ok(&value.0)
 }
 
 fn check_size(container: &Container, prefix: &str, length: usize) -> Result<(), ConfigError> {

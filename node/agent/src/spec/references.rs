@@ -40,6 +40,8 @@ pub(crate) fn of_container(pod: &Pod, container: &Container) -> References {
         .extend(wasm_grants::config_map_names(granted(wasm_grants::CONFIG_PREFIX)).map(str::to_owned));
     let secrets = wasm_grants::secret_grants(granted(wasm_grants::SECRETS_PREFIX)).filter_map(Result::ok);
     references.secrets.extend(secrets.map(|grant| grant.secret.to_owned()));
+    let runtime_config = wasm_grants::runtime_config_source(granted(wasm_grants::RUNTIME_CONFIG_PREFIX));
+    references.secrets.extend(runtime_config.map(|(secret, _)| secret.to_owned()));
     references
 }
 

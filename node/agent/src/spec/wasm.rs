@@ -63,7 +63,10 @@ pub(super) fn config(
     Ok(WasmConfig {
         port: ports.clone().next(),
         grants,
-        backends: BackendSettings::default(),
+        backends: BackendSettings {
+            runtime_config: grant_annotations::runtime_config(pod, container, objects)?,
+            ..BackendSettings::default()
+        },
         request_timeout_ms: timeout.map_err(|_| refused(REQUEST_TIMEOUT, number.to_owned()))?.map(NonZeroU64::get),
         reuse: reuse.map_err(|error: ReuseError| refused(INSTANCES, error.to_string()))?.unwrap_or_default(),
         concurrency: concurrency.map_err(|_| refused(CONCURRENCY, number.to_owned()))?,

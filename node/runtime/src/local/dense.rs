@@ -17,7 +17,7 @@ pub(super) fn unsupported_reason(input: &PlanInput<'_>, entry: wasm::EntryPoint)
     let sockets = wasm_config.grants.sockets || !wasm_config.grants.peers.is_empty();
     // The shim listens for HTTP servers.
     let listens = entry == wasm::EntryPoint::Command
-        && !wasm_config.listen_ports.is_empty()
+        && !wasm_config.grants.listen_ports.is_empty()
         && input.image.image.imports.iter().any(|import| import.starts_with(SOCKETS));
     let groups = !config.security.groups.is_empty() && !config.mounts.is_empty();
     let has_pod_limit = config.limits.memory.is_none() && input.sandbox.limits.memory.is_some();

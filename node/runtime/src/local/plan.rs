@@ -237,7 +237,7 @@ fn wasm(input: &PlanInput<'_>, form: wasm::BinaryFormat, entry: wasm::EntryPoint
         uid: input.worker_uid,
         groups: input.config.security.groups.iter().copied().chain(input.config.security.group).collect(),
         mounts: input.config.mounts.clone(),
-        config: input.config.wasm.clone(),
+        config: Box::new(input.config.wasm.clone()),
         limits: input.config.limits,
         shared: None,
         // Dropped before the start if the container does not need it.
