@@ -1,5 +1,7 @@
 //! The store that needs no setup: key-value stores, SQLite databases and blobs of one workload.
 
+mod embedded;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -9,7 +11,12 @@ use serde::{Deserialize, Serialize};
 use crate::blobs::BlobStore;
 use crate::key_value::KeyValueStore;
 use crate::sql::SqliteConnection;
-use crate::{Error, Network, Result};
+use crate::{Network, Result};
+
+use embedded::EmbeddedStore;
+
+/// Quota of a workload's store in bytes, unless the workload sets another.
+pub const DEFAULT_QUOTA: u64 = 1 << 30;
 
 /// Location of a workload's default store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +40,8 @@ pub trait DefaultStore: Send + Sync {
 }
 
 /// Opens the default store at a location.
-pub(crate) fn open(_location: &Location, _network: &Arc<dyn Network>) -> Result<Arc<dyn DefaultStore>> {
-    Err(Error::InvalidArgument("SKELETON".to_owned()))
+pub(crate) async fn open(location: &Location, _network: &Arc<dyn Network>) -> Result<Arc<dyn DefaultStore>> {
+    match location {
+        Location::Directory(directory) => Ok(Arc::new(EmbeddedStore::open(directory.clone(), DEFAULT_QUOTA).await?)),
+    }
 }

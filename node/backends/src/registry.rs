@@ -88,7 +88,7 @@ impl Backends {
 
     async fn default_store(&self) -> Result<&Arc<dyn DefaultStore>> {
         let missing = || Error::failed("open the default store", "this container has none");
-        let open = async || default_store::open(self.location.as_ref().ok_or_else(missing)?, &self.network);
+        let open = async || default_store::open(self.location.as_ref().ok_or_else(missing)?, &self.network).await;
         self.default_store.get_or_try_init(open).await
     }
 }

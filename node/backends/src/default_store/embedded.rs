@@ -1,0 +1,107 @@
+//! The default store of one workload, in a directory.
+//!
+//! | path | content |
+//! | --- | --- |
+//! | `version` | version of this layout |
+//! | `store.db` | keys and values, and the names of databases, containers and objects |
+//! | `sql/LABEL.db` | the guests' databases |
+//! | `blobs/ID` | content of objects, under random names |
+
+mod blobs;
+mod catalog;
+mod key_value;
+mod layout;
+mod quota;
+mod sqlite;
+
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+
+use super::DefaultStore;
+use crate::blobs::BlobStore;
+use crate::key_value::KeyValueStore;
+use crate::sql::SqliteConnection;
+use crate::{Error, Result};
+
+use catalog::Catalog;
+use quota::Quota;
+
+/// Maximum length of a label in bytes. Three times as much still fits into a file name.
+const MAX_LABEL: usize = 80;
+
+/// The default store of one workload, in a directory.
+pub(super) struct EmbeddedStore {
+    catalog: Arc<Catalog>,
+    blobs: Arc<blobs::Blobs>,
+    databases: Arc<sqlite::Databases>,
+}
+
+impl EmbeddedStore {
+    /// Opens the store in a directory, or creates it. `quota` is in bytes.
+    pub(super) async fn open(directory: PathBuf, quota: u64) -> Result<Self> {
+        blocking(move || {
+            let file = layout::prepare(&directory)?;
+            let catalog = Arc::new(Catalog::open(&file, Quota::new(quota))?);
+            let blobs = Arc::new(blobs::Blobs::open(directory.join(layout::BLOBS), Arc::clone(&catalog))?);
+            let databases = Arc::new(sqlite::Databases::open(directory.join(layout::SQL), Arc::clone(&catalog))?);
+            Ok(Self { catalog, blobs, databases })
+        })
+        .await
+    }
+}
+
+#[async_trait]
+impl DefaultStore for EmbeddedStore {
+    async fn key_value(&self, label: &str) -> Result<Arc<dyn KeyValueStore>> {
+        check_length("label", label.len(), MAX_LABEL)?;
+        Ok(Arc::new(key_value::Bucket::new(Arc::clone(&self.catalog), label)))
+    }
+
+    async fn sqlite(&self, label: &str) -> Result<Box<dyn SqliteConnection>> {
+        check_length("label", label.len(), MAX_LABEL)?;
+        Ok(Box::new(Arc::clone(&self.databases).connect(label.to_owned()).await?))
+    }
+
+    async fn blobs(&self) -> Result<Arc<dyn BlobStore>> {
+        Ok(Arc::clone(&self.blobs) as _)
+    }
+}
+
+/// Runs work that waits for the disk on another thread.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| Error::failed("use the default store", error))?
+}
+
+pub(super) fn check_length(what: &str, length: usize, maximum: usize) -> Result<()> {
+    if length > maximum {
+        return Err(Error::InvalidArgument(format!("the {what} has {length} bytes, but the maximum is {maximum}")));
+    }
+    Ok(())
+}
+
+/// Locks a mutex whose data stays consistent when a holder panics.
+pub(super) fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}
+
+/// Returns the time in milliseconds since 1970.
+fn now() -> i64 {
+    let elapsed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// Converts an error of SQLite.
+trait OrFailed<T> {
+    fn or_failed(self) -> Result<T>;
+}
+
+impl<T> OrFailed<T> for rusqlite::Result<T> {
+    fn or_failed(self) -> Result<T> {
+        self.map_err(|error| Error::failed("use the default store", error))
+    }
+}

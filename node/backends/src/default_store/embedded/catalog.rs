@@ -1,0 +1,185 @@
+//! The store's own SQLite file. Concurrent writes share one transaction, and therefore one sync.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use rusqlite::Connection;
+use tokio::sync::{Semaphore, oneshot};
+
+use super::quota::{Part, Quota};
+use super::{OrFailed, blocking, layout, lock, now};
+use crate::{Error, Result};
+
+/// Maximum number of writes that wait for a transaction.
+const MAX_QUEUED_WRITES: usize = 256;
+
+/// Maximum number of expired entries that one transaction removes.
+const MAX_EXPIRED: u32 = 1000;
+
+/// Whether a write is subject to the quota.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WriteKind {
+    Insert,
+    Delete,
+}
+
+/// A write. It gets the transaction, or the reason why there is none.
+type Write = Box<dyn FnOnce(&Catalog, std::result::Result<&Connection, &Error>) -> Reply + Send>;
+
+/// Answers the caller of a write. It gets the error of the commit, if there was one.
+type Reply = Box<dyn FnOnce(Option<&Error>)>;
+
+#[derive(Default)]
+struct Queue {
+    writes: Vec<Write>,
+    has_thread: bool,
+}
+
+/// The store's own SQLite file.
+pub(super) struct Catalog {
+    pub(super) quota: Quota,
+    /// Connection of the runtime thread, which never waits for a lock.
+    inline_reader: Mutex<Connection>,
+    reader: Arc<tokio::sync::Mutex<Connection>>,
+    writer: Mutex<Connection>,
+    queue: Mutex<Queue>,
+    queue_slots: Arc<Semaphore>,
+}
+
+impl Catalog {
+    pub(super) fn open(file: &Path, quota: Quota) -> Result<Self> {
+        let writer = layout::connect(file)?;
+        writer.execute_batch("SELECT 1 FROM entries LIMIT 1").map_err(|error| layout::damaged(file, error))?;
+        quota.record(Part::Catalog, layout::size(&writer)?);
+
+        let inline_reader = layout::connect(file)?;
+        inline_reader.busy_timeout(Duration::ZERO).or_failed()?;
+        Ok(Self {
+            quota,
+            inline_reader: Mutex::new(inline_reader),
+            reader: Arc::new(tokio::sync::Mutex::new(layout::connect(file)?)),
+            writer: Mutex::new(writer),
+            queue: Mutex::default(),
+            queue_slots: Arc::new(Semaphore::new(MAX_QUEUED_WRITES)),
+        })
+    }
+
+    /// Runs a query that reads a few pages on the calling thread. After `None`, use [`Self::read`].
+    pub(super) fn read_inline<T>(&self, query: impl FnOnce(&Connection) -> rusqlite::Result<T>) -> Option<T> {
+        query(&*self.inline_reader.try_lock().ok()?).ok()
+    }
+
+    /// Runs a query on another thread.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&Connection) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let connection = Arc::clone(&self.reader).lock_owned().await;
+        blocking(move || query(&connection)).await
+    }
+
+    /// Makes a change atomically, and returns when it is durable.
+    pub(super) async fn write<T: Send + 'static>(
+        self: &Arc<Self>,
+        kind: WriteKind,
+        change: impl FnOnce(&Connection) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let (sender, receiver) = oneshot::channel();
+        let slot = Arc::clone(&self.queue_slots).acquire_owned().await.map_err(write_failed)?;
+        let write: Write = Box::new(move |catalog, transaction| {
+            let result = transaction.map_err(write_failed).and_then(|open| catalog.apply(open, kind, change));
+            Box::new(move |error| {
+                drop(sender.send(error.map_or(result, |error| Err(write_failed(error)))));
+                drop(slot);
+            })
+        });
+
+        let has_thread = {
+            let mut queue = lock(&self.queue);
+            queue.writes.push(write);
+            std::mem::replace(&mut queue.has_thread, true)
+        };
+        if !has_thread {
+            let catalog = Arc::clone(self);
+            tokio::task::spawn_blocking(move || catalog.drain());
+        }
+        receiver.await.map_err(write_failed)?
+    }
+
+    /// Runs a transaction on the calling thread, which it blocks.
+    pub(super) fn transaction<T>(&self, change: impl FnOnce(&Connection) -> Result<T>) -> Result<T> {
+        let mut connection = lock(&self.writer);
+        let transaction = connection.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate).or_failed()?;
+        let value = change(&transaction)?;
+        transaction.commit().or_failed()?;
+
+        self.quota.record(Part::Catalog, layout::size(&connection)?);
+        Ok(value)
+    }
+
+    /// Commits queued writes until there are none.
+    fn drain(&self) {
+        loop {
+            let mut writes = {
+                let mut queue = lock(&self.queue);
+                queue.has_thread = !queue.writes.is_empty();
+                std::mem::take(&mut queue.writes).into_iter()
+            };
+            if writes.len() == 0 {
+                return;
+            }
+
+            let mut replies = Vec::new();
+            let committed = self.transaction(|transaction| {
+                remove_expired(transaction)?;
+                for write in writes.by_ref() {
+                    replies.push(write(self, Ok(transaction)));
+                    // After some errors SQLite rolls back the whole transaction.
+                    if transaction.is_autocommit() {
+                        return Err(write_failed("the volume is full or has failed, or memory is exhausted"));
+                    }
+                }
+                Ok(())
+            });
+
+            if let Err(error) = &committed {
+                replies.extend(writes.map(|write| write(self, Err(error))));
+            }
+            for reply in replies {
+                reply(committed.as_ref().err());
+            }
+        }
+    }
+
+    /// Makes one change in a transaction, and undoes it if it fails or exceeds the quota.
+    fn apply<T>(&self, open: &Connection, kind: WriteKind, change: impl FnOnce(&Connection) -> Result<T>) -> Result<T> {
+        let before = used(open)?;
+        open.execute_batch("SAVEPOINT change").or_failed()?;
+
+        let result = change(open).and_then(|value| {
+            let after = used(open)?;
+            let exceeds = after > before && after > self.quota.available_to(&Part::Catalog);
+            if exceeds && kind == WriteKind::Insert { Err(Error::QuotaExceeded) } else { Ok(value) }
+        });
+
+        let end = if result.is_ok() { "RELEASE change" } else { "ROLLBACK TO change; RELEASE change" };
+        let ended = open.execute_batch(end).or_failed();
+        result.and_then(|value| ended.map(|()| value))
+    }
+}
+
+/// Returns the size that the file will have after the commit.
+fn used(transaction: &Connection) -> Result<u64> {
+    let free: u32 = transaction.query_row("PRAGMA freelist_count", [], |row| row.get(0)).or_failed()?;
+    Ok(layout::size(transaction)?.saturating_sub(u64::from(free) * layout::PAGE))
+}
+
+fn remove_expired(transaction: &Connection) -> Result<()> {
+    let sql = "DELETE FROM entries WHERE rowid IN (SELECT rowid FROM entries WHERE expires <= ?1 LIMIT ?2)";
+    transaction.prepare_cached(sql).or_failed()?.execute((now(), MAX_EXPIRED)).or_failed().map(drop)
+}
+
+fn write_failed(cause: impl std::fmt::Display) -> Error {
+    Error::failed("commit a write", cause.to_string())
+}

@@ -1,0 +1,315 @@
+//! The guests' SQLite databases. A guest's SQL can leave neither its file nor the quota.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use rusqlite::config::DbConfig;
+use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
+use rusqlite::limits::Limit;
+use rusqlite::types::{Value, ValueRef};
+use rusqlite::{Connection, ErrorCode};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::catalog::Catalog;
+use super::quota::Part;
+use super::{OrFailed, blocking, layout, lock};
+use crate::sql::{MAX_RESULT, SqliteConnection, SqliteResult, SqliteValue};
+use crate::{Error, OPERATION_TIMEOUT, Result};
+
+/// Maximum duration of a statement.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Maximum number of open connections to the databases of one store.
+const MAX_CONNECTIONS: usize = 128;
+
+/// Maximum number of databases of one store.
+const MAX_DATABASES: usize = 64;
+
+/// Maximum length of a string, a blob or a row in bytes.
+const MAX_LENGTH: i32 = 32 << 20;
+
+/// Number of instructions of SQLite between two checks of the deadline.
+const CHECK_INTERVAL: i32 = 1000;
+
+/// Pages beyond the quota that a deletion may use to rebalance its tables.
+const DELETION_PAGES: u64 = 64;
+
+/// Size of a write-ahead log from which writes wait until it is emptied. An open transaction keeps it growing.
+const MAX_LOG: u64 = 256 << 20;
+
+/// Pragmas that may have an argument.
+const ALLOWED_PRAGMAS: &str = "analysis_limit application_id automatic_index case_sensitive_like defer_foreign_keys \
+    foreign_key_check foreign_key_list foreign_keys ignore_check_constraints index_info index_list index_xinfo \
+    integrity_check legacy_alter_table optimize query_only quick_check recursive_triggers table_info table_list \
+    table_xinfo user_version wal_checkpoint";
+
+/// Pragmas that applications commonly set for speed. The store keeps its own values.
+const IGNORED_PRAGMAS: &str = "auto_vacuum busy_timeout cache_size encoding journal_mode journal_size_limit \
+    locking_mode mmap_size page_size synchronous temp_store wal_autocheckpoint";
+
+/// The databases of one store.
+pub(super) struct Databases {
+    directory: PathBuf,
+    catalog: Arc<Catalog>,
+    /// One idle connection per database. Without it, each guest that closes its own would cause a checkpoint.
+    idle: Mutex<HashMap<String, Connection>>,
+    slots: Arc<Semaphore>,
+}
+
+impl Databases {
+    pub(super) fn open(directory: PathBuf, catalog: Arc<Catalog>) -> Result<Self> {
+        for label in catalog.transaction(labels)? {
+            // A damaged database fails when it is opened, and does not take the others with it.
+            let size = layout::connect(&path(&directory, &label)).and_then(|connection| layout::size(&connection));
+            catalog.quota.record(Part::Database(label), size.unwrap_or_default());
+        }
+        Ok(Self { directory, catalog, idle: Mutex::default(), slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)) })
+    }
+
+    pub(super) async fn connect(self: Arc<Self>, label: String) -> Result<GuestConnection> {
+        let slot = tokio::time::timeout(OPERATION_TIMEOUT / 2, Arc::clone(&self.slots).acquire_owned()).await;
+        let Ok(Ok(slot)) = slot else {
+            return Err(Error::failed("open the database", format!("all {MAX_CONNECTIONS} connections are in use")));
+        };
+
+        blocking(move || {
+            let file = path(&self.directory, &label);
+            self.create(&label, &file)?;
+
+            let control = Arc::new(Control::default());
+            let mut connection = layout::connect(&file)?;
+            restrict(&mut connection, &control).or_failed()?;
+            let (part, databases) = (Part::Database(label), self);
+            let session = Session { connection, control: Arc::clone(&control), databases, part, file, _slot: slot };
+            Ok(GuestConnection { session: Arc::new(tokio::sync::Mutex::new(session)), control })
+        })
+        .await
+    }
+
+    /// Creates a database, unless the catalog has it.
+    fn create(&self, label: &str, file: &Path) -> Result<()> {
+        let mut idle = lock(&self.idle);
+        if idle.contains_key(label) {
+            return Ok(());
+        }
+
+        self.catalog.transaction(|transaction| {
+            let labels = labels(transaction)?;
+            if labels.iter().any(|known| known == label) {
+                return Ok(());
+            }
+            if labels.len() >= MAX_DATABASES {
+                return Err(Error::InvalidArgument(format!("a store can have at most {MAX_DATABASES} databases")));
+            }
+            drop(layout::create_database(file)?);
+            layout::sync(&self.directory).map_err(|error| Error::failed("create the database", error))?;
+            transaction.execute("INSERT INTO databases VALUES (?1)", [label]).or_failed().map(drop)
+        })?;
+
+        let connection = layout::connect(file)?;
+        self.catalog.quota.record(Part::Database(label.to_owned()), layout::size(&connection)?);
+        idle.insert(label.to_owned(), connection);
+        Ok(())
+    }
+}
+
+fn labels(connection: &Connection) -> Result<Vec<String>> {
+    let mut statement = connection.prepare("SELECT label FROM databases").or_failed()?;
+    statement.query_map([], |row| row.get::<_, String>(0)).and_then(Iterator::collect).or_failed()
+}
+
+/// Returns the file of a database. Unusual characters of the label are percent-encoded.
+fn path(directory: &Path, label: &str) -> PathBuf {
+    let encode = |byte: u8| match byte {
+        b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    directory.join(label.bytes().map(encode).collect::<String>() + ".db")
+}
+
+/// State that the callbacks of a connection share with its owner.
+#[derive(Default)]
+struct Control {
+    /// Whether the store's own statement is running.
+    is_trusted: AtomicBool,
+    is_closed: AtomicBool,
+    deadline: Mutex<Option<Instant>>,
+}
+
+fn restrict(connection: &mut Connection, control: &Arc<Control>) -> rusqlite::Result<()> {
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
+    connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_LENGTH)?;
+
+    let progress = Arc::clone(control);
+    let must_stop = move || {
+        let deadline = *lock(&progress.deadline);
+        deadline.is_some_and(|end| progress.is_closed.load(Ordering::Relaxed) || Instant::now() > end)
+    };
+    connection.progress_handler(CHECK_INTERVAL, Some(must_stop))?;
+
+    let control = Arc::clone(control);
+    connection.authorizer(Some(move |context: AuthContext<'_>| {
+        if control.is_trusted.load(Ordering::Relaxed) { Authorization::Allow } else { authorize(&context.action) }
+    }))
+}
+
+fn authorize(action: &AuthAction<'_>) -> Authorization {
+    let lists = |list: &str, name: &str| list.split(' ').any(|listed| listed.eq_ignore_ascii_case(name));
+    match *action {
+        // These databases are in memory. `VACUUM` attaches the first; `VACUUM INTO` attaches a file.
+        AuthAction::Attach { filename: "" | ":memory:" } => Authorization::Allow,
+        // An `ATTACH` whose file name is an expression is an unknown action.
+        AuthAction::Attach { .. } | AuthAction::Unknown { .. } => Authorization::Deny,
+        AuthAction::Function { function_name } if lists("load_extension fts3_tokenizer", function_name) => {
+            Authorization::Deny
+        }
+        AuthAction::Pragma { pragma_name, pragma_value: Some(_) } if !lists(ALLOWED_PRAGMAS, pragma_name) => {
+            if lists(IGNORED_PRAGMAS, pragma_name) { Authorization::Ignore } else { Authorization::Deny }
+        }
+        _ => Authorization::Allow,
+    }
+}
+
+/// A guest's connection.
+pub(super) struct GuestConnection {
+    session: Arc<tokio::sync::Mutex<Session>>,
+    control: Arc<Control>,
+}
+
+impl Drop for GuestConnection {
+    fn drop(&mut self) {
+        self.control.is_closed.store(true, Ordering::Relaxed);
+    }
+}
+
+#[async_trait]
+impl SqliteConnection for GuestConnection {
+    async fn execute(&self, statement: String, parameters: Vec<SqliteValue>) -> Result<SqliteResult> {
+        let session = Arc::clone(&self.session).lock_owned().await;
+        blocking(move || session.execute(&statement, parameters)).await
+    }
+}
+
+/// The part of a connection that a running statement keeps alive.
+struct Session {
+    connection: Connection,
+    control: Arc<Control>,
+    databases: Arc<Databases>,
+    part: Part,
+    file: PathBuf,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl Session {
+    fn execute(&self, sql: &str, parameters: Vec<SqliteValue>) -> Result<SqliteResult> {
+        let mut statement = match self.connection.prepare_cached(sql) {
+            Err(rusqlite::Error::Empty) => return Ok(SqliteResult::default()),
+            prepared => prepared.map_err(statement_error)?,
+        };
+        let (writes, was_in_transaction) = (!statement.readonly(), !self.connection.is_autocommit());
+        if writes {
+            self.limit_growth(sql)?;
+        }
+
+        *lock(&self.control.deadline) = Some(Instant::now() + STATEMENT_TIMEOUT);
+        let rows = rows(&mut statement, parameters);
+        *lock(&self.control.deadline) = None;
+
+        if writes || (was_in_transaction && self.connection.is_autocommit()) {
+            self.record_size();
+        }
+        Ok(SqliteResult {
+            columns: statement.column_names().map(str::to_owned).collect(),
+            rows: rows?,
+            last_insert_rowid: self.connection.last_insert_rowid(),
+            changes: self.connection.changes(),
+        })
+    }
+
+    /// Limits the file to the space that the rest of the store leaves.
+    fn limit_growth(&self, sql: &str) -> Result<()> {
+        let verb = sql.split_whitespace().next().unwrap_or_default();
+        let deletes = ["delete", "drop"].iter().any(|word| verb.eq_ignore_ascii_case(word));
+        let available = self.databases.catalog.quota.available_to(&self.part) / layout::PAGE;
+        let pages = (available + if deletes { DELETION_PAGES } else { 0 }).clamp(1, u64::from(u32::MAX - 1));
+
+        let log_size = || std::fs::metadata(self.file.with_extension("db-wal")).map_or(0, |log| log.len());
+        if self.connection.is_autocommit() && log_size() > MAX_LOG {
+            self.connection.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)").or_failed()?;
+            if log_size() > MAX_LOG {
+                return Err(Error::failed("write", "another connection has kept a transaction open for too long"));
+            }
+        }
+
+        self.control.is_trusted.store(true, Ordering::Relaxed);
+        let limited = self.connection.execute_batch(&format!("PRAGMA main.max_page_count = {pages}"));
+        self.control.is_trusted.store(false, Ordering::Relaxed);
+        limited.map_err(statement_error)
+    }
+
+    fn record_size(&self) {
+        if let Ok(size) = layout::size(&self.connection) {
+            self.databases.catalog.quota.record(self.part.clone(), size);
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        if !self.connection.is_autocommit() && self.connection.execute_batch("ROLLBACK").is_ok() {
+            self.record_size();
+        }
+    }
+}
+
+fn rows(statement: &mut rusqlite::Statement<'_>, parameters: Vec<SqliteValue>) -> Result<Vec<Vec<SqliteValue>>> {
+    let parameters = parameters.into_iter().map(|parameter| match parameter {
+        SqliteValue::Null => Value::Null,
+        SqliteValue::Integer(number) => Value::Integer(number),
+        SqliteValue::Real(number) => Value::Real(number),
+        SqliteValue::Text(text) => Value::Text(text),
+        SqliteValue::Blob(bytes) => Value::Blob(bytes),
+    });
+    let mut cursor = statement.query(rusqlite::params_from_iter(parameters)).map_err(statement_error)?;
+
+    let (mut rows, mut size) = (Vec::new(), 0);
+    while let Some(row) = cursor.next().map_err(statement_error)? {
+        let mut values = Vec::with_capacity(row.as_ref().column_count());
+        size += size_of_val(&values);
+        for column in 0..row.as_ref().column_count() {
+            let (value, length) = match row.get_ref(column).map_err(statement_error)? {
+                ValueRef::Null => (SqliteValue::Null, 0),
+                ValueRef::Integer(number) => (SqliteValue::Integer(number), 0),
+                ValueRef::Real(number) => (SqliteValue::Real(number), 0),
+                ValueRef::Text(bytes) => {
+                    let text = String::from_utf8_lossy(bytes).into_owned();
+                    let length = text.len();
+                    (SqliteValue::Text(text), length)
+                }
+                ValueRef::Blob(bytes) => (SqliteValue::Blob(bytes.to_vec()), bytes.len()),
+            };
+            size += size_of::<SqliteValue>() + length;
+            if size > MAX_RESULT {
+                return Err(Error::InvalidArgument(format!("the result exceeds the limit of {MAX_RESULT} bytes")));
+            }
+            values.push(value);
+        }
+        rows.push(values);
+    }
+    Ok(rows)
+}
+
+fn statement_error(error: rusqlite::Error) -> Error {
+    let attempt = "execute the statement";
+    match error.sqlite_error_code() {
+        Some(ErrorCode::DiskFull) => Error::QuotaExceeded,
+        Some(ErrorCode::OperationInterrupted) => {
+            Error::failed(attempt, format!("it took longer than {} s", STATEMENT_TIMEOUT.as_secs()))
+        }
+        _ => Error::failed(attempt, error),
+    }
+}
