@@ -26,6 +26,8 @@ mod patches;
 mod quantities;
 mod schemas;
 mod selectors;
+#[cfg(feature = "node")]
+mod store_messages;
 mod stream_protocols;
 mod variations;
 
@@ -79,6 +81,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "request-target", run: ingresses::request_target },
     #[cfg(feature = "node")]
     Target { name: "frame", run: frames::all },
+    #[cfg(feature = "node")]
+    Target { name: "store-message", run: store_messages::all },
     #[cfg(feature = "node")]
     Target { name: "log-entries", run: logs::entries },
     #[cfg(feature = "node")]

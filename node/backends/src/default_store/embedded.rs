@@ -53,6 +53,11 @@ impl EmbeddedStore {
         })
         .await
     }
+
+    /// Changes the quota, in bytes.
+    pub(super) fn set_quota(&self, quota: u64) {
+        self.catalog.quota.set_limit(quota);
+    }
 }
 
 #[async_trait]

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
-use ring::rand::{SecureRandom, SystemRandom};
 use rusqlite::{Connection, OptionalExtension, Row};
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 
@@ -16,6 +15,7 @@ use super::catalog::{Catalog, WriteKind};
 use super::quota::Part;
 use super::{OrFailed, blocking, check_length, layout, now};
 use crate::blobs::{BlobStore, Content, ObjectMetadata};
+use crate::default_store::credential;
 use crate::{Error, Result};
 
 /// Maximum length of the name of a container or an object in bytes.
@@ -45,7 +45,11 @@ impl Object {
     /// Reads the columns `file, size, created`.
     fn from_row(row: &Row<'_>) -> rusqlite::Result<Self> {
         let number = |column: usize| row.get(column).map(i64::unsigned_abs);
-        Ok(Self { file: row.get(0)?, metadata: ObjectMetadata { size: number(1)?, created_at: number(2)? } })
+        let file: String = row.get(0)?;
+        if !file.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return Err(rusqlite::Error::InvalidPath(file.into()));
+        }
+        Ok(Self { file, metadata: ObjectMetadata { size: number(1)?, created_at: number(2)? } })
     }
 }
 
@@ -131,8 +135,7 @@ impl Blobs {
 
     /// Writes content to a new, durable file. It replaces an object of `replaced` bytes.
     async fn upload(&self, mut content: Content, replaced: u64) -> Result<Upload> {
-        let mut id = [0; 16];
-        SystemRandom::new().fill(&mut id).map_err(|_| failed(io::Error::other("no random numbers are available")))?;
+        let id: [u8; 16] = credential::random()?;
         let mut upload = Upload { blobs: self.clone(), file: hex::encode(id), size: 0, is_committed: false };
         let mut file = tokio::fs::File::create_new(self.directory.join(&upload.file)).await.map_err(failed)?;
 

@@ -63,7 +63,22 @@ pub(super) fn prepare(directory: &Path) -> Result<PathBuf> {
         Err(error) if has_data && !is_incomplete => return Err(damaged(&directory.join(VERSION_FILE), error)),
         Err(_) => create(directory)?,
     }
+
+    for directory in [directory, &directory.join(BLOBS), &directory.join(SQL)] {
+        refuse_links(directory).map_err(|error| damaged(directory, error))?;
+    }
     Ok(catalog)
+}
+
+/// Refuses symbolic links, which could lead out of the store.
+fn refuse_links(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_type()?.is_symlink() {
+            return Err(io::Error::other(format!("{} is a symbolic link", entry.file_name().display())));
+        }
+    }
+    Ok(())
 }
 
 fn create(directory: &Path) -> Result<()> {

@@ -34,6 +34,10 @@ impl Quota {
         Self(Mutex::new(Usage { limit, parts: HashMap::new() }))
     }
 
+    pub(super) fn set_limit(&self, limit: u64) {
+        lock(&self.0).limit = limit;
+    }
+
     /// Returns the size that a part may have.
     pub(super) fn available_to(&self, part: &Part) -> u64 {
         lock(&self.0).available_to(part)

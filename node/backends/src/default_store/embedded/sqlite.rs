@@ -12,7 +12,7 @@ use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
 use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, ErrorCode};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use super::catalog::Catalog;
 use super::quota::Part;
@@ -40,6 +40,9 @@ const DELETION_PAGES: u64 = 64;
 
 /// Size of a write-ahead log from which writes wait until it is emptied. An open transaction keeps it growing.
 const MAX_LOG: u64 = 256 << 20;
+
+/// Memory of all results that the statements of this process are collecting, in bytes.
+static RESULT_MEMORY: Semaphore = Semaphore::const_new(2 * MAX_RESULT);
 
 /// Pragmas that may have an argument.
 const ALLOWED_PRAGMAS: &str = "analysis_limit application_id automatic_index case_sensitive_like defer_foreign_keys \
@@ -276,10 +279,11 @@ fn rows(statement: &mut rusqlite::Statement<'_>, parameters: Vec<SqliteValue>) -
     });
     let mut cursor = statement.query(rusqlite::params_from_iter(parameters)).map_err(statement_error)?;
 
-    let (mut rows, mut size) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut memory = reserve(0)?;
     while let Some(row) = cursor.next().map_err(statement_error)? {
         let mut values = Vec::with_capacity(row.as_ref().column_count());
-        size += size_of_val(&values);
+        memory.merge(reserve(size_of_val(&values))?);
         for column in 0..row.as_ref().column_count() {
             let (value, length) = match row.get_ref(column).map_err(statement_error)? {
                 ValueRef::Null => (SqliteValue::Null, 0),
@@ -292,8 +296,8 @@ fn rows(statement: &mut rusqlite::Statement<'_>, parameters: Vec<SqliteValue>) -
                 }
                 ValueRef::Blob(bytes) => (SqliteValue::Blob(bytes.to_vec()), bytes.len()),
             };
-            size += size_of::<SqliteValue>() + length;
-            if size > MAX_RESULT {
+            memory.merge(reserve(size_of::<SqliteValue>() + length)?);
+            if memory.num_permits() > MAX_RESULT {
                 return Err(Error::InvalidArgument(format!("the result exceeds the limit of {MAX_RESULT} bytes")));
             }
             values.push(value);
@@ -301,6 +305,11 @@ fn rows(statement: &mut rusqlite::Statement<'_>, parameters: Vec<SqliteValue>) -
         rows.push(values);
     }
     Ok(rows)
+}
+
+fn reserve(bytes: usize) -> Result<SemaphorePermit<'static>> {
+    let reserved = RESULT_MEMORY.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
+    reserved.map_err(|_| Error::failed("execute the statement", "too many large results are being read; try again"))
 }
 
 fn statement_error(error: rusqlite::Error) -> Error {

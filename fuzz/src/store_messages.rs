@@ -1,0 +1,20 @@
+//! Messages between the default store of Wasm containers and its clients.
+
+use runtime::contract::default_store::protocol::{Greeting, Hello, Request, Response, Welcome, decode, encode};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// A valid message survives a round trip.
+pub(crate) fn all(data: &[u8]) {
+    check_round_trip::<Greeting>(data);
+    check_round_trip::<Hello>(data);
+    check_round_trip::<Welcome>(data);
+    check_round_trip::<Request>(data);
+    check_round_trip::<Response>(data);
+}
+
+fn check_round_trip<T: Serialize + DeserializeOwned>(data: &[u8]) {
+    let Ok(message) = decode::<T>(data) else { return };
+    let bytes = encode(&message).unwrap();
+    assert_eq!(encode(&decode::<T>(&bytes).unwrap()).unwrap(), bytes);
+}

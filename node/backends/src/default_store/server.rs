@@ -1,0 +1,223 @@
+//! The server of the default stores of several workloads. Each has a subdirectory.
+
+mod operations;
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Mutex, Semaphore, mpsc};
+use tokio::task::JoinSet;
+
+use super::credential::{self, Credential, Side};
+use super::embedded::EmbeddedStore;
+use super::protocol::{self, Answer, Frame, Greeting, Hello, Operation, Request, Response, Welcome};
+use crate::{Error, OPERATION_TIMEOUT, Result};
+use operations::Handles;
+
+/// Maximum number of connections. Further ones wait.
+const MAX_CONNECTIONS: usize = 8192;
+
+/// Maximum size of all requests that are being received or executed, in bytes.
+const REQUEST_MEMORY: usize = 64 << 20;
+
+/// Maximum size of all large responses that are being sent, in bytes.
+const RESPONSE_MEMORY: usize = 128 << 20;
+
+/// Length up to which a response is always sent. The number of requests bounds such responses.
+const SMALL_RESPONSE: u32 = 1024;
+
+/// Time without a heartbeat after which a client counts as gone, and its transactions are rolled back.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Pause after a connection could not be accepted.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Minimum length of the server's key in bytes.
+const MIN_KEY: usize = 16;
+
+/// The server of the default stores of several workloads.
+pub struct Server {
+    directory: PathBuf,
+    key_file: PathBuf,
+    log: Box<dyn Fn(String) + Send + Sync>,
+    /// The stores that have clients.
+    stores: Mutex<HashMap<String, Weak<EmbeddedStore>>>,
+    connections: Arc<Semaphore>,
+    request_memory: Arc<Semaphore>,
+    response_memory: Arc<Semaphore>,
+}
+
+impl std::fmt::Debug for Server {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Server").field("directory", &self.directory).finish_non_exhaustive()
+    }
+}
+
+impl Server {
+    /// Creates a server. It reads `key_file` for each connection, so the key can be replaced. `log` gets lines for the
+    /// administrator.
+    pub fn new(directory: PathBuf, key_file: PathBuf, log: impl Fn(String) + Send + Sync + 'static) -> Arc<Self> {
+        Arc::new(Self {
+            directory,
+            key_file,
+            log: Box::new(log),
+            stores: Mutex::default(),
+            connections: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
+            request_memory: Arc::new(Semaphore::new(REQUEST_MEMORY)),
+            response_memory: Arc::new(Semaphore::new(RESPONSE_MEMORY)),
+        })
+    }
+
+    /// Serves clients. Dropping the future closes their connections.
+    pub async fn serve(self: Arc<Self>, listener: TcpListener) -> Infallible {
+        let mut connections = JoinSet::new();
+        loop {
+            let slot = Arc::clone(&self.connections).acquire_owned().await;
+            let accepted = listener.accept().await;
+            while connections.try_join_next().is_some() {}
+
+            let Ok((stream, _)) = accepted else {
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            };
+            let server = Arc::clone(&self);
+            connections.spawn(async move {
+                server.serve_connection(stream).await;
+                drop(slot);
+            });
+        }
+    }
+
+    async fn serve_connection(&self, mut stream: TcpStream) {
+        let Ok(Ok(Some(store))) = tokio::time::timeout(OPERATION_TIMEOUT, self.handshake(&mut stream)).await else {
+            return;
+        };
+
+        let (reader, writer) = stream.split();
+        let (responses, frames) = mpsc::unbounded_channel();
+        let ended = tokio::select! {
+            ended = self.read_requests(BufReader::new(reader), &store, responses) => ended,
+            ended = protocol::write_frames(writer, frames) => ended,
+        };
+        if let Err(error) = ended
+            && matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::TimedOut)
+        {
+            (self.log)(format!("closed the connection of a client: {error}"));
+        }
+
+        // Closing a store writes to the disk.
+        tokio::task::spawn_blocking(move || drop(store));
+    }
+
+    /// Authenticates a client and opens its store; `None` if the client was refused.
+    async fn handshake(&self, stream: &mut TcpStream) -> io::Result<Option<Arc<EmbeddedStore>>> {
+        stream.set_nodelay(true)?;
+        let nonce = credential::random().map_err(io::Error::other)?;
+        protocol::write_handshake(stream, &Greeting { version: protocol::VERSION, nonce }).await?;
+        let hello: Hello = protocol::read_handshake(stream).await?;
+
+        let admitted = async {
+            let credential = self.authenticate(&hello, &nonce).await?;
+            Ok::<_, Error>((self.store(&credential).await?, credential.prove(Side::Server, [&nonce, &hello.nonce])))
+        };
+        let (store, welcome): (_, Welcome) = match admitted.await {
+            Ok((store, proof)) => (Some(store), Ok(proof)),
+            Err(error) => {
+                (self.log)(format!("refused a client of the store {:?}: {error}", hello.name));
+                (None, Err(error.to_string()))
+            }
+        };
+        protocol::write_handshake(stream, &welcome).await?;
+        Ok(store)
+    }
+
+    async fn authenticate(&self, hello: &Hello, nonce: &credential::Nonce) -> Result<Credential> {
+        if hello.version != protocol::VERSION {
+            let versions = format!("the client uses version {}, and the server {}", hello.version, protocol::VERSION);
+            return Err(Error::failed("agree on a protocol", versions));
+        }
+        let attempt = "read the server's key";
+        let key = tokio::fs::read(&self.key_file).await.map_err(|error| Error::failed(attempt, error))?;
+        if key.len() < MIN_KEY {
+            return Err(Error::failed(attempt, format!("it has fewer than {MIN_KEY} bytes")));
+        }
+
+        let credential = Credential::derive(&key, &hello.name, hello.quota);
+        if !credential.accepts(Side::Client, [nonce, &hello.nonce], &hello.proof)
+            || !credential::is_valid_name(&hello.name)
+        {
+            let advice = "its credential is not valid: if the store's key was replaced, restart the container";
+            return Err(Error::failed("authenticate the client", advice));
+        }
+        Ok(credential)
+    }
+
+    /// Opens a store, unless it is open. The quota of the latest client applies.
+    async fn store(&self, credential: &Credential) -> Result<Arc<EmbeddedStore>> {
+        let mut stores = self.stores.lock().await;
+        if let Some(store) = stores.get(&credential.name).and_then(Weak::upgrade) {
+            store.set_quota(credential.quota);
+            return Ok(store);
+        }
+
+        let store = Arc::new(EmbeddedStore::open(self.directory.join(&credential.name), credential.quota).await?);
+        stores.retain(|_, store| store.strong_count() > 0);
+        stores.insert(credential.name.clone(), Arc::downgrade(&store));
+        Ok(store)
+    }
+
+    /// Executes requests until the connection fails. Then all that the client has open is dropped.
+    async fn read_requests(
+        &self,
+        mut stream: impl AsyncRead + Unpin,
+        store: &Arc<EmbeddedStore>,
+        responses: mpsc::UnboundedSender<Frame>,
+    ) -> io::Result<()> {
+        let (mut handles, mut running) = (Handles::default(), JoinSet::new());
+        let in_flight = Arc::new(Semaphore::new(protocol::MAX_IN_FLIGHT));
+        loop {
+            let length = protocol::read_length(&mut stream, protocol::MAX_REQUEST, CLIENT_TIMEOUT).await?;
+            let memory = Arc::clone(&self.request_memory).acquire_many_owned(length).await;
+            let Request { id, operation } = protocol::read_content(&mut stream, length).await?;
+            while running.try_join_next().is_some() {}
+
+            if let Operation::Close(handle) = operation {
+                handles.close(handle);
+                continue;
+            }
+            let mut slot = Arc::clone(&in_flight).acquire_owned().await.map_err(io::Error::other)?;
+            let answer = handles.start(store, id, operation);
+            let (responses, response_memory) = (responses.clone(), Arc::clone(&self.response_memory));
+            running.spawn(async move {
+                let result = answer.await;
+                drop(memory);
+
+                let (content, share) = encode_response(id, result, &response_memory);
+                // A small response holds the slot of its request, so that a client that does not read is not read.
+                drop(responses.send((content, share.or_else(|| slot.split(1)))));
+            });
+        }
+    }
+}
+
+/// Encodes a response, or an error if too many large responses are waiting.
+fn encode_response(id: u64, result: Result<Answer>, memory: &Arc<Semaphore>) -> Frame {
+    let encode = |result: Result<Answer>| protocol::encode(&Response { id, result: result.map_err(Into::into) });
+    let refuse = |cause: &'static str| (encode(Err(Error::failed("send the result", cause))).unwrap_or_default(), None);
+
+    let Ok(content) = encode(result) else { return refuse("it cannot be encoded") };
+    match u32::try_from(content.len()) {
+        Ok(..=SMALL_RESPONSE) => (content, None),
+        Ok(length @ ..=protocol::MAX_RESPONSE) => match Arc::clone(memory).try_acquire_many_owned(length) {
+            Ok(share) => (content, Some(share)),
+            Err(_) => refuse("the store is sending too many large results; try again"),
+        },
+        _ => refuse("it is too large"),
+    }
+}
