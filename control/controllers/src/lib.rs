@@ -32,6 +32,7 @@ mod garbage_collector;
 mod persistent_volume;
 mod storage_protection;
 mod ephemeral_volume;
+mod default_store;
 mod service_account;
 mod root_certificate;
 mod token_secret;

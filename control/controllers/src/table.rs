@@ -12,7 +12,7 @@ use crate::node_lifecycle::Observations;
 use crate::replica_set::SetKind;
 use crate::{
     admission_policy, api_registration, certificate_request, cluster_dns, cluster_role, cron_job,
-    custom_resource_definition, daemon_set, deployment, disruption, ended_pods, endpoint_slice,
+    custom_resource_definition, daemon_set, default_store, deployment, disruption, ended_pods, endpoint_slice,
     endpoint_slice_mirroring, endpoints, ephemeral_volume, event_expiry, garbage_collector, gateway, ingress, job,
     job_expiry, load_balancer, namespace, node_ipam, node_lifecycle, persistent_volume, plugin_finalizer, pod_garbage,
     replica_set, resource_quota, root_certificate, scale_from_zero, service_account, service_address, service_cidr,
@@ -215,8 +215,14 @@ fn credential_controllers() -> [Controller; 2] {
     ]
 }
 
-fn storage_controllers() -> [Controller; 3] {
+fn storage_controllers() -> [Controller; 4] {
     [
+        Controller::new(
+            "default-store-controller",
+            default_store::due,
+            all_of("", "namespaces"),
+            default_store::decide,
+        ),
         Controller::new(
             "persistentvolume-controller",
             persistent_volume::due,

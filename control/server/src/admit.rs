@@ -30,6 +30,7 @@ mod service;
 mod service_account;
 mod signer;
 mod storage;
+mod store_key;
 mod subresource;
 mod token_secret;
 
@@ -40,6 +41,7 @@ pub(crate) use quota::QuotaTurns;
 pub(crate) use review::Review;
 pub(crate) use root_certificate::NAME as ROOT_CERTIFICATE;
 pub(crate) use service::service_address;
+pub(crate) use store_key::is_store_key_of_node;
 
 use api::field_error::FieldError;
 use api::kind::Kind;
@@ -105,6 +107,7 @@ const COMPLETING: &[MutatingRule] = &[
     custom_definition::set_status,
     root_certificate::set_content,
     token_secret::fill,
+    store_key::fill,
     // Once more, because only now the name may have been generated.
     namespace::add_name_label,
     service::allocate,

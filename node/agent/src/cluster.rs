@@ -9,12 +9,13 @@ use k8s_openapi::api::core::v1::{
     ConfigMap, Event, Node, PersistentVolume, PersistentVolumeClaim, Pod, PodStatus, Secret, ServiceAccount,
 };
 use k8s_openapi::api::node::v1::RuntimeClass;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::{DeleteParams, Patch, PostParams, Preconditions};
 use seam::Timestamp;
 use serde_json::{Value, json};
 
 use crate::pod;
-use crate::pod_conditions::{RESIZE_CONDITIONS, is_own};
+use crate::pod_conditions::{RESIZE_CONDITIONS, USES_DEFAULT_STORE, default_store_requested_at, is_own};
 use crate::raw_object::{RawApi, RawObject};
 
 /// Fields of a pod's status that are removed if the agent does not set them. A pod that runs here is nominated nowhere.
@@ -72,6 +73,8 @@ pub(crate) struct Token {
 pub(crate) trait Cluster: Send + Sync + std::fmt::Debug {
     /// Writes the status of a pod.
     async fn update_status(&self, pod: &Pod, status: &PodStatus) -> Result<(), ClusterError>;
+    /// Reports that a pod needs the default store, and returns the time of the first such report.
+    async fn request_default_store(&self, pod: &Pod, now: Timestamp) -> Result<Timestamp, ClusterError>;
     /// Confirms that nothing of a deleted pod is left on the node.
     async fn confirm_deletion(&self, pod: &Pod) -> Result<(), ClusterError>;
     /// A `ConfigMap`, if it exists.
@@ -119,6 +122,18 @@ impl Cluster for ApiServer {
         let patch = Patch::Strategic(status_patch(pod, status));
         let sent = self.pods(pod).patch_status(pod::name(pod), &patch).await;
         sent.map(drop).map_err(|cause| ClusterError::of(attempt(), cause))
+    }
+
+    async fn request_default_store(&self, pod: &Pod, now: Timestamp) -> Result<Timestamp, ClusterError> {
+        let failed = |cause| ClusterError::of("request the default store".to_owned(), cause);
+        let current = self.pods(pod).get::<Pod>(pod::name(pod)).await.map_err(failed)?;
+        if let Some(time) = current.as_ref().and_then(default_store_requested_at) {
+            return Ok(time);
+        }
+
+        let condition = json!({ "type": USES_DEFAULT_STORE, "status": "True", "lastTransitionTime": Time(now) });
+        let patch = json!({ "metadata": { "uid": pod.metadata.uid }, "status": { "conditions": [condition] } });
+        self.pods(pod).patch_status(pod::name(pod), &Patch::Strategic(patch)).await.map(|_| now).map_err(failed)
     }
 
     async fn confirm_deletion(&self, pod: &Pod) -> Result<(), ClusterError> {

@@ -95,6 +95,7 @@ pub(crate) fn image(reference: &str) -> Image {
         user: None,
         imports: Vec::new(),
         exports: Vec::new(),
+        uses_stores: false,
     }
 }
 
@@ -305,6 +306,13 @@ impl Cluster for FakeCluster {
         let name = pod.metadata.name.clone().unwrap_or_default();
         self.statuses.send_modify(|statuses| drop(statuses.insert(name, status.clone())));
         Ok(())
+    }
+    async fn request_default_store(
+        &self,
+        _: &Pod,
+        now: seam::Timestamp,
+    ) -> std::result::Result<seam::Timestamp, ClusterError> {
+        Ok(now)
     }
     async fn confirm_deletion(&self, _: &Pod) -> std::result::Result<(), ClusterError> {
         self.deleted.send_replace(true);

@@ -11,6 +11,9 @@ pub(crate) const DISRUPTION_TARGET: &str = "DisruptionTarget";
 /// Reason of that condition if the node terminates the pod.
 pub(crate) const TERMINATION_BY_KUBELET: &str = "TerminationByKubelet";
 
+/// Condition of a pod that needs the default store of Wasm containers. It is written once, apart from the status.
+pub(crate) const USES_DEFAULT_STORE: &str = "bireme.dev/UsesDefaultStore";
+
 /// Types of the conditions that the agent owns; others belong to their writers.
 pub(crate) const OWN_CONDITIONS: [&str; 9] = [
     dense::CONDITION,
@@ -31,6 +34,13 @@ pub(crate) const RESIZE_CONDITIONS: [&str; 2] = ["PodResizePending", "PodResizeI
 pub(crate) fn is_own(condition: &PodCondition) -> bool {
     OWN_CONDITIONS.contains(&condition.type_.as_str())
         || (condition.type_ == DISRUPTION_TARGET && condition.reason.as_deref() == Some(TERMINATION_BY_KUBELET))
+}
+
+/// Time at which a pod got the condition [`USES_DEFAULT_STORE`], if it has it.
+pub(crate) fn default_store_requested_at(pod: &Pod) -> Option<seam::Timestamp> {
+    let conditions = pod.status.as_ref()?.conditions.as_deref()?;
+    let condition = conditions.iter().find(|condition| condition.type_ == USES_DEFAULT_STORE)?;
+    condition.last_transition_time.as_ref().map(|time| time.0)
 }
 
 /// Version of a pod of the API that the control plane made not ready while it did not hear the node.

@@ -1,6 +1,7 @@
 //! Conversion of a pod's specification to the runtime's configuration. Pure: all fetched data comes in
 //! [`FetchedObjects`].
 
+pub(crate) mod default_store;
 pub(crate) mod dns;
 mod env;
 pub(crate) mod expand;

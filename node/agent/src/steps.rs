@@ -2,6 +2,7 @@
 
 mod container;
 mod credentials;
+mod default_store;
 mod hooks;
 mod image;
 mod resize;

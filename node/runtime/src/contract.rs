@@ -33,10 +33,14 @@ pub use mount::{ImageFiles, Mount, Propagation};
 pub use security::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, LinuxUser, Seccomp, Security};
 pub use streams::{Duplex, Session, StreamOptions, TerminalSize};
 pub use usage::{ContainerUsage, DeviceIo, DiskUsage, IoCounts, PodUsage, Usage};
+pub use wasm::default_store;
 pub use wasm::{
     AccessKind, BackendSettings, Grants, HttpRequestMetrics, LATENCY_BOUNDS, Reuse, ReuseError, Secret,
     ServiceEndpoints, ServiceNames, WasmMetrics,
 };
+
+/// The image of the default store's server. It is built into the node, and no registry can have its name.
+pub const STORE_IMAGE: &str = "builtin.invalid/bireme/store:1";
 
 /// Id of a pod sandbox: the pod's uid.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -76,6 +80,9 @@ pub struct Image {
     pub imports: Vec<String>,
     /// Interfaces that a Wasm artifact exports; empty for Linux images.
     pub exports: Vec<String>,
+    /// Whether it is a Spin application with a component that is granted a key-value store or a database.
+    #[serde(default)]
+    pub uses_stores: bool,
 }
 
 /// Progress of a pull.

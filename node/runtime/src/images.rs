@@ -12,6 +12,7 @@
 //! index, [`pull`] runs all steps. Nothing here trusts a manifest's statements about a Wasm artifact: the bytes are
 //! inspected.
 
+mod built_in;
 mod compiled_code;
 mod damaged_blobs;
 pub mod detect;

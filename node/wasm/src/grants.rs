@@ -101,4 +101,26 @@ pub struct BackendSettings {
     pub runtime_config: Option<Secret>,
     /// Location of the workload's default store.
     pub default_store: Option<backends::default_store::Location>,
+    /// Whether the container is the server of the default stores, instead of a guest.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub serves_default_store: bool,
+}
+
+impl BackendSettings {
+    /// Whether a container may use the default store. `image_lists_stores` says that its image grants stores itself.
+    #[must_use]
+    pub fn needs_default_store(&self, grants: &Grants, image_lists_stores: bool) -> bool {
+        let labels = [&grants.key_value_stores, &grants.databases, &grants.blob_containers];
+        if !image_lists_stores && labels.iter().all(|labels| labels.is_empty()) {
+            return false;
+        }
+
+        let text = self.runtime_config.as_ref().map(|text| String::from_utf8_lossy(text.reveal()));
+        // The worker reports an invalid configuration.
+        let Ok(config) = backends::RuntimeConfig::parse(&text.unwrap_or_default()) else { return false };
+
+        let is_explicit = |kind| grants.explicit.contains(&kind);
+        (image_lists_stores && !(is_explicit(AccessKind::KeyValue) && is_explicit(AccessKind::Database)))
+            || config.uses_default_store(&grants.key_value_stores, &grants.databases, &grants.blob_containers)
+    }
 }

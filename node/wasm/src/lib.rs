@@ -32,6 +32,7 @@ mod sys;
 
 pub mod worker;
 
+pub use backends::default_store;
 pub use cache::{Cache, CacheError, Digest, PublicKey, Signer};
 pub use compile::{COMPILE_ROLE, CompileError, CompileLimits, child_main, compile};
 pub use engine::EngineKind;

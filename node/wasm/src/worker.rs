@@ -28,6 +28,7 @@ mod service_sockets;
 pub mod shared;
 mod socket_permissions;
 mod state;
+mod store_server;
 mod tasks;
 mod ticker;
 mod worlds;

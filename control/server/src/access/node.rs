@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::references::references;
 use super::{Attributes, is_certificate_request};
+use crate::admit::is_store_key_of_node;
 
 /// Namespace of the nodes' heartbeat leases.
 const LEASES_NAMESPACE: &str = "kube-node-lease";
@@ -41,7 +42,8 @@ pub(super) fn check(node: &str, attributes: &Attributes<'_>, view: &View) -> Res
                 (resource == "secrets" && ingress::is_secret_served(view, attributes.namespace, name))
                     || gateway::is_referenced(view, resource, attributes.namespace, name)
             };
-            allow_if(is_referenced(node, attributes, view) || is_served(), unrelated)
+            let is_store_key = || resource == "secrets" && is_store_key_of_node(node, attributes.namespace, name, view);
+            allow_if(is_store_key() || is_referenced(node, attributes, view) || is_served(), unrelated)
         }
         ("", "persistentvolumeclaims", "status") if is_write => {
             allow_if(is_referenced(node, attributes, view), unrelated)

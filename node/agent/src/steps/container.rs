@@ -5,6 +5,7 @@ use runtime::contract::{
     Container, ContainerConfig, ContainerId, ContainerState, Exit, Image, RuntimeError, SandboxKind,
 };
 
+use super::default_store::WAITING;
 use super::{StepFailure, StepResult, StepRunner, blocking, step_failure};
 use crate::events::EventType;
 use crate::spec::references::{self, References};
@@ -51,8 +52,12 @@ impl StepRunner {
         let spec = self.spec();
         let (_, container) = pod::find_container(&spec, name)
             .ok_or_else(|| step_failure("CreateContainerConfigError", "no such container"))?;
-        let config = self.container_config(&container, attempt, image).await.inspect_err(|(_, message)| {
-            self.record_event(Some(name), EventType::Warning, "Failed", format!("Error: {message}"));
+        let config = self.container_config(&container, attempt, image).await.inspect_err(|(reason, message)| {
+            if reason == WAITING {
+                self.record_event(Some(name), EventType::Normal, WAITING, message);
+            } else {
+                self.record_event(Some(name), EventType::Warning, "Failed", format!("Error: {message}"));
+            }
         })?;
         let kind = config.kind.unwrap_or(image.kind);
         let made =
@@ -177,7 +182,9 @@ impl StepRunner {
             ContainerInputs { pod: &self.pod, container, attempt, image, mounts, addresses, processes_of, kind };
         let config = spec::container_config(inputs, &context.facts, &objects);
         let mut config = config.map_err(|error| step_failure(REASON, error))?;
-        if !is_wasm {
+        if is_wasm {
+            Box::pin(self.connect_backends(container, image, &mut config.wasm)).await?;
+        } else {
             let applied = context.apparmor_default.apply(&context.seam, &mut config.security).await;
             applied.map_err(|error| step_failure(REASON, error))?;
         }

@@ -153,6 +153,9 @@ impl ImageStore {
     ) -> Result<Arc<StoredImage>, ImageError> {
         let parsed: Reference = reference.parse()?;
         let _lock = self.pull_lock.read().await;
+        if reference == crate::contract::STORE_IMAGE {
+            return self.prepare_built_in(&parsed, reference, kind).await;
+        }
         let preferred =
             if kind == Some(SandboxKind::Wasm) { PlatformPreference::Wasm } else { PlatformPreference::Linux };
         if let Some(pulled) = self.repositories.find_image(&parsed, preferred) {
@@ -397,6 +400,7 @@ impl PullJob<'_> {
             user: process.user.clone().filter(|user| !user.is_empty()),
             imports: Vec::new(),
             exports: Vec::new(),
+            uses_stores: false,
         }
     }
 

@@ -319,6 +319,7 @@ mod tests {
             user: None,
             imports: Vec::new(),
             exports: Vec::new(),
+            uses_stores: false,
         };
         let content = ImageContent::Linux { layers: Vec::new() };
         let stored = Arc::new(StoredImage { image, process: ProcessConfig::default(), content });

@@ -76,7 +76,7 @@ pub(super) async fn run_module(
 ///
 /// The start functions of a guest's modules can run for long before its entry point is called. It counts as started
 /// when they have returned, or after [`START_TIMEOUT`]. Errors before that are start errors.
-async fn run_until_stopped<T>(
+pub(super) async fn run_until_stopped<T>(
     stop: StopSource,
     on_ready: impl FnOnce(),
     started: impl Future<Output = Result<T, WorkerExit>>,

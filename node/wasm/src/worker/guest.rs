@@ -93,6 +93,10 @@ pub(super) async fn run(
     context: GuestContext,
     on_ready: impl FnOnce(),
 ) -> WorkerExit {
+    if spec.backends.serves_default_store {
+        return Box::pin(super::store_server::run(preloaded, &spec, code, context, on_ready)).await;
+    }
+
     let scheduler = context.export_calls.scheduler.clone();
     // Boxed, so that each kind of guest uses only its own memory, which matters with thousands of them.
     match (spec.entry, spec.form) {

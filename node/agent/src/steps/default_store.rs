@@ -1,0 +1,100 @@
+//! Connects a Wasm container to the default store of its namespace.
+//!
+//! Only the node knows whether a container needs the store, because an image can say so. It reports that in a condition
+//! of the pod, and a controller then creates the store.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::{Container, Pod};
+use runtime::contract::default_store::{Credential, Location, ServerLocation};
+use runtime::contract::{Image, STORE_IMAGE, WasmConfig};
+use seam::Timestamp;
+
+use super::{StepFailure, StepRunner, step_failure};
+use crate::pod;
+use crate::pod_conditions::default_store_requested_at;
+use crate::spec::default_store;
+use crate::time::later;
+
+/// Name of the store's StatefulSet, Service and Secret.
+const NAME: &str = "bireme-store";
+
+/// Port of the store's Service.
+const PORT: u16 = 7420;
+
+/// Maximum time for which a pod's containers wait for the store to become ready. Then they start, and get errors.
+const READY_WAIT: Duration = Duration::from_secs(60);
+
+/// Reason of a container that waits for the store.
+pub(super) const WAITING: &str = "WaitingForStore";
+
+impl StepRunner {
+    /// Completes the backend settings of a Wasm container.
+    pub(super) async fn connect_backends(
+        &self,
+        container: &Container,
+        image: &Image,
+        config: &mut WasmConfig,
+    ) -> Result<(), StepFailure> {
+        let settings = &mut config.backends;
+        settings.workload = format!("{}.{}", pod::namespace(&self.pod), default_store::workload(&self.pod));
+        settings.serves_default_store = container.image.as_deref() == Some(STORE_IMAGE);
+
+        if settings.needs_default_store(&config.grants, image.uses_stores) {
+            settings.default_store = Some(Location::Server(self.locate_store().await?));
+        }
+        Ok(())
+    }
+
+    async fn locate_store(&self) -> Result<ServerLocation, StepFailure> {
+        let invalid = |error: &dyn std::fmt::Display| step_failure("CreateContainerConfigError", error);
+        let (pod, namespace) = (&*self.pod, pod::namespace(&self.pod));
+        if pod::is_static(pod) {
+            return Err(invalid(&"a static pod cannot use the default store: run it as a DaemonSet"));
+        }
+        let name = default_store::name(pod).map_err(|error| invalid(&error))?;
+        let quota = default_store::quota(pod).map_err(|error| invalid(&error))?;
+
+        let requested_at = self.request_store(pod).await?;
+        let key = self.store_key(namespace).await?;
+        let (hosts, is_ready) = self.store_hosts(namespace);
+        if !is_ready && self.context.seam.now() < later(requested_at, READY_WAIT) {
+            return Err(step_failure(WAITING, format!("waiting for the default store: pod {NAME}-0 is not ready")));
+        }
+        Ok(ServerLocation { hosts, port: PORT, credential: Credential::derive(&key, &name, quota) })
+    }
+
+    /// Asks for the store, and returns when the pod first did so.
+    async fn request_store(&self, pod: &Pod) -> Result<Timestamp, StepFailure> {
+        if let Some(time) = default_store_requested_at(pod) {
+            return Ok(time);
+        }
+        let requested = self.context.cluster.request_default_store(pod, self.context.seam.now()).await;
+        requested.map_err(|error| step_failure(WAITING, error))
+    }
+
+    async fn store_key(&self, namespace: &str) -> Result<Vec<u8>, StepFailure> {
+        let waiting = |why: String| step_failure(WAITING, format!("waiting for the key of the default store: {why}"));
+        let secret = self.context.cluster.secret(namespace, NAME).await.map_err(|error| waiting(error.to_string()))?;
+        let key = secret.and_then(|secret| Some(secret.data.as_ref()?.get("key")?.0.clone()));
+        key.ok_or_else(|| waiting(format!("Secret {NAME} has not been created; if this lasts, see the pod's events")))
+    }
+
+    /// Returns the hosts of the store's Service, and whether it has a ready endpoint.
+    fn store_hosts(&self, namespace: &str) -> (Vec<String>, bool) {
+        let services = self.context.services.of_namespaces(&BTreeSet::from([namespace])).unwrap_or_default();
+        let service = services.get(&(namespace.to_owned(), NAME.to_owned()));
+        let mut endpoints =
+            service.iter().flat_map(|(_, slices)| slices).flat_map(|slice| slice.endpoints.iter().flatten());
+        let is_ready = endpoints.any(|endpoint| endpoint.conditions.as_ref().is_some_and(|is| is.ready == Some(true)));
+
+        if self.context.facts.service_endpoints.is_some() {
+            // Without root the worker looks this name up in a file.
+            return (vec![format!("{NAME}.{namespace}.svc.cluster.local")], is_ready);
+        }
+        // The address works without DNS. The name works after the Service was created again.
+        let address = service.and_then(|(service, _)| service.spec.as_ref()?.cluster_ip.clone());
+        (address.into_iter().chain([format!("{NAME}.{namespace}.svc")]).collect(), is_ready)
+    }
+}
