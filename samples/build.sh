@@ -15,6 +15,9 @@ target=${GUEST_TARGET_DIR:-target}
 
 # First, because the variables below are not for them.
 sh build-plugins.sh
+for name in storage-cli storage-http; do
+    (cd .. && ${BIREME:-cargo run --bin bireme --} wasm build "samples/fixtures/$name" --output "samples/fixtures/$name.wasm")
+done
 
 # The linker of rustup's toolchain, asked for before RUSTC names Debian's compiler. RUSTC_BOOTSTRAP must not leak into the
 # main build, so these live only in this script.

@@ -1,12 +1,13 @@
 #!/bin/bash
 # Tests scheduled backups against SeaweedFS, a real S3 server: `cargo xtask test-s3` installs it and runs this script.
-# Usage: s3.sh BIREME WEED. Everything runs on loopback in a network namespace of its own, which needs root.
+# Usage: s3.sh BIREME WEED [COMMAND...]. The command is another test of the same server, with S3_ENDPOINT and S3_CA_FILE.
+# Everything runs on loopback in a network namespace of its own, which needs root.
 set -eu
 [ -n "${IN_NAMESPACE:-}" ] || IN_NAMESPACE=1 exec unshare --net bash "$0" "$@"
 ip link set lo up
 unset HTTP_PROXY HTTPS_PROXY ALL_PROXY http_proxy https_proxy all_proxy
 bireme=$(realpath "$1") weed=$(realpath "$2") manual=$(realpath "$(dirname "$0")/../../docs/backup.md")
-work=$(mktemp -d)
+directory=$PWD work=$(mktemp -d)
 cd "$work"
 
 clean_up() {
@@ -47,6 +48,8 @@ mkdir weed
 wait_until 's3 backups -X PUT'
 foreign=backups/prod/bireme-aaaaaa-20200101T000000Z.bak
 wait_until "s3 $foreign -X PUT --data-binary other"
+
+(cd "$directory" && S3_ENDPOINT=$endpoint S3_CA_FILE=$work/ca.crt "${@:3}")
 
 echo 'correct horse battery' > passphrase
 set_secret wrong

@@ -29,7 +29,7 @@ usage: cargo xtask <command>
   demo             set this machine up, build, and show one pod of a Linux process and a Wasm component
   test [filter]    set this machine up and run all checks: format, lints, all tests;
                    with a filter only the tests whose names contain it
-  test-s3          install SeaweedFS with micromamba, and test scheduled backups to S3 against it
+  test-s3          install SeaweedFS with micromamba, and test backups and blobs in S3 against it
   package [binary] make a tarball, a Debian package and a container image in target/package, of a release build or of that binary
   fuzz [target] [seconds]
                    run libFuzzer on one target or all, a minute each

@@ -1,5 +1,7 @@
 //! Blob stores: objects in containers.
 
+pub mod s3;
+
 use std::ops::Range;
 
 use async_trait::async_trait;

@@ -80,6 +80,8 @@ pub struct PostgresConfig {
 pub enum BlobConfig {
     /// The default store.
     Default {},
+    /// A bucket of S3-compatible storage.
+    S3(crate::blobs::s3::S3Config),
 }
 
 /// A message broker.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::OnceCell;
 
 use crate::blobs::BlobStore;
+use crate::blobs::s3::S3Store;
 use crate::config::{BlobConfig, DEFAULT_LABEL, KeyValueConfig, RuntimeConfig, SqliteConfig};
 use crate::default_store::{self, DefaultStore, Location};
 use crate::key_value::KeyValueStore;
@@ -63,6 +64,18 @@ impl Backends {
         self.key_value_stores.get_or_open(label, open).await
     }
 
+    /// Like [`Self::key_value`], but if no key-value store is configured, every label is one of the default store. With
+    /// a configuration, an unknown label is probably mistyped, and must not lead to an empty store.
+    ///
+    /// # Errors
+    /// Only other labels are configured, or the store cannot be opened.
+    pub async fn key_value_or_default(&self, label: &str) -> Result<Arc<dyn KeyValueStore>> {
+        if label != DEFAULT_LABEL && self.config.key_value_store.is_empty() {
+            return self.default_store().await?.key_value(label).await;
+        }
+        self.key_value(label).await
+    }
+
     /// Opens a connection to an SQLite database.
     ///
     /// # Errors
@@ -81,6 +94,7 @@ impl Backends {
         let open = async {
             match configured("blob_store", self.config.blob_store.get(label), label)? {
                 None | Some(BlobConfig::Default {}) => self.default_store().await?.blobs().await,
+                Some(BlobConfig::S3(config)) => Ok(Arc::new(S3Store::new(config, Arc::clone(&self.network))?) as _),
             }
         };
         self.blob_stores.get_or_open(label, open).await

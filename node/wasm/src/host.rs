@@ -11,6 +11,7 @@ mod secrets;
 pub(crate) mod unimplemented;
 
 mod key_value;
+mod storage;
 
 mod sql;
 

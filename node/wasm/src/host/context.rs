@@ -21,6 +21,7 @@ pub(crate) struct HostContext {
     hosts: AllowedHosts,
     pub(super) config: WasiConfigVariables,
     pub(super) log: Stream,
+    pub(super) buffers: super::storage::BufferBudget,
 }
 
 impl HostContext {
@@ -39,6 +40,7 @@ impl HostContext {
             hosts: hosts.map_err(|error| WorkerExit::not_started("read the granted outgoing hosts", error))?,
             config: spec.grants.config.iter().cloned().collect(),
             log: output.stderr(),
+            buffers: Default::default(),
         })
     }
 

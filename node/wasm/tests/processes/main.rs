@@ -16,6 +16,7 @@ mod http;
 mod instance_reuse;
 mod preview3;
 mod shared;
+mod storage;
 mod streams;
 mod support;
 mod tls;
@@ -39,7 +40,8 @@ fn main() -> ExitCode {
         Some(shared::ROLE) => return shared::role_main(),
         _ => {}
     }
-    libtest_mimic::run(&Arguments::from_args(), trials()).exit_code()
+    let measurements = trials![storage::get_overhead].into_iter().map(|trial| trial.with_ignored_flag(true));
+    libtest_mimic::run(&Arguments::from_args(), trials().into_iter().chain(measurements).collect()).exit_code()
 }
 
 fn trials() -> Vec<Trial> {
@@ -89,6 +91,9 @@ fn trials() -> Vec<Trial> {
         http::requests_need_a_host_since_http_1_1,
         http::sigterm_waits_for_running_requests,
         http::server_without_port_is_rejected,
+        storage::each_interface_works_with_a_grant_only,
+        storage::server_keeps_state_between_requests,
+        storage::mistyped_label_does_not_open_an_empty_store,
         streams::body_parts_and_trailers_are_relayed_in_order,
         streams::pipelined_requests_are_answered_in_order,
         streams::aborted_response_looks_incomplete,
