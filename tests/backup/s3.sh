@@ -49,8 +49,6 @@ wait_until 's3 backups -X PUT'
 foreign=backups/prod/bireme-aaaaaa-20200101T000000Z.bak
 wait_until "s3 $foreign -X PUT --data-binary other"
 
-(cd "$directory" && S3_ENDPOINT=$endpoint S3_CA_FILE=$work/ca.crt "${@:3}")
-
 echo 'correct horse battery' > passphrase
 set_secret wrong
 cat > up.yaml <<END
@@ -93,3 +91,6 @@ wait_until 'grep "backup s3://" restored.log'
 kill $server
 wait $server
 echo 'S3 backups work'
+
+# Last, because a new server delays writes for longer than a client may wait.
+(cd "$directory" && S3_ENDPOINT=$endpoint S3_CA_FILE=$work/ca.crt "${@:3}")
