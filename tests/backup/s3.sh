@@ -1,12 +1,13 @@
 #!/bin/bash
 # Tests scheduled backups against SeaweedFS, a real S3 server: `cargo xtask test-s3` installs it and runs this script.
-# Usage: s3.sh BIREME WEED. Everything runs on loopback in a network namespace of its own, which needs root.
+# Usage: s3.sh BIREME WEED [COMMAND...]. The command is another test of the same server, with S3_ENDPOINT and S3_CA_FILE.
+# Everything runs on loopback in a network namespace of its own, which needs root.
 set -eu
 [ -n "${IN_NAMESPACE:-}" ] || IN_NAMESPACE=1 exec unshare --net bash "$0" "$@"
 ip link set lo up
 unset HTTP_PROXY HTTPS_PROXY ALL_PROXY http_proxy https_proxy all_proxy
 bireme=$(realpath "$1") weed=$(realpath "$2") manual=$(realpath "$(dirname "$0")/../../docs/backup.md")
-work=$(mktemp -d)
+directory=$PWD work=$(mktemp -d)
 cd "$work"
 
 clean_up() {
@@ -90,3 +91,6 @@ wait_until 'grep "backup s3://" restored.log'
 kill $server
 wait $server
 echo 'S3 backups work'
+
+# Last, because a new server delays writes for longer than a client may wait.
+(cd "$directory" && S3_ENDPOINT=$endpoint S3_CA_FILE=$work/ca.crt "${@:3}")
