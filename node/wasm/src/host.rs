@@ -12,6 +12,7 @@ pub(crate) mod unimplemented;
 mod variables;
 
 mod key_value;
+mod storage;
 
 mod sql;
 
