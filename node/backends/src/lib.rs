@@ -20,6 +20,8 @@ pub mod key_value;
 
 mod network;
 
+pub mod postgres;
+
 mod registry;
 
 pub mod sql;

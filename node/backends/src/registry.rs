@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use tokio::sync::OnceCell;
 
@@ -10,7 +10,8 @@ use crate::blobs::BlobStore;
 use crate::config::{BlobConfig, DEFAULT_LABEL, KeyValueConfig, RuntimeConfig, SqliteConfig};
 use crate::default_store::{self, DefaultStore, Location};
 use crate::key_value::KeyValueStore;
-use crate::sql::SqliteConnection;
+use crate::postgres::{Address, Pool};
+use crate::sql::{SqlLimits, SqliteConnection};
 use crate::{Error, Network, Result};
 
 /// The backends of one container, shared by all its instances. Creating it opens nothing.
@@ -21,6 +22,9 @@ pub struct Backends {
     default_store: OnceCell<Arc<dyn DefaultStore>>,
 
     key_value_stores: Opened<dyn KeyValueStore>,
+
+    postgres: OnceLock<Arc<Pool>>,
+    sql_limits: OnceLock<SqlLimits>,
 
     blob_stores: Opened<dyn BlobStore>,
 }
@@ -42,6 +46,9 @@ impl Backends {
             default_store: OnceCell::new(),
 
             key_value_stores: Opened::default(),
+
+            postgres: OnceLock::new(),
+            sql_limits: OnceLock::new(),
 
             blob_stores: Opened::default(),
         }
@@ -71,6 +78,25 @@ impl Backends {
         match configured("sqlite_database", self.config.sqlite_database.get(label), label)? {
             None | Some(SqliteConfig::Default { .. }) => self.default_store().await?.sqlite(label).await,
         }
+    }
+
+    /// Returns the container's connections to PostgreSQL.
+    pub fn postgres(&self) -> &Arc<Pool> {
+        self.postgres.get_or_init(|| Pool::new(Arc::clone(&self.network)))
+    }
+
+    /// Returns the address of a PostgreSQL database.
+    ///
+    /// # Errors
+    /// The label is not configured, or its address is invalid.
+    pub fn postgres_address(&self, label: &str) -> Result<Address> {
+        let missing = || Error::NotConfigured { section: "postgres_database", label: label.to_owned() };
+        Address::parse(&self.config.postgres_database.get(label).ok_or_else(missing)?.url.0)
+    }
+
+    /// Returns the limits that the container's instances share in their use of SQL.
+    pub fn sql_limits(&self) -> &SqlLimits {
+        self.sql_limits.get_or_init(SqlLimits::default)
     }
 
     /// Opens a blob store.

@@ -1,7 +1,11 @@
 //! SQL databases.
 
+mod limits;
+
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
+
+pub use limits::SqlLimits;
 
 use crate::Result;
 

@@ -1,5 +1,43 @@
-//! SQL interfaces.
+//! SQL interfaces: Spin's SQLite, and the PostgreSQL interfaces of Spin and wasmCloud.
+
+mod resources;
+
+mod sqlite;
+mod sqlite2;
+
+mod postgres;
+mod postgres2;
+mod postgres3;
+mod postgres4;
+
+mod wasmcloud;
+mod wasmcloud_draft;
+mod wasmcloud_parameters;
+mod wasmcloud_results;
 
 use super::HostInterface;
 
-pub(super) const INTERFACES: &[HostInterface] = &[];
+#[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated from WIT")]
+mod bindings {
+    wasmtime::component::bindgen!({
+        path: "wit/sql",
+        world: "sql",
+        imports: { default: async | trappable },
+        with: {
+            "spin:sqlite/sqlite.connection": super::sqlite::SqliteHandle,
+            "fermyon:spin/postgres.connection": super::postgres::PostgresHandle,
+            "spin:postgres/postgres.connection": super::postgres::PostgresHandle,
+            "spin:postgres/postgres.connection-builder": super::postgres4::BuilderHandle,
+        },
+    });
+}
+
+pub(super) const INTERFACES: &[HostInterface] = &[
+    sqlite::SPIN_SQLITE_3,
+    sqlite2::SPIN_SQLITE_2,
+    postgres2::SPIN_POSTGRES_2,
+    postgres3::SPIN_POSTGRES_3,
+    postgres4::SPIN_POSTGRES_4,
+    wasmcloud::WASMCLOUD_POSTGRES,
+    wasmcloud_draft::WASMCLOUD_POSTGRES_DRAFT,
+];

@@ -14,8 +14,11 @@ mod command;
 mod compile;
 mod http;
 mod instance_reuse;
+mod postgres;
+mod postgres_server;
 mod preview3;
 mod shared;
+mod sql;
 mod streams;
 mod support;
 mod tls;
@@ -97,6 +100,9 @@ fn trials() -> Vec<Trial> {
         streams::instance_with_an_open_body_is_not_reused,
         streams::idle_instances_release_memory_for_others,
         streams::head_response_does_not_count_as_disconnect,
+        sql::sqlite_works_in_every_version_and_needs_a_grant,
+        sql::earlier_minor_versions_link,
+        postgres::postgresql_works_in_every_version_and_needs_a_grant,
         preview3::command_prints_and_returns_its_result,
         preview3::service_responds_like_other_servers,
         preview3::service_instances_are_reused,

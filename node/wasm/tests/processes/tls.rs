@@ -17,7 +17,7 @@ use crate::http::{post, serve};
 const NAME: &str = "localhost";
 
 /// Returns a certificate for [`NAME`], and a file of authorities that holds only this one.
-fn certificate() -> &'static (CertifiedKey<KeyPair>, NamedTempFile) {
+pub(crate) fn certificate() -> &'static (CertifiedKey<KeyPair>, NamedTempFile) {
     static CERTIFICATE: OnceLock<(CertifiedKey<KeyPair>, NamedTempFile)> = OnceLock::new();
     CERTIFICATE.get_or_init(|| {
         let certificate = generate_simple_self_signed([NAME.to_owned()]).unwrap();

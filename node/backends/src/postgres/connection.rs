@@ -1,0 +1,177 @@
+//! Statements on a session from the pool.
+
+use std::fmt;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::TryStreamExt;
+use futures::future::BoxFuture;
+use tokio::sync::Mutex;
+use tokio_postgres::Statement;
+use tokio_postgres::error::SqlState;
+
+use super::decode::Decoder;
+use super::pool::{Lease, State};
+use super::session::Session;
+use super::{Error, Value, describe};
+
+/// Maximum duration of a statement, including the transfer of its result.
+pub(super) const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A column of a result.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Column {
+    /// Name of the column.
+    pub name: String,
+    /// Name of its type in the catalog, such as `int4`, or `_int4` for an array.
+    pub type_name: String,
+}
+
+/// Result of a query.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Rows {
+    /// The columns.
+    pub columns: Vec<Column>,
+    /// The values of each row.
+    pub rows: Vec<Vec<Value>>,
+    /// Approximate size in memory, in bytes.
+    pub size: usize,
+}
+
+impl Rows {
+    /// Takes the rows, and converts each value with the name of its type.
+    ///
+    /// # Errors
+    /// `convert` returned `None`.
+    pub fn take<T>(&mut self, convert: fn(&str, Value) -> Option<T>) -> Result<Vec<Vec<T>>, Error> {
+        let cell = |(value, column): (Value, &Column)| {
+            convert(&column.type_name, value).ok_or_else(|| Error::Conversion(column.clone()))
+        };
+        let rows = std::mem::take(&mut self.rows).into_iter();
+        rows.map(|row| row.into_iter().zip(&self.columns).map(cell).collect()).collect()
+    }
+}
+
+/// Exclusive use of a session. It runs one statement at a time.
+///
+/// Dropping the connection rolls back its open transaction. Dropping the future of a running statement cancels the
+/// statement and closes the connection.
+pub struct Connection(Mutex<Option<Lease>>);
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection").finish_non_exhaustive()
+    }
+}
+
+impl Connection {
+    pub(super) fn new(lease: Lease) -> Self {
+        Self(Mutex::new(Some(lease)))
+    }
+
+    /// Runs a statement and returns its rows. Values of a type whose name `decodes` rejects are [`Value::Raw`].
+    ///
+    /// # Errors
+    /// The statement failed or exceeded a limit.
+    pub async fn query(&self, sql: String, parameters: Vec<Value>, decodes: fn(&str) -> bool) -> Result<Rows, Error> {
+        self.run(move |session| {
+            Box::pin(async move {
+                let statement = prepare(session, &sql, parameters.len()).await?;
+                let columns = statement.columns().iter();
+                let columns = columns
+                    .map(|column| Column {
+                        name: column.name().to_owned(),
+                        type_name: column.type_().name().to_owned(),
+                    })
+                    .collect();
+
+                let stream = session.client.query_raw(&statement, &parameters).await;
+                let mut stream = pin!(stream.map_err(|error| failure(session, &error))?);
+                let (mut decoder, mut rows) = (Decoder::new(decodes), Vec::new());
+                while let Some(row) = stream.try_next().await.map_err(|error| failure(session, &error))? {
+                    rows.push(decoder.row(&row)?);
+                }
+                Ok(Rows { columns, rows, size: decoder.size() })
+            })
+        })
+        .await
+    }
+
+    /// Runs a statement and returns the number of affected rows.
+    ///
+    /// # Errors
+    /// The statement failed or exceeded a limit.
+    pub async fn execute(&self, sql: String, parameters: Vec<Value>) -> Result<u64, Error> {
+        self.run(move |session| {
+            Box::pin(async move {
+                let statement = prepare(session, &sql, parameters.len()).await?;
+                session.client.execute_raw(&statement, &parameters).await.map_err(|error| failure(session, &error))
+            })
+        })
+        .await
+    }
+
+    /// Runs statements that are separated by semicolons.
+    ///
+    /// # Errors
+    /// A statement failed or exceeded a limit.
+    pub async fn execute_batch(&self, sql: String) -> Result<(), Error> {
+        self.run(move |session| {
+            Box::pin(async move { session.client.batch_execute(&sql).await.map_err(|error| failure(session, &error)) })
+        })
+        .await
+    }
+
+    /// Lets the server check a statement without running it.
+    ///
+    /// # Errors
+    /// The statement is invalid.
+    pub async fn check(&self, sql: String) -> Result<(), Error> {
+        self.run(move |session| {
+            Box::pin(
+                async move { session.client.prepare(&sql).await.map(drop).map_err(|error| failure(session, &error)) },
+            )
+        })
+        .await
+    }
+
+    async fn run<T>(
+        &self,
+        operation: impl for<'a> FnOnce(&'a Session) -> BoxFuture<'a, Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let closed = || crate::Error::failed("run the statement", "the connection was closed: open a new one");
+        let mut slot = self.0.lock().await;
+
+        // While the statement runs, this future owns the lease, so that dropping it cancels the statement.
+        let mut lease = slot.take().ok_or_else(closed)?;
+        let before = std::mem::replace(&mut lease.state, State::Running);
+        let result = tokio::time::timeout(STATEMENT_TIMEOUT, operation(lease.session().ok_or_else(closed)?)).await;
+        let result = result.unwrap_or(Err(Error::Timeout));
+
+        lease.state = match &result {
+            Err(Error::Timeout | Error::ResultTooLarge | Error::Connection(_)) => return result,
+            // A guest's `DEALLOCATE ALL` also removes the statements with which the client library looks up types.
+            Err(Error::Server(error)) if error.code == SqlState::INVALID_SQL_STATEMENT_NAME.code() => State::Damaged,
+            _ => before,
+        };
+        *slot = Some(lease);
+        result
+    }
+}
+
+async fn prepare(session: &Session, sql: &str, parameters: usize) -> Result<Statement, Error> {
+    let statement = session.client.prepare(sql).await.map_err(|error| failure(session, &error))?;
+    match statement.params().len() {
+        expected if expected == parameters => Ok(statement),
+        expected => Err(Error::Parameter(format!("the statement needs {expected} parameters, but got {parameters}"))),
+    }
+}
+
+fn failure(session: &Session, error: &tokio_postgres::Error) -> Error {
+    match error.as_db_error() {
+        Some(error) => Error::Server(Box::new(error.into())),
+        None if session.exceeded_limit() => Error::ResultTooLarge,
+        None if error.is_closed() => crate::Error::unavailable(session.server.to_string(), describe(error)).into(),
+        None => crate::Error::failed("run the statement", describe(error)).into(),
+    }
+}
