@@ -8,7 +8,7 @@ use super::MAX_RESULT;
 use crate::{Error, OPERATION_TIMEOUT, Result};
 
 /// Maximum number of open SQLite connections of a container.
-const MAX_SQLITE_CONNECTIONS: usize = 256;
+const MAX_SQLITE_CONNECTIONS: usize = 128;
 
 /// Maximum size in bytes of the results that a container has received as streams and not yet read.
 const MAX_UNREAD: usize = 2 * MAX_RESULT;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use backends::postgres::{Address, Pool};
-use futures::future::try_join_all;
 use tokio::net::TcpStream;
 use wasm::{Secret, WorkerSpec};
 
@@ -324,7 +323,10 @@ fn check_pool(observer: &SqlServer, port: u16) {
 
     // A full pool makes the next instance wait for a returned session, and closes an idle one for another address.
     let (mut connections, other) = runtime.block_on(async {
-        let mut connections = try_join_all((0..32).map(|_| pool.connect(&first))).await.unwrap();
+        let mut connections = Vec::new();
+        for _ in 0..32 {
+            connections.push(pool.connect(&first).await.unwrap());
+        }
         assert!(tokio::time::timeout(Duration::from_millis(50), pool.connect(&first)).await.is_err());
         let returned = session(&connections.pop().unwrap()).await;
         assert_eq!(session(&pool.connect(&first).await.unwrap()).await, returned);
