@@ -38,7 +38,7 @@ pub(super) enum SslMode {
 pub(super) struct Server {
     /// `host`, which the certificate must name. Here and below, IPv6 addresses are in brackets.
     pub(super) name: String,
-    /// Where to connect: `hostaddr`, or else `host`.
+    /// Destination of the connection: `hostaddr`, or else `host`.
     pub(super) target: String,
     pub(super) port: u16,
 }

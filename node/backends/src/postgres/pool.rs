@@ -118,7 +118,7 @@ async fn expire(pool: Weak<Pool>) {
     }
 }
 
-/// What must happen to a session when its lease is dropped.
+/// State of a leased session. It decides what happens to the session when the lease is dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     /// It is reset and returns to the pool.

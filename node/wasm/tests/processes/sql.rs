@@ -71,7 +71,7 @@ pub(crate) fn sqlite_works_in_every_version_and_needs_a_grant() {
         assert_eq!(server.run(path, &values), "-7|1.5|text|blob:ab|NULL");
         assert_eq!(server.run(&format!("{path}?other"), &values), "access-denied");
         assert_eq!(server.run(&format!("{path}?missing"), &values), "no-such-database");
-        assert_contains(&server.run(path, &["SELECT * FROM nothing"]), &["io: ", "no such table"]);
+        assert_contains(&server.run(path, &["SELECT * FROM absent"]), &["io: ", "no such table"]);
     }
     server.worker.wait_for_stderr("wasm.bireme.dev/databases.");
     assert_contains(&server.run("/sqlite", &["exhaust"]), &["io: ", "already has 64 open SQLite connections"]);

@@ -1,4 +1,4 @@
-//! What all versions of Spin's PostgreSQL interface share.
+//! Code that all versions of Spin's PostgreSQL interface share.
 
 use std::sync::Arc;
 

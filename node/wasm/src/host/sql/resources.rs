@@ -1,4 +1,4 @@
-//! What an instance holds in the host's memory: connections, and rows that it has not read yet.
+//! Resources that an instance holds in the host's memory: connections, and rows that it has not read yet.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
