@@ -1,5 +1,8 @@
 //! Key-value stores.
 
+pub(crate) mod nats;
+pub(crate) mod redis;
+
 use std::time::Duration;
 
 use async_trait::async_trait;

@@ -12,15 +12,25 @@ pub mod blobs;
 
 pub mod config;
 
+mod connection_slot;
+
 pub mod default_store;
 
 mod error;
 
 pub mod key_value;
 
+pub mod messaging;
+
+mod nats;
+
 mod network;
 
+pub mod redis;
+
 mod registry;
+
+mod server_url;
 
 pub mod sql;
 

@@ -7,9 +7,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::OnceCell;
 
 use crate::blobs::BlobStore;
-use crate::config::{BlobConfig, DEFAULT_LABEL, KeyValueConfig, RuntimeConfig, SqliteConfig};
+use crate::config::{BlobConfig, BrokerConfig, DEFAULT_LABEL, KeyValueConfig, RuntimeConfig, SqliteConfig};
 use crate::default_store::{self, DefaultStore, Location};
 use crate::key_value::KeyValueStore;
+use crate::key_value::nats::NatsStore;
+use crate::key_value::redis::RedisStore;
+use crate::messaging::Broker;
+use crate::messaging::nats::NatsBroker;
+use crate::messaging::redis::RedisBroker;
+use crate::nats::NatsServer;
+use crate::redis::{RedisAddress, RedisClient, RedisServers, RedisSession, SessionError};
 use crate::sql::SqliteConnection;
 use crate::{Error, Network, Result};
 
@@ -21,6 +28,8 @@ pub struct Backends {
     default_store: OnceCell<Arc<dyn DefaultStore>>,
 
     key_value_stores: Opened<dyn KeyValueStore>,
+    brokers: Opened<dyn Broker>,
+    redis_servers: RedisServers,
 
     blob_stores: Opened<dyn BlobStore>,
 }
@@ -42,6 +51,8 @@ impl Backends {
             default_store: OnceCell::new(),
 
             key_value_stores: Opened::default(),
+            brokers: Opened::default(),
+            redis_servers: RedisServers::default(),
 
             blob_stores: Opened::default(),
         }
@@ -55,12 +66,49 @@ impl Backends {
         let open = async {
             match configured("key_value_store", self.config.key_value_store.get(label), label)? {
                 None | Some(KeyValueConfig::Default { .. }) => self.default_store().await?.key_value(label).await,
-                Some(KeyValueConfig::Redis { .. } | KeyValueConfig::Nats { .. }) => {
-                    Err(Error::InvalidArgument("SKELETON".to_owned()))
+                Some(KeyValueConfig::Redis { url }) => Ok(Arc::new(RedisStore(self.redis(&url.0)?)) as _),
+                Some(KeyValueConfig::Nats { url, bucket }) => {
+                    let server = NatsServer::new(&url.0, &self.network)?;
+                    Ok(Arc::new(NatsStore::new(server, bucket.as_deref().unwrap_or(label))) as _)
                 }
             }
         };
         self.key_value_stores.get_or_open(label, open).await
+    }
+
+    /// Returns a message broker, which connects on first use.
+    ///
+    /// # Errors
+    /// The label is not configured, or its configuration cannot be used.
+    pub fn broker(&self, label: &str) -> Result<Arc<dyn Broker>> {
+        let mut brokers = self.brokers.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(broker) = brokers.get(label) {
+            return Ok(Arc::clone(broker));
+        }
+
+        let broker: Arc<dyn Broker> = match self.config.message_broker.get(label) {
+            Some(BrokerConfig::Nats { url }) => Arc::new(NatsBroker::new(NatsServer::new(&url.0, &self.network)?)),
+            Some(BrokerConfig::Redis { url }) => Arc::new(RedisBroker::new(self.redis(&url.0)?)),
+            None => return Err(Error::NotConfigured { section: "message_broker", label: label.to_owned() }),
+        };
+        brokers.insert(label.to_owned(), Arc::clone(&broker));
+        Ok(broker)
+    }
+
+    /// Returns the client of a Redis server, which connects on first use.
+    ///
+    /// # Errors
+    /// The URL is invalid.
+    pub fn redis(&self, url: &str) -> Result<Arc<RedisClient>> {
+        Ok(self.redis_servers.client(RedisAddress::parse(url)?, &self.network))
+    }
+
+    /// Opens a session on a Redis server whose address a guest names.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or the container uses too many.
+    pub async fn redis_session(&self, address: RedisAddress) -> std::result::Result<RedisSession, SessionError> {
+        self.redis_servers.session(address, &self.network).await
     }
 
     /// Opens a connection to an SQLite database.
