@@ -40,6 +40,7 @@ pub(super) fn runs_as(artifact: &wasm::Artifact) -> String {
     let text = match artifact.entry {
         EntryPoint::Command => "a program that runs to completion",
         EntryPoint::Http => "an HTTP server, with a fresh instance for each request",
+        EntryPoint::Messaging => "a message handler, with a fresh instance for each message",
         EntryPoint::Reactor => "nothing: it is a library, which no container can start",
     };
     text.to_owned()

@@ -36,8 +36,19 @@ pub enum EntryPoint {
     Command,
     /// Handles HTTP requests: `wasi:http/incoming-handler`, in WASI 0.3 `wasi:http/handler`.
     Http,
+    /// Handles messages, and no HTTP requests: `wasmcloud:messaging/handler`, or Spin's `inbound-redis`.
+    Messaging,
     /// None: a library, which no container can start.
     Reactor,
+}
+
+impl EntryPoint {
+    /// Corrects an entry point that was stored by a release that did not know message handlers.
+    #[must_use]
+    pub fn updated(self, form: BinaryFormat, exports: &[String]) -> Self {
+        let is_handler = matches!(self, Self::Command | Self::Reactor) && entry_point(form, exports) == Self::Messaging;
+        if is_handler { Self::Messaging } else { self }
+    }
 }
 
 /// Facts about an artifact.
@@ -186,13 +197,16 @@ fn module_imports(group: Imports<'_>, names: &mut Vec<String>) -> Result<(), was
     Ok(())
 }
 
-/// Returns the entry point. A component that serves HTTP is a server even if it also exports a command.
+/// Returns the entry point. A component that handles requests or messages does so even if it also exports a command.
 fn entry_point(form: BinaryFormat, exports: &[String]) -> EntryPoint {
     let has = |prefix: &str| exports.iter().any(|name| name.starts_with(prefix));
     match form {
         BinaryFormat::Module if exports.iter().any(|name| name == "_start") => EntryPoint::Command,
         BinaryFormat::Component if has("wasi:http/incoming-handler@0.2.") || has("wasi:http/handler@0.3.") => {
             EntryPoint::Http
+        }
+        BinaryFormat::Component if exports.iter().any(|name| crate::host::messaging::is_handler(name)) => {
+            EntryPoint::Messaging
         }
         BinaryFormat::Component if has("wasi:cli/run@0.2.") || has("wasi:cli/run@0.3.") => EntryPoint::Command,
         BinaryFormat::Module | BinaryFormat::Component => EntryPoint::Reactor,

@@ -28,6 +28,7 @@ mod service_sockets;
 pub mod shared;
 mod socket_permissions;
 mod state;
+mod subscriptions;
 mod tasks;
 mod ticker;
 mod worlds;

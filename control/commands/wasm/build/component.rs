@@ -15,7 +15,7 @@ pub(super) fn componentize(linked: Vec<u8>) -> anyhow::Result<Vec<u8>> {
     }
     let adapter = match artifact.entry {
         EntryPoint::Command => WASI_SNAPSHOT_PREVIEW1_COMMAND_ADAPTER,
-        EntryPoint::Http | EntryPoint::Reactor => WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER,
+        EntryPoint::Http | EntryPoint::Messaging | EntryPoint::Reactor => WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER,
     };
     let encoder = ComponentEncoder::default().module(&linked)?.validate(true);
     encoder.adapter(WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, adapter)?.encode()

@@ -98,6 +98,15 @@ pub(super) struct Index {
 }
 
 impl Index {
+    /// Corrects the entry points that an earlier release stored.
+    fn update_entry_points(&mut self) {
+        for stored in self.images.values_mut().map(Arc::make_mut) {
+            if let ImageContent::Wasm { form, entry, .. } = &mut stored.content {
+                *entry = entry.updated(*form, &stored.image.exports);
+            }
+        }
+    }
+
     /// Adds the volumes of images that an earlier release stored. Their configs are still here.
     fn add_volumes(&mut self, blobs: &BlobStore) {
         if std::mem::replace(&mut self.has_volumes, true) {
@@ -168,6 +177,7 @@ impl ImageStore {
         let has_blobs = std::fs::read_dir(blobs.dir()).map_err(open)?.next().is_some();
         let mut index = repair::read_index(&index_file, has_blobs)?;
         index.add_volumes(&blobs);
+        index.update_entry_points();
 
         let scratch = dir.join("import");
         // Left by an import that was killed.

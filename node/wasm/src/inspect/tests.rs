@@ -32,6 +32,8 @@ fn exports_determine_the_entry_point() {
     assert_eq!(entry("wasi:http/incoming-handler@0.2.12"), EntryPoint::Http);
     assert_eq!(entry("wasi:cli/run@0.3.0"), EntryPoint::Command);
     assert_eq!(entry("wasi:http/handler@0.3.0"), EntryPoint::Http);
+    assert_eq!(entry("wasmcloud:messaging/handler@0.2.0"), EntryPoint::Messaging);
+    assert_eq!(entry("fermyon:spin/inbound-redis"), EntryPoint::Messaging);
     assert_eq!(entry("wasi:http/handler@0.4.0"), EntryPoint::Reactor);
     assert_eq!(entry("example:things/greet"), EntryPoint::Reactor);
 }
@@ -73,4 +75,11 @@ fn other_formats_are_rejected_with_a_remedy() {
         }
     }
     check_rejected(&whole[..whole.len() - 1], "damaged or cut off at byte");
+}
+
+#[test]
+fn a_message_handler_that_was_stored_as_a_library_is_corrected() {
+    let updated = |export: &str| EntryPoint::Reactor.updated(BinaryFormat::Component, &[export.to_owned()]);
+    assert_eq!(updated("wasmcloud:messaging/handler@0.3.0"), EntryPoint::Messaging);
+    assert_eq!(updated("example:things/greet"), EntryPoint::Reactor);
 }

@@ -14,7 +14,7 @@ use super::output::Output;
 use super::preloaded_engines::PreloadedEngines;
 use super::shared::PodNetwork;
 use super::tasks::GuestTasks;
-use super::{WorkerExit, WorkerSpec, command, serve};
+use super::{WorkerExit, WorkerSpec, command, serve, subscriptions};
 use crate::inspect::{BinaryFormat, EntryPoint};
 
 /// Environment of a guest in its process.
@@ -103,6 +103,7 @@ pub(super) async fn run(
             Box::pin(scheduler.run(command::run_module(preloaded, &spec, code, context, on_ready))).await
         }
         (EntryPoint::Http, _) => Box::pin(serve::serve(preloaded, spec, code, context, on_ready)).await,
+        (EntryPoint::Messaging, _) => Box::pin(subscriptions::run(preloaded, spec, code, context, on_ready)).await,
         (EntryPoint::Reactor, _) => WorkerExit::not_started(
             "run the artifact",
             "it exports neither wasi:cli/run, wasi:http/incoming-handler nor _start: it is a library, build a command or a server",

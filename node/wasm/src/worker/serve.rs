@@ -24,6 +24,7 @@ use super::output::Output;
 use super::preloaded_engines::PreloadedEngines;
 use super::request::{RequestHandler, RequestQueue};
 use super::state::StoreFactory;
+use super::subscriptions::{self, MessageSettings, Subscriber};
 use super::worlds::ServerPre;
 use super::{WorkerExit, WorkerSpec};
 use crate::engine::{MAX_CONCURRENT_REQUESTS, instances_in_pool};
@@ -58,8 +59,8 @@ pub(super) async fn serve(
         return WorkerExit::not_started("run the component", remedy);
     };
     let GuestContext { output, export_calls, stop, shared, .. } = context;
-    let handler = match prepare(preloaded, &spec, port, code, output, export_calls, shared.as_ref()) {
-        Ok(handler) => Arc::new(handler),
+    let (handler, subscriber) = match prepare(preloaded, &spec, port, code, output, export_calls, shared.as_ref()) {
+        Ok((handler, subscriber)) => (Arc::new(handler), subscriber),
         Err(exit) => return exit,
     };
     let listeners = shared.map_or_else(|| bind_listeners(port, &spec.addresses), |shared| Ok(shared.listeners));
@@ -79,6 +80,9 @@ pub(super) async fn serve(
     for listener in listeners {
         accepting.spawn(accept(listener, Arc::clone(&connection_limit), Arc::clone(&handler), stopping.clone()));
     }
+    if let Some(subscriber) = subscriber {
+        handler.tasks.spawn(subscriber.run_until_changed(stopping.clone()));
+    }
     drop(stopping);
     on_ready();
     stopped.await;
@@ -87,7 +91,7 @@ pub(super) async fn serve(
     WorkerExit::exited(0)
 }
 
-/// Links the component and creates its handler.
+/// Links the component and creates its handler, and its subscriber if it also handles messages.
 fn prepare(
     preloaded: &PreloadedEngines,
     spec: &WorkerSpec,
@@ -96,7 +100,7 @@ fn prepare(
     output: Output,
     export_calls: ExportCalls,
     shared: Option<&SharedResources>,
-) -> Result<RequestHandler, WorkerExit> {
+) -> Result<(RequestHandler, Option<Subscriber>), WorkerExit> {
     let stores = Arc::new(StoreFactory::new(spec, &output, shared)?);
     let (linked, capacity, idle_limit) = match shared {
         None => {
@@ -114,18 +118,27 @@ fn prepare(
     let scheduler = export_calls.scheduler.clone();
     let tasks = export_calls.tasks.clone();
     export_calls.serve(LinkedProgram::Component(linked.clone()), Arc::clone(&stores));
+
+    // Messages get up to half of the instances.
+    let mut messages = MessageSettings::new(spec, &output, &scheduler, &tasks, shared);
+    messages.concurrency = messages.concurrency.min(capacity.div_ceil(2));
+    let for_requests = (capacity - messages.concurrency).max(1);
+    let subscriber = subscriptions::subscriber(&linked, &stores, messages)?;
+    let capacity = if subscriber.is_some() { for_requests } else { capacity };
+
     let component = ServerPre::new(linked).map_err(start_error("find wasi:http/incoming-handler"))?;
     let concurrency = spec.concurrency.and_then(|concurrency| usize::try_from(concurrency.get()).ok());
     let request_limit = concurrency.map_or(capacity, |concurrency| concurrency.min(capacity));
-    Ok(RequestHandler {
-        instances: InstancePool::new(component, stores, spec.reuse, idle_limit),
+    let handler = RequestHandler {
+        instances: InstancePool::new(component, stores, spec.reuse, idle_limit.min(capacity)),
         queue: RequestQueue::new(request_limit, shared.map(|shared| Arc::clone(&shared.requests))),
         own_host: own_host(&spec.addresses, port),
         timeout: spec.request_timeout.unwrap_or(WorkerSpec::DEFAULT_REQUEST_TIMEOUT),
         output,
         scheduler,
         tasks,
-    })
+    };
+    Ok((handler, subscriber))
 }
 
 /// Returns how many instances of this component fit into the pool: fewer if it consists of many modules.

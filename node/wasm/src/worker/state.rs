@@ -38,6 +38,7 @@ pub(crate) struct ComponentState {
     pub(super) sockets: SocketPermissions,
     pub(super) redirected: RedirectedPeers,
     pub(crate) host: Arc<HostContext>,
+    pub(crate) messaging: host::messaging::MessagingState,
     pub(super) limiter: StoreLimiter,
 }
 
@@ -175,6 +176,7 @@ impl StoreFactory {
             table,
             outgoing: self.outgoing.clone(),
             host: Arc::clone(&self.host),
+            messaging: host::messaging::MessagingState::default(),
             limiter: StoreLimiter::new(&self.budget),
         };
         let mut store = Store::new(engine, state);

@@ -1,0 +1,151 @@
+//! Guests that handle messages. Each message gets a new instance.
+
+mod dispatcher;
+mod queue;
+mod subscriber;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use backends::config::DEFAULT_LABEL;
+use backends::messaging::is_valid_pattern;
+use tokio::sync::Semaphore;
+use wasmtime::component::InstancePre;
+
+use super::code::{CompiledCode, LinkedProgram, start_error};
+use super::guest::{GuestContext, SharedResources};
+use super::output::Output;
+use super::preloaded_engines::PreloadedEngines;
+use super::state::{ComponentState, StoreFactory};
+use super::tasks::GuestTasks;
+use super::ticker::GuestScheduler;
+use super::{WorkerExit, WorkerSpec};
+use crate::engine::MAX_CONCURRENT_REQUESTS;
+use crate::host::messaging::HandlerPre;
+use dispatcher::Dispatcher;
+use subscriber::Source;
+pub(super) use subscriber::Subscriber;
+
+/// Number of messages that a container handles at the same time, unless it sets its concurrency.
+const DEFAULT_CONCURRENCY: u32 = 16;
+
+/// The pod annotation that lists subscriptions.
+const ANNOTATION: &str = "wasm.bireme.dev/subscriptions.<container>";
+
+/// Queue group of a container that belongs to no workload.
+const DEFAULT_GROUP: &str = "bireme";
+
+/// Where and within which limits the messages of a container are handled.
+#[derive(Clone)]
+pub(super) struct MessageSettings {
+    /// Maximum number of messages that are handled at the same time.
+    pub(super) concurrency: usize,
+    timeout: Duration,
+    output: Output,
+    scheduler: GuestScheduler,
+    tasks: GuestTasks,
+    /// Permits that all guests of a shared worker use.
+    shared: Option<Arc<Semaphore>>,
+}
+
+impl MessageSettings {
+    pub(super) fn new(
+        spec: &WorkerSpec,
+        output: &Output,
+        scheduler: &GuestScheduler,
+        tasks: &GuestTasks,
+        shared: Option<&SharedResources>,
+    ) -> Self {
+        let concurrency =
+            spec.concurrency.map_or(DEFAULT_CONCURRENCY, |limit| limit.get().min(MAX_CONCURRENT_REQUESTS));
+        Self {
+            concurrency: concurrency as usize,
+            timeout: spec.request_timeout.unwrap_or(WorkerSpec::DEFAULT_REQUEST_TIMEOUT),
+            output: output.clone(),
+            scheduler: scheduler.clone(),
+            tasks: tasks.clone(),
+            shared: shared.map(|shared| Arc::clone(&shared.requests)),
+        }
+    }
+}
+
+/// Runs a component that handles only messages, until SIGTERM. Then it handles those that it has received.
+pub(super) async fn run(
+    preloaded: &PreloadedEngines,
+    spec: WorkerSpec,
+    code: CompiledCode,
+    context: GuestContext,
+    on_ready: impl FnOnce(),
+) -> WorkerExit {
+    let GuestContext { output, export_calls, tasks, stop, shared } = context;
+    let prepare = || {
+        let stores = Arc::new(StoreFactory::new(&spec, &output, shared.as_ref())?);
+        let linked = code.component(&preloaded.single_engine, &preloaded.command_linker)?;
+        let settings = MessageSettings::new(&spec, &output, &export_calls.scheduler, &tasks, shared.as_ref());
+        let subscriber = subscriber(&linked, &stores, settings)?.ok_or_else(no_handler)?;
+        export_calls.serve(LinkedProgram::Component(linked), stores);
+        Ok((subscriber, stop.listen()?))
+    };
+    let (subscriber, stopped) = match prepare() {
+        Ok(prepared) => prepared,
+        Err(exit) => return exit,
+    };
+
+    on_ready();
+    subscriber.run(stopped).await;
+    WorkerExit::exited(0)
+}
+
+/// Returns the subscriber for the container's subscriptions on its broker; `None` if the component handles no messages.
+pub(super) fn subscriber(
+    linked: &InstancePre<ComponentState>,
+    stores: &Arc<StoreFactory>,
+    settings: MessageSettings,
+) -> Result<Option<Subscriber>, WorkerExit> {
+    const ATTEMPT: &str = "subscribe to messages";
+    let host = &stores.host;
+    let subjects = &host.grants.subscriptions;
+    let Some(component) = find_handler(linked)? else {
+        return if subjects.is_empty() { Ok(None) } else { Err(no_handler()) };
+    };
+
+    if subjects.is_empty() {
+        let reason = format!("the component handles messages: list their subjects in the pod annotation {ANNOTATION}");
+        return Err(WorkerExit::not_started(ATTEMPT, reason));
+    }
+    if let Some(invalid) = subjects.iter().find(|subject| !is_valid_pattern(subject)) {
+        return Err(WorkerExit::not_started(ATTEMPT, format!("{invalid:?} in {ANNOTATION} is not a valid subject")));
+    }
+    let broker = host.backends.broker(DEFAULT_LABEL).map_err(|error| WorkerExit::not_started(ATTEMPT, error))?;
+
+    let group = if host.workload.is_empty() { DEFAULT_GROUP } else { &host.workload };
+    let source = Source::Broker { broker, group: group.replace(char::is_whitespace, "-") };
+    Ok(Some(Subscriber::new(source, subjects.clone(), Dispatcher::new(component, linked, stores, settings))))
+}
+
+/// Returns the subscriber for a Redis trigger of a Spin application. [`Subscriber::run`] runs it until a stop signal.
+#[allow(dead_code, reason = "SKELETON: the server of Spin applications calls it")]
+pub(super) fn redis_trigger(
+    linked: &InstancePre<ComponentState>,
+    stores: &Arc<StoreFactory>,
+    address: &str,
+    channel: &str,
+    settings: MessageSettings,
+) -> Result<Subscriber, WorkerExit> {
+    let component = find_handler(linked)?.ok_or_else(no_handler)?;
+    let client = stores.host.backends.redis(address);
+    let client =
+        client.map_err(|error| WorkerExit::not_started(&format!("subscribe to the channel {channel}"), error))?;
+    let dispatcher = Dispatcher::new(component, linked, stores, settings);
+    Ok(Subscriber::new(Source::Redis(client), vec![channel.to_owned()], dispatcher))
+}
+
+fn find_handler(linked: &InstancePre<ComponentState>) -> Result<Option<HandlerPre>, WorkerExit> {
+    HandlerPre::find(linked).map_err(start_error("find the message handler"))
+}
+
+fn no_handler() -> WorkerExit {
+    let reason =
+        "the component has subscriptions, but exports neither wasmcloud:messaging/handler nor Spin's inbound-redis";
+    WorkerExit::not_started("subscribe to messages", reason)
+}
