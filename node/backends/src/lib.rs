@@ -12,17 +12,27 @@ pub mod blobs;
 
 pub mod config;
 
+mod connection_slot;
+
 pub mod default_store;
 
 mod error;
 
 pub mod key_value;
 
+pub mod messaging;
+
+mod nats;
+
 mod network;
 
 pub mod postgres;
 
+pub mod redis;
+
 mod registry;
+
+mod server_url;
 
 pub mod sql;
 

@@ -29,6 +29,7 @@ pub mod shared;
 mod socket_permissions;
 mod state;
 mod store_server;
+mod subscriptions;
 mod tasks;
 mod ticker;
 mod worlds;
