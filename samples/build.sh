@@ -13,6 +13,8 @@ cd "$(dirname "$0")"
 tools=${WASM_TOOLS:-wasm-tools}
 target=${GUEST_TARGET_DIR:-target}
 
+(cd .. && ${BIREME:-cargo run --bin bireme --} wasm build samples/fixtures/spin-cases --output samples/fixtures/spin-cases.wasm)
+
 # First, because the variables below are not for them.
 sh build-plugins.sh
 

@@ -63,6 +63,7 @@ fn component(manifest: &Manifest) -> Result<Descriptor, String> {
         Ok(ManifestKind::WasmImage | ManifestKind::Image) => {
             Err("it is a container image, not a component: push it with `bireme plugin push`".to_owned())
         }
+        Ok(ManifestKind::Spin) => Err("it is a Spin application, not a component".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -4,7 +4,7 @@
 //! else the artifact itself if it is small. If the imports cannot be found out, the image counts as fine, because the
 //! node checks each artifact and names the missing import.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use registry_client::docker_config::DockerConfig;
 use registry_client::image_builder::WasmConfig;
 use registry_client::manifest::{Descriptor, ImageConfig, Manifest, media};
-use registry_client::{Client, PullError, Reference};
+use registry_client::{Client, PullError, Reference, RemoteImage};
 use runtime::images::detect::{ManifestKind, detect};
 use seam::{Moment, Seam};
 use tokio::sync::{Semaphore, watch};
@@ -168,6 +168,9 @@ async fn inspect_image(client: &Client, reference: &str, pull_secrets: &[Vec<u8>
     let lookup = async {
         let image = client.remote_image(&parsed, credentials.as_ref())?;
         let manifest = image.manifest().await?;
+        if detect(&manifest, &ImageConfig::default()) == Ok(ManifestKind::Spin) {
+            return spin_imports(&image, &manifest).await;
+        }
         let artifact_config = if manifest.config.media_type == media::WASM_CONFIG {
             artifact_from_config(&image.blob(&manifest.config).await?)
         } else {
@@ -195,10 +198,24 @@ fn artifact_from_config(config: &[u8]) -> Option<wasm::Artifact> {
     Some(wasm::Artifact { form: BinaryFormat::Component, entry: EntryPoint::Reactor, imports, exports })
 }
 
+/// Finds the missing imports of a Spin application's components, as far as they fit into [`ARTIFACT_MAX`] together.
+async fn spin_imports(image: &RemoteImage, manifest: &Manifest) -> Result<ImageImports, PullError> {
+    let mut missing = BTreeSet::new();
+    let mut budget = ARTIFACT_MAX;
+    for layer in manifest.layers.iter().filter(|layer| layer.media_type == spin::artifact::WASM_LAYER) {
+        let Some(rest) = budget.checked_sub(layer.size) else { continue };
+        budget = rest;
+        if let Ok(artifact) = wasm::inspect(&image.blob(layer).await?) {
+            missing.extend(wasm::missing_imports(&artifact).into_iter().map(|import| import.name));
+        }
+    }
+    Ok(ImageImports::Wasm(missing.into_iter().collect()))
+}
+
 fn wasm_layer(manifest: &Manifest) -> Option<Descriptor> {
     match detect(manifest, &ImageConfig::default()) {
         Ok(ManifestKind::Artifact(layer)) => Some(layer),
-        Ok(ManifestKind::WasmImage | ManifestKind::Image) | Err(_) => None,
+        Ok(ManifestKind::Spin | ManifestKind::WasmImage | ManifestKind::Image) | Err(_) => None,
     }
 }
 

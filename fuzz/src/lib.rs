@@ -26,6 +26,7 @@ mod patches;
 mod quantities;
 mod schemas;
 mod selectors;
+mod spin_applications;
 mod stream_protocols;
 mod variations;
 
@@ -71,6 +72,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "image-manifest", run: images::manifest },
     Target { name: "layer", run: layers::layer },
     Target { name: "image-archive", run: images::archive },
+    Target { name: "spin-manifest", run: spin_applications::manifest },
+    Target { name: "spin-application", run: spin_applications::locked },
     Target { name: "spdy", run: stream_protocols::spdy },
     Target { name: "channel", run: stream_protocols::channels },
     Target { name: "dns-message", run: dns_messages::message },

@@ -35,12 +35,21 @@ impl Images {
 
     /// Starts a registry without images at another address of this machine.
     pub(crate) fn serve_at(host: &str) -> Self {
+        Self::start(host, Rights::Pull)
+    }
+
+    /// Starts a registry without images, to which anybody can push.
+    pub(crate) fn accepting_pushes() -> Self {
+        Self::start("127.0.0.1", Rights::Push)
+    }
+
+    fn start(host: &str, rights: Rights) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let blobs = Arc::new(BlobStore::open(&folder.path().join("blobs")).unwrap());
         let repositories =
             Arc::new(RepositoryStore::open(&folder.path().join("repositories"), Arc::clone(&blobs)).unwrap());
         let tasks = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let serving = RegistryConfig::plain(format!("{host}:0").parse().unwrap(), Rights::Pull);
+        let serving = RegistryConfig::plain(format!("{host}:0").parse().unwrap(), rights);
         let registry = tasks.block_on(Registry::start(serving, Arc::clone(&repositories))).unwrap();
         Self { blobs, repositories, registry, _tasks: tasks, _folder: folder }
     }

@@ -33,7 +33,7 @@ const MAY_USE: [(&str, &[&str]); 25] = [
     ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "wasm"]),
     ("runtime", &["spin", "wasm", "registry-client", "streams"]),
     ("cri", &["runtime", "streams"]),
-    ("fuzz", &["api", "api-wire", "api-kinds", "registry-client", "runtime", "streams", "dns", "ingress"]),
+    ("fuzz", &["api", "api-wire", "api-kinds", "registry-client", "runtime", "spin", "streams", "dns", "ingress"]),
     ("agent", &["api", "api-wire", "api-kinds", "crypto", "seam", "runtime", "network", "dns", "ingress", "streams"]),
 ];
 /// Packages without side effects, and the libraries that would allow some.

@@ -10,6 +10,7 @@ use registry_client::{BlobStore, Client, ClientConfig, Reference};
 use runtime::images::detect::{ManifestKind, detect};
 use runtime::privileges::Privileges;
 
+use super::spin_app::{self, SpinApp};
 use crate::roles::registry_login::credentials;
 use crate::roles::settings::default_data_dir;
 
@@ -22,6 +23,8 @@ pub(super) struct Artifact {
     pub(super) bytes: Vec<u8>,
     /// Name that the program gets as its first argument.
     pub(super) name: String,
+    /// The Spin application that was named. The other fields are then those of one of its components.
+    pub(super) spin: Option<Box<SpinApp>>,
 }
 
 /// The directory in which artifacts are kept between commands.
@@ -32,25 +35,46 @@ pub(crate) fn kept_dir(option: &KeptArtifacts, privileges: Privileges) -> anyhow
 /// Finds an artifact. If there is a file of that name, it wins. A pulled artifact is kept in `dir`.
 pub(super) fn find(name_or_reference: &str, dir: &Path) -> anyhow::Result<Artifact> {
     let path = Path::new(name_or_reference);
+    if let Some(file) = spin_app::manifest_path(path) {
+        return SpinApp::open(&spin_app::package(&file, &open_blobs(dir)?)?.0, dir);
+    }
     if path.is_file() {
         let name =
             path.file_name().map_or_else(|| name_or_reference.to_owned(), |name| name.to_string_lossy().into_owned());
-        return Ok(Artifact { bytes: read(path)?, path: path.to_owned(), name });
+        return Ok(Artifact { bytes: read(path)?, path: path.to_owned(), name, spin: None });
     }
     let reference: Reference = name_or_reference
         .parse()
         .with_context(|| format!("{name_or_reference:?} is neither an existing file nor a valid OCI reference"))?;
-    let path = crate::roles::process_setup::single_threaded_runtime()?.block_on(pull(&reference, dir))?;
-    Ok(Artifact { bytes: read(&path)?, path, name: reference.repository().to_owned() })
+    let manifest = crate::roles::process_setup::single_threaded_runtime()?.block_on(pull_blobs(&reference, dir))?;
+    if detect(&manifest, &ImageConfig::default()) == Ok(ManifestKind::Spin) {
+        return SpinApp::open(&manifest, dir);
+    }
+    let path = binary_path(&reference, &manifest, dir)?;
+    Ok(Artifact { bytes: read(&path)?, path, name: reference.repository().to_owned(), spin: None })
 }
 
 /// Pulls an artifact with the saved credentials for its registry, unless `dir` has it, and returns the path of its .wasm file.
 pub(crate) async fn pull(reference: &Reference, dir: &Path) -> anyhow::Result<PathBuf> {
-    let blobs = Arc::new(BlobStore::open(&dir.join("blobs")).with_context(|| format!("cannot use {}", dir.display()))?);
+    binary_path(reference, &pull_blobs(reference, dir).await?, dir)
+}
+
+fn open_blobs(dir: &Path) -> anyhow::Result<BlobStore> {
+    BlobStore::open(&dir.join("blobs")).with_context(|| format!("cannot use {}", dir.display()))
+}
+
+async fn pull_blobs(reference: &Reference, dir: &Path) -> anyhow::Result<Manifest> {
+    let blobs = Arc::new(open_blobs(dir)?);
     let client = registry_client(reference).caching_manifests(dir.join("manifests"));
     let client = client.preferring(PlatformPreference::Wasm);
     let pulled = client.pull(reference, credentials(reference)?.as_ref(), &blobs, None).await.context("cannot pull")?;
-    match detect(&pulled.manifest, &config(&pulled.manifest, &blobs))? {
+    Ok(pulled.manifest)
+}
+
+fn binary_path(reference: &Reference, manifest: &Manifest, dir: &Path) -> anyhow::Result<PathBuf> {
+    let blobs = open_blobs(dir)?;
+    match detect(manifest, &config(manifest, &blobs))? {
+        ManifestKind::Spin => anyhow::bail!("{reference} is a Spin application, not a single component"),
         ManifestKind::Artifact(layer) => Ok(blobs.path(&layer.digest)),
         ManifestKind::WasmImage | ManifestKind::Image => {
             anyhow::bail!("{reference} is a container image, not a Wasm artifact: run it in a pod")

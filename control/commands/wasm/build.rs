@@ -14,9 +14,10 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use cli::arguments::{Build, Language};
+pub(super) use component::componentize;
 use tools::MissingTool;
 
-use super::{inspect, new};
+use super::{inspect, new, spin_app};
 
 /// A toolchain that was found on this machine.
 pub(super) trait Toolchain {
@@ -39,6 +40,10 @@ pub(super) fn toolchain(language: Language, project: &Path) -> Result<Box<dyn To
 /// Builds the project in a folder, and prints a summary of the component.
 pub(crate) fn run(options: &Build) -> anyhow::Result<ExitCode> {
     let project = options.dir.canonicalize().with_context(|| format!("cannot find {}", options.dir.display()))?;
+    if options.output.is_none() && spin_app::should_build(&project) {
+        return spin_app::build(&project);
+    }
+
     let toolchain = toolchain(detect_language(&project)?, &project)?;
     let output = match &options.output {
         Some(file) => file.clone(),
@@ -46,7 +51,7 @@ pub(crate) fn run(options: &Build) -> anyhow::Result<ExitCode> {
     };
     let output = output.strip_prefix(".").unwrap_or(&output);
     let scratch = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let component = component::componentize(toolchain.build(&project, scratch.path())?)?;
+    let component = componentize(toolchain.build(&project, scratch.path())?)?;
     let artifact = wasm::inspect(&component)?;
     std::fs::write(output, &component).with_context(|| format!("cannot write {}", output.display()))?;
     writeln!(

@@ -15,9 +15,10 @@ pub(super) fn run(options: &Inspect) -> anyhow::Result<ExitCode> {
     let scratch = tempfile::tempdir().context("cannot create a temporary directory")?;
     let file = artifact::find(&options.artifact, scratch.path())?;
     let artifact = wasm::inspect(&file.bytes)?;
-    let text = match options.output {
-        None => text(&artifact, &file.bytes),
-        Some(ReportFormat::Json) => json(&artifact, &file.bytes)?,
+    let text = match (&file.spin, options.output) {
+        (Some(app), format) => app.report(format)?,
+        (None, None) => text(&artifact, &file.bytes),
+        (None, Some(ReportFormat::Json)) => json(&artifact, &file.bytes)?,
     };
     std::io::stdout().write_all(text.as_bytes()).context("cannot print the result")?;
     Ok(ExitCode::SUCCESS)

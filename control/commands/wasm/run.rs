@@ -24,10 +24,14 @@ pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitC
         "the artifact has imports that Bireme does not provide: {}",
         unknown.join(", ")
     );
-    let spec = spec(options, &file, &artifact)?;
-    let code = compiled(&dir, &file)?;
+    let mut spec = spec(options, &file, &artifact)?;
+    let code = match &file.spin {
+        Some(app) => app.program(options, &dir, &mut spec, |component| compiled(&dir, component))?,
+        None if options.variables.is_empty() => compiled(&dir, &file)?.into(),
+        None => anyhow::bail!("--variable is only for Spin applications: use --config"),
+    };
     let preloaded = PreloadedEngines::new()?;
-    let serves = (artifact.entry == EntryPoint::Http).then_some(options.port);
+    let serves = (spec.entry == EntryPoint::Http).then_some(options.port);
     let exit = wasm::worker::run(&preloaded, spec, code, None, || {
         if let Some(port) = serves {
             // If standard error is closed, the message is lost.

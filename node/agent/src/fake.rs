@@ -95,6 +95,7 @@ pub(crate) fn image(reference: &str) -> Image {
         user: None,
         imports: Vec::new(),
         exports: Vec::new(),
+        uses_stores: false,
     }
 }
 

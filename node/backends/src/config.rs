@@ -10,6 +10,14 @@ use serde::Deserialize;
 /// Label that works without configuration.
 pub const DEFAULT_LABEL: &str = "default";
 
+/// Sections of Spin's format that are refused, each with what to do instead.
+const UNSUPPORTED_SECTIONS: [(&str, &str); 4] = [
+    ("outbound_networking", "remove it, and block networks with a NetworkPolicy"),
+    ("outbound_http", "remove it; outgoing connections are pooled and limited without it"),
+    ("client_tls", "mount further CAs as /etc/ssl/certs/ca-certificates.crt; client certificates need a proxy"),
+    ("llm_compute", "remove it, and call an inference service over HTTP"),
+];
+
 /// Backends by label. Unknown sections, types and keys are errors.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -28,6 +36,32 @@ pub struct RuntimeConfig {
 
     /// Message brokers.
     pub message_broker: BTreeMap<String, BrokerConfig>,
+
+    /// Sources of a Spin application's variables.
+    #[serde(alias = "config_provider")]
+    pub variables_provider: Vec<VariablesProvider>,
+
+    /// Maximum memory of one instance of a Spin component, in bytes.
+    pub max_instance_memory: Option<usize>,
+
+    /// Directory in which Spin keeps state. It is accepted and not used.
+    pub state_dir: Option<String>,
+
+    /// Directory in which Spin keeps logs. It is accepted and not used.
+    pub log_dir: Option<String>,
+}
+
+/// A source of a Spin application's variables.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
+pub enum VariablesProvider {
+    /// The container's environment.
+    Env {
+        /// Prefix of the names, without the underscore that follows it.
+        prefix: Option<String>,
+        /// A file of the container with further `NAME=VALUE` lines.
+        dotenv_path: Option<String>,
+    },
 }
 
 /// Backend of a key-value store.
@@ -125,7 +159,35 @@ impl RuntimeConfig {
         toml::from_str(text).map_err(|error: toml::de::Error| {
             let offset = error.span().map_or(0, |span| span.start);
             let line = text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
-            ConfigError { line, message: error.message().to_owned() }
+            let is_named = |section: &str| error.message().starts_with(&format!("unknown field `{section}`"));
+            let message = match UNSUPPORTED_SECTIONS.iter().find(|(section, _)| is_named(section)) {
+                Some((section, remedy)) => format!("`{section}` is not supported: {remedy}"),
+                None => error.message().to_owned(),
+            };
+            ConfigError { line, message }
         })
+    }
+}
+
+#[cfg(test)]
+mod spin_tests {
+    use super::*;
+
+    #[test]
+    fn settings_of_spin_are_used_or_refused_by_name() {
+        let text = "state_dir = '/state'\nmax_instance_memory = 9\n[[config_provider]]\ntype = 'env'\nprefix = 'APP'";
+        let config = RuntimeConfig::parse(text).unwrap();
+        assert_eq!((config.max_instance_memory, config.variables_provider.len()), (Some(9), 1));
+
+        for (text, expected) in [
+            ("[outbound_networking]\nblock_networks = ['private']", "`outbound_networking` is not supported"),
+            ("[[client_tls]]\nhosts = ['a']", "`client_tls` is not supported"),
+            ("[[variables_provider]]\ntype = 'vault'", "`vault`"),
+            ("[key_value_store.default]\ntype = 'azure_cosmos'", "`azure_cosmos`"),
+            ("[sqlite_database.default]\ntype = 'libsql'", "`libsql`"),
+        ] {
+            let error = RuntimeConfig::parse(text).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 }

@@ -76,6 +76,9 @@ pub struct Image {
     pub imports: Vec<String>,
     /// Interfaces that a Wasm artifact exports; empty for Linux images.
     pub exports: Vec<String>,
+    /// Whether it is a Spin application with a component that is granted a key-value store or a database.
+    #[serde(default)]
+    pub uses_stores: bool,
 }
 
 /// Progress of a pull.

@@ -25,6 +25,7 @@ pub mod remote_kind;
 pub mod pull;
 pub mod code_sharing;
 mod repair;
+pub mod spin_artifact;
 pub mod store;
 mod garbage;
 mod volume;

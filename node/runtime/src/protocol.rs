@@ -56,8 +56,8 @@ impl Versions {
 
 /// Largest body of a frame. Most of it are a container's environment and arguments (`ARG_MAX` is 2 MiB).
 pub const BODY_LIMIT: usize = 4 << 20;
-/// Most descriptors in one frame: the three standard streams and one more.
-pub const DESCRIPTOR_LIMIT: usize = 4;
+/// Most descriptors in one frame: the compiled code of a Spin application's components.
+pub const DESCRIPTOR_LIMIT: usize = spin::MAX_COMPONENTS;
 
 /// A request of the agent to its zygote.
 #[derive(Debug, Serialize, Deserialize)]
@@ -112,6 +112,9 @@ pub enum Request {
     Hello,
     /// Start a container. The descriptor for a Wasm container is its compiled code.
     Start(Box<StartPlan>),
+    /// Start a Spin application. The descriptors are the compiled code of [`SpinPlan::binaries`]. Shims of earlier
+    /// releases, which would run only the first component, do not support it.
+    StartSpin(Box<StartPlan>),
     /// Send the stop signal and, after the grace period, kill the container: [`Reply::Ended`] once it has ended.
     Stop {
         /// The container.
@@ -294,6 +297,16 @@ pub struct StartPlan {
     pub sandbox: PlannedSandbox,
 }
 
+impl StartPlan {
+    /// Returns the Spin application, if the container is one.
+    pub(crate) fn spin(&self) -> Option<&SpinPlan> {
+        match &self.sandbox {
+            PlannedSandbox::Wasm(wasm) => wasm.spin.as_deref(),
+            PlannedSandbox::Linux(_) => None,
+        }
+    }
+}
+
 /// The part of a plan that depends on the kind of sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -351,6 +364,21 @@ pub struct WasmPlan {
     /// Root file system, if the guest sees more than directories of volumes. Shims of earlier releases skip it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rootfs: Option<Box<WasmRootfs>>,
+    /// Set if the container is a Spin application. Sent only in [`Request::StartSpin`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spin: Option<Box<SpinPlan>>,
+}
+
+/// A Spin application.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SpinPlan {
+    /// The application.
+    pub application: spin::Application,
+    /// Blobs of its components, in the order of [`spin::Application::sources`].
+    pub binaries: Vec<registry_client::Digest>,
+    /// Directory of its components' files.
+    pub files: Option<PathBuf>,
 }
 
 /// Root file system of a Wasm container.

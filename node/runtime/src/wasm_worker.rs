@@ -38,6 +38,9 @@ pub(crate) use directories::GuestDirectories;
 /// Most results that are read at a time: as many as a worker has calls, plus those that were cancelled meanwhile.
 const ANSWERS_LIMIT: usize = 64;
 
+/// Directory of a Spin application's files in a worker's root.
+const SPIN_FILES: &str = "/spin";
+
 /// A worker's own standard streams.
 #[derive(Debug)]
 pub(crate) struct WorkerStdio {
@@ -137,11 +140,12 @@ impl WorkerHandle {
     }
 }
 
-/// Forks a worker from the shim. `code` is a file that the agent's cache has verified.
+/// Forks a worker from the shim. `code` are files that the agent's cache has verified: one, unless the
+/// container is a Spin application.
 pub(crate) fn fork(
     engine: &'static wasm::PreloadedEngines,
     worker: &WorkerLaunch<'_>,
-    code: File,
+    code: Vec<File>,
     streams: WorkerStdio,
 ) -> io::Result<(Pid, WorkerHandle)> {
     let (shim_end, worker_end) = Link::pair()?;
@@ -158,22 +162,27 @@ fn child(
     engine: &'static wasm::PreloadedEngines,
     worker: &WorkerLaunch<'_>,
     shim: Pid,
-    code: File,
+    code: Vec<File>,
     streams: WorkerStdio,
     link: &Arc<Link>,
 ) -> i32 {
     let spec = worker.spec();
     let directories = worker.directories.into_iter().flat_map(GuestDirectories::raw);
-    let keep: Vec<RawFd> = directories.chain([code.as_raw_fd(), link.as_raw_fd()]).collect();
+    let keep: Vec<RawFd> = directories.chain(code.iter().map(File::as_raw_fd)).chain([link.as_raw_fd()]).collect();
     let exit = match confine::confine(&worker.confinement(), shim, streams, &keep) {
         Err(error) => WorkerExit {
             code: 128,
             message: format!("cannot confine the Wasm worker: {}", crate::shim::stderr_log::error_chain(&error)),
             reason: ExitReason::StartError,
         },
-        Ok(()) => {
-            wasm::worker::run(engine, spec, code, Some(Arc::clone(link)), || send_message(link, &FromWorker::Ready))
-        }
+        Ok(()) => match worker.program(code) {
+            Some(code) => {
+                wasm::worker::run(engine, spec, code, Some(Arc::clone(link)), || send_message(link, &FromWorker::Ready))
+            }
+            None => {
+                WorkerExit { code: 128, message: "the worker has no code".to_owned(), reason: ExitReason::StartError }
+            }
+        },
     };
     let code = exit.code;
     send_message(link, &FromWorker::End(exit));
@@ -195,15 +204,26 @@ impl WorkerLaunch<'_> {
         });
         let files = [("/etc/hosts", self.pod.hosts()), ("/etc/resolv.conf", self.pod.resolv_conf())];
         let files = files.map(|(target, source)| BindMount { source, target: target.into(), read_only: true });
+        let spin_files = self.wasm.spin.as_ref().and_then(|spin| spin.files.clone());
+        let spin_files = spin_files.map(|source| BindMount { source, target: SPIN_FILES.into(), read_only: true });
         Confinement {
             privileges: self.privileges,
             group: self.group,
             uid: self.wasm.uid,
             groups: &self.wasm.groups,
             root: self.pod.container(&self.plan.container).join("root"),
-            bind_mounts: volumes.chain(files).collect(),
+            bind_mounts: volumes.chain(files).chain(spin_files).collect(),
             namespaces: CloneFlags::empty(),
         }
+    }
+
+    fn program(&self, mut code: Vec<File>) -> Option<wasm::Program> {
+        let Some(spin) = &self.wasm.spin else { return code.pop().map(wasm::Program::Single) };
+        let files = spin.files.clone().map(|files| match self.privileges {
+            Privileges::Root => SPIN_FILES.into(),
+            Privileges::None => files,
+        });
+        Some(wasm::Program::Spin(Box::new(wasm::SpinProgram { application: spin.application.clone(), code, files })))
     }
 
     fn spec(&self) -> wasm::WorkerSpec {

@@ -27,6 +27,7 @@ mod serve;
 mod service_sockets;
 pub mod shared;
 mod socket_permissions;
+mod spin_app;
 mod state;
 mod tasks;
 mod ticker;
@@ -50,6 +51,8 @@ pub(crate) use output::{Output, Sink, Stream};
 pub use preloaded_engines::PreloadedEngines;
 pub(crate) use preloaded_engines::component_linker;
 pub(crate) use process::WorkerProcess;
+pub(crate) use spin_app::ComponentGrants;
+pub use spin_app::SpinProgram;
 pub(crate) use state::{ComponentState, StoreFactory};
 pub(crate) use ticker::GuestScheduler;
 
@@ -146,6 +149,21 @@ impl WorkerSpec {
     }
 }
 
+/// The compiled code that a worker runs, from [`crate::Cache`].
+#[derive(Debug)]
+pub enum Program {
+    /// One component or module.
+    Single(File),
+    /// The components of a Spin application.
+    Spin(Box<SpinProgram>),
+}
+
+impl From<File> for Program {
+    fn from(code: File) -> Self {
+        Self::Single(code)
+    }
+}
+
 /// Directory of the worker's mount namespace that the guest can open.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preopen {
@@ -235,7 +253,7 @@ impl WorkerExit {
 pub fn run(
     preloaded: &PreloadedEngines,
     spec: WorkerSpec,
-    code: File,
+    code: impl Into<Program>,
     link: Option<Arc<Link>>,
     on_ready: impl FnOnce(),
 ) -> WorkerExit {
@@ -260,8 +278,15 @@ pub fn run(
     let export_calls = ExportCalls { channel, scheduler: process.ticker.scheduler(), tasks: tasks.clone() };
     let context =
         GuestContext { output: process.output.clone(), export_calls, tasks, stop: StopSource::Signal, shared: None };
-    let code = CompiledCode { file: code, program: Arc::default() };
-    let exit = process.runtime.block_on(guest::run(preloaded, spec, code, context, on_ready));
+    let exit = match code.into() {
+        Program::Single(file) => {
+            let code = CompiledCode { file, program: Arc::default() };
+            process.runtime.block_on(guest::run(preloaded, spec, code, context, on_ready))
+        }
+        Program::Spin(program) => {
+            process.runtime.block_on(Box::pin(spin_app::serve(preloaded, spec, *program, context, on_ready)))
+        }
+    };
     process.shut_down();
     exit
 }

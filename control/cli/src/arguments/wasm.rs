@@ -36,7 +36,7 @@ pub enum WasmCommand {
 /// Options of `wasm inspect`.
 #[derive(Clone, Debug, Args)]
 pub struct Inspect {
-    /// Path to a .wasm file, or an OCI reference
+    /// Path to a .wasm file or a Spin application, or an OCI reference
     pub artifact: String,
     /// Output format [default: text]
     #[arg(short, long, value_enum)]
@@ -46,7 +46,7 @@ pub struct Inspect {
 /// Options of `wasm run`. What is not granted is denied.
 #[derive(Clone, Debug, Args)]
 pub struct Run {
-    /// Path to a .wasm file, or an OCI reference
+    /// Path to a .wasm file or a Spin application, or an OCI reference
     pub artifact: String,
     /// Arguments to pass to the program
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -54,6 +54,9 @@ pub struct Run {
     /// Set an environment variable; can be repeated
     #[arg(short, long = "env", value_name = "NAME=VALUE", value_parser = variable)]
     pub env: Vec<(String, String)>,
+    /// Set a variable of a Spin application; can be repeated
+    #[arg(long = "variable", value_name = "NAME=VALUE", value_parser = variable)]
+    pub variables: Vec<(String, String)>,
     /// Mount the host directory DIR at PATH, read-only with `:ro`; can be repeated
     #[arg(short, long = "volume", value_name = "DIR:PATH[:ro]", value_parser = volume)]
     pub volumes: Vec<Volume>,
@@ -94,7 +97,7 @@ pub struct Run {
 /// Options of `wasm push`.
 #[derive(Clone, Debug, Args)]
 pub struct Push {
-    /// Path to the .wasm file
+    /// Path to the .wasm file or Spin application
     pub file: PathBuf,
     /// Reference to push to, such as `registry.example.com/team/app:v1`
     pub reference: String,

@@ -8,7 +8,7 @@ use wit_component::ComponentEncoder;
 
 /// Converts a linked module to a component. wasi-libc uses only the first preview of WASI, so an adapter translates its
 /// calls. A component is returned unchanged.
-pub(super) fn componentize(linked: Vec<u8>) -> anyhow::Result<Vec<u8>> {
+pub(in crate::commands::wasm) fn componentize(linked: Vec<u8>) -> anyhow::Result<Vec<u8>> {
     let artifact = wasm::inspect(&linked)?;
     if artifact.form == BinaryFormat::Component {
         return Ok(linked);

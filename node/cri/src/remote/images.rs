@@ -36,6 +36,7 @@ fn from_cri(image: &v1::Image) -> Image {
         user: user.or_else(|| Some(image.username.clone()).filter(|name| !name.is_empty())),
         imports: Vec::new(),
         exports: Vec::new(),
+        uses_stores: false,
     }
 }
 

@@ -170,6 +170,7 @@ mod tests {
             user: Some(user.to_owned()),
             imports: Vec::new(),
             exports: Vec::new(),
+            uses_stores: false,
         };
         let images = [image("r/a@sha256:1", "7:8"), image("r/b@sha256:1", "7:8"), image("r/c@sha256:2", "web")];
         let named = |reference: &str, image: &Image| {

@@ -80,7 +80,7 @@ impl ImageStore {
 
     /// Removes the code of all artifacts that `images` do not contain. Returns the freed bytes.
     pub(super) fn remove_unused_code(&self, images: &[Arc<StoredImage>]) -> Result<u64, wasm::CacheError> {
-        let artifacts = images.iter().filter_map(|image| artifact_digest(image));
+        let artifacts = images.iter().flat_map(|image| image.content.binaries());
         let used: HashSet<wasm::Digest> = artifacts.filter_map(|digest| digest.as_str().parse().ok()).collect();
         self.cache.retain(&used)
     }
@@ -89,7 +89,7 @@ impl ImageStore {
     pub(super) fn artifacts_without_code(&self) -> Vec<Digest> {
         let images = self.list();
         let missing =
-            images.iter().filter(|image| is_compilable(image)).filter_map(|image| artifact_digest(image)).filter(
+            images.iter().filter(|image| is_compilable(image)).flat_map(|image| image.content.binaries()).filter(
                 |digest| {
                     let name = digest.as_str().parse();
                     name.is_ok_and(|name| !self.cache.contains(name))
@@ -99,17 +99,14 @@ impl ImageStore {
     }
 }
 
-fn artifact_digest(image: &StoredImage) -> Option<&Digest> {
-    match &image.content {
-        ImageContent::Wasm { digest, .. } => Some(digest),
-        ImageContent::Linux { .. } => None,
-    }
-}
-
 /// Whether an image can be compiled: it is an artifact without missing imports.
 fn is_compilable(image: &StoredImage) -> bool {
-    let ImageContent::Wasm { form, entry, .. } = &image.content else { return false };
+    let (form, entry) = match &image.content {
+        ImageContent::Linux { .. } => return false,
+        ImageContent::Wasm { form, entry, .. } => (*form, *entry),
+        ImageContent::Spin { .. } => (wasm::BinaryFormat::Component, wasm::EntryPoint::Http),
+    };
     let imports = image.image.imports.clone();
     let exports = image.image.exports.clone();
-    wasm::missing_imports(&wasm::Artifact { form: *form, imports, exports, entry: *entry }).is_empty()
+    wasm::missing_imports(&wasm::Artifact { form, imports, exports, entry }).is_empty()
 }

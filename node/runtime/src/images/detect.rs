@@ -2,7 +2,7 @@
 //!
 //! Kinds, in order of detection: the CNCF's Wasm artifact (`application/vnd.wasm.config.v0+json`), runwasi's images of
 //! Wasm layers, the older single-layer artifacts, files that were pushed without a type, and plain images whose entrypoint
-//! is Wasm. Spin applications and precompiled code are detected and refused.
+//! is Wasm. Spin applications are recognized by their description, before all others.
 
 use registry_client::manifest::{Descriptor, ImageConfig, Manifest, media};
 
@@ -24,6 +24,8 @@ const SPIN_LAYERS: &str = "application/vnd.fermyon.spin.";
 pub enum ManifestKind {
     /// One layer is a Wasm artifact.
     Artifact(Descriptor),
+    /// The layers are a Spin application.
+    Spin,
     /// The layers are a root file system whose entrypoint must be Wasm, because the image's platform is.
     WasmImage,
     /// The layers are a root file system.
@@ -33,9 +35,6 @@ pub enum ManifestKind {
 /// Reasons to refuse a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnsupportedManifest {
-    /// A Spin application, which needs its own runtime.
-    #[error("this is a Spin application, which needs a Spin runtime: push its component as a plain Wasm artifact")]
-    Spin,
     /// Several artifacts, which would have to be linked.
     #[error("the manifest holds {0} Wasm layers, and a container runs one: compose them into one component")]
     SeveralArtifacts(usize),
@@ -57,7 +56,7 @@ pub enum UnsupportedManifest {
 pub fn detect(manifest: &Manifest, config: &ImageConfig) -> Result<ManifestKind, UnsupportedManifest> {
     let kinds = || manifest.layers.iter().map(|layer| layer.media_type.as_str());
     if kinds().any(|kind| kind.starts_with(SPIN_LAYERS)) {
-        return Err(UnsupportedManifest::Spin);
+        return Ok(ManifestKind::Spin);
     }
     let artifacts: Vec<&Descriptor> =
         manifest.layers.iter().filter(|layer| WASM_LAYERS.contains(&layer.media_type.as_str())).collect();
@@ -116,6 +115,7 @@ mod tests {
         let config = ImageConfig { os: os.to_owned(), ..ImageConfig::default() };
         match detect(&manifest, &config) {
             Ok(ManifestKind::Artifact(_)) => Ok("artifact"),
+            Ok(ManifestKind::Spin) => Ok("spin"),
             Ok(ManifestKind::WasmImage) => Ok("wasm image"),
             Ok(ManifestKind::Image) => Ok("image"),
             Err(refusal) => Err(refusal.to_string()),
@@ -132,7 +132,7 @@ mod tests {
         assert_eq!(check(image, "linux", &[media::LAYER_GZIP, media::LAYER]), Ok("image"));
         let refused = |result: Result<&str, String>| result.unwrap_err();
         let spin = ["application/vnd.fermyon.spin.application.v1+config", WASM_LAYERS[3]];
-        assert!(refused(check(image, "", &spin)).contains("Spin application"));
+        assert_eq!(check(image, "", &spin), Ok("spin"));
         assert!(refused(check(media::WASM_CONFIG, "", &[media::WASM_LAYER; 2])).contains("2 Wasm layers"));
         assert!(refused(check(media::WASM_CONFIG, "", &["text/plain"])).contains("found text/plain"));
     }

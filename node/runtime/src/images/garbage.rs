@@ -8,7 +8,7 @@ use std::sync::Arc;
 use registry_client::local::referenced_blobs;
 
 use super::names;
-use super::store::{ImageContent, ImageStore, StoreError, StoredImage};
+use super::store::{ImageStore, StoreError, StoredImage};
 use crate::disk::usage_of;
 
 /// Name of the directory for unfinished content. It is emptied when the store is opened.
@@ -55,15 +55,8 @@ impl ImageStore {
             let parts = manifest.map(|manifest| referenced_blobs(&self.blobs, &manifest)).transpose();
             let parts = parts.map_err(|source| StoreError::Sweep { dir: self.blobs.dir().to_owned(), source })?;
             blobs.extend(parts.into_iter().flatten().map(|digest| digest.hex().to_owned()));
-            match &image.content {
-                ImageContent::Linux { layers: diff_ids } => {
-                    layers.extend(diff_ids.iter().map(|layer| layer.hex().to_owned()));
-                }
-                ImageContent::Wasm { digest, layers: diff_ids, .. } => {
-                    blobs.insert(digest.hex().to_owned());
-                    layers.extend(diff_ids.iter().flatten().map(|layer| layer.hex().to_owned()));
-                }
-            }
+            blobs.extend(image.content.binaries().iter().map(|binary| binary.hex().to_owned()));
+            layers.extend(image.content.layers().iter().map(|layer| layer.hex().to_owned()));
         }
         let clean = |dir: &Path, partial: &Path, kept| {
             remove_all_except(dir, partial, kept).map_err(|source| StoreError::Sweep { dir: dir.to_owned(), source })

@@ -141,6 +141,37 @@ impl LayerStore {
         tokio::spawn(job.run(exe.to_owned(), blob)).await?
     }
 
+    /// Creates a layer whose files `write` puts into an empty directory, unless the layer exists. Writing continues even if
+    /// the caller is cancelled.
+    pub(super) async fn ensure_written<E: From<io::Error> + Send + 'static>(
+        self: &Arc<Self>,
+        name: Digest,
+        write: impl FnOnce(&Path) -> Result<(), E> + Send + 'static,
+    ) -> Result<(), E> {
+        let layers = Arc::clone(self);
+        let job = async move {
+            let _lock = layers.claims.lock(&name).await;
+            if layers.is_intact(&name).await {
+                return Ok(());
+            }
+
+            let partial = layers.next_partial();
+            std::fs::create_dir(&partial)?;
+            let dir = partial.clone();
+            let written = match tokio::task::spawn_blocking(move || write(&dir)).await.map_err(io::Error::other)? {
+                Ok(()) => commit_layer(partial.clone(), layers.path(&name)).await.map_err(E::from),
+                Err(error) => Err(error),
+            };
+            if written.is_err()
+                && let Err(error) = tokio::fs::remove_dir_all(&partial).await
+            {
+                tracing::warn!(path = %partial.display(), %error, "cannot remove an unfinished layer");
+            }
+            written
+        };
+        tokio::spawn(job).await.map_err(io::Error::other)?
+    }
+
     async fn find(&self, names: &LayerNames) -> Option<Digest> {
         for name in [&names.diff_id, &names.in_stack] {
             if self.is_intact(name).await {

@@ -1,5 +1,7 @@
 //! Pulls images: from a reference to something that can be started.
 
+mod spin_application;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -12,6 +14,7 @@ use tokio::sync::mpsc;
 use super::detect::{self, ManifestKind, UnsupportedManifest};
 use super::entrypoint;
 use super::layers::LayerError;
+use super::spin_artifact::SpinError;
 use super::store::{CodeError, ImageContent, ImageStore, Index, StoreError, StoredImage};
 use crate::contract::{Image, SandboxKind};
 use crate::privileges::Privileges;
@@ -86,6 +89,15 @@ pub enum ImageError {
         /// Cause.
         #[source]
         source: wasm::InspectError,
+    },
+    /// The Spin application is invalid or not supported.
+    #[error("{reference}: the Spin application cannot be run")]
+    Spin {
+        /// The requested reference.
+        reference: String,
+        /// Cause.
+        #[source]
+        source: Box<SpinError>,
     },
     /// The artifact has no entry point.
     #[error(
@@ -221,6 +233,9 @@ impl ImageStore {
             ImageContent::Wasm { digest, layers, .. } => {
                 layers.is_some() && !self.artifacts_without_code().contains(digest)
             }
+            ImageContent::Spin { binaries, .. } => {
+                self.find_complete(id).is_ok() && !self.artifacts_without_code().iter().any(|it| binaries.contains(it))
+            }
         };
         (is_complete && self.is_intact(&image).await).then_some(image)
     }
@@ -252,6 +267,7 @@ impl PullJob<'_> {
                 let bytes = self.store.blobs.read(&layer.digest).map_err(|source| self.disk_error(source))?;
                 self.prepare_artifact(config.config, layer.digest, bytes, Vec::new()).await
             }
+            ManifestKind::Spin => Box::pin(self.prepare_spin(config.config)).await,
             ManifestKind::WasmImage | ManifestKind::Image if self.store.privileges == Privileges::None => {
                 Err(ImageError::NeedsRoot { reference: self.reference.to_owned() })
             }
@@ -263,10 +279,11 @@ impl PullJob<'_> {
                         let layers = if has_other_files { layers } else { Vec::new() };
                         self.prepare_artifact(config.config, digest, bytes, layers).await
                     }
-                    None if kind == ManifestKind::WasmImage => Err(ImageError::Entrypoint {
-                        reference: self.reference.to_owned(),
-                        entrypoint: entrypoint::program(&config.config),
-                    }),
+                    None if kind == ManifestKind::WasmImage => {
+                        self.check_no_spin_manifest(&self.store.layer_paths(&layers))?;
+                        let entrypoint = entrypoint::program(&config.config);
+                        Err(ImageError::Entrypoint { reference: self.reference.to_owned(), entrypoint })
+                    }
                     None => Ok(self.linux_image(manifest, config.config, layers)),
                 }
             }
@@ -397,6 +414,7 @@ impl PullJob<'_> {
             user: process.user.clone().filter(|user| !user.is_empty()),
             imports: Vec::new(),
             exports: Vec::new(),
+            uses_stores: false,
         }
     }
 

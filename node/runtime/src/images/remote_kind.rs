@@ -21,6 +21,6 @@ pub async fn detect_remote_kind(
     let config: ImageConfig = serde_json::from_slice(&remote_image.blob(&manifest.config).await?).unwrap_or_default();
     Ok(match detect(&manifest, &config) {
         Ok(ManifestKind::Image) => SandboxKind::Linux,
-        Ok(ManifestKind::Artifact(_) | ManifestKind::WasmImage) | Err(_) => SandboxKind::Wasm,
+        Ok(ManifestKind::Artifact(_) | ManifestKind::Spin | ManifestKind::WasmImage) | Err(_) => SandboxKind::Wasm,
     })
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::store::{ImageContent, ImageStore, Index, StoreError, StoredImage};
+use super::store::{ImageStore, Index, StoreError, StoredImage};
 use crate::contract::SandboxKind;
 use crate::runfile::{self, RunFileError};
 use crate::shim::stderr_log::error_chain;
@@ -58,12 +58,10 @@ impl ImageStore {
 
     /// Whether the layers and the Wasm artifact of an image are here and undamaged.
     pub(super) async fn is_intact(&self, image: &StoredImage) -> bool {
-        let layers = match &image.content {
-            ImageContent::Linux { layers } => layers.as_slice(),
-            ImageContent::Wasm { digest, .. } if !self.blobs.has(digest) => return false,
-            ImageContent::Wasm { layers, .. } => layers.as_deref().unwrap_or_default(),
-        };
-        for layer in layers {
+        if !image.content.binaries().iter().all(|binary| self.blobs.has(binary)) {
+            return false;
+        }
+        for layer in image.content.layers() {
             if !self.layers.is_intact(layer).await {
                 return false;
             }

@@ -49,6 +49,35 @@ pub enum ImageContent {
         #[serde(default)]
         layers: Option<Vec<Digest>>,
     },
+    /// A Spin application.
+    Spin {
+        /// The application.
+        application: Box<spin::Application>,
+        /// Blobs of its components, in the order of [`spin::Application::sources`].
+        binaries: Vec<Digest>,
+        /// Layer with a directory for each component that has files.
+        files: Option<Digest>,
+    },
+}
+
+impl ImageContent {
+    /// Returns the blobs that are Wasm binaries.
+    pub(crate) fn binaries(&self) -> &[Digest] {
+        match self {
+            Self::Linux { .. } => &[],
+            Self::Wasm { digest, .. } => std::slice::from_ref(digest),
+            Self::Spin { binaries, .. } => binaries,
+        }
+    }
+
+    /// Returns the unpacked layers, the lowest first.
+    pub(crate) fn layers(&self) -> &[Digest] {
+        match self {
+            Self::Linux { layers } => layers,
+            Self::Wasm { layers, .. } => layers.as_deref().unwrap_or_default(),
+            Self::Spin { files, .. } => files.as_slice(),
+        }
+    }
 }
 
 /// Errors of the image store.
@@ -319,6 +348,7 @@ mod tests {
             user: None,
             imports: Vec::new(),
             exports: Vec::new(),
+            uses_stores: false,
         };
         let content = ImageContent::Linux { layers: Vec::new() };
         let stored = Arc::new(StoredImage { image, process: ProcessConfig::default(), content });

@@ -12,6 +12,10 @@ impl ImageStore {
             ImageContent::Wasm { layers: Some(layers), .. } if !layers.is_empty() => {
                 ImageFiles::Layers(self.layer_paths(layers))
             }
+            ImageContent::Spin { files: Some(files), .. } => ImageFiles::Layers(vec![self.layers.path(files)]),
+            ImageContent::Spin { binaries, .. } => {
+                ImageFiles::File { name: file_name(&stored.image.id), path: self.blobs.path(binaries.first()?) }
+            }
             ImageContent::Wasm { digest, .. } => {
                 ImageFiles::File { name: file_name(&stored.image.id), path: self.blobs.path(digest) }
             }

@@ -83,6 +83,7 @@ fn resolve(inner: &Inner, config: &ContainerConfig, image: &StoredImage, id: &Co
         ImageContent::Wasm { digest, layers, .. } => {
             (inner.images.layer_paths(layers.as_deref().unwrap_or_default()), Some(digest.clone()))
         }
+        ImageContent::Spin { files, .. } => (inner.images.layer_paths(files.as_slice()), None),
     };
     if image.image.kind == SandboxKind::Linux {
         if inner.privileges == Privileges::None {
@@ -188,9 +189,11 @@ pub(super) async fn start(inner: &Arc<Inner>, id: &ContainerId) -> Result<Option
             return Err(RuntimeError::Invalid(format!("container {} has exited: it cannot be started again", id.0)));
         }
     }
-    let code: Vec<OwnedFd> = code(inner, &record).await?.into_iter().collect();
+    let code: Vec<OwnedFd> = code(inner, &record).await?;
     let shim = inner.shim_address(record.shim_sandbox());
-    let request = Request::Start(Box::new(record.plan));
+    let is_spin = record.plan.spin().is_some();
+    let plan = Box::new(record.plan);
+    let request = if is_spin { Request::StartSpin(plan) } else { Request::Start(plan) };
     let answer = tokio::time::timeout(START_TIMEOUT, shim_client::call(&shim, &request, &code)).await;
     match answer.unwrap_or(Err(ShimClientError::Timeout)) {
         Ok(Reply::Started { pid, started_at, user }) => {
@@ -201,17 +204,27 @@ pub(super) async fn start(inner: &Arc<Inner>, id: &ContainerId) -> Result<Option
         Ok(other) => {
             Err(RuntimeError::Start { reason: "StartError", message: format!("the pod's shim answered {other:?}") })
         }
+        // A shim closes the connection if it does not know a request.
+        Err(error @ ShimClientError::Gone(_)) if is_spin && shim_client::is_alive(&shim.pod).await => {
+            let message =
+                format!("the pod's shim cannot run Spin applications ({error}): delete the pod to get a new one");
+            Err(RuntimeError::Start { reason: "StartError", message })
+        }
         Err(error) => Err(shim_error(&format!("start container {:?}", record.config.name), &error)),
     }
 }
 
-/// Opens the compiled code of a Wasm container; `None` for Linux containers.
-async fn code(inner: &Arc<Inner>, record: &ContainerRecord) -> Result<Option<OwnedFd>> {
-    let Some(artifact) = record.artifact.clone() else { return Ok(None) };
+/// Opens the compiled code of each Wasm binary of a container.
+async fn code(inner: &Arc<Inner>, record: &ContainerRecord) -> Result<Vec<OwnedFd>> {
+    let binaries = record.plan.spin().map_or(record.artifact.as_slice(), |spin| &spin.binaries).to_vec();
+    if binaries.is_empty() {
+        return Ok(Vec::new());
+    }
+
     let images = Arc::clone(&inner.images);
     run_blocking(move || {
-        let code = images.compiled_code(&artifact);
-        code.map(|file| Some(OwnedFd::from(file)))
+        let code = binaries.iter().map(|binary| images.compiled_code(binary).map(OwnedFd::from));
+        code.collect::<std::result::Result<_, _>>()
             .map_err(|error| RuntimeError::Start { reason: "StartError", message: error_chain(&error) })
     })
     .await

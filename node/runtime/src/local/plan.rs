@@ -7,7 +7,7 @@ use crate::contract::{
 };
 use crate::images::{ImageContent, StoredImage};
 use crate::layout::PodDir;
-use crate::protocol::{LinuxPlan, PlannedSandbox, StartPlan, WasmPlan, WasmRootfs};
+use crate::protocol::{LinuxPlan, PlannedSandbox, SpinPlan, StartPlan, WasmPlan, WasmRootfs};
 
 /// `PATH` if neither image nor pod set it (containerd's default).
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -67,6 +67,11 @@ pub(super) fn plan(input: PlanInput<'_>) -> Result<StartPlan> {
     let sandbox = match &input.image.content {
         ImageContent::Linux { .. } => PlannedSandbox::Linux(linux(&input)),
         ImageContent::Wasm { form, entry, .. } => PlannedSandbox::Wasm(wasm(&input, *form, *entry)?),
+        ImageContent::Spin { application, binaries, .. } => {
+            let files = input.layers.first().cloned();
+            let plan = SpinPlan { application: (**application).clone(), binaries: binaries.clone(), files };
+            PlannedSandbox::Wasm(spin(&input, plan)?)
+        }
     };
     Ok(StartPlan {
         container: input.id.clone(),
@@ -203,6 +208,30 @@ fn mounts(input: &PlanInput<'_>) -> Vec<Mount> {
     mounts
 }
 
+fn spin(input: &PlanInput<'_>, spin: SpinPlan) -> Result<WasmPlan> {
+    let name = &input.config.name;
+    if input.sandbox.dense {
+        return refuse(format!(
+            "container {name:?} is a Spin application, which is not supported in a process that is shared with other \
+             pods: use runtimeClassName wasm instead of wasm-dense"
+        ));
+    }
+    if !input.config.wasm.grants.subscriptions.is_empty() {
+        return refuse(format!(
+            "container {name:?} is a Spin application, whose triggers say which messages it receives: remove the \
+             annotation wasm.bireme.dev/subscriptions.{name}"
+        ));
+    }
+
+    let mut plan = wasm(input, wasm::BinaryFormat::Component, wasm::EntryPoint::Http)?;
+    if let Some(rootfs) = &mut plan.rootfs {
+        // It holds only the pod's mounts, which the host reads.
+        rootfs.layers.clear();
+    }
+    plan.spin = Some(Box::new(spin));
+    Ok(plan)
+}
+
 fn wasm(input: &PlanInput<'_>, form: wasm::BinaryFormat, entry: wasm::EntryPoint) -> Result<WasmPlan> {
     let imports = input.image.image.imports.clone();
     let exports = input.image.image.exports.clone();
@@ -215,7 +244,8 @@ fn wasm(input: &PlanInput<'_>, form: wasm::BinaryFormat, entry: wasm::EntryPoint
             names.join(", ")
         ));
     }
-    if entry == wasm::EntryPoint::Http && input.config.wasm.port.is_none() {
+    let has_default_port = matches!(input.image.content, ImageContent::Spin { .. });
+    if entry == wasm::EntryPoint::Http && input.config.wasm.port.is_none() && !has_default_port {
         return refuse(format!("container {:?} serves HTTP, but has no port: add a containerPort", input.config.name));
     }
     if input.config.processes_of.is_some() {
@@ -240,6 +270,7 @@ fn wasm(input: &PlanInput<'_>, form: wasm::BinaryFormat, entry: wasm::EntryPoint
         config: Box::new(input.config.wasm.clone()),
         limits: input.config.limits,
         shared: None,
+        spin: None,
         // Dropped before the start if the container does not need it.
         rootfs: Some(Box::new(WasmRootfs {
             layers: input.layers.clone(),

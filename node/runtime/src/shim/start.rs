@@ -243,7 +243,10 @@ fn start_wasm(
     descriptors: Vec<OwnedFd>,
     group: &Cgroup,
 ) -> Result<StartedProcess, StartError> {
-    let code = File::from(descriptors.into_iter().next().ok_or(StartError::NoCode)?);
+    let code: Vec<File> = descriptors.into_iter().map(File::from).collect();
+    if code.len() != wasm.spin.as_ref().map_or(1, |spin| spin.binaries.len()) {
+        return Err(StartError::NoCode);
+    }
     let (streams, shim_streams) = if plan.tty { worker_terminal()? } else { worker_streams(plan)? };
     let privileges = shim.privileges;
     let pod = &shim.pod;

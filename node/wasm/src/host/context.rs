@@ -9,7 +9,7 @@ use wasmtime_wasi_config::WasiConfigVariables;
 
 use super::access_log::{AccessDenied, AccessLog};
 use crate::grants::{AccessKind, BackendSettings, Grants};
-use crate::worker::{AllowedHosts, Output, Stream, WorkerExit, WorkerSpec};
+use crate::worker::{AllowedHosts, ComponentGrants, Output, Stream, WorkerExit, WorkerSpec};
 
 /// The grants of a component and the backends of its container. All its instances share one.
 pub(crate) struct HostContext {
@@ -19,6 +19,8 @@ pub(crate) struct HostContext {
     pub(crate) backends: Arc<Backends>,
     pub(crate) access: Arc<AccessLog>,
     hosts: AllowedHosts,
+    /// Set for a component of a Spin application.
+    pub(crate) spin: Option<Arc<ComponentGrants>>,
     pub(super) config: WasiConfigVariables,
     pub(super) log: Stream,
 }
@@ -37,6 +39,7 @@ impl HostContext {
             backends,
             access,
             hosts: hosts.map_err(|error| WorkerExit::not_started("read the granted outgoing hosts", error))?,
+            spin: None,
             config: spec.grants.config.iter().cloned().collect(),
             log: output.stderr(),
         })
@@ -44,12 +47,17 @@ impl HostContext {
 
     /// Checks that a label is among the `granted` ones.
     pub(super) fn check_label(&self, kind: AccessKind, granted: &[String], label: &str) -> Result<(), AccessDenied> {
-        self.access.check(kind, label, granted.iter().any(|granted| granted == label))
+        let is_granted = granted.iter().any(|granted| granted == label);
+        if let Some(spin) = self.spin.as_ref().filter(|_| !is_granted) {
+            spin.report_label(kind, label);
+        }
+        self.access.check(kind, label, is_granted)
     }
 
     /// Checks a server whose address the guest names. `scheme` is that of its URL, such as `postgres`.
-    pub(super) fn check_server(&self, _scheme: &str, host: &str, port: u16) -> Result<(), AccessDenied> {
-        self.access.check(AccessKind::Host, &format!("{host}:{port}"), self.hosts.allow(host, port))
+    pub(super) fn check_server(&self, scheme: &str, host: &str, port: u16) -> Result<(), AccessDenied> {
+        let is_listed = self.spin.as_ref().is_none_or(|spin| spin.check_server(scheme, host, port));
+        self.access.check(AccessKind::Host, &format!("{host}:{port}"), is_listed && self.hosts.allow(host, port))
     }
 }
 

@@ -107,7 +107,7 @@ impl InstancePool {
     }
 
     /// Drops the instance that has been idle longest, if any.
-    fn drop_oldest(&self) -> bool {
+    pub(super) fn drop_oldest(&self) -> bool {
         let oldest = self.idle().pop_front();
         oldest.is_some()
     }

@@ -79,6 +79,8 @@ impl MemoryBudget {
 pub(super) struct StoreLimiter {
     budget: Arc<MemoryBudget>,
     reserved: usize,
+    /// Maximum of `reserved`.
+    limit: usize,
     refused: bool,
 }
 
@@ -86,7 +88,13 @@ impl StoreLimiter {
     pub(super) fn new(budget: &Arc<MemoryBudget>) -> Self {
         budget.instances.fetch_add(1, Ordering::Relaxed);
         budget.instances_created.fetch_add(1, Ordering::Relaxed);
-        Self { budget: Arc::clone(budget), reserved: 0, refused: false }
+        Self { budget: Arc::clone(budget), reserved: 0, limit: usize::MAX, refused: false }
+    }
+
+    /// Limits this store to `bytes`, whatever the budget has left.
+    pub(super) fn limited_to(mut self, bytes: Option<usize>) -> Self {
+        self.limit = bytes.unwrap_or(usize::MAX);
+        self
     }
 
     /// Whether a request for memory exceeded the limit.
@@ -95,7 +103,7 @@ impl StoreLimiter {
     }
 
     fn grow(&mut self, bytes: usize) -> bool {
-        let granted = self.budget.reserve(bytes);
+        let granted = self.reserved.saturating_add(bytes) <= self.limit && self.budget.reserve(bytes);
         if granted {
             self.reserved += bytes;
         }

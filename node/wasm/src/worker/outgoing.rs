@@ -19,6 +19,7 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use super::WorkerSpec;
 use super::output::Output;
+use super::spin_app::{ComponentRequests, Destination};
 pub use allowed_hosts::{AllowedHosts, HostPatternError};
 pub(super) use backend_network::BackendNetwork;
 use send::Network;
@@ -59,6 +60,8 @@ pub(super) struct OutgoingHttp {
     shared: Arc<Shared>,
     /// Trace context of the incoming request.
     trace: TraceContext,
+    /// Set for a component of a Spin application.
+    pub(super) spin: Option<Arc<ComponentRequests>>,
 }
 
 struct Shared {
@@ -69,7 +72,8 @@ struct Shared {
     output: Output,
 }
 
-type SendResult = Result<(http::Response<WasiBody>, Box<dyn Future<Output = Result<(), Error>> + Send>), Error>;
+pub(super) type SendResult =
+    Result<(http::Response<WasiBody>, Box<dyn Future<Output = Result<(), Error>> + Send>), Error>;
 
 impl OutgoingHttp {
     pub(super) fn new(
@@ -79,7 +83,7 @@ impl OutgoingHttp {
     ) -> Result<Self, HostPatternError> {
         let (grants, services) = (AllowedHosts::parse(&spec.grants.outgoing_hosts)?, spec.services.clone());
         let shared = Shared { grants, network, services, reported: Mutex::default(), output: output.clone() };
-        Ok(Self { shared: Arc::new(shared), trace: TraceContext::default() })
+        Ok(Self { shared: Arc::new(shared), trace: TraceContext::default(), spin: None })
     }
 
     /// Names of Services, on a node without root.
@@ -114,6 +118,14 @@ impl WasiHttpHooks for OutgoingHttp {
     ) -> Box<dyn Future<Output = SendResult> + Send> {
         let shared = Arc::clone(&self.shared);
         self.trace.inject(request.headers_mut());
+        if let Some(spin) = &self.spin {
+            match spin.destination(request.uri()) {
+                Destination::Network => {}
+                Destination::Denied => return Box::new(std::future::ready(Err(Error::HttpRequestDenied))),
+                Destination::Application => return Box::new(Arc::clone(spin).send(request)),
+            }
+        }
+
         Box::new(async move {
             let target = send::Target::of(request.uri())?;
             if !shared.grants.allow(&target.host, target.port) {

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use http::header::{HeaderValue, RETRY_AFTER};
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -22,6 +21,9 @@ use super::output::Output;
 use super::response_body::ResponseState;
 use super::tasks::GuestTasks;
 use super::ticker::GuestScheduler;
+
+/// Body of a request from a client, or from another component of a Spin application.
+pub(super) type Incoming = wasmtime_wasi_http::WasiBody;
 
 /// Most requests that wait. Further ones are refused at once, so that clients try another pod.
 const MAX_WAITING: usize = 256;

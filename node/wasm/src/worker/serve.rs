@@ -2,28 +2,32 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::{Request, Response};
+use http_body_util::BodyExt;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use wasmtime::component::Component;
+use wasmtime::component::{Component, InstancePre};
 
 use super::call::ExportCalls;
 use super::code::{CompiledCode, LinkedProgram, start_error};
 use super::connection_limit::{ConnectionLimit, ConnectionPermit};
-use super::guest::{GuestContext, SharedResources};
+use super::guest::{GuestContext, SharedResources, StopSource};
 use super::host_header::own_host;
-use super::instance_pool::InstancePool;
+use super::instance_pool::{ConnectionGuard, InstancePool};
 use super::listen::bind_listeners;
 use super::output::Output;
 use super::preloaded_engines::PreloadedEngines;
-use super::request::{RequestHandler, RequestQueue};
-use super::state::StoreFactory;
+use super::request::{Incoming, RequestHandler, RequestQueue, ResponseBody};
+use super::state::{ComponentState, StoreFactory};
+use super::tasks::GuestTasks;
 use super::worlds::ServerPre;
 use super::{WorkerExit, WorkerSpec};
 use crate::engine::{MAX_CONCURRENT_REQUESTS, instances_in_pool};
@@ -45,6 +49,43 @@ const SHARED_WORKER_IDLE_MAX: usize = 4;
 /// Pause before accepting again if the process or the system has no file descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
+/// Responds to the requests of a worker's connections.
+pub(super) trait HttpServer: Send + Sync + 'static {
+    /// State of one connection.
+    type Connection: Send + Sync + 'static;
+
+    /// Returns the tasks to which its connections belong.
+    fn tasks(&self) -> &GuestTasks;
+
+    fn open_connection(&self, client: SocketAddr) -> Self::Connection;
+
+    fn response(
+        self: Arc<Self>,
+        connection: Arc<Self::Connection>,
+        request: Request<Incoming>,
+    ) -> impl Future<Output = Response<ResponseBody>> + Send + 'static;
+}
+
+impl HttpServer for RequestHandler {
+    type Connection = ConnectionGuard;
+
+    fn tasks(&self) -> &GuestTasks {
+        &self.tasks
+    }
+
+    fn open_connection(&self, _client: SocketAddr) -> ConnectionGuard {
+        self.instances.open_connection()
+    }
+
+    fn response(
+        self: Arc<Self>,
+        connection: Arc<ConnectionGuard>,
+        request: Request<Incoming>,
+    ) -> impl Future<Output = Response<ResponseBody>> + Send + 'static {
+        self.handle(connection.id, request)
+    }
+}
+
 /// Serves a component's `wasi:http/incoming-handler` until SIGTERM, then finishes the requests in flight.
 pub(super) async fn serve(
     preloaded: &PreloadedEngines,
@@ -63,6 +104,19 @@ pub(super) async fn serve(
         Err(exit) => return exit,
     };
     let listeners = shared.map_or_else(|| bind_listeners(port, &spec.addresses), |shared| Ok(shared.listeners));
+    let drain_timeout = handler.timeout;
+    serve_until_stopped(handler, listeners, port, stop, drain_timeout, on_ready).await
+}
+
+/// Accepts connections until the guest has to stop, then finishes the requests in flight.
+pub(super) async fn serve_until_stopped(
+    handler: Arc<impl HttpServer>,
+    listeners: io::Result<Vec<std::net::TcpListener>>,
+    port: u16,
+    stop: StopSource,
+    drain_timeout: Duration,
+    on_ready: impl FnOnce(),
+) -> WorkerExit {
     let listeners =
         listeners.and_then(|sockets| sockets.into_iter().map(TcpListener::from_std).collect::<io::Result<Vec<_>>>());
     let listeners = match listeners {
@@ -83,7 +137,7 @@ pub(super) async fn serve(
     on_ready();
     stopped.await;
     accepting.shutdown().await;
-    drain(&stop, handler.timeout).await;
+    drain(&stop, drain_timeout).await;
     WorkerExit::exited(0)
 }
 
@@ -111,25 +165,52 @@ fn prepare(
             SHARED_WORKER_IDLE_MAX,
         ),
     };
-    let scheduler = export_calls.scheduler.clone();
-    let tasks = export_calls.tasks.clone();
-    export_calls.serve(LinkedProgram::Component(linked.clone()), Arc::clone(&stores));
-    let component = ServerPre::new(linked).map_err(start_error("find wasi:http/incoming-handler"))?;
+    let queue = RequestQueue::new(request_limit(spec, capacity), shared.map(|shared| Arc::clone(&shared.requests)));
+
+    let factory = HandlerFactory { spec, port, output, export_calls: &export_calls };
+    let handler = factory.handler(linked.clone(), Arc::clone(&stores), queue, idle_limit)?;
+    export_calls.serve(LinkedProgram::Component(linked), stores);
+    Ok(handler)
+}
+
+/// Returns the maximum number of concurrent requests of clients.
+pub(super) fn request_limit(spec: &WorkerSpec, capacity: usize) -> usize {
     let concurrency = spec.concurrency.and_then(|concurrency| usize::try_from(concurrency.get()).ok());
-    let request_limit = concurrency.map_or(capacity, |concurrency| concurrency.min(capacity));
-    Ok(RequestHandler {
-        instances: InstancePool::new(component, stores, spec.reuse, idle_limit),
-        queue: RequestQueue::new(request_limit, shared.map(|shared| Arc::clone(&shared.requests))),
-        own_host: own_host(&spec.addresses, port),
-        timeout: spec.request_timeout.unwrap_or(WorkerSpec::DEFAULT_REQUEST_TIMEOUT),
-        output,
-        scheduler,
-        tasks,
-    })
+    concurrency.map_or(capacity, |concurrency| concurrency.min(capacity))
+}
+
+/// Creates the request handlers of a container.
+pub(super) struct HandlerFactory<'a> {
+    pub(super) spec: &'a WorkerSpec,
+    pub(super) port: u16,
+    pub(super) output: Output,
+    pub(super) export_calls: &'a ExportCalls,
+}
+
+impl HandlerFactory<'_> {
+    pub(super) fn handler(
+        &self,
+        linked: InstancePre<ComponentState>,
+        stores: Arc<StoreFactory>,
+        queue: RequestQueue,
+        idle_limit: usize,
+    ) -> Result<RequestHandler, WorkerExit> {
+        let Self { spec, port, output, export_calls } = self;
+        let component = ServerPre::new(linked).map_err(start_error("find wasi:http/incoming-handler"))?;
+        Ok(RequestHandler {
+            instances: InstancePool::new(component, stores, spec.reuse, idle_limit),
+            queue,
+            own_host: own_host(&spec.addresses, *port),
+            timeout: spec.request_timeout.unwrap_or(WorkerSpec::DEFAULT_REQUEST_TIMEOUT),
+            output: output.clone(),
+            scheduler: export_calls.scheduler.clone(),
+            tasks: export_calls.tasks.clone(),
+        })
+    }
 }
 
 /// Returns how many instances of this component fit into the pool: fewer if it consists of many modules.
-fn pool_capacity(component: &Component) -> Result<usize, WorkerExit> {
+pub(super) fn pool_capacity(component: &Component) -> Result<usize, WorkerExit> {
     let limit = match component.resources_required() {
         Some(required) => instances_in_pool(required.num_memories, required.num_tables),
         // Imported modules are not counted; if the pool is too small, the request fails with the pool's message.
@@ -147,15 +228,15 @@ fn pool_capacity(component: &Component) -> Result<usize, WorkerExit> {
 async fn accept(
     listener: TcpListener,
     limit: Arc<ConnectionLimit>,
-    handler: Arc<RequestHandler>,
+    handler: Arc<impl HttpServer>,
     stopping: watch::Receiver<()>,
 ) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => {
+            Ok((stream, client)) => {
                 let Some(permit) = limit.acquire().await else { return };
-                let connection = serve_connection(stream, permit, Arc::clone(&handler), stopping.clone());
-                handler.tasks.spawn(connection);
+                let connection = serve_connection(stream, client, permit, Arc::clone(&handler), stopping.clone());
+                handler.tasks().spawn(connection);
             }
             // The client has disconnected, or there are no file descriptors: the server goes on.
             Err(error) => {
@@ -169,23 +250,24 @@ async fn accept(
 /// Serves HTTP/1.1, or HTTP/2 if the client begins with it.
 async fn serve_connection(
     stream: TcpStream,
+    client: SocketAddr,
     permit: ConnectionPermit,
-    handler: Arc<RequestHandler>,
+    handler: Arc<impl HttpServer>,
     mut stopping: watch::Receiver<()>,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "client disconnected before TCP_NODELAY was set");
         return;
     }
-    let mut builder = auto::Builder::new(handler.tasks.clone());
+    let mut builder = auto::Builder::new(handler.tasks().clone());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
-    let guard = handler.instances.open_connection();
-    let id = guard.id;
-    let service = service_fn(|request| {
+    let state = Arc::new(handler.open_connection(client));
+    let service = service_fn(|request: Request<hyper::body::Incoming>| {
         permit.mark_active();
-        let handler = Arc::clone(&handler);
-        async move { Ok::<_, Infallible>(handler.handle(id, request).await) }
+        let request = request.map(|body| body.map_err(wasmtime_wasi_http::Error::from).boxed_unsync());
+        let (handler, state) = (Arc::clone(&handler), Arc::clone(&state));
+        async move { Ok::<_, Infallible>(handler.response(state, request).await) }
     });
     let connection = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);

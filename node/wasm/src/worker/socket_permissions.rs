@@ -1,7 +1,9 @@
 //! Permissions of a guest's sockets. Outgoing HTTP has its own.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
+use spin::OutboundHosts;
 use wasmtime_wasi::WasiCtxBuilder;
 use wasmtime_wasi::sockets::SocketAddrUse;
 
@@ -28,6 +30,8 @@ pub(super) struct AllowedSockets {
     peers: Vec<PeerRule>,
     ports: Vec<u16>,
     name_lookup: bool,
+    /// Grants of a Spin component, which must allow a peer too.
+    spin: Option<Arc<OutboundHosts>>,
 }
 
 /// Allowed peers. `None` allows every address or port.
@@ -69,11 +73,21 @@ impl SocketPermissions {
         Ok(if allowed == AllowedSockets::default() { Self::Denied } else { Self::Allowed(allowed) })
     }
 
+    /// Returns what both these permissions and a Spin component's grants allow. Such a component cannot listen.
+    pub(super) fn for_spin_component(&self, hosts: &Arc<OutboundHosts>) -> Self {
+        let (peers, name_lookup) = match self {
+            Self::All if hosts.allows_sockets() => (vec![PeerRule { range: None, port: None }], true),
+            Self::Allowed(sockets) if hosts.allows_sockets() => (sockets.peers.clone(), sockets.name_lookup),
+            Self::All | Self::Allowed(_) | Self::Denied => return Self::Denied,
+        };
+        Self::Allowed(AllowedSockets { peers, ports: Vec::new(), name_lookup, spin: Some(Arc::clone(hosts)) })
+    }
+
     /// Whether the guest may connect to this address.
     pub(super) fn allows_peer(&self, address: SocketAddr) -> bool {
         match self {
             Self::Denied => false,
-            Self::Allowed(sockets) => sockets.allows_peer(address),
+            Self::Allowed(sockets) => sockets.allows_peer("tcp", address),
             Self::All => true,
         }
     }
@@ -113,14 +127,16 @@ impl AllowedSockets {
             SocketAddrUse::TcpListen => self.ports.contains(&address.port()),
             // A port that may be listened on may be connected to, as with container ports.
             SocketAddrUse::TcpAccept => true,
-            SocketAddrUse::TcpConnect | SocketAddrUse::UdpSend => self.allows_peer(address),
+            SocketAddrUse::TcpConnect => self.allows_peer("tcp", address),
+            SocketAddrUse::UdpSend => self.allows_peer("udp", address),
             // The check does not get the port on which a datagram arrived.
-            SocketAddrUse::UdpReceive => !self.ports.is_empty() || self.allows_peer(address),
+            SocketAddrUse::UdpReceive => !self.ports.is_empty() || self.allows_peer("udp", address),
         }
     }
 
-    fn allows_peer(&self, address: SocketAddr) -> bool {
+    fn allows_peer(&self, protocol: &str, address: SocketAddr) -> bool {
         self.peers.iter().any(|rule| rule.matches(address))
+            && self.spin.as_ref().is_none_or(|hosts| hosts.allows(protocol, &address.ip().to_string(), address.port()))
     }
 }
 
@@ -183,7 +199,7 @@ mod tests {
 
     fn allowed_sockets(grants: &[&str], ports: &[u16]) -> AllowedSockets {
         let peers = grants.iter().map(|grant| PeerRule::parse(grant).unwrap()).collect();
-        AllowedSockets { peers, ports: ports.to_vec(), name_lookup: false }
+        AllowedSockets { peers, ports: ports.to_vec(), name_lookup: false, spin: None }
     }
 
     fn check(grants: &[&str], peer: &str, expected: bool) {
@@ -210,6 +226,23 @@ mod tests {
         check(&["*:53"], "[fe00::1]:53", true);
         check(&["*:53"], "9.9.9.9:54", false);
         check(&["*"], "9.9.9.9:54", true);
+    }
+
+    #[test]
+    fn a_spin_component_needs_its_own_grant_and_that_of_the_pod() {
+        let hosts = OutboundHosts::parse(&["tcp://10.0.0.0/8:*".to_owned()], &spin::Variables::default());
+        let hosts = Arc::new(hosts.unwrap());
+        let pod = SocketPermissions::Allowed(allowed_sockets(&["*:80"], &[]));
+        for (pod, peer, expected) in [
+            (&SocketPermissions::All, "10.0.0.1:81", true),
+            (&SocketPermissions::All, "11.0.0.1:80", false),
+            (&pod, "10.0.0.1:80", true),
+            (&pod, "10.0.0.1:81", false),
+            (&SocketPermissions::Denied, "10.0.0.1:80", false),
+        ] {
+            assert_eq!(pod.for_spin_component(&hosts).allows_peer(peer.parse().unwrap()), expected, "{pod:?} {peer}");
+        }
+        assert_eq!(SocketPermissions::All.for_spin_component(&Arc::default()), SocketPermissions::Denied);
     }
 
     #[test]

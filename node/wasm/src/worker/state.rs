@@ -17,6 +17,7 @@ use super::outgoing::{BackendNetwork, OutgoingHttp, RemoteNetwork};
 use super::output::Output;
 use super::service_sockets::RedirectedPeers;
 use super::socket_permissions::SocketPermissions;
+use super::spin_app::{ComponentGrants, ComponentRequests};
 use super::{Preopen, WorkerExit, WorkerSpec};
 use crate::host::{self, AccessLog, HostContext};
 
@@ -77,6 +78,7 @@ impl WasiHttpView for ComponentState {
 }
 
 /// Creates stores for a worker's instances.
+#[derive(Clone)]
 pub(crate) struct StoreFactory {
     args: Vec<String>,
     env: Vec<(String, String)>,
@@ -86,7 +88,9 @@ pub(crate) struct StoreFactory {
     pub(super) host: Arc<HostContext>,
     budget: Arc<MemoryBudget>,
     output: Output,
-    pub(super) counters: Counters,
+    pub(super) counters: Arc<Counters>,
+    /// Maximum memory of one instance in bytes.
+    pub(super) instance_memory: Option<usize>,
 }
 
 impl StoreFactory {
@@ -131,8 +135,37 @@ impl StoreFactory {
             host: Arc::new(host),
             budget,
             output: output.clone(),
-            counters: Counters::default(),
+            counters: Arc::default(),
+            instance_memory: None,
         })
+    }
+
+    /// Derives the stores of a Spin component from those of its container. They keep the memory budget, the backends, the
+    /// HTTP client and the metrics.
+    pub(super) fn for_spin_component(
+        &self,
+        spec: &WorkerSpec,
+        grants: &Arc<ComponentGrants>,
+    ) -> Result<Self, WorkerExit> {
+        let (backends, access) = (Arc::clone(&self.host.backends), Arc::clone(&self.host.access));
+        let mut host = HostContext::new(spec, &self.output, backends, access)?;
+        host.spin = Some(Arc::clone(grants));
+
+        Ok(Self {
+            args: spec.args.clone(),
+            env: spec.env.clone(),
+            preopens: spec.preopens.clone(),
+            network: self.network.for_spin_component(&grants.hosts),
+            host: Arc::new(host),
+            ..self.clone()
+        })
+    }
+
+    /// Returns a copy whose outgoing requests go through `requests` first.
+    pub(super) fn with_spin_requests(&self, requests: ComponentRequests) -> Self {
+        let mut stores = self.clone();
+        stores.outgoing.spin = Some(Arc::new(requests));
+        stores
     }
 
     /// Returns the current metrics. `computed` is the guests' CPU time.
@@ -161,6 +194,10 @@ impl StoreFactory {
         engine: &Engine,
         change: impl FnOnce(&mut WasiCtxBuilder),
     ) -> wasmtime::Result<Store<ComponentState>> {
+        if let Some(spin) = &self.outgoing.spin {
+            spin.make_room(self.budget.instances().0);
+        }
+
         let mut table = ResourceTable::new();
         table.set_max_capacity(MAX_RESOURCES);
         let redirected = RedirectedPeers::default();
@@ -175,7 +212,7 @@ impl StoreFactory {
             table,
             outgoing: self.outgoing.clone(),
             host: Arc::clone(&self.host),
-            limiter: StoreLimiter::new(&self.budget),
+            limiter: StoreLimiter::new(&self.budget).limited_to(self.instance_memory),
         };
         let mut store = Store::new(engine, state);
         store.limiter(|state| &mut state.limiter);

@@ -8,7 +8,6 @@ use http::header::HOST;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{Request, Response, Uri};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use tokio::sync::oneshot;
 use wasmtime::component::InstancePre;
 use wasmtime::{Engine, Store, format_err};
@@ -16,7 +15,7 @@ use wasmtime_wasi::{p2, p3};
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 use wasmtime_wasi_http::{Error, WasiHttpView, p2 as http2, p3 as http3};
 
-use super::request::GuestResponse;
+use super::request::{GuestResponse, Incoming};
 use super::state::ComponentState;
 
 /// Linked component that runs to its end.

@@ -73,7 +73,7 @@ fn image(kind: SandboxKind, imports: &[&str], process: ProcessConfig) -> StoredI
     let id = "id".to_owned();
     let reference = "app".to_owned();
     StoredImage {
-        image: Image { id, reference, kind, size: 0, user: None, imports, exports: Vec::new() },
+        image: Image { id, reference, kind, size: 0, user: None, imports, exports: Vec::new(), uses_stores: false },
         process,
         content,
     }

@@ -1,0 +1,112 @@
+//! The report of `wasm inspect` about a Spin application.
+
+use std::fmt::{self, Write};
+
+use cli::arguments::ReportFormat;
+use serde::Serialize;
+use serde_json::json;
+use spin::HttpTarget;
+
+use super::SpinApp;
+
+/// A component in the report.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ComponentReport<'a> {
+    id: &'a str,
+    digest: &'a str,
+    allowed_outbound_hosts: &'a [String],
+    key_value_stores: &'a [String],
+    databases: &'a [String],
+    imports: &'a [String],
+    unknown_imports: Vec<String>,
+    unimplemented_imports: Vec<String>,
+    exports: &'a [String],
+}
+
+/// A trigger in the report.
+#[derive(Serialize)]
+struct TriggerReport<'a> {
+    r#type: &'static str,
+    /// Route or channel; `None` for a private route.
+    on: Option<&'a str>,
+    /// `None` for a static response.
+    component: Option<&'a str>,
+}
+
+impl SpinApp {
+    /// Describes the application's triggers, variables and components. Defaults are left out, because they can be secret.
+    pub(in crate::commands::wasm) fn report(&self, format: Option<ReportFormat>) -> anyhow::Result<String> {
+        let Some(ReportFormat::Json) = format else { return Ok(self.text()?) };
+        let application = &self.artifact.application;
+        let variables = application.variables.iter().map(|(name, it)| json!({"name": name, "required": it.is_none()}));
+        let report = json!({
+            "form": "spin", "name": application.name, "version": application.version, "triggers": self.triggers(),
+            "variables": variables.collect::<Vec<_>>(), "components": self.components(),
+        });
+        Ok(serde_json::to_string_pretty(&report)? + "\n")
+    }
+
+    fn triggers(&self) -> Vec<TriggerReport<'_>> {
+        let application = &self.artifact.application;
+        let http = application.http.iter().map(|trigger| TriggerReport {
+            r#type: "http",
+            on: trigger.route.as_deref(),
+            component: match &trigger.target {
+                HttpTarget::Component(id) => Some(id),
+                HttpTarget::Static(_) => None,
+            },
+        });
+        let redis = application.redis.iter().map(|trigger| TriggerReport {
+            r#type: "redis",
+            on: Some(&trigger.channel),
+            component: Some(&trigger.component),
+        });
+        http.chain(redis).collect()
+    }
+
+    fn components(&self) -> Vec<ComponentReport<'_>> {
+        let components = self.artifact.application.components.iter().filter_map(|component| {
+            let binary = self.artifact.binaries.iter().find(|binary| binary.digest.as_str() == component.source)?;
+            Some(ComponentReport {
+                id: &component.id,
+                digest: &component.source,
+                allowed_outbound_hosts: &component.outbound_hosts,
+                key_value_stores: &component.key_value_stores,
+                databases: &component.databases,
+                imports: &binary.artifact.imports,
+                unknown_imports: wasm::missing_imports(&binary.artifact).iter().map(ToString::to_string).collect(),
+                unimplemented_imports: wasm::unimplemented_imports(&binary.artifact),
+                exports: &binary.artifact.exports,
+            })
+        });
+        components.collect()
+    }
+
+    fn text(&self) -> Result<String, fmt::Error> {
+        let application = &self.artifact.application;
+        let mut out = format!("form:    Spin application\nname:    {}\ntriggers:\n", application.name);
+        for TriggerReport { r#type, on, component } in self.triggers() {
+            writeln!(out, "  {type} {} -> {}", on.unwrap_or("(private)"), component.unwrap_or("(static response)"))?;
+        }
+        writeln!(out, "variables:{}", if application.variables.is_empty() { " none" } else { "" })?;
+        for (name, default) in &application.variables {
+            writeln!(out, "  {name}{}", if default.is_none() { " (required)" } else { "" })?;
+        }
+
+        for component in self.components() {
+            writeln!(out, "component {}:\n  digest: {}", component.id, component.digest)?;
+            let lists = [
+                ("outbound hosts", component.allowed_outbound_hosts),
+                ("key-value stores", component.key_value_stores),
+                ("databases", component.databases),
+                ("imports not provided by Bireme", &component.unknown_imports),
+                ("imports not implemented (calls fail)", &component.unimplemented_imports),
+            ];
+            for (title, names) in lists.iter().filter(|(_, names)| !names.is_empty()) {
+                writeln!(out, "  {title}: {}", names.join(", "))?;
+            }
+        }
+        Ok(out)
+    }
+}

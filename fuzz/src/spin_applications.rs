@@ -1,0 +1,40 @@
+//! Spin's manifests and locked applications, with their routes, templates and outbound grants.
+
+use spin::manifest::Manifest;
+use spin::{Application, LockedApp, OutboundHosts, Router, Variables};
+
+/// A node reads the application of a manifest from its artifact as it was written.
+pub(crate) fn manifest(data: &[u8]) {
+    let Some(manifest) = std::str::from_utf8(data).ok().and_then(|text| Manifest::parse(text).ok()) else { return };
+    let locked = manifest.lock();
+    let Ok(application) = Application::new(&locked) else { return };
+
+    let read = LockedApp::parse(&serde_json::to_vec(&locked).unwrap()).unwrap();
+    assert_eq!(Application::new(&read).unwrap(), application);
+    check(&application);
+}
+
+pub(crate) fn locked(data: &[u8]) {
+    if let Ok(application) = LockedApp::parse(data).and_then(|locked| Application::new(&locked)) {
+        check(&application);
+    }
+}
+
+/// A valid application survives being stored, each of its routes matches itself, and its templates expand.
+fn check(application: &Application) {
+    let stored = serde_json::to_vec(application).unwrap();
+    assert_eq!(serde_json::from_slice::<Application>(&stored).unwrap(), *application);
+
+    let router = Router::new(&application.http).unwrap();
+    for route in application.http.iter().filter_map(|trigger| trigger.route.as_deref()) {
+        assert!(router.route(route).is_some(), "{route:?}");
+    }
+
+    let variables = Variables::resolve(&application.variables, |_| Some("x".to_owned())).unwrap();
+    for component in &application.components {
+        assert!(component.config.values().all(|template| variables.expand(template).is_ok()));
+        let Ok(hosts) = OutboundHosts::parse(&component.outbound_hosts, &variables) else { continue };
+        assert!(!hosts.allows("http", "a.spin.internal", 80) || hosts.allows_internal_requests());
+        assert!(!hosts.allows("tcp", "10.0.0.1", 5) || hosts.allows_sockets());
+    }
+}

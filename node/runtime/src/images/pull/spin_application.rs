@@ -1,0 +1,65 @@
+//! Prepares Spin applications: compiles their components, and writes their files as one layer.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use futures::{StreamExt, TryStreamExt};
+use registry_client::manifest::ProcessConfig;
+
+use super::{ImageError, PARALLEL_LAYERS, PullJob};
+use crate::contract::{Image, SandboxKind};
+use crate::images::entrypoint::open_in_layers;
+use crate::images::spin_artifact::{SpinArtifact, SpinError};
+use crate::images::{ImageContent, StoredImage};
+
+impl PullJob<'_> {
+    pub(super) async fn prepare_spin(&self, process: ProcessConfig) -> Result<StoredImage, ImageError> {
+        let fetches: Vec<_> = self.manifest.layers.iter().map(|layer| self.fetch(layer)).collect();
+        futures::stream::iter(fetches).buffer_unordered(PARALLEL_LAYERS).try_collect::<()>().await?;
+
+        let (manifest, blobs) = (self.manifest.clone(), Arc::clone(&self.store.blobs));
+        let read = tokio::task::spawn_blocking(move || SpinArtifact::read(&manifest, &blobs)).await;
+        let read = read.map_err(|error| self.disk_error(io::Error::other(error)))?;
+        let artifact = Arc::new(read.map_err(|source| self.spin_error(source))?);
+
+        if let Some(name) = artifact.files.clone() {
+            let artifact = Arc::clone(&artifact);
+            let written = self.store.layers.ensure_written(name, move |dir| artifact.write_files(dir)).await;
+            written.map_err(|source| self.spin_error(source))?;
+        }
+
+        // With missing imports nothing is compiled: creating the container reports them.
+        let interfaces = artifact.interfaces();
+        let binaries: Vec<_> = artifact.binaries.iter().map(|binary| binary.digest.clone()).collect();
+        if wasm::missing_imports(&interfaces).is_empty() {
+            for digest in &binaries {
+                let compiled = self.store.ensure_compiled(digest).await;
+                compiled.map_err(|source| ImageError::Compile { reference: self.reference.to_owned(), source })?;
+            }
+        }
+
+        let image = Image {
+            kind: SandboxKind::Wasm,
+            imports: interfaces.imports,
+            exports: interfaces.exports,
+            uses_stores: artifact.application.uses_stores(),
+            ..self.image(self.manifest, &process)
+        };
+        let application = Box::new(artifact.application.clone());
+        let content = ImageContent::Spin { application, binaries, files: artifact.files.clone() };
+        Ok(StoredImage { image, process, content })
+    }
+
+    /// Refuses a root file system that contains a Spin manifest instead of a program.
+    pub(super) fn check_no_spin_manifest(&self, layers: &[PathBuf]) -> Result<(), ImageError> {
+        match open_in_layers(layers, &Path::new("/").join(spin::manifest::FILE_NAME)) {
+            Ok(Some(_)) => Err(self.spin_error(SpinError::Unpackaged)),
+            Ok(None) | Err(_) => Ok(()),
+        }
+    }
+
+    fn spin_error(&self, source: SpinError) -> ImageError {
+        ImageError::Spin { reference: self.reference.to_owned(), source: Box::new(source) }
+    }
+}

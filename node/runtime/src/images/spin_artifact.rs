@@ -1,0 +1,139 @@
+//! Reads Spin's artifact from a store that has all its layers.
+
+use std::io;
+use std::path::Path;
+
+use registry_client::manifest::{Descriptor, Manifest};
+use registry_client::{BlobStore, Digest};
+use spin::artifact::{APPLICATION_LAYER, BUNDLE_LAYER};
+use spin::{Application, FileSources, LockedApp};
+use wasm::{BinaryFormat, EntryPoint};
+
+/// Reasons why a Spin application cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum SpinError {
+    /// The application is invalid or not supported.
+    #[error(transparent)]
+    Application(#[from] spin::Error),
+    /// The manifest lacks a layer.
+    #[error("the artifact has no layer for {0}: push the application again")]
+    MissingLayer(String),
+    /// The locked application is too large.
+    #[error("the description of the application has more than {} bytes", LockedApp::MAX_SIZE)]
+    TooLarge,
+    /// A component is not valid Wasm.
+    #[error("the component {0:?} is invalid")]
+    Component(String, #[source] wasm::InspectError),
+    /// A component is a core module.
+    #[error(
+        "the component {0:?} is a core module, and modules for Spin 1 are not supported: build it with a current Spin \
+         SDK, and push it with `bireme wasm push` or a current `spin registry push`"
+    )]
+    Module(String),
+    /// A component cannot handle the requests of its trigger.
+    #[error(
+        "the component {0:?} has an HTTP trigger, but exports neither wasi:http/incoming-handler@0.2 nor \
+         wasi:http/handler@0.3 (it exports: {1}): build it with a current Spin SDK"
+    )]
+    NoHandler(String, String),
+    /// An image with a root file system has a manifest.
+    #[error("images with /spin.toml in their layers are not supported: push the application with `bireme wasm push`")]
+    Unpackaged,
+    /// The store cannot be read or written.
+    #[error("cannot use the stored layers")]
+    Disk(#[from] io::Error),
+}
+
+/// A Spin application whose layers are in a store.
+#[derive(Debug)]
+pub struct SpinArtifact {
+    /// The application.
+    pub application: Application,
+    /// The binaries of [`Application::sources`], in that order.
+    pub binaries: Vec<SpinBinary>,
+    /// Digest that identifies its static files; `None` if it has none.
+    pub files: Option<Digest>,
+    locked: LockedApp,
+    sources: FileSources,
+}
+
+/// The binary of one or more components.
+#[derive(Debug)]
+pub struct SpinBinary {
+    /// Its blob.
+    pub digest: Digest,
+    /// Its imports and exports.
+    pub artifact: wasm::Artifact,
+}
+
+impl SpinArtifact {
+    /// Reads an application, and inspects its components. Blocks.
+    ///
+    /// # Errors
+    /// The application is invalid or not supported.
+    pub fn read(manifest: &Manifest, blobs: &BlobStore) -> Result<Self, SpinError> {
+        let layer = manifest.layers.iter().find(|layer| layer.media_type == APPLICATION_LAYER);
+        let layer = layer.ok_or_else(|| SpinError::MissingLayer(APPLICATION_LAYER.to_owned()))?;
+        if blobs.path(&layer.digest).metadata()?.len() > LockedApp::MAX_SIZE {
+            return Err(SpinError::TooLarge);
+        }
+        let locked = LockedApp::parse(&blobs.read(&layer.digest)?)?;
+        let application = Application::new(&locked)?;
+
+        let binaries = application.sources().into_iter().map(|source| inspect(&application, source, manifest, blobs));
+        let binaries = binaries.collect::<Result<_, _>>()?;
+
+        // An application reaches only the blobs of its own manifest.
+        let path = |layer: &Descriptor| blobs.path(&layer.digest);
+        let sources = FileSources {
+            layers: manifest.layers.iter().map(|layer| (layer.digest.to_string(), path(layer))).collect(),
+            bundles: manifest.layers.iter().filter(|layer| layer.media_type == BUNDLE_LAYER).map(path).collect(),
+        };
+        let has_files = application.components.iter().any(|component| component.has_files);
+        let files = has_files.then(|| Digest::of(format!("files of {}", layer.digest).as_bytes()));
+        Ok(Self { application, binaries, files, locked, sources })
+    }
+
+    /// Writes the static files to an empty directory. Blocks.
+    ///
+    /// # Errors
+    /// A file is invalid or missing, or cannot be written.
+    pub fn write_files(&self, dir: &Path) -> Result<(), SpinError> {
+        Ok(spin::write_files(&self.locked, &self.sources, dir)?)
+    }
+
+    /// Returns the imports and exports of all components together.
+    #[must_use]
+    pub fn interfaces(&self) -> wasm::Artifact {
+        let union = |names: fn(&wasm::Artifact) -> &Vec<String>| {
+            let mut all: Vec<_> = self.binaries.iter().flat_map(|binary| names(&binary.artifact)).cloned().collect();
+            all.sort_unstable();
+            all.dedup();
+            all
+        };
+        let (imports, exports) = (union(|artifact| &artifact.imports), union(|artifact| &artifact.exports));
+        wasm::Artifact { form: BinaryFormat::Component, imports, exports, entry: EntryPoint::Http }
+    }
+}
+
+fn inspect(
+    application: &Application,
+    source: &str,
+    manifest: &Manifest,
+    blobs: &BlobStore,
+) -> Result<SpinBinary, SpinError> {
+    let mut ids = application.components.iter().filter(|it| it.source == source).map(|it| it.id.clone());
+    let id = ids.clone().next().unwrap_or_default();
+    let layer = manifest.layers.iter().find(|layer| layer.digest.as_str() == source);
+    let layer = layer.ok_or_else(|| SpinError::MissingLayer(format!("the component {id:?}")))?;
+
+    let artifact =
+        wasm::inspect(&blobs.read(&layer.digest)?).map_err(|error| SpinError::Component(id.clone(), error))?;
+    if artifact.form == BinaryFormat::Module {
+        return Err(SpinError::Module(id));
+    }
+    match ids.find(|id| application.serves_http(id)) {
+        Some(id) if artifact.entry != EntryPoint::Http => Err(SpinError::NoHandler(id, artifact.exports.join(", "))),
+        Some(_) | None => Ok(SpinBinary { digest: layer.digest.clone(), artifact }),
+    }
+}

@@ -1,0 +1,370 @@
+//! A validated application, without its files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::locked::{LockedComponent, LockedTrigger};
+use crate::outbound::from_http_hosts;
+use crate::{Error, LockedApp, Result, Router, Variables};
+
+/// Maximum number of components: the compiled code of all of them is passed to the worker in one message.
+pub const MAX_COMPONENTS: usize = 128;
+
+/// Maximum size of an [`Application`] as JSON, in bytes. It is part of the record of each container.
+const MAX_SIZE: usize = 1 << 20;
+
+/// What a worker needs to know about an application. Nodes store it, so its fields are a format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Application {
+    /// Name.
+    pub name: String,
+    /// Version, if it has one.
+    pub version: Option<String>,
+    /// Variables with their defaults. One without a default is required.
+    pub variables: BTreeMap<String, Option<String>>,
+    /// Components.
+    pub components: Vec<Component>,
+    /// HTTP triggers.
+    pub http: Vec<HttpTrigger>,
+    /// Redis triggers.
+    pub redis: Vec<RedisTrigger>,
+}
+
+/// A component with its grants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Component {
+    /// ID, which is valid as a file name and in a hostname.
+    pub id: String,
+    /// Digest of its binary.
+    pub source: String,
+    /// Environment variables.
+    pub env: BTreeMap<String, String>,
+    /// Templates of the variables that the guest can read.
+    pub config: BTreeMap<String, String>,
+    /// Templates of its [`crate::OutboundHosts`].
+    pub outbound_hosts: Vec<String>,
+    /// Labels of key-value stores.
+    pub key_value_stores: Vec<String>,
+    /// Labels of SQLite databases.
+    pub databases: Vec<String>,
+    /// Whether [`crate::write_files`] creates a directory for it.
+    pub has_files: bool,
+}
+
+/// An HTTP trigger.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HttpTrigger {
+    /// Route; `None` if only other components can call it.
+    pub route: Option<String>,
+    /// What responds.
+    pub target: HttpTarget,
+}
+
+/// What responds to the requests of a trigger.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum HttpTarget {
+    /// The component with this ID.
+    Component(String),
+    /// The host.
+    Static(StaticResponse),
+}
+
+/// A response that needs no component.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StaticResponse {
+    /// Status; 200 by default.
+    pub status_code: Option<u16>,
+    /// Headers.
+    pub headers: BTreeMap<String, String>,
+    /// Body.
+    pub body: Option<String>,
+}
+
+/// A subscription to a Redis channel.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RedisTrigger {
+    /// ID of the component that receives the messages.
+    pub component: String,
+    /// Template of the server's URL.
+    pub address: String,
+    /// Template of the channel's name.
+    pub channel: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct HttpTriggerConfig {
+    component: Option<String>,
+    static_response: Option<StaticResponse>,
+    route: Value,
+    executor: Option<Executor>,
+}
+
+#[derive(Deserialize)]
+struct Executor {
+    r#type: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RedisTriggerConfig {
+    component: String,
+    channel: String,
+    address: Option<String>,
+}
+
+impl Application {
+    /// Validates a locked application.
+    ///
+    /// # Errors
+    /// It is invalid, or needs something that is not supported.
+    pub fn new(locked: &LockedApp) -> Result<Self> {
+        let text = |key: &str| locked.metadata.get(key).and_then(Value::as_str).filter(|text| !text.is_empty());
+        let variables = locked.variables.iter().map(|(name, variable)| (name.clone(), variable.default.clone()));
+        let mut application = Self {
+            name: text("name").unwrap_or_default().to_owned(),
+            version: text("version").map(str::to_owned),
+            variables: variables.collect(),
+            components: locked.components.iter().map(Component::new).collect::<Result<_>>()?,
+            http: Vec::new(),
+            redis: Vec::new(),
+        };
+
+        if let Some(base) = trigger_setting(locked, "http", "base").filter(|base| *base != "/") {
+            return Err(Error::unsupported(format!("the HTTP base {base:?}"), "add it to each route instead"));
+        }
+        for trigger in &locked.triggers {
+            match trigger.trigger_type.as_str() {
+                "http" => application.http.push(HttpTrigger::new(trigger)?),
+                "redis" => application.redis.push(RedisTrigger::new(trigger, locked)?),
+                other => {
+                    let feature = format!("the trigger type {other:?}");
+                    return Err(Error::unsupported(feature, "Bireme has the triggers `http` and `redis`"));
+                }
+            }
+        }
+
+        application.validate()?;
+        Ok(application)
+    }
+
+    fn validate(&self) -> Result<()> {
+        let invalid = |message: String| Err(Error::Invalid(message));
+        if self.http.is_empty() && self.redis.is_empty() {
+            return invalid("the application has no trigger".to_owned());
+        }
+        if self.components.is_empty() {
+            return Err(Error::unsupported("an application without components".to_owned(), "add a component"));
+        }
+        if self.components.len() > MAX_COMPONENTS {
+            return invalid(format!("the application has more than {MAX_COMPONENTS} components: split it"));
+        }
+        if serde_json::to_vec(self).map_err(Error::json("the application"))?.len() > MAX_SIZE {
+            return invalid(format!("the application's routes and settings have more than {MAX_SIZE} bytes"));
+        }
+
+        let mut ids = BTreeSet::new();
+        if let Some(component) = self.components.iter().find(|component| !ids.insert(component.id.as_str())) {
+            return invalid(format!("two components have the ID {:?}", component.id));
+        }
+        let of_redis = self.redis.iter().map(|trigger| trigger.component.as_str());
+        if let Some(id) =
+            self.http.iter().filter_map(HttpTrigger::component).chain(of_redis).find(|id| !ids.contains(id))
+        {
+            return invalid(format!("a trigger names the component {id:?}, which does not exist"));
+        }
+
+        // Any values show whether the templates are valid.
+        let variables = Variables::resolve(&self.variables, |_| Some(String::new()))?;
+        let of_components = self.components.iter().flat_map(|it| it.config.values().chain(&it.outbound_hosts));
+        let of_triggers = self.redis.iter().flat_map(|trigger| [&trigger.address, &trigger.channel]);
+        of_components.chain(of_triggers).try_for_each(|template| variables.expand(template).map(drop))?;
+        Router::new(&self.http).map(drop)
+    }
+
+    /// Returns the distinct digests of the components' binaries, sorted.
+    #[must_use]
+    pub fn sources(&self) -> Vec<&str> {
+        let sources: BTreeSet<&str> = self.components.iter().map(|component| component.source.as_str()).collect();
+        sources.into_iter().collect()
+    }
+
+    /// Whether a component has an HTTP trigger.
+    #[must_use]
+    pub fn serves_http(&self, component: &str) -> bool {
+        self.http.iter().any(|trigger| trigger.component() == Some(component))
+    }
+
+    /// Whether a component is granted a key-value store or a database.
+    #[must_use]
+    pub fn uses_stores(&self) -> bool {
+        self.components.iter().any(|it| !it.key_value_stores.is_empty() || !it.databases.is_empty())
+    }
+
+    /// Removes all components but these, with their triggers.
+    ///
+    /// # Errors
+    /// One of them does not exist, or is granted requests to a component that is removed.
+    pub fn retain(&mut self, ids: &[&str]) -> Result<()> {
+        if let Some(id) = ids.iter().find(|id| !self.components.iter().any(|component| component.id == **id)) {
+            return Err(Error::Invalid(format!("the component {id:?} cannot be retained, because it does not exist")));
+        }
+
+        self.components.retain(|component| ids.contains(&component.id.as_str()));
+        self.http.retain(|trigger| trigger.component().is_none_or(|id| ids.contains(&id)));
+        self.redis.retain(|trigger| ids.contains(&trigger.component.as_str()));
+
+        for component in &self.components {
+            let mut called =
+                component.outbound_hosts.iter().filter_map(|host| crate::outbound::chained_component(host));
+            if let Some(id) = called.find(|id| *id != "*" && !ids.contains(id)) {
+                let caller = &component.id;
+                return Err(Error::Invalid(format!("the component {caller:?} calls {id:?}, which is not retained")));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns a setting that all triggers of a type share. Spin 1 wrote it in another place.
+fn trigger_setting<'a>(locked: &'a LockedApp, trigger_type: &str, key: &str) -> Option<&'a str> {
+    let by_type = locked.metadata.get("triggers").and_then(|triggers| triggers.get(trigger_type));
+    let only = locked.metadata.get("trigger").filter(|trigger| trigger["type"] == trigger_type);
+    by_type.or(only)?.get(key)?.as_str()
+}
+
+impl Component {
+    fn new(locked: &LockedComponent) -> Result<Self> {
+        let id = &locked.id;
+        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+        if id.is_empty() || !id.bytes().all(is_valid) {
+            return Err(Error::Invalid(format!("the component ID {id:?} is invalid: use letters, digits and hyphens")));
+        }
+
+        let grants = &locked.metadata;
+        let http_hosts = from_http_hosts(&grants.allowed_http_hosts);
+        Ok(Self {
+            id: id.clone(),
+            source: locked.source.digest.clone(),
+            env: locked.env.clone(),
+            config: locked.config.clone(),
+            outbound_hosts: grants.allowed_outbound_hosts.iter().cloned().chain(http_hosts).collect(),
+            key_value_stores: grants.key_value_stores.clone(),
+            databases: grants.databases.clone(),
+            has_files: !locked.files.is_empty(),
+        })
+    }
+}
+
+impl HttpTrigger {
+    fn new(trigger: &LockedTrigger) -> Result<Self> {
+        let id = &trigger.id;
+        let invalid = |expected: &str| Error::Invalid(format!("the trigger {id:?} must have {expected}"));
+        let config = HttpTriggerConfig::deserialize(&trigger.trigger_config);
+        let config = config.map_err(Error::json(format!("the trigger {id:?}")))?;
+        if let Some(executor) = config.executor.filter(|executor| !["http", "spin"].contains(&executor.r#type.as_str()))
+        {
+            let feature = format!("the executor {:?} of the trigger {id:?}", executor.r#type);
+            return Err(Error::unsupported(feature, "build the component for wasi:http"));
+        }
+
+        let route = match config.route {
+            Value::String(route) => Some(route),
+            other if other["private"] == true => None,
+            _ => return Err(invalid("a path or `{ private = true }` as its route")),
+        };
+        let target = match (config.component, config.static_response) {
+            (Some(component), None) => HttpTarget::Component(component),
+            (None, Some(response)) => HttpTarget::Static(response),
+            _ => return Err(invalid("either a component or a static_response")),
+        };
+        Ok(Self { route, target })
+    }
+
+    fn component(&self) -> Option<&str> {
+        match &self.target {
+            HttpTarget::Component(id) => Some(id),
+            HttpTarget::Static(_) => None,
+        }
+    }
+}
+
+impl RedisTrigger {
+    fn new(trigger: &LockedTrigger, locked: &LockedApp) -> Result<Self> {
+        let id = &trigger.id;
+        let config = RedisTriggerConfig::deserialize(&trigger.trigger_config);
+        let RedisTriggerConfig { component, channel, address } =
+            config.map_err(Error::json(format!("the trigger {id:?}")))?;
+
+        let address = address.or_else(|| trigger_setting(locked, "redis", "address").map(str::to_owned));
+        let address = address.ok_or_else(|| Error::Invalid(format!("the Redis trigger {id:?} has no address")))?;
+        Ok(Self { component, address, channel })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn read(change: impl FnOnce(&mut Value)) -> Result<Application> {
+        let component =
+            |id: &str| json!({"id": id, "source": {"content_type": "application/wasm", "digest": "sha256:0"}});
+        let trigger =
+            |id: &str| json!({"id": id, "trigger_type": "http", "trigger_config": {"component": id, "route": id}});
+        let mut app = json!({
+            "spin_lock_version": 1,
+            "triggers": [trigger("a"), trigger("b")],
+            "components": [component("a"), component("b")],
+        });
+        change(&mut app);
+        Application::new(&LockedApp::parse(app.to_string().as_bytes())?)
+    }
+
+    #[track_caller]
+    fn check_refused(expected: &str, change: impl FnOnce(&mut Value)) {
+        let error = read(change).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+
+    #[test]
+    fn unsupported_features_are_refused_by_name() {
+        check_refused("spin_lock_version 2", |app| app["spin_lock_version"] = json!(2));
+        check_refused("\"magic\"", |app| app["must_understand"] = json!(["host_requirements", "magic"]));
+        check_refused("\"gpu\"", |app| app["components"][0]["host_requirements"] = json!({"gpu": "required"}));
+        check_refused("\"mqtt\"", |app| app["triggers"][0]["trigger_type"] = json!("mqtt"));
+        check_refused("\"wagi\"", |app| app["triggers"][0]["trigger_config"]["executor"] = json!({"type": "wagi"}));
+        check_refused("\"a:b\"", |app| app["components"][0]["dependencies"] = json!({"a:b": {}}));
+        check_refused("\"/v1\"", |app| app["metadata"] = json!({"trigger": {"type": "http", "base": "/v1"}}));
+        read(|app| app["host_requirements"] = json!({"gpu": "optional", "local_service_chaining": "required"}))
+            .unwrap();
+    }
+
+    #[test]
+    fn contradictions_are_refused() {
+        check_refused("is invalid", |app| app["components"][0]["id"] = json!("../a"));
+        check_refused("two components", |app| app["components"][0]["id"] = json!("b"));
+        check_refused("does not exist", |app| app["components"][0]["id"] = json!("c"));
+        check_refused("\"token\"", |app| app["components"][0]["config"] = json!({"key": "{{ token }}"}));
+        check_refused("no trigger", |app| app["triggers"] = json!([]));
+    }
+
+    #[test]
+    fn retained_components_keep_their_triggers_and_need_those_that_they_call() {
+        let grants = json!({"allowed_outbound_hosts": ["http://b.spin.internal"]});
+        let application = read(|app| app["components"][0]["metadata"] = grants).unwrap();
+        assert!(application.clone().retain(&["a"]).unwrap_err().to_string().contains("calls \"b\""));
+        assert!(application.clone().retain(&["c"]).is_err());
+
+        let mut retained = application;
+        retained.retain(&["b"]).unwrap();
+        assert_eq!((retained.components.len(), retained.serves_http("a"), retained.serves_http("b")), (1, false, true));
+    }
+}

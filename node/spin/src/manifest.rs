@@ -1,0 +1,379 @@
+//! `spin.toml`, in versions 1 and 2.
+
+mod files;
+mod version1;
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::{Map, Value, json};
+
+use crate::locked::{
+    COMPONENT_REQUIREMENTS, ComponentMetadata, LockedComponent, LockedTrigger, LockedVariable, SERVICE_CHAINING,
+};
+use crate::outbound::{chained_component, from_http_hosts};
+use crate::{Error, LockedApp, Result};
+
+/// Name of the manifest in an application's directory.
+pub const FILE_NAME: &str = "spin.toml";
+
+/// A manifest in version 2. After [`Manifest::parse`], all triggers have an ID and name their components.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Manifest {
+    #[serde(rename = "spin_manifest_version")]
+    _version: IgnoredAny,
+    application: Details,
+    #[serde(default)]
+    variables: BTreeMap<String, Variable>,
+    #[serde(rename = "trigger")]
+    triggers: BTreeMap<String, Vec<Trigger>>,
+    /// Components by ID.
+    #[serde(default, rename = "component")]
+    pub components: BTreeMap<String, ManifestComponent>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct Details {
+    name: String,
+    #[serde(default)]
+    version: String,
+    #[serde(default)]
+    description: String,
+    #[serde(default)]
+    authors: Vec<String>,
+    /// Settings that all triggers of a type share.
+    #[serde(default)]
+    trigger: BTreeMap<String, Map<String, Value>>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Variable {
+    #[serde(default)]
+    required: bool,
+    default: Option<String>,
+    #[serde(default)]
+    secret: bool,
+    #[serde(rename = "description")]
+    _description: Option<IgnoredAny>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct Trigger {
+    #[serde(default)]
+    id: String,
+    #[serde(flatten)]
+    config: Map<String, Value>,
+}
+
+/// A component of a manifest.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ManifestComponent {
+    /// Location of its binary.
+    pub source: Source,
+    /// How it is built.
+    pub build: Option<Build>,
+    #[serde(default)]
+    variables: BTreeMap<String, String>,
+    #[serde(default)]
+    environment: BTreeMap<String, String>,
+    #[serde(default)]
+    files: Vec<files::FileMount>,
+    #[serde(default)]
+    exclude_files: Vec<String>,
+    #[serde(default)]
+    allowed_http_hosts: Vec<String>,
+    #[serde(default)]
+    allowed_outbound_hosts: Vec<String>,
+    #[serde(default)]
+    key_value_stores: Vec<String>,
+    #[serde(default)]
+    sqlite_databases: Vec<String>,
+    #[serde(default)]
+    ai_models: Vec<String>,
+    #[serde(default)]
+    dependencies: BTreeMap<String, Value>,
+    #[serde(default)]
+    dependencies_inherit_configuration: bool,
+    #[serde(rename = "description")]
+    _description: Option<IgnoredAny>,
+    #[serde(rename = "targets")]
+    _targets: Option<IgnoredAny>,
+    #[serde(rename = "tool")]
+    _tool: Option<IgnoredAny>,
+    #[serde(rename = "profile")]
+    _profile: Option<IgnoredAny>,
+}
+
+/// Location of a binary.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(untagged, expecting = "a path, a table with url and digest, or a table with package and version")]
+pub enum Source {
+    /// A path, relative to the manifest.
+    Path(String),
+    /// A download.
+    Url {
+        /// Its URL.
+        url: String,
+        /// Its digest, `sha256:HEX`.
+        digest: String,
+    },
+    /// A package of a Wasm registry.
+    Package {
+        /// Its name.
+        package: String,
+    },
+}
+
+/// The commands that build a component.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Build {
+    command: Commands,
+    /// Their working directory, relative to the manifest.
+    pub workdir: Option<String>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(untagged, expecting = "a command or a list of commands")]
+enum Commands {
+    One(String),
+    Several(Vec<String>),
+}
+
+impl Build {
+    /// Returns the shell commands, in order.
+    #[must_use]
+    pub fn commands(&self) -> &[String] {
+        match &self.command {
+            Commands::One(command) => std::slice::from_ref(command),
+            Commands::Several(commands) => commands,
+        }
+    }
+}
+
+impl Manifest {
+    /// Parses a manifest.
+    ///
+    /// # Errors
+    /// It is invalid, or needs something that is not supported.
+    pub fn parse(text: &str) -> Result<Self> {
+        let document: Map<String, Value> = toml::from_str(text)?;
+        let mut manifest: Self = match document.get("spin_manifest_version").or_else(|| document.get("spin_version")) {
+            Some(version) if *version == 2 => toml::from_str(text)?,
+            Some(version) if version == "1" => version1::convert(document)?,
+            Some(version) => {
+                return Err(Error::unsupported(format!("spin_manifest_version {version}"), "use version 2"));
+            }
+            None => return Err(Error::Invalid("the manifest has no spin_manifest_version".to_owned())),
+        };
+
+        let mut variables = manifest.variables.iter();
+        if let Some((name, _)) = variables.find(|(_, variable)| variable.required == variable.default.is_some()) {
+            return Err(Error::Invalid(format!("the variable {name:?} must either be required or have a default")));
+        }
+        manifest.normalize_triggers()?;
+        Ok(manifest)
+    }
+
+    /// Gives each trigger an ID, and moves inline components to the others.
+    fn normalize_triggers(&mut self) -> Result<()> {
+        for (trigger_type, triggers) in &mut self.triggers {
+            for (index, trigger) in triggers.iter_mut().enumerate() {
+                if trigger.id.is_empty() {
+                    trigger.id = format!("{trigger_type}-trigger{}", index + 1);
+                }
+                if trigger.config.contains_key("dependencies") {
+                    return Err(Error::unsupported(
+                        format!("the middleware in `dependencies` of the trigger {:?}", trigger.id),
+                        "push the application with `spin registry push`, which composes it, and run that artifact",
+                    ));
+                }
+
+                let Some(inline) = trigger.config.get_mut("component").filter(|it| it.is_object()) else { continue };
+                let id = format!("{}-component", trigger.id);
+                let component = serde_json::from_value(std::mem::replace(inline, json!(id)));
+                let component = component.map_err(Error::json(format!("the component of trigger {:?}", trigger.id)))?;
+                if self.components.insert(id.clone(), component).is_some() {
+                    return Err(Error::Invalid(format!("two components have the ID {id:?}")));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the locked application without sources and files. Its components are in the order of `components`.
+    #[must_use]
+    pub fn lock(&self) -> LockedApp {
+        let components: Vec<_> = self.components.iter().map(|(id, component)| component.lock(id)).collect();
+        let has_requirements = components.iter().any(|component| !component.host_requirements.is_empty());
+        let variables = self.variables.iter().map(|(name, variable)| {
+            (name.clone(), LockedVariable { default: variable.default.clone(), secret: variable.secret })
+        });
+        let triggers = self.triggers.iter().flat_map(|(trigger_type, triggers)| {
+            triggers.iter().map(|trigger| LockedTrigger {
+                id: trigger.id.clone(),
+                trigger_type: trigger_type.clone(),
+                trigger_config: Value::Object(trigger.config.clone()),
+                trigger_dependencies: Map::new(),
+            })
+        });
+
+        LockedApp {
+            spin_lock_version: has_requirements.into(),
+            must_understand: has_requirements.then(|| COMPONENT_REQUIREMENTS.to_owned()).into_iter().collect(),
+            metadata: self.metadata(),
+            host_requirements: Map::new(),
+            variables: variables.collect(),
+            triggers: triggers.collect(),
+            components,
+        }
+    }
+
+    fn metadata(&self) -> Map<String, Value> {
+        let Details { name, version, description, authors, trigger } = &self.application;
+        let texts = [("name", name), ("version", version), ("description", description)];
+        let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
+        let mut metadata: Map<_, _> = texts.map(|(key, text)| (key.to_owned(), json!(text))).collect();
+        metadata.insert("authors".to_owned(), json!(authors));
+        metadata.insert("triggers".to_owned(), json!(trigger));
+
+        // Older versions of Spin read the settings of the only trigger type from here.
+        if let [only] = self.triggers.keys().collect::<Vec<_>>()[..] {
+            let mut settings = trigger.get(only).cloned().unwrap_or_default();
+            settings.insert("type".to_owned(), json!(only));
+            metadata.insert("trigger".to_owned(), settings.into());
+        }
+        metadata
+    }
+
+    /// Returns the dependencies of a component: the import or package that each satisfies, and its binary.
+    ///
+    /// # Errors
+    /// A dependency needs something that is not supported.
+    pub fn dependencies(&self, component: &ManifestComponent) -> Result<Vec<(String, Source)>> {
+        const USE_SPIN: &str = "push the application with `spin registry push`, and run that artifact";
+        let dependencies = component.dependencies.iter().map(|(name, dependency)| {
+            let unsupported =
+                |what: &str, remedy| Error::unsupported(format!("the dependency {name:?} {what}"), remedy);
+            let text = |key: &str| dependency[key].as_str();
+            if text("export").is_some() {
+                return Err(unsupported("with `export`", USE_SPIN));
+            }
+            // A composed dependency can do whatever its component can.
+            let inherits = component.dependencies_inherit_configuration || dependency["inherit_configuration"] == true;
+            if !inherits && component.has_configuration() {
+                return Err(unsupported(
+                    "without access to its component's configuration",
+                    "set dependencies_inherit_configuration = true, or push the application with `spin registry push`",
+                ));
+            }
+
+            let sibling = text("component").and_then(|id| self.components.get(id));
+            let source = match (text("path"), text("url").zip(text("digest")), sibling) {
+                (Some(path), ..) => Source::Path(path.to_owned()),
+                (_, Some((url, digest)), _) => Source::Url { url: url.to_owned(), digest: digest.to_owned() },
+                (.., Some(sibling)) => sibling.source.clone(),
+                (None, None, None) => return Err(unsupported("from a package registry", USE_SPIN)),
+            };
+            Ok((name.clone(), source))
+        });
+        dependencies.collect()
+    }
+}
+
+impl ManifestComponent {
+    fn lock(&self, id: &str) -> LockedComponent {
+        let http_hosts = from_http_hosts(&self.allowed_http_hosts);
+        let hosts: Vec<String> = self.allowed_outbound_hosts.iter().cloned().chain(http_hosts).collect();
+        let is_chaining = hosts.iter().any(|host| chained_component(host).is_some());
+        let requirement = is_chaining.then(|| (SERVICE_CHAINING.to_owned(), json!("required")));
+
+        LockedComponent {
+            id: id.to_owned(),
+            metadata: ComponentMetadata {
+                allowed_outbound_hosts: hosts,
+                allowed_http_hosts: Vec::new(),
+                key_value_stores: self.key_value_stores.clone(),
+                databases: self.sqlite_databases.clone(),
+                ai_models: self.ai_models.clone(),
+            },
+            env: self.environment.clone(),
+            config: self.variables.clone(),
+            host_requirements: requirement.into_iter().collect(),
+            ..LockedComponent::default()
+        }
+    }
+
+    /// Whether it has any grant, variable or file.
+    fn has_configuration(&self) -> bool {
+        let locked = self.lock("");
+        let has_settings = !locked.env.is_empty() || !locked.config.is_empty();
+        locked.metadata != ComponentMetadata::default() || has_settings || !self.files.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Application, HttpTarget};
+
+    const HEADER: &str = "spin_manifest_version = 2\napplication.name = 'shop'\n";
+
+    fn application(text: &str) -> Result<Application> {
+        Application::new(&Manifest::parse(text)?.lock())
+    }
+
+    #[test]
+    fn both_versions_describe_the_same_application() {
+        let version1 = r#"
+            spin_manifest_version = "1"
+            name = "shop"
+            trigger = { type = "http", base = "/" }
+            variables.token = { required = true }
+            [[component]]
+            id = "api"
+            source = "api.wasm"
+            allowed_http_hosts = ["example.org"]
+            config.token = "{{ token }}"
+            trigger.route = "/api/..."
+        "#;
+        let version2 = r#"
+            variables.token = { required = true }
+            trigger.http = [{ route = "/api/...", component = "api" }]
+            [component.api]
+            source = "api.wasm"
+            allowed_outbound_hosts = ["http://example.org", "https://example.org"]
+            variables.token = "{{ token }}"
+        "#;
+        assert_eq!(application(version1).unwrap(), application(&format!("{HEADER}{version2}")).unwrap());
+    }
+
+    #[test]
+    fn triggers_have_inline_components_static_responses_and_shared_settings() {
+        let text = r#"
+            application.trigger.redis.address = "redis://cache"
+            trigger.redis = [{ channel = "orders", component = { source = "a.wasm", sqlite_databases = ["default"] } }]
+            trigger.http = [{ route = "/old", static_response = { status_code = 410 } }]
+        "#;
+        let application = application(&format!("{HEADER}{text}")).unwrap();
+        let redis = &application.redis[0];
+        assert_eq!((redis.component.as_str(), redis.address.as_str()), ("redis-trigger1-component", "redis://cache"));
+        assert!(matches!(&application.http[0].target, HttpTarget::Static(it) if it.status_code == Some(410)));
+        assert!(application.uses_stores());
+    }
+
+    #[test]
+    fn a_dependency_gets_no_grants_that_it_does_not_inherit() {
+        let dependencies = |settings: &str| {
+            let component = "trigger = {}\n[component.a]\nsource = 'a.wasm'\ndependencies.'x:y' = { path = 'y.wasm' }";
+            let manifest = Manifest::parse(&format!("{HEADER}{component}\n{settings}")).unwrap();
+            manifest.dependencies(&manifest.components["a"])
+        };
+        assert_eq!(dependencies("").unwrap(), [("x:y".to_owned(), Source::Path("y.wasm".to_owned()))]);
+        assert!(dependencies("key_value_stores = ['default']").is_err());
+        assert!(dependencies("key_value_stores = ['default']\ndependencies_inherit_configuration = true").is_ok());
+    }
+}
