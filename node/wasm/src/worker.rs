@@ -29,6 +29,7 @@ pub mod shared;
 mod socket_permissions;
 mod spin_app;
 mod state;
+mod subscriptions;
 mod tasks;
 mod ticker;
 mod worlds;

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use backends::redis::RedisAddress;
 use backends::{Backends, Network, RuntimeConfig};
 use wasmtime_wasi_config::WasiConfigVariables;
 
@@ -52,6 +53,15 @@ impl HostContext {
             spin.report_label(kind, label);
         }
         self.access.check(kind, label, is_granted)
+    }
+
+    /// Checks the server of a Spin application's Redis trigger against the pod's grants.
+    pub(crate) fn check_trigger_server(&self, url: &str) -> Result<(), WorkerExit> {
+        const ATTEMPT: &str = "subscribe to the server of a Redis trigger";
+        let address = RedisAddress::parse(url).map_err(|error| WorkerExit::not_started(ATTEMPT, error))?;
+        let (host, port) = (address.host(), address.port());
+        let checked = self.access.check(AccessKind::Host, &format!("{host}:{port}"), self.hosts.allow(&host, port));
+        checked.map_err(|error| WorkerExit::not_started(ATTEMPT, error))
     }
 
     /// Checks a server whose address the guest names. `scheme` is that of its URL, such as `postgres`.

@@ -27,6 +27,7 @@ use super::output::Output;
 use super::preloaded_engines::PreloadedEngines;
 use super::request::{Incoming, RequestHandler, RequestQueue, ResponseBody};
 use super::state::{ComponentState, StoreFactory};
+use super::subscriptions::{self, MessageSettings, Subscriber};
 use super::tasks::GuestTasks;
 use super::worlds::ServerPre;
 use super::{WorkerExit, WorkerSpec};
@@ -57,6 +58,9 @@ pub(super) trait HttpServer: Send + Sync + 'static {
     /// Returns the tasks to which its connections belong.
     fn tasks(&self) -> &GuestTasks;
 
+    /// Returns how long requests in flight can take after the stop signal.
+    fn drain_timeout(&self) -> Duration;
+
     fn open_connection(&self, client: SocketAddr) -> Self::Connection;
 
     fn response(
@@ -71,6 +75,10 @@ impl HttpServer for RequestHandler {
 
     fn tasks(&self) -> &GuestTasks {
         &self.tasks
+    }
+
+    fn drain_timeout(&self) -> Duration {
+        self.timeout
     }
 
     fn open_connection(&self, _client: SocketAddr) -> ConnectionGuard {
@@ -99,22 +107,21 @@ pub(super) async fn serve(
         return WorkerExit::not_started("run the component", remedy);
     };
     let GuestContext { output, export_calls, stop, shared, .. } = context;
-    let handler = match prepare(preloaded, &spec, port, code, output, export_calls, shared.as_ref()) {
-        Ok(handler) => Arc::new(handler),
+    let (handler, subscriber) = match prepare(preloaded, &spec, port, code, output, export_calls, shared.as_ref()) {
+        Ok((handler, subscriber)) => (Arc::new(handler), subscriber),
         Err(exit) => return exit,
     };
     let listeners = shared.map_or_else(|| bind_listeners(port, &spec.addresses), |shared| Ok(shared.listeners));
-    let drain_timeout = handler.timeout;
-    serve_until_stopped(handler, listeners, port, stop, drain_timeout, on_ready).await
+    serve_until_stopped(handler, subscriber.into_iter().collect(), listeners, port, stop, on_ready).await
 }
 
-/// Accepts connections until the guest has to stop, then finishes the requests in flight.
+/// Accepts connections and messages until the guest has to stop, then finishes the requests in flight.
 pub(super) async fn serve_until_stopped(
     handler: Arc<impl HttpServer>,
+    subscribers: Vec<Subscriber>,
     listeners: io::Result<Vec<std::net::TcpListener>>,
     port: u16,
     stop: StopSource,
-    drain_timeout: Duration,
     on_ready: impl FnOnce(),
 ) -> WorkerExit {
     let listeners =
@@ -133,15 +140,18 @@ pub(super) async fn serve_until_stopped(
     for listener in listeners {
         accepting.spawn(accept(listener, Arc::clone(&connection_limit), Arc::clone(&handler), stopping.clone()));
     }
+    for subscriber in subscribers {
+        handler.tasks().spawn(subscriber.run_until_changed(stopping.clone()));
+    }
     drop(stopping);
     on_ready();
     stopped.await;
     accepting.shutdown().await;
-    drain(&stop, drain_timeout).await;
+    drain(&stop, &*handler).await;
     WorkerExit::exited(0)
 }
 
-/// Links the component and creates its handler.
+/// Links the component and creates its handler, and its subscriber if it also handles messages.
 fn prepare(
     preloaded: &PreloadedEngines,
     spec: &WorkerSpec,
@@ -150,7 +160,7 @@ fn prepare(
     output: Output,
     export_calls: ExportCalls,
     shared: Option<&SharedResources>,
-) -> Result<RequestHandler, WorkerExit> {
+) -> Result<(RequestHandler, Option<Subscriber>), WorkerExit> {
     let stores = Arc::new(StoreFactory::new(spec, &output, shared)?);
     let (linked, capacity, idle_limit) = match shared {
         None => {
@@ -165,12 +175,19 @@ fn prepare(
             SHARED_WORKER_IDLE_MAX,
         ),
     };
-    let queue = RequestQueue::new(request_limit(spec, capacity), shared.map(|shared| Arc::clone(&shared.requests)));
 
+    // Messages get up to half of the instances.
+    let mut messages = MessageSettings::new(spec, &output, &export_calls.scheduler, &export_calls.tasks, shared);
+    messages.concurrency = messages.concurrency.min(capacity.div_ceil(2));
+    let for_requests = (capacity - messages.concurrency).max(1);
+    let subscriber = subscriptions::subscriber(&linked, &stores, messages)?;
+    let capacity = if subscriber.is_some() { for_requests } else { capacity };
+
+    let queue = RequestQueue::new(request_limit(spec, capacity), shared.map(|shared| Arc::clone(&shared.requests)));
     let factory = HandlerFactory { spec, port, output, export_calls: &export_calls };
-    let handler = factory.handler(linked.clone(), Arc::clone(&stores), queue, idle_limit)?;
+    let handler = factory.handler(linked.clone(), Arc::clone(&stores), queue, idle_limit.min(capacity))?;
     export_calls.serve(LinkedProgram::Component(linked), stores);
-    Ok(handler)
+    Ok((handler, subscriber))
 }
 
 /// Returns the maximum number of concurrent requests of clients.
@@ -288,9 +305,9 @@ async fn serve_connection(
 }
 
 /// Closes all connections after their current requests, and waits for them as long as one request may take.
-async fn drain(stop: &watch::Sender<()>, timeout: Duration) {
+async fn drain(stop: &watch::Sender<()>, server: &impl HttpServer) {
     stop.send_replace(());
-    if tokio::time::timeout(timeout, stop.closed()).await.is_err() {
+    if tokio::time::timeout(server.drain_timeout(), stop.closed()).await.is_err() {
         tracing::warn!("drain timeout reached; dropping requests in flight");
     }
 }

@@ -11,13 +11,14 @@ mod settings;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use spin::{Application, OutboundHosts};
 use tokio::sync::Semaphore;
 use wasmtime::component::InstancePre;
 
 pub(crate) use grants::ComponentGrants;
+use requests::ServerLink;
 pub(super) use requests::{ComponentRequests, Destination};
 use server::SpinServer;
 use settings::Settings;
@@ -25,9 +26,10 @@ use settings::Settings;
 use super::code::{CompiledCode, LinkedProgram};
 use super::guest::GuestContext;
 use super::listen::bind_listeners;
-use super::request::{RequestHandler, RequestQueue};
+use super::request::RequestQueue;
 use super::serve::{HandlerFactory, pool_capacity, request_limit, serve_until_stopped};
 use super::state::{ComponentState, StoreFactory};
+use super::subscriptions::{MessageSettings, Subscriber, redis_trigger};
 use super::{PreloadedEngines, WorkerExit, WorkerSpec};
 
 /// Maximum number of requests within the application that one request of a client can be nested in.
@@ -51,7 +53,17 @@ struct LinkedComponent {
     grants: Arc<ComponentGrants>,
 }
 
-/// Serves an application until SIGTERM, then finishes the requests in flight.
+/// The retained components of an application.
+struct LinkedApplication<'a> {
+    settings: &'a Settings,
+    context: &'a GuestContext,
+    components: Vec<LinkedComponent>,
+    /// Number of instances that fit into the engine's pool, whichever components they belong to.
+    capacity: usize,
+    server: ServerLink,
+}
+
+/// Serves an application until SIGTERM, then finishes the requests and messages in flight.
 pub(super) async fn serve(
     preloaded: &PreloadedEngines,
     spec: WorkerSpec,
@@ -59,86 +71,119 @@ pub(super) async fn serve(
     context: GuestContext,
     on_ready: impl FnOnce(),
 ) -> WorkerExit {
-    let settings = match Settings::read(spec, &program.application) {
-        Ok(settings) => settings,
-        Err(exit) => return exit,
+    let prepare = || {
+        let settings = Settings::read(spec, &program.application)?;
+        let application = LinkedApplication::link(preloaded, &settings, program, &context)?;
+        let (subscribers, for_messages) = application.subscribers()?;
+        let server = application.server((application.capacity - for_messages).max(1))?;
+
+        // Probes and `exec` reach the first component.
+        let first = application.components.first().ok_or_else(|| missing("a component"))?;
+        let exports = (LinkedProgram::Component(first.linked.clone()), application.stores(first, 0));
+        Ok((settings, server, subscribers, exports))
     };
-    let (server, stores) = match prepare(preloaded, &settings, program, &context) {
+    let (Settings { spec, port, .. }, server, subscribers, (program, stores)) = match prepare() {
         Ok(prepared) => prepared,
         Err(exit) => return exit,
     };
 
-    // Probes and `exec` reach the first component.
-    let GuestContext { export_calls, stop, .. } = context;
-    export_calls.serve(stores.0, stores.1);
-
-    let Settings { spec, port, .. } = settings;
-    let timeout = spec.request_timeout.unwrap_or(WorkerSpec::DEFAULT_REQUEST_TIMEOUT);
-    serve_until_stopped(server, bind_listeners(port, &spec.addresses), port, stop, timeout, on_ready).await
+    context.export_calls.serve(program, stores);
+    let listeners = bind_listeners(port, &spec.addresses);
+    serve_until_stopped(server, subscribers, listeners, port, context.stop, on_ready).await
 }
 
-/// The program and the stores for calls of exports.
-type ExportTarget = (LinkedProgram, Arc<StoreFactory>);
+fn missing(what: &str) -> WorkerExit {
+    WorkerExit::not_started("load the application", format!("{what} is missing"))
+}
 
-/// Links the components, and creates their server.
-fn prepare(
-    preloaded: &PreloadedEngines,
-    settings: &Settings,
-    program: SpinProgram,
-    context: &GuestContext,
-) -> Result<(Arc<SpinServer>, ExportTarget), WorkerExit> {
-    let Settings { spec, application, port, .. } = settings;
-    let mut container = StoreFactory::new(spec, &context.output, None)?;
-    container.instance_memory = settings.instance_memory;
+impl<'a> LinkedApplication<'a> {
+    fn link(
+        preloaded: &PreloadedEngines,
+        settings: &'a Settings,
+        program: SpinProgram,
+        context: &'a GuestContext,
+    ) -> Result<Self, WorkerExit> {
+        let server = ServerLink::default();
+        let mut container = StoreFactory::new(&settings.spec, &context.output, None)?;
+        container.instance_memory = settings.instance_memory;
+        let link = Arc::clone(&server);
+        container.on_memory_shortage(move || requests::server(&link).is_some_and(|server| server.drop_idle()));
 
-    let sources = program.application.sources().into_iter().zip(program.code);
-    let mut linked = BTreeMap::new();
-    for (source, file) in sources.filter(|(source, _)| application.sources().contains(source)) {
-        let code = CompiledCode { file, program: Arc::default() };
-        linked.insert(source, code.component(&preloaded.pooled_engine, &preloaded.server_linker)?);
+        let retained = settings.application.sources();
+        let sources = program.application.sources().into_iter().zip(program.code);
+        let mut binaries = BTreeMap::new();
+        let mut capacity = usize::MAX;
+        for (source, file) in sources.filter(|(source, _)| retained.contains(source)) {
+            let code = CompiledCode { file, program: Arc::default() };
+            let linked = code.component(&preloaded.pooled_engine, &preloaded.server_linker)?;
+            capacity = capacity.min(pool_capacity(linked.component())?);
+            binaries.insert(source, linked);
+        }
+
+        let components = settings.application.components.iter().map(|component| {
+            let linked = binaries.get(component.source.as_str()).ok_or_else(|| missing(&component.source))?;
+            configure(settings, component, linked, &container, program.files.as_deref(), context)
+        });
+        Ok(Self { settings, context, components: components.collect::<Result<_, _>>()?, capacity, server })
     }
-    let components = application.components.iter().map(|component| {
-        let missing = || WorkerExit::not_started("load the application", format!("{} has no code", component.id));
-        let linked = linked.get(component.source.as_str()).ok_or_else(missing)?;
-        configure(settings, component, linked, &container, program.files.as_deref(), context)
-    });
-    let components = components.collect::<Result<Vec<_>, _>>()?;
 
-    // Any mix of instances fits into the pool if as many of the largest component do.
-    let capacities = linked.values().map(|linked| pool_capacity(linked.component()));
-    let capacity = capacities.collect::<Result<Vec<_>, _>>()?.into_iter().min().unwrap_or(1);
-    let link = Arc::new(OnceLock::new());
-    let for_memory: requests::ServerLink = Arc::clone(&link);
-    container.on_memory_shortage(move || requests::server(&for_memory).is_some_and(|server| server.drop_idle()));
-    let stores_at = |component: &LinkedComponent, depth: usize| {
-        let requests = ComponentRequests { grants: Arc::clone(&component.grants), server: Arc::clone(&link), depth };
-        Arc::new(component.stores.with_spin_requests(requests))
-    };
+    /// Returns the stores of a component's instances at one depth.
+    fn stores(&self, component: &LinkedComponent, depth: usize) -> Arc<StoreFactory> {
+        let (grants, server) = (Arc::clone(&component.grants), Arc::clone(&self.server));
+        Arc::new(component.stores.with_spin_requests(ComponentRequests { grants, server, depth }))
+    }
 
-    let served: Vec<_> = components.iter().filter(|component| application.serves_http(&component.grants.id)).collect();
-    let is_nested = components.iter().any(|component| component.grants.hosts.allows_internal_requests());
-    let mut limits = if is_nested { split_by_depth(capacity) } else { vec![capacity] };
-    limits.iter_mut().take(1).for_each(|limit| *limit = request_limit(spec, *limit));
+    /// Returns a subscriber for each Redis trigger, and the number of instances that they use together.
+    fn subscribers(&self) -> Result<(Vec<Subscriber>, usize), WorkerExit> {
+        let Settings { spec, application, variables, .. } = self.settings;
+        if application.redis.is_empty() {
+            return Ok((Vec::new(), 0));
+        }
 
-    let factory =
-        HandlerFactory { spec, port: *port, output: context.output.clone(), export_calls: &context.export_calls };
-    let levels = limits.into_iter().enumerate().map(|(depth, limit)| {
-        let permits = Arc::new(Semaphore::new(limit));
-        let handler = |component: &&LinkedComponent| -> Result<Arc<RequestHandler>, WorkerExit> {
-            let queue = RequestQueue::new(limit, Some(Arc::clone(&permits)));
-            factory.handler(component.linked.clone(), stores_at(component, depth), queue, limit).map(Arc::new)
-        };
-        served.iter().map(handler).collect()
-    });
-    let levels = levels.collect::<Result<_, _>>()?;
+        let GuestContext { output, export_calls, tasks, .. } = self.context;
+        let mut messages = MessageSettings::new(spec, output, &export_calls.scheduler, tasks, None);
+        messages.concurrency = messages.concurrency.min(self.capacity.div_ceil(2));
+        messages.shared = Some(Arc::new(Semaphore::new(messages.concurrency)));
 
-    let ids = served.iter().map(|component| component.grants.id.clone()).collect();
-    let server = Arc::new(SpinServer::new(settings, ids, levels, capacity, context.tasks.clone())?);
-    link.get_or_init(|| Arc::downgrade(&server));
+        let expand = |template| variables.expand(template).map_err(|it| WorkerExit::not_started("read a trigger", it));
+        let subscribers = application.redis.iter().map(|trigger| {
+            let component = self.components.iter().find(|component| component.grants.id == trigger.component);
+            let component = component.ok_or_else(|| missing(&trigger.component))?;
+            let (address, channel) = (expand(&trigger.address)?, expand(&trigger.channel)?);
 
-    let first = components.first();
-    let first = first.ok_or_else(|| WorkerExit::not_started("load the application", "it has no component"))?;
-    Ok((server, (LinkedProgram::Component(first.linked.clone()), stores_at(first, 0))))
+            // As in Spin, the host subscribes without a grant of the component. The pod's annotation still applies.
+            let stores = self.stores(component, 0);
+            stores.host.check_trigger_server(&address)?;
+            redis_trigger(&component.linked, &stores, &address, &channel, messages.clone())
+        });
+        Ok((subscribers.collect::<Result<_, _>>()?, messages.concurrency))
+    }
+
+    /// Creates the HTTP server, whose requests use at most `capacity` instances.
+    fn server(&self, capacity: usize) -> Result<Arc<SpinServer>, WorkerExit> {
+        let Settings { spec, application, port, .. } = self.settings;
+        let GuestContext { output, export_calls, tasks, .. } = self.context;
+        let is_nested = self.components.iter().any(|component| component.grants.hosts.allows_internal_requests());
+        let limits = if is_nested { split_by_depth(capacity) } else { vec![capacity] };
+
+        let served: Vec<_> = self.components.iter().filter(|it| application.serves_http(&it.grants.id)).collect();
+        let factory = HandlerFactory { spec, port: *port, output: output.clone(), export_calls };
+        let levels = limits.into_iter().enumerate().map(|(depth, limit)| {
+            let limit = if depth == 0 { request_limit(spec, limit) } else { limit };
+            let permits = Arc::new(Semaphore::new(limit));
+            let handlers = served.iter().map(|component| {
+                let queue = RequestQueue::new(limit, Some(Arc::clone(&permits)));
+                factory.handler(component.linked.clone(), self.stores(component, depth), queue, limit).map(Arc::new)
+            });
+            handlers.collect::<Result<Vec<_>, _>>()
+        });
+        let levels = levels.collect::<Result<_, _>>()?;
+
+        let ids = served.iter().map(|component| component.grants.id.clone()).collect();
+        let server = Arc::new(SpinServer::new(self.settings, ids, levels, self.capacity, tasks.clone())?);
+        self.server.get_or_init(|| Arc::downgrade(&server));
+        Ok(server)
+    }
 }
 
 /// Gives a component its environment, files and grants.

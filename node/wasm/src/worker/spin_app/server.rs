@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue};
@@ -12,12 +13,12 @@ use spin::{HttpTarget, InternalTarget, RouteMatch, Router, StaticResponse};
 use wasmtime_wasi_http::Error;
 
 use super::Settings;
-use crate::worker::WorkerExit;
 use crate::worker::host_header::{ensure_host, own_host};
 use crate::worker::instance_pool::ConnectionGuard;
 use crate::worker::request::{Incoming, RequestHandler, ResponseBody, error_response};
 use crate::worker::serve::HttpServer;
 use crate::worker::tasks::GuestTasks;
+use crate::worker::{WorkerExit, WorkerSpec};
 
 /// Prefix of the paths that no component receives from clients.
 const WELL_KNOWN: &str = "/.well-known/spin/";
@@ -41,6 +42,7 @@ pub(super) struct SpinServer {
     pub(super) capacity: usize,
     info: Response<Bytes>,
     own_host: HeaderValue,
+    timeout: Duration,
     tasks: GuestTasks,
 }
 
@@ -62,6 +64,10 @@ impl HttpServer for SpinServer {
 
     fn tasks(&self) -> &GuestTasks {
         &self.tasks
+    }
+
+    fn drain_timeout(&self) -> Duration {
+        self.timeout
     }
 
     fn open_connection(&self, client: SocketAddr) -> Connection {
@@ -116,7 +122,8 @@ impl SpinServer {
         info.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
 
         let own_host = own_host(&settings.spec.addresses, settings.port);
-        Ok(Self { router, targets, ids, levels, capacity, info, own_host, tasks })
+        let timeout = settings.spec.request_timeout.unwrap_or(WorkerSpec::DEFAULT_REQUEST_TIMEOUT);
+        Ok(Self { router, targets, ids, levels, capacity, info, own_host, timeout, tasks })
     }
 
     /// Drops an idle instance of any component, and returns whether there was one.
