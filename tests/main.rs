@@ -78,5 +78,6 @@ mod wasm_exports;
 mod wasm_files;
 mod wasm_grants;
 mod wasm_http;
+mod wasm_spin;
 mod wasm_tool;
 mod workloads;

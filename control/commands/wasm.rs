@@ -8,6 +8,7 @@ mod new;
 mod push;
 mod run;
 mod samples;
+mod spin_app;
 mod watch;
 
 use std::process::ExitCode;

@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use backends::redis::RedisAddress;
 use backends::{Backends, Network, RuntimeConfig};
 
 use super::access_log::{AccessDenied, AccessLog};
 use crate::grants::{AccessKind, BackendSettings, Grants};
-use crate::worker::{AllowedHosts, Output, Stream, WorkerExit, WorkerSpec};
+use crate::worker::{AllowedHosts, ComponentGrants, Output, Stream, WorkerExit, WorkerSpec};
 
 /// The grants of a component and the backends of its container. All its instances share one.
 pub(crate) struct HostContext {
@@ -19,6 +20,8 @@ pub(crate) struct HostContext {
     pub(crate) backends: Arc<Backends>,
     pub(crate) access: Arc<AccessLog>,
     hosts: AllowedHosts,
+    /// Set for a component of a Spin application.
+    pub(crate) spin: Option<Arc<ComponentGrants>>,
     pub(super) config: BTreeMap<String, String>,
     pub(super) log: Stream,
     pub(super) buffers: super::storage::BufferBudget,
@@ -38,6 +41,7 @@ impl HostContext {
             backends,
             access,
             hosts: hosts.map_err(|error| WorkerExit::not_started("read the granted outgoing hosts", error))?,
+            spin: None,
             config: spec.grants.config.iter().cloned().collect(),
             log: output.stderr(),
             buffers: Default::default(),
@@ -46,12 +50,26 @@ impl HostContext {
 
     /// Checks that a label is among the `granted` ones.
     pub(super) fn check_label(&self, kind: AccessKind, granted: &[String], label: &str) -> Result<(), AccessDenied> {
-        self.access.check(kind, label, granted.iter().any(|granted| granted == label))
+        let is_granted = granted.iter().any(|granted| granted == label);
+        if let Some(spin) = self.spin.as_ref().filter(|_| !is_granted) {
+            spin.report_label(kind, label);
+        }
+        self.access.check(kind, label, is_granted)
+    }
+
+    /// Checks the server of a Spin application's Redis trigger against the pod's grants.
+    pub(crate) fn check_trigger_server(&self, url: &str) -> Result<(), WorkerExit> {
+        const ATTEMPT: &str = "subscribe to the server of a Redis trigger";
+        let address = RedisAddress::parse(url).map_err(|error| WorkerExit::not_started(ATTEMPT, error))?;
+        let (host, port) = (address.host(), address.port());
+        let checked = self.access.check(AccessKind::Host, &format!("{host}:{port}"), self.hosts.allow(&host, port));
+        checked.map_err(|error| WorkerExit::not_started(ATTEMPT, error))
     }
 
     /// Checks a server whose address the guest names. `scheme` is that of its URL, such as `postgres`.
-    pub(super) fn check_server(&self, _scheme: &str, host: &str, port: u16) -> Result<(), AccessDenied> {
-        self.access.check(AccessKind::Host, &format!("{host}:{port}"), self.hosts.allow(host, port))
+    pub(super) fn check_server(&self, scheme: &str, host: &str, port: u16) -> Result<(), AccessDenied> {
+        let is_listed = self.spin.as_ref().is_none_or(|spin| spin.check_server(scheme, host, port));
+        self.access.check(AccessKind::Host, &format!("{host}:{port}"), is_listed && self.hosts.allow(host, port))
     }
 }
 

@@ -44,8 +44,8 @@ pub(super) struct MessageSettings {
     output: Output,
     scheduler: GuestScheduler,
     tasks: GuestTasks,
-    /// Permits that all guests of a shared worker use.
-    shared: Option<Arc<Semaphore>>,
+    /// Permits that all guests of a shared worker use, or all triggers of a Spin application.
+    pub(super) shared: Option<Arc<Semaphore>>,
 }
 
 impl MessageSettings {
@@ -124,7 +124,6 @@ pub(super) fn subscriber(
 }
 
 /// Returns the subscriber for a Redis trigger of a Spin application. [`Subscriber::run`] runs it until a stop signal.
-#[allow(dead_code, reason = "SKELETON: the server of Spin applications calls it")]
 pub(super) fn redis_trigger(
     linked: &InstancePre<ComponentState>,
     stores: &Arc<StoreFactory>,

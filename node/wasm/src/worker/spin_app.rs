@@ -1,0 +1,234 @@
+//! Spin applications: several components in one worker, behind one port.
+//!
+//! The components share the container's memory limit, backends and HTTP client. Each has its own environment, files and
+//! grants, and sees neither the container's environment nor its volumes.
+
+mod grants;
+mod requests;
+mod server;
+mod settings;
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use spin::{Application, OutboundHosts};
+use tokio::sync::Semaphore;
+use wasmtime::component::InstancePre;
+
+pub(crate) use grants::ComponentGrants;
+use requests::ServerLink;
+pub(super) use requests::{ComponentRequests, Destination};
+use server::SpinServer;
+use settings::Settings;
+
+use super::code::{CompiledCode, LinkedProgram};
+use super::guest::GuestContext;
+use super::listen::bind_listeners;
+use super::request::RequestQueue;
+use super::serve::{HandlerFactory, pool_capacity, request_limit, serve_until_stopped};
+use super::state::{ComponentState, StoreFactory};
+use super::subscriptions::{MessageSettings, Subscriber, redis_trigger};
+use super::{PreloadedEngines, WorkerExit, WorkerSpec};
+
+/// Maximum number of requests within the application that one request of a client can be nested in.
+const MAX_DEPTH: usize = 6;
+
+/// A Spin application that is ready to run.
+#[derive(Debug)]
+pub struct SpinProgram {
+    /// The application.
+    pub application: Application,
+    /// The compiled code of [`Application::sources`], in that order.
+    pub code: Vec<File>,
+    /// The directory that [`spin::write_files`] wrote, in the worker.
+    pub files: Option<PathBuf>,
+}
+
+/// A component that is ready to be instantiated.
+struct LinkedComponent {
+    linked: InstancePre<ComponentState>,
+    stores: StoreFactory,
+    grants: Arc<ComponentGrants>,
+}
+
+/// The retained components of an application.
+struct LinkedApplication<'a> {
+    settings: &'a Settings,
+    context: &'a GuestContext,
+    components: Vec<LinkedComponent>,
+    /// Number of instances that fit into the engine's pool, whichever components they belong to.
+    capacity: usize,
+    server: ServerLink,
+}
+
+/// Serves an application until SIGTERM, then finishes the requests and messages in flight.
+pub(super) async fn serve(
+    preloaded: &PreloadedEngines,
+    spec: WorkerSpec,
+    program: SpinProgram,
+    context: GuestContext,
+    on_ready: impl FnOnce(),
+) -> WorkerExit {
+    let prepare = || {
+        let settings = Settings::read(spec, &program.application)?;
+        let application = LinkedApplication::link(preloaded, &settings, program, &context)?;
+        let (subscribers, for_messages) = application.subscribers()?;
+        let server = application.server((application.capacity - for_messages).max(1))?;
+
+        // Probes and `exec` reach the first component.
+        let first = application.components.first().ok_or_else(|| missing("a component"))?;
+        let exports = (LinkedProgram::Component(first.linked.clone()), application.stores(first, 0));
+        Ok((settings, server, subscribers, exports))
+    };
+    let (Settings { spec, port, .. }, server, subscribers, (program, stores)) = match prepare() {
+        Ok(prepared) => prepared,
+        Err(exit) => return exit,
+    };
+
+    context.export_calls.serve(program, stores);
+    let listeners = bind_listeners(port, &spec.addresses);
+    serve_until_stopped(server, subscribers, listeners, port, context.stop, on_ready).await
+}
+
+fn missing(what: &str) -> WorkerExit {
+    WorkerExit::not_started("load the application", format!("{what} is missing"))
+}
+
+impl<'a> LinkedApplication<'a> {
+    fn link(
+        preloaded: &PreloadedEngines,
+        settings: &'a Settings,
+        program: SpinProgram,
+        context: &'a GuestContext,
+    ) -> Result<Self, WorkerExit> {
+        let server = ServerLink::default();
+        let mut container = StoreFactory::new(&settings.spec, &context.output, None)?;
+        container.instance_memory = settings.instance_memory;
+        let link = Arc::clone(&server);
+        container.on_memory_shortage(move || requests::server(&link).is_some_and(|server| server.drop_idle()));
+
+        let retained = settings.application.sources();
+        let sources = program.application.sources().into_iter().zip(program.code);
+        let mut binaries = BTreeMap::new();
+        let mut capacity = usize::MAX;
+        for (source, file) in sources.filter(|(source, _)| retained.contains(source)) {
+            let code = CompiledCode { file, program: Arc::default() };
+            let linked = code.component(&preloaded.pooled_engine, &preloaded.server_linker)?;
+            capacity = capacity.min(pool_capacity(linked.component())?);
+            binaries.insert(source, linked);
+        }
+
+        let components = settings.application.components.iter().map(|component| {
+            let linked = binaries.get(component.source.as_str()).ok_or_else(|| missing(&component.source))?;
+            configure(settings, component, linked, &container, program.files.as_deref(), context)
+        });
+        Ok(Self { settings, context, components: components.collect::<Result<_, _>>()?, capacity, server })
+    }
+
+    /// Returns the stores of a component's instances at one depth.
+    fn stores(&self, component: &LinkedComponent, depth: usize) -> Arc<StoreFactory> {
+        let (grants, server) = (Arc::clone(&component.grants), Arc::clone(&self.server));
+        Arc::new(component.stores.with_spin_requests(ComponentRequests { grants, server, depth }))
+    }
+
+    /// Returns a subscriber for each Redis trigger, and the number of instances that they use together.
+    fn subscribers(&self) -> Result<(Vec<Subscriber>, usize), WorkerExit> {
+        let Settings { spec, application, variables, .. } = self.settings;
+        if application.redis.is_empty() {
+            return Ok((Vec::new(), 0));
+        }
+
+        let GuestContext { output, export_calls, tasks, .. } = self.context;
+        let mut messages = MessageSettings::new(spec, output, &export_calls.scheduler, tasks, None);
+        messages.concurrency = messages.concurrency.min(self.capacity.div_ceil(2));
+        messages.shared = Some(Arc::new(Semaphore::new(messages.concurrency)));
+
+        let expand = |template| variables.expand(template).map_err(|it| WorkerExit::not_started("read a trigger", it));
+        let subscribers = application.redis.iter().map(|trigger| {
+            let component = self.components.iter().find(|component| component.grants.id == trigger.component);
+            let component = component.ok_or_else(|| missing(&trigger.component))?;
+            let (address, channel) = (expand(&trigger.address)?, expand(&trigger.channel)?);
+
+            // As in Spin, the host subscribes without a grant of the component. The pod's annotation still applies.
+            let stores = self.stores(component, 0);
+            stores.host.check_trigger_server(&address)?;
+            redis_trigger(&component.linked, &stores, &address, &channel, messages.clone())
+        });
+        Ok((subscribers.collect::<Result<_, _>>()?, messages.concurrency))
+    }
+
+    /// Creates the HTTP server, whose requests use at most `capacity` instances.
+    fn server(&self, capacity: usize) -> Result<Arc<SpinServer>, WorkerExit> {
+        let Settings { spec, application, port, .. } = self.settings;
+        let GuestContext { output, export_calls, tasks, .. } = self.context;
+        let is_nested = self.components.iter().any(|component| component.grants.hosts.allows_internal_requests());
+        let limits = if is_nested { split_by_depth(capacity) } else { vec![capacity] };
+
+        let served: Vec<_> = self.components.iter().filter(|it| application.serves_http(&it.grants.id)).collect();
+        let factory = HandlerFactory { spec, port: *port, output: output.clone(), export_calls };
+        let levels = limits.into_iter().enumerate().map(|(depth, limit)| {
+            let limit = if depth == 0 { request_limit(spec, limit) } else { limit };
+            let permits = Arc::new(Semaphore::new(limit));
+            let handlers = served.iter().map(|component| {
+                let queue = RequestQueue::new(limit, Some(Arc::clone(&permits)));
+                factory.handler(component.linked.clone(), self.stores(component, depth), queue, limit).map(Arc::new)
+            });
+            handlers.collect::<Result<Vec<_>, _>>()
+        });
+        let levels = levels.collect::<Result<_, _>>()?;
+
+        let ids = served.iter().map(|component| component.grants.id.clone()).collect();
+        let server = Arc::new(SpinServer::new(self.settings, ids, levels, self.capacity, tasks.clone())?);
+        self.server.get_or_init(|| Arc::downgrade(&server));
+        Ok(server)
+    }
+}
+
+/// Gives a component its environment, files and grants.
+fn configure(
+    settings: &Settings,
+    component: &spin::Component,
+    linked: &InstancePre<ComponentState>,
+    container: &StoreFactory,
+    files: Option<&Path>,
+    context: &GuestContext,
+) -> Result<LinkedComponent, WorkerExit> {
+    let failed = |error| WorkerExit::not_started(&format!("configure the component {}", component.id), error);
+    let hosts = OutboundHosts::parse(&component.outbound_hosts, &settings.variables).map_err(failed)?;
+    let spec = settings.component_spec(component, files).map_err(failed)?;
+
+    let grants = Arc::new(ComponentGrants {
+        id: component.id.clone(),
+        hosts: Arc::new(hosts),
+        access: Arc::clone(&container.host.access),
+        output: context.output.clone(),
+    });
+    Ok(LinkedComponent { linked: linked.clone(), stores: container.for_spin_component(&spec, &grants)?, grants })
+}
+
+/// Divides the pool among the depths of nested requests, with half of what is left for each.
+///
+/// A request waits only for an instance of its own depth, and holds it while it waits for deeper ones. So requests never
+/// wait for each other in a cycle.
+fn split_by_depth(mut capacity: usize) -> Vec<usize> {
+    let mut limits = Vec::new();
+    while capacity > 0 && limits.len() <= MAX_DEPTH {
+        limits.push(capacity.div_ceil(2));
+        capacity /= 2;
+    }
+    limits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_depth_has_its_own_part_of_the_pool() {
+        assert_eq!(split_by_depth(64), [32, 16, 8, 4, 2, 1, 1]);
+        assert_eq!(split_by_depth(5), [3, 1, 1]);
+        assert_eq!(split_by_depth(1000).len(), MAX_DEPTH + 1);
+    }
+}
