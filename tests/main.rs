@@ -73,6 +73,7 @@ mod startup;
 mod streams;
 mod traffic;
 mod volumes;
+mod wasm_backends;
 mod wasm_composition;
 mod wasm_exports;
 mod wasm_files;

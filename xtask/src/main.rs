@@ -14,6 +14,7 @@ mod demo;
 mod test;
 mod fuzz;
 mod s3;
+mod sdks;
 mod image;
 mod notices;
 mod package;
@@ -30,6 +31,7 @@ usage: cargo xtask <command>
   test [filter]    set this machine up and run all checks: format, lints, all tests;
                    with a filter only the tests whose names contain it
   test-s3          install SeaweedFS with micromamba, and test backups and blobs in S3 against it
+  test-sdks        install Spin's SDKs for Python and JavaScript, and run applications built with them on two nodes
   package [binary] make a tarball, a Debian package and a container image in target/package, of a release build or of that binary
   fuzz [target] [seconds]
                    run libFuzzer on one target or all, a minute each
@@ -54,6 +56,7 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         ["test"] => test::run(&workspace, None),
         ["test", filter] => test::run(&workspace, Some(filter)),
         ["test-s3"] => s3::run(&workspace).map(|()| ExitCode::SUCCESS),
+        ["test-sdks"] => sdks::run(&workspace).map(|()| ExitCode::SUCCESS),
         ["fuzz", rest @ ..] if rest.len() <= 2 => match rest {
             // A number alone is the time for all targets.
             [seconds] if seconds.bytes().all(|byte| byte.is_ascii_digit()) => {

@@ -71,12 +71,16 @@ pub(super) fn composed(root: Artifact, dependencies: &[String], dir: &Path) -> a
 
     let dependencies = dependencies.iter().map(|name| find(name, dir)).collect::<anyhow::Result<Vec<_>>>()?;
     let parts = std::iter::once(&root).chain(&dependencies);
+    anyhow::ensure!(
+        parts.clone().all(|file| file.spin.is_none()),
+        "--import is not for Spin applications: use `dependencies` in spin.toml"
+    );
     let parts: Vec<_> = parts.map(|file| wasm::Part { name: &file.name, bytes: &file.bytes, provides: None }).collect();
     let bytes = wasm::compose(parts[0], &parts[1..])?;
 
-    let keep = || BlobStore::open(&dir.join("blobs")).and_then(|blobs| Ok(blobs.path(&blobs.put(&bytes)?)));
-    let path = keep().with_context(|| format!("cannot write to {}", dir.display()))?;
-    Ok(Artifact { path, bytes, name: root.name })
+    let blobs = open_blobs(dir)?;
+    let path = blobs.path(&blobs.put(&bytes).with_context(|| format!("cannot write to {}", dir.display()))?);
+    Ok(Artifact { path, bytes, name: root.name, spin: None })
 }
 
 /// Pulls an artifact with the saved credentials for its registry, unless `dir` has it, and returns the path of its .wasm file.

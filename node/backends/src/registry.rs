@@ -8,7 +8,6 @@ use tokio::sync::OnceCell;
 
 use crate::blobs::BlobStore;
 use crate::blobs::s3::S3Store;
-use crate::postgres::{Address, Pool};
 use crate::config::{BlobConfig, BrokerConfig, DEFAULT_LABEL, KeyValueConfig, RuntimeConfig, SqliteConfig};
 use crate::default_store::{self, DefaultStore, Location};
 use crate::key_value::KeyValueStore;
@@ -18,6 +17,7 @@ use crate::messaging::Broker;
 use crate::messaging::nats::NatsBroker;
 use crate::messaging::redis::RedisBroker;
 use crate::nats::NatsServer;
+use crate::postgres::{Address, Pool};
 use crate::redis::{RedisAddress, RedisClient, RedisServers, RedisSession, SessionError};
 use crate::sql::{SqlLimits, SqliteConnection};
 use crate::{Error, Network, Result};

@@ -110,5 +110,6 @@ fn is_compilable(image: &StoredImage) -> bool {
     };
     let imports = image.image.imports.clone();
     let exports = image.image.exports.clone();
-entry != wasm::EntryPoint::Reactor &&     wasm::missing_imports(&wasm::Artifact { form, imports, exports, entry }).is_empty()
+    entry != wasm::EntryPoint::Reactor
+        && wasm::missing_imports(&wasm::Artifact { form, imports, exports, entry }).is_empty()
 }

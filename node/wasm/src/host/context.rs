@@ -1,7 +1,5 @@
 //! What the host interfaces of a component share.
 
-#![allow(dead_code, reason = "SKELETON")]
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
