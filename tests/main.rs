@@ -77,5 +77,6 @@ mod wasm_exports;
 mod wasm_files;
 mod wasm_grants;
 mod wasm_http;
+mod wasm_store;
 mod wasm_tool;
 mod workloads;
