@@ -80,5 +80,6 @@ mod wasm_files;
 mod wasm_grants;
 mod wasm_http;
 mod wasm_spin;
+mod wasm_store;
 mod wasm_tool;
 mod workloads;
