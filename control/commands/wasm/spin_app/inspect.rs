@@ -86,8 +86,8 @@ impl SpinApp {
     fn text(&self) -> Result<String, fmt::Error> {
         let application = &self.artifact.application;
         let mut out = format!("form:    Spin application\nname:    {}\ntriggers:\n", application.name);
-        for TriggerReport { r#type, on, component } in self.triggers() {
-            writeln!(out, "  {type} {} -> {}", on.unwrap_or("(private)"), component.unwrap_or("(static response)"))?;
+        for TriggerReport { r#type: kind, on, component } in self.triggers() {
+            writeln!(out, "  {kind} {} -> {}", on.unwrap_or("(private)"), component.unwrap_or("(static response)"))?;
         }
         writeln!(out, "variables:{}", if application.variables.is_empty() { " none" } else { "" })?;
         for (name, default) in &application.variables {
@@ -100,8 +100,8 @@ impl SpinApp {
                 ("outbound hosts", component.allowed_outbound_hosts),
                 ("key-value stores", component.key_value_stores),
                 ("databases", component.databases),
-                ("imports not provided by Bireme", &component.unknown_imports),
-                ("imports not implemented (calls fail)", &component.unimplemented_imports),
+                ("imports not provided by Bireme", component.unknown_imports.as_slice()),
+                ("imports not implemented (calls fail)", component.unimplemented_imports.as_slice()),
             ];
             for (title, names) in lists.iter().filter(|(_, names)| !names.is_empty()) {
                 writeln!(out, "  {title}: {}", names.join(", "))?;

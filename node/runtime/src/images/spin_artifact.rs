@@ -5,7 +5,7 @@ use std::path::Path;
 
 use registry_client::manifest::{Descriptor, Manifest};
 use registry_client::{BlobStore, Digest};
-use spin::artifact::{APPLICATION_LAYER, BUNDLE_LAYER};
+use spin::artifact::{APPLICATION_LAYER, BUNDLE_LAYER, WASM_LAYER};
 use spin::{Application, FileSources, LockedApp};
 use wasm::{BinaryFormat, EntryPoint};
 
@@ -124,7 +124,7 @@ fn inspect(
 ) -> Result<SpinBinary, SpinError> {
     let mut ids = application.components.iter().filter(|it| it.source == source).map(|it| it.id.clone());
     let id = ids.clone().next().unwrap_or_default();
-    let layer = manifest.layers.iter().find(|layer| layer.digest.as_str() == source);
+    let layer = manifest.layers.iter().find(|layer| layer.media_type == WASM_LAYER && layer.digest.as_str() == source);
     let layer = layer.ok_or_else(|| SpinError::MissingLayer(format!("the component {id:?}")))?;
 
     let artifact =

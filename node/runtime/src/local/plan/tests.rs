@@ -165,6 +165,23 @@ fn wasm_containers_with_missing_ports_or_imports_are_refused() {
 }
 
 #[test]
+fn a_spin_application_needs_no_port_and_has_its_files_outside_the_root() {
+    let manifest = "spin_manifest_version = 2\napplication.name = 'a'\n\
+                    trigger.http = [{ route = '/', component = { source = 'a.wasm' } }]";
+    let application = spin::Application::new(&spin::manifest::Manifest::parse(manifest).unwrap().lock()).unwrap();
+    let content = ImageContent::Spin { application: Box::new(application), binaries: Vec::new(), files: None };
+    let image = StoredImage { content, ..image(SandboxKind::Wasm, &[], ProcessConfig::default()) };
+    let config = container(&["/"], &[]);
+
+    let PlannedSandbox::Wasm(wasm) = check(&config, &image).unwrap().sandbox else { panic!("a Wasm plan") };
+    assert_eq!(wasm.spin.unwrap().files, Some("/layers/low".into()));
+    assert!(wasm.rootfs.unwrap().layers.is_empty());
+
+    let refused = check_in(&SandboxConfig { dense: true, ..sandbox() }, &config, &image).unwrap_err();
+    assert!(refused.contains("Spin application") && refused.contains("wasm-dense"), "{refused}");
+}
+
+#[test]
 fn wasm_containers_get_their_images_files_and_working_directory() {
     let process = ProcessConfig { working_dir: Some("/srv".to_owned()), ..ProcessConfig::default() };
     let mut config = container(&[], &[]);

@@ -1,11 +1,14 @@
 //! What the host reads from a Spin container's environment and files.
 
+use std::fs::File;
 use std::io::{self, Read};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use backends::RuntimeConfig;
 use backends::config::VariablesProvider;
+use nix::errno::Errno;
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use spin::{Application, VARIABLE_PREFIX, Variables};
 
 use crate::grants::{AccessKind, Grants};
@@ -147,9 +150,14 @@ fn read_container_file(preopens: &[Preopen], path: &str) -> io::Result<Option<St
     let path = Path::new("/").join(path);
     let candidates = preopens.iter().filter_map(|preopen| Some((preopen, path.strip_prefix(&preopen.guest).ok()?)));
     let Some((preopen, relative)) = candidates.max_by_key(|(preopen, _)| preopen.guest.len()) else { return Ok(None) };
-    let file = match std::fs::File::open(preopen.host.join(relative)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => file?,
+
+    // Without root, the worker can see the node's files, to which `..` or a link must not lead.
+    let how = OpenHow::new()
+        .flags(OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC)
+        .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
+    let file = match openat2(File::open(&preopen.host)?, relative, how) {
+        Err(Errno::ENOENT) => return Ok(None),
+        file => File::from(file?),
     };
 
     let mut text = String::new();
@@ -204,6 +212,20 @@ mod tests {
         let guest = guest(&settings);
         assert_eq!(guest.grants.config, [("key".to_owned(), "prefixed@us".to_owned())]);
         assert_eq!((guest.env.len(), guest.preopens.len(), settings.port), (0, 0, 81));
+    }
+
+    #[test]
+    fn files_outside_the_container_are_not_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let (volume, outside) = (dir.path().join("volume"), dir.path().join("outside"));
+        std::fs::create_dir(&volume).unwrap();
+        std::fs::write(&outside, "A=1").unwrap();
+        std::os::unix::fs::symlink(&outside, volume.join("link")).unwrap();
+
+        let preopens = [Preopen { host: volume, guest: "/data".to_owned(), read_only: true }];
+        for path in ["/data/../outside", "/data/link", "/outside"] {
+            assert_eq!(read_container_file(&preopens, path).unwrap(), None, "{path}");
+        }
     }
 
     #[test]
