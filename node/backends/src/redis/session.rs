@@ -55,13 +55,14 @@ impl RedisServers {
     /// Returns the client of an address. It connects on first use.
     pub(crate) fn client(&self, address: RedisAddress, network: &Arc<dyn Network>) -> Arc<RedisClient> {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        if clients.len() >= MAX_SERVERS {
+            let is_wanted = |client: &Arc<RedisClient>| Arc::strong_count(client) > 1 || client.address == address;
+            clients.retain(is_wanted);
+        }
         if let Some(client) = clients.iter().find(|client| client.address == address) {
             return Arc::clone(client);
         }
 
-        if clients.len() >= MAX_SERVERS {
-            clients.retain(|client| Arc::strong_count(client) > 1);
-        }
         let client =
             Arc::new(RedisClient { address, network: Arc::clone(network), connection: ConnectionSlot::default() });
         clients.push(Arc::clone(&client));
