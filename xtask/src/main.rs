@@ -8,6 +8,7 @@ mod packages;
 mod tools;
 mod postgresql;
 mod go;
+mod redis;
 mod guests;
 mod setup;
 mod demo;

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Context;
 
 use crate::workspace::Workspace;
-use crate::{go, packages, postgresql, process, report};
+use crate::{go, packages, postgresql, process, redis, report};
 
 /// A program in a Python package of `kubectl.txt`.
 struct PackagedProgram {
@@ -36,9 +36,10 @@ const PYTHON: [(&str, &str); 4] = [
 ];
 /// Programs of Debian packages that would start services if they were installed: the package, the folder below `target/tools`,
 /// and the program.
-const SERVICES: [(&str, &str, &str); 6] = [
+const SERVICES: [(&str, &str, &str); 7] = [
     ("apparmor", "apparmor", "apparmor_parser"),
     ("docker-registry", "docker-registry", "docker-registry"),
+    ("nats-server", "nats", "nats-server"),
     ("docker.io", "docker", "docker"),
     ("containerd", "containerd", "ctr"),
     ("containerd", "containerd", "containerd"),
@@ -68,6 +69,9 @@ pub(crate) fn fetch(workspace: &Workspace) -> anyhow::Result<()> {
         if !tools.join(folder).join(program).is_file() {
             fetch_service(&tools, package, folder, program).with_context(|| format!("cannot fetch {program}"))?;
         }
+    }
+    if !tools.join(redis::SERVER).is_file() {
+        redis::fetch(&tools).context("cannot fetch Redis")?;
     }
     if !tools.join(LINUX).join("vmlinuz").is_file() {
         fetch_kernel(&tools).context("cannot fetch a kernel for the tests' machine")?;
