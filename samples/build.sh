@@ -15,6 +15,9 @@ target=${GUEST_TARGET_DIR:-target}
 
 # First, because the variables below are not for them.
 sh build-plugins.sh
+for name in messaging-client messaging-handler messaging-both messaging-async redis-trigger redis-trigger-async; do
+    "${BIREME:-${CARGO_TARGET_DIR:-../target}/debug/bireme}" wasm build "fixtures/$name" --output "fixtures/$name.wasm"
+done
 
 # The linker of rustup's toolchain, asked for before RUSTC names Debian's compiler. RUSTC_BOOTSTRAP must not leak into the
 # main build, so these live only in this script.
