@@ -14,6 +14,7 @@ mod command;
 mod compile;
 mod http;
 mod instance_reuse;
+mod messaging;
 mod preview3;
 mod shared;
 mod streams;
@@ -39,7 +40,19 @@ fn main() -> ExitCode {
         Some(shared::ROLE) => return shared::role_main(),
         _ => {}
     }
-    libtest_mimic::run(&Arguments::from_args(), trials()).exit_code()
+    libtest_mimic::run(&Arguments::from_args(), trials().into_iter().chain(messaging_trials()).collect()).exit_code()
+}
+
+fn messaging_trials() -> Vec<Trial> {
+    trials![
+        messaging::handlers_reply_and_survive_failures_and_outages,
+        messaging::a_handler_that_never_returns_is_stopped,
+        messaging::sigterm_waits_for_the_message_in_progress,
+        messaging::asynchronous_handlers_stream_their_bodies,
+        messaging::missing_subscriptions_and_brokers_are_start_errors,
+        messaging::spin_guests_use_granted_redis_servers_and_get_their_messages,
+        shared::guests_handle_messages_from_redis,
+    ]
 }
 
 fn trials() -> Vec<Trial> {

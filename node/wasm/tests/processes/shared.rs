@@ -14,6 +14,8 @@ use wasm::worker::shared::{DnsFiles, FromShared, SocketKind, StdioChannel, ToSha
 use wasm::{ExitReason, FromWorker, Link, PreloadedEngines, Preopen, WorkerExit, WorkerSpec};
 
 use crate::http::{post, upstream_server};
+use crate::messaging::server::{Kind, Server};
+use crate::messaging::{CLIENT, Client, HANDLER, with_broker};
 use crate::support::{TestEnv, exe, reserve_port, spec};
 
 /// First argument of this executable in the shared worker's role.
@@ -228,4 +230,15 @@ pub(crate) fn killing_a_guest_closes_its_connections() {
     // The port is free again.
     wasm::worker::bind_listeners(port, &[IpAddr::from(Ipv4Addr::LOCALHOST)]).unwrap();
     assert_eq!(worker.post(other_port, "/fine").0, 200);
+}
+
+pub(crate) fn guests_handle_messages_from_redis() {
+    let mut worker = SharedWorker::spawn();
+    let broker = Server::start(Kind::Redis, &[]);
+    let client = Client::start(&worker.env, with_broker(CLIENT, &broker, &[]));
+    worker.start(1, HANDLER, with_broker(HANDLER, &broker, &["jobs.a"]), Vec::new());
+    worker.wait_for_output(1, "subscribed to jobs.a");
+
+    client.eventually("/publish/jobs.a/dense");
+    worker.wait_for_output(1, "received jobs.a: dense");
 }
