@@ -17,7 +17,8 @@ target=${GUEST_TARGET_DIR:-target}
 
 # First, because the variables below are not for them.
 sh build-plugins.sh
-for name in storage-cli storage-http sql-http sql-async; do
+for name in storage-cli storage-http sql-http sql-async \
+    messaging-client messaging-handler messaging-both messaging-async redis-trigger redis-trigger-async; do
     (cd .. && ${BIREME:-cargo run --bin bireme --} wasm build "samples/fixtures/$name" --output "samples/fixtures/$name.wasm")
 done
 

@@ -14,6 +14,7 @@ mod command;
 mod compile;
 mod http;
 mod instance_reuse;
+mod messaging;
 mod postgres;
 mod postgres_server;
 mod preview3;
@@ -44,7 +45,19 @@ fn main() -> ExitCode {
         _ => {}
     }
     let measurements = trials![storage::get_overhead].into_iter().map(|trial| trial.with_ignored_flag(true));
-    libtest_mimic::run(&Arguments::from_args(), trials().into_iter().chain(measurements).collect()).exit_code()
+    libtest_mimic::run(&Arguments::from_args(), trials().into_iter().chain(messaging_trials()).chain(measurements).collect()).exit_code()
+}
+
+fn messaging_trials() -> Vec<Trial> {
+    trials![
+        messaging::handlers_reply_and_survive_failures_and_outages,
+        messaging::a_handler_that_never_returns_is_stopped,
+        messaging::sigterm_waits_for_the_message_in_progress,
+        messaging::asynchronous_handlers_stream_their_bodies,
+        messaging::missing_subscriptions_and_brokers_are_start_errors,
+        messaging::spin_guests_use_granted_redis_servers_and_get_their_messages,
+        shared::guests_handle_messages_from_redis,
+    ]
 }
 
 fn trials() -> Vec<Trial> {
