@@ -63,6 +63,7 @@ pub(crate) mod host_network;
 pub(crate) mod firewall;
 pub(crate) mod registry;
 pub(crate) mod registry_login;
+pub(crate) mod wasm_compiler;
 pub(crate) mod cri;
 pub(crate) mod remote_runtime;
 pub(crate) mod cni;

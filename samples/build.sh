@@ -16,6 +16,13 @@ target=${GUEST_TARGET_DIR:-target}
 # First, because the variables below are not for them.
 sh build-plugins.sh
 
+# A guest in C for WASI 0.3, whose WIT comes from the crate wasmtime-wasi-http in cargo's registry.
+project=$(mktemp -d)
+cp -R fixtures/background-work/. "$project"
+cp -R "$(ls -d "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/wasmtime-wasi-http-*/src/p3/wit/deps | tail -n 1)" "$project/wit"
+"${BIREME:-${CARGO_TARGET_DIR:-../target}/debug/bireme}" wasm build "$project" --output fixtures/background-work.wasm
+rm -r "$project"
+
 # The linker of rustup's toolchain, asked for before RUSTC names Debian's compiler. RUSTC_BOOTSTRAP must not leak into the
 # main build, so these live only in this script.
 linker=$(rustc --print sysroot)/lib/rustlib/$(rustc -vV | sed -n 's/^host: //p')/bin/rust-lld

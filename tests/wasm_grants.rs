@@ -144,6 +144,23 @@ fn a_pod_with_an_unknown_import_is_refused() {
 }
 
 #[test]
+fn an_import_with_only_types_is_not_refused() {
+    const MODEL: &str = "example:app/model";
+    let (fixture, kubectl) = fixture("types");
+    let text = format!(
+        r#"(component (import "{MODEL}" (instance (type $id u32) (export "id" (type (eq $id)))))
+            (import "{UNKNOWN_IMPORT}" (instance (export "forget" (func)))))"#
+    );
+    // The config lists both, as other tools write it.
+    let component = WasmComponent { imports: vec![MODEL.to_owned(), UNKNOWN_IMPORT.to_owned()], exports: Vec::new() };
+    let digest = wasm_artifact(&fixture.images.blobs, &wat::parse_str(text).unwrap(), Some(component)).unwrap();
+    let image = fixture.images.publish("types", &digest);
+
+    let error = wait_for_refusal(&kubectl, &pod("types", &image, &[]));
+    assert!(error.ends_with(&refusal("types", &image)), "{error}");
+}
+
+#[test]
 fn a_deployment_reports_the_unknown_import_of_its_pods() {
     let (fixture, kubectl) = fixture("deployed");
     let image = fixture.images.publish("deployed", &artifact(&fixture.images, "needs-import", true));

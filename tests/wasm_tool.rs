@@ -44,6 +44,31 @@ fn run_passes_arguments_and_directories_and_returns_the_exit_code() {
     assert!(output.contains("file: written by the guest\nfile: no directory holds /etc/passwd"), "{output}");
 }
 
+#[test]
+fn a_program_has_a_tmp_of_its_own() {
+    let tool = WasmTool::new();
+    for _ in 0..2 {
+        let output = tool.ok(&["run", &path("hello-cli.wasm"), "cat=/tmp/a", "write=/tmp/a", "cat=/tmp/a"]);
+        assert!(output.contains("file: no-entry\nwrite: 20 bytes\nfile: written by the guest"), "{output}");
+    }
+}
+
+#[test]
+fn inspect_marks_unimplemented_imports() {
+    const LLM: &str = "fermyon:spin/llm@2.0.0";
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("llm.wasm");
+    let component = format!(r#"(component (import "{LLM}" (instance (export "infer" (func)))))"#);
+    std::fs::write(&file, wat::parse_str(component).unwrap()).unwrap();
+    let (tool, file) = (WasmTool::new(), file.to_str().unwrap());
+
+    let text = tool.ok(&["inspect", file]);
+    assert!(text.contains(&format!("{LLM}   (not implemented: calls fail)")), "{text}");
+    let report: serde_json::Value = serde_json::from_str(&tool.ok(&["inspect", "-o", "json", file])).unwrap();
+    assert_eq!(report["unimplementedImports"], serde_json::json!([LLM]));
+    assert_eq!(report["unknownImports"], serde_json::json!([]));
+}
+
 /// Copies one read of standard input to standard output.
 const COPY: &str = r#"(module
   (import "wasi_snapshot_preview1" "fd_read" (func $read (param i32 i32 i32 i32) (result i32)))

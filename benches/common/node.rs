@@ -34,6 +34,7 @@ impl Node {
             ephemeral: None,
             registry: registry_client::ClientConfig::default(),
             code_sharing: None,
+            compile_limits: runtime::config::CompileLimits::default(),
             open_files: None,
             protocol: Versions::default(),
         };

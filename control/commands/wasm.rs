@@ -7,6 +7,7 @@ mod new;
 mod push;
 mod run;
 mod samples;
+mod tmp;
 
 use std::process::ExitCode;
 

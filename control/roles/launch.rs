@@ -85,6 +85,8 @@ pub(crate) struct NodeLaunch {
     pub(crate) protection: agent::Protection,
     pub(crate) unsafe_sysctls: agent::UnsafeSysctls,
     pub(crate) code_sharing: Option<CodeSharing>,
+    #[serde(default)]
+    pub(crate) compile_limits: wasm::CompileLimits,
     pub(crate) registries: ClientConfig,
     pub(crate) registry: Option<RegistrySettings>,
     pub(crate) ingress: agent::IngressSettings,

@@ -181,6 +181,7 @@ impl Containers {
         let mut config = runtime_config(&launch.instance, launch.ephemeral.then(|| Arc::new(pipe)))?;
         config.registry = launch.registries.clone();
         config.open_files = Some(process_setup::raise_open_files()?);
+        config.compile_limits = launch.compile_limits;
         config.code_sharing = launch.code_sharing.clone().map(with_credentials).transpose()?;
         let image_dir = config.state.clone();
         let runtime = LocalRuntime::open(config).await?;

@@ -31,6 +31,7 @@ pub(crate) fn runtime_config(
         ephemeral,
         registry: registry_client::ClientConfig::default(),
         code_sharing: None,
+        compile_limits: runtime::config::CompileLimits::default(),
         open_files: None,
         protocol: Versions::default(),
     })

@@ -1,7 +1,10 @@
 //! Finds out at the registries which imports of Wasm images no node offers. The server needs this for [`api::wasm_imports`].
 //!
 //! Only little is fetched: the manifest, and for a Wasm artifact its config, which lists the imports of a component, or
-//! else the artifact itself if it is small. If the imports cannot be found out, the image counts as fine, because the
+//! else the artifact itself if it is small. A config does not tell whether an import has only types and so needs no
+//! host, so a missing import is confirmed with the start of the artifact.
+//!
+//! If the imports cannot be found out, the image counts as fine, because the
 //! node checks each artifact and names the missing import.
 
 use std::collections::HashMap;
@@ -33,6 +36,8 @@ const MISSING_TTL: Duration = Duration::from_secs(5);
 const UNKNOWN_TTL: Duration = Duration::from_secs(60);
 /// Largest artifact, in bytes, that is fetched to read its imports if its config does not list them.
 const ARTIFACT_MAX: u64 = 1 << 20;
+/// Bytes at the start of a component in which its imports are looked for.
+const ARTIFACT_START: usize = 1 << 20;
 
 /// Imports of an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -174,7 +179,11 @@ async fn inspect_image(client: &Client, reference: &str, pull_secrets: &[Vec<u8>
             None
         };
         Ok::<_, PullError>(match (artifact_config, wasm_layer(&manifest)) {
-            (Some(artifact), _) => missing_imports(&artifact),
+            (Some(artifact), Some(layer)) if !wasm::missing_imports(&artifact).is_empty() => {
+                let imports = wasm::leading_imports(&image.blob_start(&layer, ARTIFACT_START).await?);
+                missing_imports(&wasm::Artifact { imports, ..artifact })
+            }
+            (Some(_), _) => ImageImports::Wasm(MissingImports::default()),
             (None, Some(layer)) if layer.size <= ARTIFACT_MAX => wasm::inspect(&image.blob(&layer).await?)
                 .map_or(ImageImports::Unknown, |artifact| missing_imports(&artifact)),
             (None, Some(_)) => ImageImports::Wasm(MissingImports::default()),

@@ -28,6 +28,7 @@ use super::member_join;
 use super::network_settings::NetworkSettings;
 use super::registry::RegistrySettings;
 use super::remote_runtime::RemoteRuntimeSettings;
+use super::wasm_compiler::WasmCompilerSettings;
 
 /// Required version and kind of the file.
 const API_VERSION: &str = "bireme.dev/v1alpha1";
@@ -73,6 +74,8 @@ struct ConfigFile {
     /// Compiled code that several nodes share.
     compiled_code: Option<CodeSharing>,
     check_wasm_imports: Option<bool>,
+    #[serde(default)]
+    wasm_compiler: WasmCompilerSettings,
     /// Connection settings of registries, by name.
     #[serde(default)]
     registries: ClientConfig,
@@ -138,6 +141,8 @@ pub(crate) struct Settings {
     pub(crate) unsafe_sysctls: UnsafeSysctls,
     /// Sharing of compiled code with other nodes.
     pub(crate) code_sharing: Option<CodeSharing>,
+    /// Limits for compiling the Wasm artifacts of pods.
+    pub(crate) compile_limits: wasm::CompileLimits,
     /// Whether the server looks up the imports of a new pod's images, to refuse a pod that no node can run.
     pub(crate) check_wasm_imports: bool,
     /// Connection settings of registries.
@@ -241,6 +246,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
     let own_settings: Vec<&str> = own_settings.into_iter().filter(|(_, given)| *given).map(|(name, _)| name).collect();
     let runtime = file.and_then(|file| file.runtime.clone()).map(|runtime| runtime.resolve(privileges, &own_settings));
     let registries = file.map(|file| file.registries.clone()).unwrap_or_default();
+    let compile_limits = file.map(|file| file.wasm_compiler.resolve()).transpose();
     Ok(Settings {
         privileges,
         backup: backup_schedule(file, &data_dir)?,
@@ -268,6 +274,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         dashboard: file.map(|file| file.dashboard.clone()).unwrap_or_default(),
         unsafe_sysctls: file.and_then(|file| file.allowed_unsafe_sysctls.clone()).unwrap_or_default(),
         code_sharing: file.and_then(|file| file.compiled_code.clone()),
+        compile_limits: compile_limits.context("wasmCompiler")?.unwrap_or_default(),
         check_wasm_imports: file.and_then(|file| file.check_wasm_imports).unwrap_or(true),
         registries: registries.resolve(&std::env::current_dir()?)?,
         registry: registry.map(RegistrySettings::resolve).transpose().context("registry")?,

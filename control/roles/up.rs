@@ -196,6 +196,7 @@ impl Cluster {
             protection: settings.protection.clone(),
             unsafe_sysctls: settings.unsafe_sysctls.clone(),
             code_sharing: settings.code_sharing.clone(),
+            compile_limits: settings.compile_limits,
             registries: settings.registries.clone(),
             registry: settings.registry.clone(),
             ingress: settings.ingress.clone(),

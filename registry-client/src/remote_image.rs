@@ -48,4 +48,12 @@ impl RemoteImage {
         }
         self.source.fetch_small_blob(descriptor).await
     }
+
+    /// Reads at most the first `length` bytes of a blob. Unlike a whole blob, they cannot be checked against its digest.
+    ///
+    /// # Errors
+    /// See [`PullError`].
+    pub async fn blob_start(&self, descriptor: &Descriptor, length: usize) -> Result<Vec<u8>, PullError> {
+        self.source.fetch_blob_start(descriptor, length).await
+    }
 }

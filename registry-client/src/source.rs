@@ -12,7 +12,7 @@ use crate::manifest_cache::ManifestCache;
 use crate::pull::PullError;
 use crate::reference::Reference;
 use crate::remote_repository::RemoteRepository;
-use crate::request::read_body;
+use crate::request::{next_chunk, read_body};
 use crate::request_error::{RequestError, with_retries};
 
 /// Most nested indexes before a manifest. Image builders nest them once.
@@ -152,6 +152,29 @@ impl ImageSource {
             });
         }
         Err(last_error.unwrap_or_else(|| self.pull_error(&what, RequestError::NotFound(String::new()))))
+    }
+
+    /// Fetches at most the first `length` bytes of a blob.
+    pub(crate) async fn fetch_blob_start(&self, descriptor: &Descriptor, length: usize) -> Result<Vec<u8>, PullError> {
+        let mut last_error = RequestError::NotFound(String::new());
+        for (remote, _) in &self.remotes {
+            let fetch = async {
+                let mut body = remote.fetch_blob(&descriptor.digest, 0).await?.body;
+                let mut bytes = Vec::new();
+                while bytes.len() < length
+                    && let Some(chunk) = next_chunk(&mut body).await?
+                {
+                    bytes.extend_from_slice(&chunk);
+                }
+                bytes.truncate(length);
+                Ok::<_, RequestError>(bytes)
+            };
+            match fetch.await {
+                Ok(bytes) => return Ok(bytes),
+                Err(error) => last_error = error,
+            }
+        }
+        Err(self.pull_error(&format!("blob {}", descriptor.digest), last_error))
     }
 
     pub(super) fn digest_mismatch(&self, what: &str, expected: &Digest, actual: Digest) -> PullError {

@@ -89,7 +89,7 @@ fn endless_recursion_traps() {
 
 #[test]
 fn a_table_grows_up_to_its_limit() {
-    // 16 times 4,096 elements make the limit of 65,536.
+    // 16 times 625,000 elements make the limit of ten million.
     check(&fixture(), "table", guests::TABLE, "", &[], "Error 16", "");
 }
 

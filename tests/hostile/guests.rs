@@ -47,7 +47,7 @@ pub(crate) const RECURSION: &str = r#"
   (func $down (param i32) (result i32) (i32.add (call $down (i32.add (local.get 0) (i32.const 1))) (i32.const 1)))
   (func (export "_start") (drop (call $down (i32.const 0)))))"#;
 
-/// Grows a table by 4,096 elements at a time until this fails; the exit code is the number of successes.
+/// Grows a table by 625,000 elements at a time until this fails; the exit code is the number of successes.
 pub(crate) const TABLE: &str = r#"
 (module
   (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
@@ -55,7 +55,7 @@ pub(crate) const TABLE: &str = r#"
   (table $t 0 funcref)
   (func (export "_start") (local $times i32)
     (loop $more
-      (if (i32.ne (table.grow $t (ref.null func) (i32.const 4096)) (i32.const -1))
+      (if (i32.ne (table.grow $t (ref.null func) (i32.const 625000)) (i32.const -1))
         (then (local.set $times (i32.add (local.get $times) (i32.const 1))) (br $more))))
     (call $exit (local.get $times))))"#;
 

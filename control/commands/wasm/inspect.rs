@@ -28,6 +28,7 @@ fn json(artifact: &wasm::Artifact, bytes: &[u8]) -> anyhow::Result<String> {
     let report = json!({
         "form": artifact.form, "entry": artifact.entry, "digest": Digest::of(bytes).to_string(), "size": bytes.len(),
         "imports": artifact.imports, "unknownImports": unknown, "exports": artifact.exports,
+        "unimplementedImports": wasm::unimplemented_imports(artifact),
     });
     Ok(serde_json::to_string_pretty(&report)? + "\n")
 }
@@ -55,6 +56,7 @@ fn text(artifact: &wasm::Artifact, bytes: &[u8]) -> String {
     // Plugins run in servers, not on nodes.
     let is_plugin = wasm::plugins::world_of(artifact).is_ok();
     let unknown = if is_plugin { Vec::new() } else { wasm::missing_imports(artifact) };
+    let unimplemented = wasm::unimplemented_imports(artifact);
     let mut out = format!(
         "form:    {form}\nruns as: {entry}{experimental}\nsize:    {} bytes\ndigest:  {}\n",
         bytes.len(),
@@ -64,8 +66,12 @@ fn text(artifact: &wasm::Artifact, bytes: &[u8]) -> String {
         // Writing to a string cannot fail.
         writeln!(out, "{title}:{}", if names.is_empty() { " none" } else { "" }).unwrap_or_default();
         for name in names {
-            let note =
-                if unknown.iter().any(|import| import.name == *name) { "   (not provided by Bireme)" } else { "" };
+            let note = match name {
+                _ if title != "imports" => "",
+                _ if unknown.iter().any(|import| import.name == *name) => "   (not provided by Bireme)",
+                _ if unimplemented.contains(name) => "   (not implemented: calls fail)",
+                _ => "",
+            };
             writeln!(out, "  {name}{note}").unwrap_or_default();
         }
     };

@@ -9,9 +9,11 @@ use anyhow::Context;
 use api::quantity::Quantity;
 use cli::arguments::Run;
 use runtime::privileges::Privileges;
-use wasm::{BackendSettings, Cache, CompileLimits, Digest, EntryPoint, Grants, PreloadedEngines, Preopen, WorkerSpec};
+use wasm::{BackendSettings, Cache, Digest, EntryPoint, Grants, PreloadedEngines, Preopen, WorkerSpec};
 
 use super::artifact::{self, Artifact};
+use super::tmp::TmpDirectory;
+use crate::roles::wasm_compiler::limits_from_environment;
 
 /// Runs an artifact until it exits. The process must have only one thread when the worker starts.
 pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitCode> {
@@ -24,8 +26,10 @@ pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitC
         "the artifact has imports that Bireme does not provide: {}",
         unknown.join(", ")
     );
-    let spec = spec(options, &file, &artifact)?;
+    let mut spec = spec(options, &file, &artifact)?;
     let code = compiled(&dir, &file)?;
+    let _tmp =
+        TmpDirectory::add(&dir, &artifact.imports, &mut spec.preopens).context("cannot create the program's /tmp")?;
     let preloaded = PreloadedEngines::new()?;
     let serves = (artifact.entry == EntryPoint::Http).then_some(options.port);
     let exit = wasm::worker::run(&preloaded, spec, code, None, || {
@@ -79,6 +83,7 @@ fn compiled(dir: &Path, file: &Artifact) -> anyhow::Result<std::fs::File> {
     let exe = std::env::current_exe().context("cannot find the running binary")?;
     let cache = Cache::open(&dir.join("compiled"))?;
     let digest = Digest::of(&file.bytes);
-    let code = cache.get_or_compile(&exe, &file.path, digest, CompileLimits::default());
+    let limits = limits_from_environment(|name| std::env::var(name).ok())?;
+    let code = cache.get_or_compile(&exe, &file.path, digest, limits);
     code.with_context(|| format!("cannot compile {}", file.name))
 }

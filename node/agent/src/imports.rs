@@ -5,16 +5,31 @@ use runtime::contract::Image;
 /// Length in characters after which further packages are only counted: the imports of an ordinary component fit.
 const LENGTH_MAX: usize = 600;
 
+/// The same for the list of unimplemented imports, which follows.
+const UNIMPLEMENTED_LENGTH_MAX: usize = 300;
+
 /// A clause about an image's imports; empty if it has none, as Linux images.
 pub(crate) fn describe(image: &Image) -> String {
-    let packages = packages(&image.imports);
+    let unimplemented = image.unimplemented_imports();
+    let implemented: Vec<String> = image.imports.iter().filter(|name| !unimplemented.contains(name)).cloned().collect();
+    list(", which imports ", &implemented, LENGTH_MAX)
+        + &list(
+            "; these imports are not implemented, and calls to them fail: ",
+            &unimplemented,
+            UNIMPLEMENTED_LENGTH_MAX,
+        )
+}
+
+/// Lists imports after an introduction; empty if there are none.
+fn list(introduction: &str, imports: &[String], length_max: usize) -> String {
+    let packages = packages(imports);
     let mut text = String::new();
     for (nth, (package, members)) in packages.iter().enumerate() {
-        if text.len() > LENGTH_MAX {
+        if text.len() > length_max {
             let remaining = packages.len() - nth;
             return format!("{text} and {remaining} more packages");
         }
-        text.push_str(if nth == 0 { ", which imports " } else { ", " });
+        text.push_str(if nth == 0 { introduction } else { ", " });
         text.push_str(package);
         if !members.is_empty() {
             text.push_str(&format!(" ({})", members.join(", ")));
@@ -67,6 +82,15 @@ mod tests {
             ", which imports wasi:cli@0.2.0 (exit, stdout), wasi:io@0.2.0 (poll), wasi:io@0.2.3 (poll), log",
         );
         check(&["env::log", "env::exit"], ", which imports env (log, exit)");
+    }
+
+    #[test]
+    fn unimplemented_imports_are_listed_separately() {
+        check(
+            &["fermyon:spin/llm@2.0.0", "wasi:io/poll@0.2.0", "fermyon:spin/mqtt@2.0.0"],
+            ", which imports wasi:io@0.2.0 (poll); these imports are not implemented, and calls to them fail: \
+             fermyon:spin@2.0.0 (llm, mqtt)",
+        );
     }
 
     #[test]

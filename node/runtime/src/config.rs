@@ -4,6 +4,8 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+pub use wasm::CompileLimits;
+
 pub use crate::images::code_sharing::CodeSharing;
 use crate::privileges::Privileges;
 use crate::protocol::Versions;
@@ -28,6 +30,8 @@ pub struct LocalConfig {
     pub registry: registry_client::ClientConfig,
     /// Sharing of compiled code with other nodes, if enabled.
     pub code_sharing: Option<CodeSharing>,
+    /// Limits for compiling Wasm artifacts.
+    pub compile_limits: CompileLimits,
     /// Soft limit of open files for containers; that of this process if absent.
     pub open_files: Option<u64>,
     /// Protocol versions for shims. Only tests of upgrades change the default.

@@ -103,7 +103,8 @@ impl LocalRuntime {
         let code_dir = layout.compiled();
         let sharing = config.code_sharing;
         let images = ImageStore::open(&images_dir, &code_dir, &config.exe, config.registry, privileges, sharing)
-            .map_err(|error| system_error("open the image store", io::Error::other(error_chain(&error))))?;
+            .map_err(|error| system_error("open the image store", io::Error::other(error_chain(&error))))?
+            .with_compile_limits(config.compile_limits);
         let cgroup = layout.shims_cgroup();
         let LocalConfig { exe, ephemeral, open_files, .. } = config;
         let zygote_config = zygote::ZygoteConfig { exe, privileges, cgroup, open_files, ephemeral };

@@ -5,6 +5,7 @@
 
 mod child;
 mod confine;
+mod limits;
 
 use std::fs::File;
 use std::io::Read;
@@ -18,37 +19,14 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::Signal;
 
 pub use child::child_main;
+use confine::Limits;
+pub use limits::CompileLimits;
 
 /// First argument of our own executable in the compile role.
 pub const COMPILE_ROLE: &str = "wasm-compile";
 
 /// Longest diagnostics of the child that are kept: enough for wasmtime's message.
 const MAX_DIAGNOSTICS: usize = 16 * 1024;
-
-/// Limits for compiling one artifact.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CompileLimits {
-    /// CPU time of all threads.
-    pub cpu: Duration,
-    /// Elapsed time: much more than CPU time, because other processes of a busy node take precedence.
-    pub wall: Duration,
-    /// Private writable memory, in bytes.
-    pub memory: u64,
-    /// Size of the artifact, in bytes.
-    pub input: u64,
-    /// Size of the compiled file, in bytes.
-    pub output: u64,
-}
-
-impl Default for CompileLimits {
-    /// Enough for a language runtime packed as a component (18 MB, 10 s and 370 MB measured), times four or more. A
-    /// hostile module of 0.6 MB that would take 33 s and 2.4 GB is stopped.
-    fn default() -> Self {
-        // A debug build of the compiler needs about five times as long, which is close to a minute for Python's runtime.
-        let cpu = if cfg!(debug_assertions) { Duration::from_mins(4) } else { Duration::from_mins(1) };
-        Self { cpu, wall: Duration::from_mins(10), memory: 1 << 30, input: 64 << 20, output: 512 << 20 }
-    }
-}
 
 /// Reason why an artifact was not compiled.
 #[derive(Debug, thiserror::Error)]
@@ -65,7 +43,10 @@ pub enum CompileError {
         cause: std::io::Error,
     },
     /// The artifact is too large, and was not compiled.
-    #[error("the artifact has {size} bytes, the limit is {limit}: make it smaller, for example with `wasm-opt -Os`")]
+    #[error(
+        "the artifact has {size} bytes, the limit is {limit}: make it smaller, for example with `wasm-opt -Os`, or raise \
+         wasmCompiler.maxArtifactSize (for `wasm run`, BIREME_WASM_MAX_ARTIFACT_SIZE)"
+    )]
     TooLarge {
         /// Its size.
         size: u64,
@@ -76,7 +57,10 @@ pub enum CompileError {
     #[error("the artifact is not valid: {0}")]
     Invalid(String),
     /// The CPU time limit was reached.
-    #[error("compiling took more than {0:?} of CPU time and was stopped: simplify the largest functions")]
+    #[error(
+        "compiling took more than {0:?} of CPU time and was stopped: simplify the largest functions, or raise \
+         wasmCompiler.maxCPUSeconds (for `wasm run`, BIREME_WASM_MAX_CPU_SECONDS)"
+    )]
     Cpu(Duration),
     /// The time limit was reached.
     #[error(
@@ -84,8 +68,14 @@ pub enum CompileError {
     )]
     Wall(Duration),
     /// The memory limit was reached.
-    #[error("compiling needed more than {0} bytes of memory and was stopped: simplify the largest functions")]
+    #[error(
+        "compiling needed more than {0} bytes of memory and was stopped: simplify the largest functions, or raise \
+         wasmCompiler.maxMemory (for `wasm run`, BIREME_WASM_MAX_MEMORY)"
+    )]
     Memory(u64),
+    /// The child was killed before it reached a limit.
+    #[error("the compiler was killed, probably because the machine is out of memory: free some memory and try again")]
+    Killed,
     /// The compiled code is too large.
     #[error("the compiled code is larger than {0} bytes: make the artifact smaller")]
     Output(u64),
@@ -111,27 +101,28 @@ pub fn compile(exe: &Path, input: &Path, output: &Path, limits: CompileLimits) -
     };
     let source = File::open(input).map_err(error_at("open", input))?;
     let size = source.metadata().map_err(error_at("inspect", input))?.len();
-    if size > limits.input {
-        return Err(CompileError::TooLarge { size, limit: limits.input });
-    }
+    limits.check_size(size)?;
+    let wall = limits.wall_time(size);
+    let limits = limits.for_child(size);
+
     let target = File::create(output).map_err(error_at("create", output))?;
     let mut child = Command::new(exe)
         .arg(COMPILE_ROLE)
-        .args(confine::Limits::from(limits).to_args())
+        .args(limits.to_args())
         .env_clear()
         .stdin(source)
         .stdout(target)
         .stderr(Stdio::piped())
         .spawn()
         .map_err(error_at("start the compiler", exe))?;
-    let result = wait_with_deadline(&mut child, limits.wall);
+    let result = wait_with_deadline(&mut child, wall);
     // The child never outlives this call.
     let kill_result = child.kill();
     let status = child.wait().map_err(error_at("wait for the compiler", exe))?;
     tracing::trace!(?kill_result, %status, "compiler process exited");
     match result.map_err(error_at("read the output of the compiler", exe))? {
         Some(diagnostics) => check_exit(status, diagnostics, limits),
-        None => Err(CompileError::Wall(limits.wall)),
+        None => Err(CompileError::Wall(wall)),
     }
 }
 
@@ -162,14 +153,15 @@ fn wait_with_deadline(child: &mut Child, wall: Duration) -> std::io::Result<Opti
 }
 
 /// Converts the child's exit status to a result.
-fn check_exit(status: ExitStatus, diagnostics: String, limits: CompileLimits) -> Result<(), CompileError> {
+fn check_exit(status: ExitStatus, diagnostics: String, limits: Limits) -> Result<(), CompileError> {
     // Messages of the allocator and the kernel at a memory limit.
     let out_of_memory = ["memory allocation of", "Cannot allocate memory", "out of memory"];
     let out_of_memory = out_of_memory.iter().any(|text| diagnostics.contains(text));
     let signal = status.signal().and_then(|number| Signal::try_from(number).ok());
     match (status.code(), signal) {
         (Some(0), _) => Ok(()),
-        (_, Some(Signal::SIGXCPU | Signal::SIGKILL)) => Err(CompileError::Cpu(limits.cpu)),
+        (_, Some(Signal::SIGXCPU)) => Err(CompileError::Cpu(Duration::from_secs(limits.cpu))),
+        (_, Some(Signal::SIGKILL)) => Err(CompileError::Killed),
         (_, Some(Signal::SIGXFSZ)) => Err(CompileError::Output(limits.output)),
         _ if out_of_memory => Err(CompileError::Memory(limits.memory)),
         (Some(child::INVALID), _) => Err(CompileError::Invalid(diagnostics)),

@@ -1,6 +1,11 @@
 //! Engine configuration, shared by the compiler and the workers.
 
-use wasmtime::{Config, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig, Strategy, WasmBacktraceDetails};
+use wasmtime::component::Component;
+use wasmtime::component::types::ComponentItem;
+use wasmtime::{
+    Config, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig, ResourcesRequired, Strategy,
+    WasmBacktraceDetails,
+};
 
 /// Concurrent requests of one HTTP component. Each uses a slot of the pool; further ones wait.
 pub const MAX_CONCURRENT_REQUESTS: u32 = 64;
@@ -8,15 +13,30 @@ pub const MAX_CONCURRENT_REQUESTS: u32 = 64;
 /// Concurrent calls of exports in a worker (three kinds of probes, and a hook), in addition to its requests.
 pub const MAX_CALLS: u32 = 4;
 
-/// Core instances, memories and tables of an ordinary component: the guest and its adapters.
+/// Instances in the pool.
+const POOL_INSTANCES: u32 = MAX_CONCURRENT_REQUESTS + MAX_CALLS;
+
+/// Memories, and tables, of an ordinary component: those of the guest and its adapters.
 const PARTS_PER_INSTANCE: u32 = 4;
 
-/// Memories, and tables, of the whole pool.
-const POOL_PARTS: u32 = (MAX_CONCURRENT_REQUESTS + MAX_CALLS) * PARTS_PER_INSTANCE;
+/// Tables in the pool.
+const POOL_TABLES: u32 = POOL_INSTANCES * PARTS_PER_INSTANCE;
 
-/// Elements of one table (function pointers of a guest). Rust and C guests have hundreds; language runtimes tens of
+/// Memories in the pool. The GC heap of an instance takes one, too.
+const POOL_MEMORIES: u32 = POOL_INSTANCES * (PARTS_PER_INSTANCE + 1);
+
+/// Minimum number of concurrent requests for which the pool is used. With fewer, waiting costs more than the pool saves.
+const MIN_POOLED_REQUESTS: u32 = 16;
+
+/// Maximum number of elements of a table in the pool. Rust and C guests have hundreds; language runtimes tens of
 /// thousands.
-pub const MAX_TABLE_ELEMENTS: usize = 65_536;
+const POOL_TABLE_ELEMENTS: usize = 65_536;
+
+/// Maximum number of elements of any table, as in browsers. It also applies to a container without a memory limit.
+pub const MAX_TABLE_ELEMENTS: usize = 10_000_000;
+
+/// Maximum size of an instance's metadata. The pool only compares it and reserves nothing.
+const MAX_INSTANCE_BYTES: usize = 1 << 30;
 
 /// Bytes of a linear memory that stay mapped when a pool slot is reset: zeroing a few pages is cheaper than unmapping
 /// and faulting them.
@@ -38,7 +58,7 @@ pub enum EngineKind {
 ///
 /// Epoch interruption is always on, so that a spinning guest cannot block its worker. Fuel is always off, because it
 /// slows every guest by a quarter. Code generation is Cranelift's. Memory reservations keep their defaults for every
-/// kind, because compiled code depends on them.
+/// kind, because compiled code depends on them. So does the set of WebAssembly features.
 #[must_use]
 pub fn config(kind: EngineKind) -> Config {
     let mut config = Config::new();
@@ -48,8 +68,6 @@ pub fn config(kind: EngineKind) -> Config {
         .wasm_component_model(true)
         .epoch_interruption(true)
         .consume_fuel(false)
-        // The only built-in collector never frees memory; a guest that needs one fails to compile.
-        .gc_support(false)
         .wasm_backtrace_details(WasmBacktraceDetails::Enable);
     if kind == EngineKind::PerRequest {
         config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool()));
@@ -59,15 +77,19 @@ pub fn config(kind: EngineKind) -> Config {
 
 /// Returns the pool of an HTTP worker. It reserves address space, not memory.
 fn pool() -> PoolingAllocationConfig {
-    let instances = MAX_CONCURRENT_REQUESTS + MAX_CALLS;
     let mut pool = PoolingAllocationConfig::new();
-    pool.total_component_instances(instances)
-        .total_core_instances(POOL_PARTS * 2)
-        .total_memories(POOL_PARTS)
-        .total_tables(POOL_PARTS)
-        .total_stacks(instances)
-        .total_gc_heaps(0)
-        .table_elements(MAX_TABLE_ELEMENTS)
+    pool.total_component_instances(POOL_INSTANCES)
+        // Core instances are only counted, and take no slot.
+        .total_core_instances(u32::MAX)
+        .max_component_instance_size(MAX_INSTANCE_BYTES)
+        .max_core_instance_size(MAX_INSTANCE_BYTES)
+        .max_memories_per_module(PARTS_PER_INSTANCE)
+        .max_tables_per_module(PARTS_PER_INSTANCE)
+        .total_memories(POOL_MEMORIES)
+        .total_tables(POOL_TABLES)
+        .total_stacks(POOL_INSTANCES)
+        .total_gc_heaps(POOL_INSTANCES)
+        .table_elements(POOL_TABLE_ELEMENTS)
         .linear_memory_keep_resident(KEEP_RESIDENT)
         .table_keep_resident(KEEP_RESIDENT)
         .max_unused_warm_slots(MAX_CONCURRENT_REQUESTS);
@@ -79,11 +101,66 @@ fn pool() -> PoolingAllocationConfig {
 #[error("cannot prepare the WebAssembly engine: {0}")]
 pub struct EngineError(#[source] pub(crate) wasmtime::Error);
 
-/// Returns how many requests the pool can hold for a component with this many memories and tables. One instance is
-/// reserved for calls, unless there is room for only one.
-pub(crate) fn instances_in_pool(memories: u32, tables: u32) -> u32 {
-    match POOL_PARTS / memories.max(tables).max(1) {
-        few @ 0..=1 => few,
-        several => (several - 1).min(MAX_CONCURRENT_REQUESTS),
+/// Returns how many instances of a component the pool holds for requests, beside those for calls; `None` if the
+/// component has to run without the pool.
+///
+/// Several components can share the pool if all their instances together stay within the smallest of their capacities.
+pub(crate) fn pool_capacity(component: &Component) -> Option<usize> {
+    // Each blocked task of an asynchronous component has a stack, so no number of stacks is enough for certain.
+    if has_async_exports(component) {
+        return None;
+    }
+    capacity_for(&component.resources_required()?)
+}
+
+fn has_async_exports(component: &Component) -> bool {
+    let engine = component.engine();
+    let is_async = |item: &ComponentItem| matches!(item, ComponentItem::ComponentFunc(function) if function.async_());
+    component.component_type().exports(engine).any(|(_, export)| match &export.ty {
+        ComponentItem::ComponentInstance(instance) => instance.exports(engine).any(|(_, member)| is_async(&member.ty)),
+        item => is_async(item),
+    })
+}
+
+fn capacity_for(required: &ResourcesRequired) -> Option<usize> {
+    // A table cannot outgrow its slot, so it must start with room to spare.
+    if required.max_initial_table_size.is_some_and(|elements| elements > POOL_TABLE_ELEMENTS as u64 / 2) {
+        return None;
+    }
+
+    let by_memories = POOL_MEMORIES / required.num_memories.saturating_add(1);
+    let by_tables = POOL_TABLES / required.num_tables.max(1);
+    let requests = by_memories.min(by_tables).min(POOL_INSTANCES).saturating_sub(MAX_CALLS);
+    (requests >= MIN_POOLED_REQUESTS).then_some(requests as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn capacity(num_memories: u32, num_tables: u32, elements: u64) -> Option<usize> {
+        let max_initial_table_size = Some(elements);
+        capacity_for(&ResourcesRequired {
+            num_memories,
+            num_tables,
+            max_initial_table_size,
+            max_initial_memory_size: None,
+        })
+    }
+
+    #[test]
+    fn capacity_leaves_room_for_calls_and_gc_heaps() {
+        assert_eq!(capacity(0, 0, 0), Some(64));
+        assert_eq!(capacity(4, 4, 32_768), Some(64));
+        assert_eq!(capacity(9, 1, 10), Some(30));
+        assert_eq!(capacity(1, 8, 10), Some(30));
+    }
+
+    #[test]
+    fn large_components_run_without_the_pool() {
+        assert_eq!(capacity(17, 1, 10), None);
+        assert_eq!(capacity(1, 14, 10), None);
+        assert_eq!(capacity(u32::MAX, u32::MAX, 10), None);
+        assert_eq!(capacity(1, 1, 32_769), None);
     }
 }

@@ -1,12 +1,18 @@
 //! Inspection of an artifact: its bytes alone decide, without compiling them and without trusting a manifest.
 
 mod host;
+mod preview1;
+mod type_only;
+mod unsupported;
 
 use serde::{Deserialize, Serialize};
-use wasmparser::{ComponentTypeRef, Imports, Parser, Payload};
+use wasmparser::{ComponentImport, ComponentTypeRef, Parser, Payload};
 
 pub(crate) use host::is_host_interface;
 pub use host::{MissingImport, missing_imports, unimplemented_imports};
+pub(crate) use preview1::PREVIEW0;
+use type_only::TypeIndex;
+pub use unsupported::Unsupported;
 
 /// Magic number of every Wasm binary.
 const WASM_MAGIC: &[u8] = b"\0asm";
@@ -45,7 +51,8 @@ pub enum EntryPoint {
 pub struct Artifact {
     /// Binary format.
     pub form: BinaryFormat,
-    /// Imported interfaces of a component (`wasi:io/streams@0.2.0`); `module::name` pairs of a module.
+    /// Imported interfaces of a component (`wasi:io/streams@0.2.0`); `module::name` pairs of a module. Other
+    /// vendors' interfaces that have only types are left out, because they need no host.
     pub imports: Vec<String>,
     /// Exported interfaces or functions.
     pub exports: Vec<String>,
@@ -54,6 +61,10 @@ pub struct Artifact {
 }
 
 impl Artifact {
+    fn empty() -> Self {
+        Self { form: BinaryFormat::Module, imports: Vec::new(), exports: Vec::new(), entry: EntryPoint::Reactor }
+    }
+
     /// Whether it uses WASI 0.3, whose support in the engine is experimental.
     #[must_use]
     pub fn is_experimental(&self) -> bool {
@@ -93,32 +104,61 @@ pub enum InspectError {
     /// Too many imports or exports.
     #[error("the artifact has more than {MAX_NAMES} imports or exports: split it")]
     TooManyNames,
+    /// Valid WebAssembly that workers do not run.
+    #[error(transparent)]
+    Unsupported(#[from] Unsupported),
 }
 
 /// Reads an artifact's format, imports, exports and entry point.
 ///
 /// # Errors
-/// The bytes are no Wasm binary, or a damaged one. Function bodies are validated by the compiler.
+/// The bytes are no Wasm binary, a damaged one, or one that is [`Unsupported`]. Function bodies are validated by the compiler.
 pub fn inspect(bytes: &[u8]) -> Result<Artifact, InspectError> {
+    let mut artifact = Artifact::empty();
+    read(bytes, &mut artifact)?;
+    artifact.entry = entry_point(artifact.form, &artifact.exports);
+    unsupported::check_names(&artifact)?;
+    Ok(artifact)
+}
+
+/// Returns the imports in the first bytes of an artifact, as far as they can be read. Toolchains put imports first.
+#[must_use]
+pub fn leading_imports(start: &[u8]) -> Vec<String> {
+    let mut artifact = Artifact::empty();
+    // Reading ends with an error where the bytes are cut off.
+    drop(read(start, &mut artifact));
+    artifact.imports
+}
+
+/// Adds the format, imports and exports to `artifact`.
+fn read(bytes: &[u8], artifact: &mut Artifact) -> Result<(), InspectError> {
     check_magic(bytes)?;
     let malformed =
         |cause: wasmparser::Error| InspectError::Malformed { offset: cause.offset(), length: bytes.len(), cause };
-    let mut form = BinaryFormat::Module;
-    let mut imports = Vec::new();
-    let mut exports = Vec::new();
+    let Artifact { form, imports, exports, .. } = artifact;
+    let mut types = TypeIndex::default();
     let mut depth = 0_usize;
+
     for payload in Parser::new(0).parse_all(bytes) {
-        match payload.map_err(malformed)? {
+        let payload = payload.map_err(malformed)?;
+        if unsupported::has_shared_memory(&payload).map_err(malformed)? {
+            return Err(Unsupported::Threads.into());
+        }
+        if depth == 0 {
+            types.add(&payload).map_err(malformed)?;
+        }
+        match payload {
             Payload::Version { encoding, .. } if depth == 0 && encoding == wasmparser::Encoding::Component => {
-                form = BinaryFormat::Component;
+                *form = BinaryFormat::Component;
             }
             Payload::ModuleSection { .. } | Payload::ComponentSection { .. } => depth += 1,
             Payload::End(_) => depth = depth.saturating_sub(1),
             // The component itself satisfies the imports of nested modules.
             _ if depth > 0 => {}
             Payload::ImportSection(section) => {
-                for group in section {
-                    module_imports(group.map_err(malformed)?, &mut imports).map_err(malformed)?;
+                for import in section.into_imports() {
+                    let import = import.map_err(malformed)?;
+                    imports.push(format!("{}::{}", import.module, import.name));
                 }
             }
             Payload::ExportSection(section) => {
@@ -129,8 +169,8 @@ pub fn inspect(bytes: &[u8]) -> Result<Artifact, InspectError> {
             Payload::ComponentImportSection(section) => {
                 for import in section {
                     let import = import.map_err(malformed)?;
-                    // A type needs no implementation.
-                    if !matches!(import.ty, ComponentTypeRef::Type(_)) {
+                    unsupported::check_import_name(&import.name)?;
+                    if is_listed(&import, &types) {
                         imports.push(import.name.name.to_owned());
                     }
                 }
@@ -146,8 +186,17 @@ pub fn inspect(bytes: &[u8]) -> Result<Artifact, InspectError> {
             return Err(InspectError::TooManyNames);
         }
     }
-    let entry = entry_point(form, &exports);
-    Ok(Artifact { form, imports, exports, entry })
+    Ok(())
+}
+
+/// Whether an import of a component belongs in [`Artifact::imports`].
+fn is_listed(import: &ComponentImport<'_>, types: &TypeIndex) -> bool {
+    match import.ty {
+        // A type needs no implementation.
+        ComponentTypeRef::Type(_) => false,
+        ComponentTypeRef::Instance(index) if types.is_type_only(index) => host::is_own_interface(import.name.name),
+        _ => true,
+    }
 }
 
 /// Checks the magic number, and recognises other formats.
@@ -166,24 +215,6 @@ fn check_magic(bytes: &[u8]) -> Result<(), InspectError> {
         return Err(InspectError::Text);
     }
     Err(InspectError::NotWasm(*magic))
-}
-
-/// Adds the names of a group of a module's imports.
-fn module_imports(group: Imports<'_>, names: &mut Vec<String>) -> Result<(), wasmparser::Error> {
-    match group {
-        Imports::Single(_, import) => names.push(format!("{}::{}", import.module, import.name)),
-        Imports::Compact1 { module, items } => {
-            for item in items {
-                names.push(format!("{module}::{}", item?.name));
-            }
-        }
-        Imports::Compact2 { module, names: items, .. } => {
-            for item in items {
-                names.push(format!("{module}::{}", item?));
-            }
-        }
-    }
-    Ok(())
 }
 
 /// Returns the entry point. A component that serves HTTP is a server even if it also exports a command.

@@ -30,6 +30,8 @@ mod secret;
 
 mod sys;
 
+mod tmp;
+
 pub mod worker;
 
 pub use cache::{Cache, CacheError, Digest, PublicKey, Signer};
@@ -37,10 +39,12 @@ pub use compile::{COMPILE_ROLE, CompileError, CompileLimits, child_main, compile
 pub use engine::EngineKind;
 pub use grants::{AccessKind, BackendSettings, Grants};
 pub use inspect::{
-    Artifact, BinaryFormat, EntryPoint, InspectError, MissingImport, inspect, missing_imports, unimplemented_imports,
+    Artifact, BinaryFormat, EntryPoint, InspectError, MissingImport, Unsupported, inspect, leading_imports,
+    missing_imports, unimplemented_imports,
 };
 pub use secret::Secret;
 pub use sys::{receive_with_fds, register_output, send_with_fds};
+pub use tmp::{TMP, needs_tmp};
 pub use worker::link::{CallAnswer, FromWorker, Link, ToWorker};
 pub use worker::metrics::{HttpRequestMetrics, LATENCY_BOUNDS, WasmMetrics};
 pub use worker::{

@@ -22,6 +22,7 @@ mod output;
 mod preloaded_engines;
 mod process;
 mod request;
+mod request_timeout;
 mod response_body;
 mod serve;
 mod service_sockets;
@@ -107,7 +108,7 @@ pub struct WorkerSpec {
     /// Where its state and messages go.
     #[serde(default)]
     pub backends: BackendSettings,
-    /// Longest time for one HTTP request; by default [`WorkerSpec::DEFAULT_REQUEST_TIMEOUT`].
+    /// Longest time for one HTTP request. Without it, only [`WorkerSpec::DEFAULT_REQUEST_TIMEOUT`] applies.
     pub request_timeout: Option<Duration>,
     /// Number of HTTP requests that one instance handles.
     #[serde(default)]
@@ -121,7 +122,7 @@ pub struct WorkerSpec {
 }
 
 impl WorkerSpec {
-    /// Default timeout of many reverse proxies.
+    /// Longest time without progress of an HTTP request, as in many reverse proxies.
     pub const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
     /// A program with its name as the only argument, and without any grant.
@@ -239,8 +240,10 @@ pub fn run(
     link: Option<Arc<Link>>,
     on_ready: impl FnOnce(),
 ) -> WorkerExit {
-    let engine = if spec.entry == EntryPoint::Http { &preloaded.pooled_engine } else { &preloaded.single_engine };
-    let process = match WorkerProcess::start(engine, Sink::Own, MAX_DESCRIPTORS) {
+    // A server runs in either engine, depending on whether it fits into the pool.
+    let engines = [&preloaded.single_engine, &preloaded.pooled_engine];
+    let engines = if spec.entry == EntryPoint::Command { &engines[..1] } else { &engines[..] };
+    let process = match WorkerProcess::start(engines, Sink::Own, MAX_DESCRIPTORS) {
         Ok(process) => process,
         Err(exit) => return exit,
     };

@@ -77,7 +77,7 @@ pub struct Run {
     /// Port on 127.0.0.1 to serve an HTTP component on
     #[arg(short, long, value_name = "PORT", default_value_t = 8080)]
     pub port: u16,
-    /// Timeout for each HTTP request, in milliseconds [default: 60000]
+    /// Timeout for each HTTP request, in milliseconds [default: 60000 without progress]
     #[arg(long, value_name = "MILLISECONDS", value_parser = milliseconds)]
     pub request_timeout: Option<Duration>,
     /// Instance reuse policy for HTTP requests: `per-request`, `per-connection` or `reuse=N`

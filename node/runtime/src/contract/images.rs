@@ -16,6 +16,19 @@ pub const IMAGE_IN_USE: &str = "ImageInUse";
 /// The bytes of an archive of images.
 pub type ArchiveStream = BoxStream<'static, io::Result<Bytes>>;
 
+impl Image {
+    /// Returns the imports of a Wasm component that link, but whose functions only return errors.
+    #[must_use]
+    pub fn unimplemented_imports(&self) -> Vec<String> {
+        wasm::unimplemented_imports(&wasm::Artifact {
+            form: wasm::BinaryFormat::Component,
+            imports: self.imports.clone(),
+            exports: Vec::new(),
+            entry: wasm::EntryPoint::Reactor,
+        })
+    }
+}
+
 /// An image and one of its references.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedImage {

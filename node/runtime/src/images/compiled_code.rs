@@ -10,14 +10,20 @@ use super::store::{CodeError, ImageContent, ImageStore, StoredImage};
 use crate::shim::stderr_log::error_chain;
 
 impl ImageStore {
+    /// Replaces the default limits for compiling artifacts.
+    #[must_use]
+    pub fn with_compile_limits(mut self, limits: wasm::CompileLimits) -> Self {
+        self.compile_limits = limits;
+        self
+    }
+
     /// Returns the compiled code of an artifact of this store, and compiles it if necessary. Blocks.
     ///
     /// # Errors
     /// The artifact cannot be compiled or cached.
     pub fn compiled_code(&self, digest: &Digest) -> Result<std::fs::File, CodeError> {
         let name: wasm::Digest = digest.as_str().parse()?;
-        let limits = wasm::CompileLimits::default();
-        Ok(self.cache.get_or_compile(&self.exe, &self.blobs.path(digest), name, limits)?)
+        Ok(self.cache.get_or_compile(&self.exe, &self.blobs.path(digest), name, self.compile_limits)?)
     }
 
     /// Ensures that an artifact has compiled code: from this node's cache, from another node, or compiled now.

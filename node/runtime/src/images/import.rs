@@ -9,7 +9,7 @@ use registry_client::manifest::PlatformPreference;
 use registry_client::reference::NotAReference;
 use registry_client::{PullError, PulledImage, Reference};
 
-use super::pull::{ImageError, WASM_LIMIT};
+use super::pull::ImageError;
 use super::store::{ImageStore, StoredImage};
 use crate::contract::SandboxKind;
 
@@ -93,9 +93,12 @@ impl ImageStore {
     fn read_wasm(&self, source: impl Read, name: Option<&Reference>) -> Result<ImportedImage, ImportError> {
         let reference = name.ok_or(ImportError::Unnamed { what: "a Wasm binary", tag: String::new() })?;
         let mut bytes = Vec::new();
-        source.take(WASM_LIMIT + 1).read_to_end(&mut bytes).map_err(ImportError::Read)?;
-        if bytes.len() as u64 > WASM_LIMIT {
-            return Err(ImportError::Wasm(format!("it has more than {WASM_LIMIT} bytes")));
+        let limit = self.compile_limits.input;
+        source.take(limit.saturating_add(1)).read_to_end(&mut bytes).map_err(ImportError::Read)?;
+        if bytes.len() as u64 > limit {
+            return Err(ImportError::Wasm(format!(
+                "it has more than {limit} bytes: raise wasmCompiler.maxArtifactSize"
+            )));
         }
         let artifact = wasm::inspect(&bytes).map_err(|error| ImportError::Wasm(error.to_string()))?;
         let component = (artifact.form == wasm::BinaryFormat::Component)

@@ -17,9 +17,6 @@ use crate::contract::{Image, SandboxKind};
 use crate::privileges::Privileges;
 use crate::shim::stderr_log::error_chain;
 
-/// Largest Wasm binary that is read into memory for inspection; also the compiler's limit.
-pub(super) const WASM_LIMIT: u64 = 64 << 20;
-
 /// Layers of one image that are fetched or unpacked at the same time.
 const PARALLEL_LAYERS: usize = 6;
 
@@ -86,6 +83,15 @@ pub enum ImageError {
         /// Cause.
         #[source]
         source: wasm::InspectError,
+    },
+    /// The artifact exceeds the node's size limit.
+    #[error("{reference}: {source}")]
+    TooLarge {
+        /// The requested reference.
+        reference: String,
+        /// Cause.
+        #[source]
+        source: wasm::CompileError,
     },
     /// The artifact has no entry point.
     #[error(
@@ -248,6 +254,7 @@ impl PullJob<'_> {
         let refused = |refusal| ImageError::Refused { reference: self.reference.to_owned(), refusal };
         match detect::detect(manifest, &config).map_err(refused)? {
             ManifestKind::Artifact(layer) => {
+                self.check_size(layer.size)?;
                 self.fetch(&layer).await?;
                 let bytes = self.store.blobs.read(&layer.digest).map_err(|source| self.disk_error(source))?;
                 self.prepare_artifact(config.config, layer.digest, bytes, Vec::new()).await
@@ -343,16 +350,22 @@ impl PullJob<'_> {
         layers: &[PathBuf],
     ) -> Result<Option<(Vec<u8>, bool)>, ImageError> {
         let Some(program) = entrypoint::program(process) else { return Ok(None) };
-        let read = || -> std::io::Result<Option<(Vec<u8>, bool)>> {
-            let Some(mut file) = entrypoint::open_in_layers(layers, &program)? else { return Ok(None) };
-            if !entrypoint::is_wasm(&mut file)? {
-                return Ok(None);
-            }
-            let mut bytes = Vec::new();
-            let _length = std::io::Read::read_to_end(&mut std::io::Read::take(file, WASM_LIMIT + 1), &mut bytes)?;
-            Ok(Some((bytes, entrypoint::has_other_files(layers, &program)?)))
-        };
-        read().map_err(|source| self.disk_error(source))
+        let disk_error = |source| self.disk_error(source);
+        let Some(mut file) = entrypoint::open_in_layers(layers, &program).map_err(disk_error)? else { return Ok(None) };
+        if !entrypoint::is_wasm(&mut file).map_err(disk_error)? {
+            return Ok(None);
+        }
+
+        self.check_size(file.metadata().map_err(disk_error)?.len())?;
+        let mut bytes = Vec::new();
+        let _length = std::io::Read::read_to_end(&mut file, &mut bytes).map_err(disk_error)?;
+        Ok(Some((bytes, entrypoint::has_other_files(layers, &program).map_err(disk_error)?)))
+    }
+
+    /// Checks the size of a Wasm binary before it is read into memory.
+    fn check_size(&self, size: u64) -> Result<(), ImageError> {
+        let checked = self.store.compile_limits.check_size(size);
+        checked.map_err(|source| ImageError::TooLarge { reference: self.reference.to_owned(), source })
     }
 
     async fn prepare_artifact(

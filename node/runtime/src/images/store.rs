@@ -128,6 +128,7 @@ pub struct ImageStore {
     pub(super) privileges: Privileges,
     pub(super) cache: Arc<wasm::Cache>,
     pub(super) shared: Option<SharedCode>,
+    pub(super) compile_limits: wasm::CompileLimits,
     /// Read lock for pulls and exports, write lock for garbage collection.
     pub(super) pull_lock: tokio::sync::RwLock<()>,
     /// Repositories of the built-in registry, whether it is served or not.
@@ -185,6 +186,7 @@ impl ImageStore {
             privileges,
             cache,
             shared,
+            compile_limits: wasm::CompileLimits::default(),
             pull_lock: tokio::sync::RwLock::default(),
             unindexed_layers: OnceLock::new(),
             index: Mutex::new(index),

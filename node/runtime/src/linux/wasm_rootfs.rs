@@ -50,6 +50,7 @@ pub(crate) fn mount_wasm_rootfs(spec: &WasmRootfs, uid: u32) -> Result<Vec<OpenD
     let mut volumes = spec.mounts.iter().map(Volume::detach).collect::<Result<Vec<_>, _>>()?;
     let root_volume = volumes.iter_mut().find(|volume| volume.mount.container == Path::new("/"));
     let is_writable = root_volume.as_ref().map_or(!spec.read_only, |volume| !volume.mount.read_only);
+    let needs_tmp = is_writable && root_volume.is_none();
     let root = match root_volume {
         Some(volume) => volume.attach_as_root(&spec.writable.join("merged"))?,
         None => mount_image(spec, uid)?,
@@ -66,6 +67,10 @@ pub(crate) fn mount_wasm_rootfs(spec: &WasmRootfs, uid: u32) -> Result<Vec<OpenD
         .try_for_each(|path| mount_on_itself(&root, path).map_err(LaunchError::mount("volume", path)))?;
     for volume in volumes.iter_mut().filter(|volume| !volume.is_attached) {
         volume.attach(&root)?;
+    }
+    if needs_tmp {
+        // If the image has something else at this path, or forbids writing, the container starts all the same.
+        drop(root.make_dir(Path::new(wasm::TMP)));
     }
     if !is_writable {
         sys::mount_setattr(root.fd().as_fd(), libc::MOUNT_ATTR_RDONLY | libc::MOUNT_ATTR_NODEV, false)

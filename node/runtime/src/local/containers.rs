@@ -127,7 +127,11 @@ fn create_files(inner: &Inner, record: &mut ContainerRecord, group: &Cgroup) -> 
                 make_writable_layer(&linux.writable)?;
                 image_volumes::create(&linux.mounts, &linux.layers, &linux.writable)?;
             }
-            PlannedSandbox::Wasm(wasm) => wasm_rootfs::prepare(inner.privileges, wasm)?,
+            PlannedSandbox::Wasm(wasm) => {
+                let image = inner.images.get(&record.config.image);
+                let imports = image.as_ref().map(|image| image.image.imports.as_slice());
+                wasm_rootfs::prepare(inner.privileges, wasm, imports.unwrap_or_default())?;
+            }
         }
         // Any user of the container may write a message.
         std::fs::write(pod.termination_file(&record.id), "")?;

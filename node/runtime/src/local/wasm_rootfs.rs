@@ -3,16 +3,45 @@
 //! Most guests need only directories of volumes. Those of images with further files, and of pods that mount single
 //! files, get a root file system, which costs a few mounts for each container.
 
+use std::fs::{DirBuilder, Permissions};
 use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::contract::Mount;
 use crate::privileges::Privileges;
 use crate::protocol::{WasmPlan, WasmRootfs};
 
+/// Prepares the directories of a container whose program has these imports.
+pub(super) fn prepare(privileges: Privileges, wasm: &mut WasmPlan, imports: &[String]) -> io::Result<()> {
+    let volumes = wasm.mounts.iter().map(|mount| mount.container.as_path());
+    let needs_tmp = wasm::needs_tmp(imports, volumes);
+    let writable = wasm.rootfs.as_ref().filter(|rootfs| needs_tmp && !rootfs.read_only);
+    let writable = writable.map(|rootfs| rootfs.writable.clone());
+
+    prepare_rootfs(privileges, wasm)?;
+
+    // A root file system gets its `/tmp` when it is mounted. Without root, a linked file may have taken the path.
+    let has_tmp = wasm.rootfs.is_some() || wasm.mounts.iter().any(|mount| mount.container == Path::new(wasm::TMP));
+    if let Some(writable) = writable.filter(|_| !has_tmp) {
+        wasm.mounts.push(create_tmp(&writable)?);
+    }
+    Ok(())
+}
+
+/// Creates the `/tmp` of a container without a root file system. It is the container's whole writable layer, so it is
+/// measured and removed as such.
+fn create_tmp(writable: &Path) -> io::Result<Mount> {
+    let directory = writable.join("upper");
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+    // For the worker's user, who cannot reach it through its parent.
+    std::fs::set_permissions(&directory, Permissions::from_mode(0o1777))?;
+    Ok(Mount::new(directory, wasm::TMP, false))
+}
+
 /// Removes the root file system from the plan if the container does not need it, and otherwise creates its writable
 /// layer. Without root, single files are linked into directories of their own instead.
-pub(super) fn prepare(privileges: Privileges, wasm: &mut WasmPlan) -> io::Result<()> {
+fn prepare_rootfs(privileges: Privileges, wasm: &mut WasmPlan) -> io::Result<()> {
     let WasmPlan { rootfs, mounts, .. } = wasm;
     if let Some(missing) = mounts.iter().find(|mount| !mount.host.exists()) {
         return Err(io::Error::new(io::ErrorKind::NotFound, format!("{} does not exist", missing.host.display())));

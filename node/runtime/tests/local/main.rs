@@ -63,6 +63,7 @@ const CHECKS: &[Check] = &checks! {
     wasm_files:
         a_guest_sees_its_images_files_and_volumes_in_them
         single_files_and_nested_volumes_need_no_files_in_the_image
+        a_guest_has_a_writable_tmp
         images_of_an_earlier_release_get_their_files;
     crashes:
         pods_survive_an_agent_restart

@@ -72,6 +72,7 @@ impl Node {
             ephemeral,
             registry: ClientConfig::default(),
             code_sharing: None,
+            compile_limits: runtime::config::CompileLimits::default(),
             open_files: None,
             protocol: Versions::default(),
         };

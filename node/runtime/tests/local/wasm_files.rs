@@ -139,6 +139,36 @@ pub(crate) async fn single_files_and_nested_volumes_need_no_files_in_the_image()
     assert!(!outer.join("etc").exists(), "the pod's own files are not put into a volume");
 }
 
+pub(crate) async fn a_guest_has_a_writable_tmp() {
+    const ARGUMENTS: [&str; 3] = ["cat=/tmp/file", "write=/tmp/file", "cat=/tmp/file"];
+    let mut node = Node::start().await;
+    let plain = node.pull("hello-cli").await;
+    let with_files = node.pull("wasm-files").await;
+    let own = volume(&node, "own-tmp", &["file"]);
+    for pod in run_pods(&node).await {
+        // Each container starts with an empty directory.
+        for (attempt, image) in [(0, &plain), (1, &plain), (2, &with_files)] {
+            let found = run(&mut node, ContainerConfig { attempt, ..default_config(pod, image) }, &ARGUMENTS).await;
+            let found: Vec<&String> = found.iter().filter(|line| !line.starts_with("environment: ")).collect();
+            assert_eq!(found, ["file: no-entry", "write: 20 bytes", "file: written by the guest"], "{pod} {attempt}");
+        }
+
+        let security = Security { read_only_root: true, ..Security::default() };
+        let read_only = ContainerConfig { attempt: 3, security, ..default_config(pod, &plain) };
+        assert_eq!(run(&mut node, read_only, &ARGUMENTS[..1]).await, ["file: no directory holds /tmp/file"], "{pod}");
+
+        let mounts = vec![Mount::new(&own, "/tmp", true)];
+        let mounted = ContainerConfig { attempt: 4, mounts, ..default_config(pod, &plain) };
+        assert_eq!(run(&mut node, mounted, &ARGUMENTS[..1]).await, ["file: own-tmp/file"], "{pod}");
+
+        let args = vec![ARGUMENTS[1].to_owned()];
+        let container = node.start_container(ContainerConfig { attempt: 5, args, ..default_config(pod, &plain) }).await;
+        node.wait_for_exit(&container).await;
+        let usage = node.runtime.disk_usage(&container).await.unwrap();
+        assert_eq!(usage.writable.inodes, 1, "the file counts as ephemeral storage in {pod}");
+    }
+}
+
 pub(crate) async fn images_of_an_earlier_release_get_their_files() {
     let mut node = Node::start().await;
     let image = node.pull("wasm-files").await;

@@ -4,7 +4,6 @@ use nix::sys::prctl;
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::Signal;
 
-use super::CompileLimits;
 use crate::isolation::isolate;
 
 /// File descriptors of the child: three, and some for the code generator's threads.
@@ -23,14 +22,6 @@ pub(super) struct Limits {
     pub(super) output: u64,
 }
 
-impl From<CompileLimits> for Limits {
-    fn from(limits: CompileLimits) -> Self {
-        // The kernel counts whole seconds, and kills at once for zero.
-        let cpu = limits.cpu.as_secs().max(1);
-        Self { cpu, memory: limits.memory, input: limits.input, output: limits.output }
-    }
-}
-
 impl Limits {
     pub(super) fn to_args(self) -> [String; 4] {
         [self.cpu, self.memory, self.input, self.output].map(|number| number.to_string())
@@ -47,6 +38,9 @@ impl Limits {
 /// one thread.
 pub(super) fn confine(limits: &Limits) -> nix::Result<()> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
+    // A large artifact may need more memory than the machine has left. The kernel then kills the compiler, not a pod.
+    // Without /proc, the limits still apply.
+    drop(std::fs::write("/proc/self/oom_score_adj", "1000"));
     prctl::set_no_new_privs()?;
     // One more second turns a handled SIGXCPU into SIGKILL.
     setrlimit(Resource::RLIMIT_CPU, limits.cpu, limits.cpu + 1)?;

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use super::{Artifact, BinaryFormat};
+use super::{Artifact, BinaryFormat, preview1};
 use crate::host;
 
 /// Packages with their interfaces.
@@ -56,8 +56,8 @@ const TYPES_0_3: Interfaces = &[("wasi:cli", &["types"]), ("wasi:clocks", &["typ
 /// All interfaces, by version prefix.
 const WASI: [(&str, Interfaces); 3] = [("0.2.", INTERFACES_0_2), ("0.3.", INTERFACES_0_3), ("0.3.", TYPES_0_3)];
 
-/// Module name of WASI preview 1, the only one from which a core module may import.
-const PREVIEW1: &str = "wasi_snapshot_preview1::";
+/// Prefix of the interfaces of plugins.
+const PLUGIN_INTERFACES: &str = "bireme:";
 
 /// Import that no worker can satisfy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl fmt::Display for MissingImport {
 #[must_use]
 pub fn missing_imports(artifact: &Artifact) -> Vec<MissingImport> {
     let known = |name: &str| match artifact.form {
-        BinaryFormat::Module => name.starts_with(PREVIEW1),
+        BinaryFormat::Module => preview1::is_linked(name),
         BinaryFormat::Component => is_wasi(name) || host::is_implemented(name) || host::unimplemented::is_stubbed(name),
     };
     artifact.imports.iter().filter(|name| !known(name)).map(|name| MissingImport { name: name.clone() }).collect()
@@ -92,6 +92,11 @@ pub fn unimplemented_imports(artifact: &Artifact) -> Vec<String> {
 /// Whether plugins have this interface, as containers do.
 pub(crate) fn is_host_interface(name: &str) -> bool {
     is_wasi(name) || host::is_prelinked(name)
+}
+
+/// Whether workers or plugins define this interface. A plugin's imports tell which version of its world it follows.
+pub(super) fn is_own_interface(name: &str) -> bool {
+    is_wasi(name) || host::is_implemented(name) || name.starts_with(PLUGIN_INTERFACES)
 }
 
 /// Whether `package/interface@version` is one of WASI's own interfaces that workers link.

@@ -74,3 +74,90 @@ fn other_formats_are_rejected_with_a_remedy() {
     }
     check_rejected(&whole[..whole.len() - 1], "damaged or cut off at byte");
 }
+
+fn check_unsupported(text: &str, message: &str) {
+    check_rejected(&wat::parse_str(text).unwrap(), message);
+}
+
+/// Returns a component that exports empty interfaces with these names.
+fn exporting(names: &[&str]) -> String {
+    let exports: Vec<String> = names.iter().map(|name| format!(r#"(export "{name}" (instance $i))"#)).collect();
+    format!("(component (instance $i) {})", exports.join(" "))
+}
+
+#[test]
+fn unknown_functions_of_preview1_are_missing() {
+    let artifact = parse(
+        r#"(module (import "wasi_snapshot_preview1" "sock_open" (func)) (import "wasi_snapshot_preview1" "sock_accept" (func))
+            (import "wasi_unstable" "fd_write" (func)) (import "wasi_unstable" "sock_accept" (func)))"#,
+    );
+    let missing: Vec<String> = missing_imports(&artifact).into_iter().map(|import| import.name).collect();
+    assert_eq!(missing, ["wasi_snapshot_preview1::sock_open", "wasi_unstable::sock_accept"]);
+}
+
+#[test]
+fn interfaces_with_only_types_need_no_host() {
+    let bytes = wat::parse_str(
+        r#"(component
+            (import "example:app/handles" (instance $handles (export "handle" (type (sub resource)))))
+            (alias export $handles "handle" (type $handle))
+            (import "handle" (type (eq $handle)))
+            (import "example:app/model" (instance (type $id u32) (export "id" (type (eq $id)))
+                (alias outer 1 $handle (type $outer)) (export "handle" (type (eq $outer)))))
+            (import "example:app/calls" (instance (type $id u32) (export "id" (type (eq $id))) (export "f" (func))))
+            (import "wasi:clocks/types@0.3.0" (instance (type $time u64) (export "duration" (type (eq $time)))))
+            (core module (func (export "f"))))"#,
+    )
+    .unwrap();
+    let listed = ["example:app/handles", "example:app/calls", "wasi:clocks/types@0.3.0"];
+    assert_eq!(inspect(&bytes).unwrap().imports, listed);
+
+    let module = bytes.windows(4).rposition(|window| window == WASM_MAGIC).unwrap();
+    assert_eq!(leading_imports(&bytes[..module + 10]), listed);
+}
+
+#[test]
+fn threads_are_refused() {
+    check_unsupported("(module (memory 1 1 shared))", "uses threads");
+    check_unsupported(r#"(module (import "env" "memory" (memory 1 1 shared)))"#, "uses threads");
+    check_unsupported(r#"(module (import "wasi" "thread-spawn" (func)))"#, "uses threads");
+    check_unsupported("(component (core module (memory 1 1 shared)))", "uses threads");
+}
+
+#[test]
+fn spin_1_modules_are_refused() {
+    for name in ["handle-http-request", "handle-redis-message", "fermyon:spin/inbound-http#handle-request"] {
+        let module = format!(r#"(module (func (export "_start")) (func (export "{name}")))"#);
+        check_unsupported(&module, &format!("a Spin 1 module (it exports {name})"));
+    }
+    let redis = r#"(func (export "fermyon:spin/inbound-redis#handle-message"))"#;
+    check_unsupported(&format!(r#"(module {redis} (func (export "_start")))"#), "a Spin 1 module");
+    assert_eq!(parse(&format!("(module {redis})")).entry, EntryPoint::Reactor);
+    check_unsupported(&exporting(&["fermyon:spin/inbound-http"]), "a Spin 1 module");
+    let both = exporting(&["fermyon:spin/inbound-http", "wasi:http/incoming-handler@0.2.0"]);
+    assert_eq!(parse(&both).entry, EntryPoint::Http);
+}
+
+#[test]
+fn entry_points_of_release_candidates_are_refused() {
+    const MARCH: &str = "wasi:http/handler@0.3.0-rc-2026-03-15";
+    for name in [
+        MARCH,
+        "wasi:cli/run@0.3.0-rc-2026-03-15",
+        "wasi:http/incoming-handler@0.2.0-rc-2023-10-18",
+        "wasi:http/incoming-handler@0.2.0-rc-2023-11-10",
+        "wasi:cli/run@0.2.0-rc-2023-12-05",
+    ] {
+        check_unsupported(&exporting(&[name]), &format!("{name} belongs to a release candidate"));
+    }
+    check_unsupported(&exporting(&["wasi:cli/run@0.2.0", MARCH]), MARCH);
+    assert_eq!(parse(&exporting(&[MARCH, "wasi:http/handler@0.3.0"])).entry, EntryPoint::Http);
+}
+
+#[test]
+fn named_imports_are_refused() {
+    check_unsupported(
+        r#"(component (import "cache" (implements "wasi:keyvalue/store@0.2.0-draft") (instance)))"#,
+        "imports wasi:keyvalue/store@0.2.0-draft under the name \"cache\"",
+    );
+}

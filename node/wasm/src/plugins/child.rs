@@ -52,7 +52,7 @@ fn run() -> Result<(), String> {
     let engine = Engine::new(&config(EngineKind::Single)).map_err(|error| text(&error))?;
     let linker = linker(&engine).map_err(|error| text(&error))?;
     let sink = Sink::Shared(StdioChannel::from(output));
-    let process = WorkerProcess::start(&engine, sink, DESCRIPTORS_MAX).map_err(|exit| exit.message)?;
+    let process = WorkerProcess::start(&[&engine], sink, DESCRIPTORS_MAX).map_err(|exit| exit.message)?;
     let plugins = Arc::new(PluginTable {
         linker,
         output: process.output.clone(),

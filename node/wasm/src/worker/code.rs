@@ -7,7 +7,10 @@ use wasmtime::Engine;
 use wasmtime::component::{self, Linker};
 
 use super::WorkerExit;
+use super::preloaded_engines::PreloadedEngines;
 use super::state::{ComponentState, ModuleState};
+use crate::engine::{MAX_CONCURRENT_REQUESTS, pool_capacity};
+use crate::inspect::PREVIEW0;
 use crate::sys;
 
 /// Linked code, from which instances are made.
@@ -42,6 +45,26 @@ impl CompiledCode {
         Ok(linked)
     }
 
+    /// Returns the linked component of a server, and its maximum number of instances. They come from the pool if the
+    /// component fits into it.
+    pub(super) fn server(
+        self,
+        preloaded: &PreloadedEngines,
+    ) -> Result<(component::InstancePre<ComponentState>, usize), WorkerExit> {
+        // The pooled engine refuses to load what exceeds its slots. Any other error occurs again below.
+        let file = self.file.try_clone().ok();
+        let component = file.and_then(|file| sys::load_component(&preloaded.pooled_engine, file).ok());
+        if let Some(component) = component
+            && let Some(capacity) = pool_capacity(&component)
+        {
+            let linked = crate::host::link(&preloaded.server_linker, &component);
+            return Ok((linked.map_err(start_error("link the component"))?, capacity));
+        }
+
+        let linked = self.component(&preloaded.single_engine, &preloaded.command_linker)?;
+        Ok((linked, MAX_CONCURRENT_REQUESTS as usize))
+    }
+
     /// Returns the linked module.
     pub(super) fn module(
         self,
@@ -52,10 +75,24 @@ impl CompiledCode {
             return Ok(linked.clone());
         }
         let module = sys::load_module(engine, self.file).map_err(start_error("load the compiled module"))?;
-        let linked = linker.instantiate_pre(&module).map_err(start_error("link the module"))?;
+        let linked = link_module(linker, &module).map_err(start_error("link the module"))?;
         self.program.get_or_init(|| LinkedProgram::Module(linked.clone()));
         Ok(linked)
     }
+}
+
+/// Links a module. Preview 0 is rare, so it is added only for modules that import it.
+fn link_module(
+    base: &wasmtime::Linker<ModuleState>,
+    module: &wasmtime::Module,
+) -> wasmtime::Result<wasmtime::InstancePre<ModuleState>> {
+    if module.imports().all(|import| import.module() != PREVIEW0) {
+        return base.instantiate_pre(module);
+    }
+
+    let mut linker = base.clone();
+    wasmtime_wasi::p0::add_to_linker_async(&mut linker, |state: &mut ModuleState| &mut state.wasi)?;
+    linker.instantiate_pre(module)
 }
 
 /// Returns a function that converts the engine's error to an exit; `what` was attempted.

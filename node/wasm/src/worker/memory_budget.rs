@@ -1,6 +1,7 @@
-//! Memory limit for linear memories and tables.
+//! Memory limit for linear memories, GC heaps and tables.
 //!
-//! Both count: a component may consist of thousands of modules with tables of their own.
+//! The engine grows a GC heap like a linear memory. Tables count because a component may consist of thousands of
+//! modules with tables of their own.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -132,10 +133,7 @@ mod tests {
         let budget = MemoryBudget::new(Some(1 << 20));
         let mut limiter = StoreLimiter::new(&budget);
         let mut grow_table = |elements| limiter.table_growing(0, elements, None).unwrap();
-        assert!(
-            grow_table(MAX_TABLE_ELEMENTS) && grow_table(MAX_TABLE_ELEMENTS),
-            "two tables of 512 KiB use up the budget"
-        );
+        assert!(grow_table(65_536) && grow_table(65_536), "two tables of 512 KiB use up the budget");
         assert!(!grow_table(1));
         assert!(!limiter.memory_growing(0, 1, None).unwrap() && limiter.refused());
         drop(limiter);

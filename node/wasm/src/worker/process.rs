@@ -25,8 +25,8 @@ pub(crate) struct WorkerProcess {
 }
 
 impl WorkerProcess {
-    /// Sets up the calling process for guests of this engine, and limits its file descriptors.
-    pub(crate) fn start(engine: &Engine, sink: Sink, descriptors: u64) -> Result<Self, WorkerExit> {
+    /// Sets up the calling process for guests of these engines, and limits its file descriptors.
+    pub(crate) fn start(engines: &[&Engine], sink: Sink, descriptors: u64) -> Result<Self, WorkerExit> {
         // The parent may have blocked signals to read them from a descriptor.
         let result = SigSet::all().thread_unblock();
         result.map_err(|errno| WorkerExit::not_started("unblock signals", errno))?;
@@ -37,7 +37,7 @@ impl WorkerProcess {
         let runtime = runtime.map_err(|error| WorkerExit::not_started("start the worker's runtime", error))?;
         let output = Output::start(sink).map_err(|error| WorkerExit::not_started("start the output thread", error))?;
         let ticker =
-            EpochTicker::start(engine).map_err(|error| WorkerExit::not_started("start the epoch ticker", error))?;
+            EpochTicker::start(engines).map_err(|error| WorkerExit::not_started("start the epoch ticker", error))?;
         Ok(Self { runtime, ticker, output })
     }
 

@@ -1,7 +1,6 @@
 //! Handling of one HTTP request.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{HeaderValue, RETRY_AFTER};
@@ -10,7 +9,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use wasmtime_wasi_http::p2::bindings::http::types::ErrorCode;
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 
@@ -19,6 +18,7 @@ use super::instance_pool::{ConnectionId, Instance, InstancePool};
 use super::metrics::{Counters, RequestOutcome};
 use super::outgoing::TraceContext;
 use super::output::Output;
+use super::request_timeout::{Deadline, RequestTimeout, WatchedBody};
 use super::response_body::ResponseState;
 use super::tasks::GuestTasks;
 use super::ticker::GuestScheduler;
@@ -32,13 +32,16 @@ const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
 /// Body of a response from the guest or the worker.
 pub(super) type ResponseBody = HyperOutgoingBody;
 
+/// Body of a request for the guest.
+pub(super) type RequestBody = WatchedBody<Incoming>;
+
 /// Handler of all requests of a worker.
 pub(super) struct RequestHandler {
     pub(super) instances: Arc<InstancePool>,
     pub(super) queue: RequestQueue,
     /// Host of requests that name none.
     pub(super) own_host: HeaderValue,
-    pub(super) timeout: Duration,
+    pub(super) timeout: RequestTimeout,
     pub(super) output: Output,
     pub(super) scheduler: GuestScheduler,
     pub(super) tasks: GuestTasks,
@@ -79,6 +82,11 @@ impl RequestQueue {
         Some(RequestPermit { _running: running, _admitted: admitted, _shared: shared })
     }
 
+    /// Waits until no request runs.
+    pub(super) async fn wait_until_empty(&self) {
+        drop(self.running.acquire_many(u32::try_from(self.limit).unwrap_or(u32::MAX)).await);
+    }
+
     fn running(&self) -> usize {
         self.limit.saturating_sub(self.running.available_permits())
     }
@@ -106,7 +114,7 @@ enum GuestOutcome {
 /// Request for the guest.
 struct GuestRequest {
     connection: ConnectionId,
-    request: Request<Incoming>,
+    request: Request<RequestBody>,
     /// Method and path, for messages on standard error.
     description: String,
     response: Arc<ResponseState>,
@@ -125,8 +133,10 @@ impl Drop for AbortOnDrop {
 
 impl RequestHandler {
     /// Handles a request. The client gets a response whatever the guest does: 500 after a trap, 503 if too many
-    /// requests wait, 504 at the deadline. The deadline includes the response's last byte; a response that has begun by
-    /// then is aborted. An invalid request gets 400 without a guest, so it does not count as one of the guest's.
+    /// requests wait, 504 at the deadline. The deadline includes the response's last byte and work after it; a response
+    /// that has begun by then is aborted.
+    ///
+    /// An invalid request gets 400 without a guest, so it does not count as one of the guest's.
     pub(super) async fn handle(
         self: Arc<Self>,
         connection: ConnectionId,
@@ -146,9 +156,9 @@ impl RequestHandler {
     }
 
     async fn respond(self: Arc<Self>, connection: ConnectionId, request: Request<Incoming>) -> ClientResponse {
-        let deadline = Instant::now() + self.timeout;
+        let deadline = Deadline::start(self.timeout);
         let description = format!("{} {}", request.method(), request.uri().path());
-        let Some(permit) = self.queue.acquire(deadline).await else {
+        let Some(permit) = self.queue.acquire(deadline.at()).await else {
             self.output.write_message(&format!("{description}: all {} instances are busy", self.queue.limit));
             let mut response = error_response(StatusCode::SERVICE_UNAVAILABLE, "all instances are busy");
             response.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_SECONDS);
@@ -159,25 +169,30 @@ impl RequestHandler {
         let method = request.method().clone();
         let guest_request = GuestRequest {
             connection,
-            request,
+            request: request.map(|body| deadline.watch(body)),
             description: description.clone(),
             response: Arc::clone(&response_state),
         };
-        let running = Arc::clone(&self).run_guest(guest_request, sender, permit, deadline);
+        let running = Arc::clone(&self).run_guest(guest_request, sender, permit, Arc::clone(&deadline));
         let task = self.tasks.spawn(self.scheduler.clone().run(running));
         let mut task = AbortOnDrop(Some(task));
-        match timeout_at(deadline, guest_response).await {
-            Ok(Ok(Ok(response))) => {
+        let received = tokio::select! {
+            biased;
+            received = guest_response => received,
+            () = deadline.expired() => return self.timed_out(&description),
+        };
+        match received {
+            Ok(Ok(response)) => {
                 // The guest may still be writing the body.
                 drop(task.0.take());
-                (RequestOutcome::Answered, response_state.start(&method, response))
+                deadline.record_progress();
+                (RequestOutcome::Answered, response_state.start(&method, response.map(|body| deadline.watch(body))))
             }
-            Ok(Ok(Err(code))) => {
+            Ok(Err(code)) => {
                 self.output.write_message(&format!("{description}: the guest responded with {code:?}"));
                 guest_failed()
             }
-            Ok(Err(_)) => self.missing_response(task.0.take(), &description).await,
-            Err(_) => self.timed_out(&description),
+            Err(_) => self.missing_response(task.0.take(), &description).await,
         }
     }
 
@@ -187,7 +202,7 @@ impl RequestHandler {
         guest_request: GuestRequest,
         sender: oneshot::Sender<GuestResponse>,
         permit: RequestPermit,
-        deadline: Instant,
+        deadline: Arc<Deadline>,
     ) -> GuestOutcome {
         let GuestRequest { connection, request, description, response: response_state } = guest_request;
         // Outlives the call, so that a response can be aborted before its streams close.
@@ -202,14 +217,17 @@ impl RequestHandler {
                     GuestOutcome::Failed
                 }
             },
-            () = sleep_until(deadline) => GuestOutcome::Late,
+            () = deadline.expired() => GuestOutcome::Late,
             () = response_state.client_left() => GuestOutcome::Abandoned,
         };
         if outcome == GuestOutcome::Late && response_state.has_started() {
-            self.output.write_message(&format!(
-                "{description}: the response did not end within {:?}; the instance was stopped",
-                self.timeout
-            ));
+            let problem = match self.timeout {
+                _ if response_state.has_ended() => "the work after the response did not end within",
+                RequestTimeout::Total(_) => "the response did not end within",
+                RequestTimeout::Idle(_) => "the response made no progress for",
+            };
+            let limit = self.timeout.duration();
+            self.output.write_message(&format!("{description}: {problem} {limit:?}; the instance was stopped"));
         }
         if let Some(mut instance) = instance {
             if outcome == GuestOutcome::Returned {
@@ -227,7 +245,7 @@ impl RequestHandler {
         &self,
         slot: &mut Option<Instance>,
         connection: ConnectionId,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         sender: oneshot::Sender<GuestResponse>,
     ) -> wasmtime::Result<()> {
         let instance = slot.insert(self.instances.acquire(connection, self.queue.running()).await?);
@@ -254,8 +272,8 @@ impl RequestHandler {
     }
 
     fn timed_out(&self, description: &str) -> ClientResponse {
-        self.output
-            .write_message(&format!("{description}: no response within {:?}; the instance was stopped", self.timeout));
+        let limit = self.timeout.duration();
+        self.output.write_message(&format!("{description}: no response within {limit:?}; the instance was stopped"));
         (RequestOutcome::Late, error_response(StatusCode::GATEWAY_TIMEOUT, "the guest did not respond in time"))
     }
 }

@@ -16,6 +16,8 @@ use tokio::time::sleep;
 use wasmtime_wasi_http::Error;
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 
+use super::request_timeout::WatchedBody;
+
 /// Time that a guest may go on after its client has disconnected, to notice it and clean up.
 const DISCONNECT_GRACE: Duration = Duration::from_secs(1);
 
@@ -23,6 +25,7 @@ const DISCONNECT_GRACE: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct ResponseState {
     started: AtomicBool,
+    ended: AtomicBool,
     aborted: AtomicBool,
     client_gone: Notify,
 }
@@ -32,7 +35,7 @@ impl ResponseState {
     pub(super) fn start(
         self: &Arc<Self>,
         method: &Method,
-        response: Response<HyperOutgoingBody>,
+        response: Response<WatchedBody<HyperOutgoingBody>>,
     ) -> Response<HyperOutgoingBody> {
         self.started.store(true, Ordering::Relaxed);
         let pending = PendingBody::expected(method, &response);
@@ -42,6 +45,11 @@ impl ResponseState {
     /// Whether the response's head has been sent.
     pub(super) fn has_started(&self) -> bool {
         self.started.load(Ordering::Relaxed)
+    }
+
+    /// Whether the whole response has been sent.
+    pub(super) fn has_ended(&self) -> bool {
+        self.ended.load(Ordering::Relaxed)
     }
 
     /// Marks the response as incomplete. Must be called before the guest's streams close, which would look like the
@@ -67,7 +75,7 @@ enum PendingBody {
 }
 
 impl PendingBody {
-    fn expected(method: &Method, response: &Response<HyperOutgoingBody>) -> Self {
+    fn expected<B>(method: &Method, response: &Response<B>) -> Self {
         if method == Method::HEAD || [StatusCode::NO_CONTENT, StatusCode::NOT_MODIFIED].contains(&response.status()) {
             return Self::Nothing;
         }
@@ -88,7 +96,7 @@ impl PendingBody {
 
 /// Response body that notices a disconnected client.
 struct TrackedBody {
-    body: HyperOutgoingBody,
+    body: WatchedBody<HyperOutgoingBody>,
     pending: PendingBody,
     state: Arc<ResponseState>,
 }
@@ -121,7 +129,10 @@ impl Body for TrackedBody {
 
 impl Drop for TrackedBody {
     fn drop(&mut self) {
-        if self.pending != PendingBody::Nothing {
+        // The server does not poll a body that says that it has ended.
+        if self.pending == PendingBody::Nothing || self.body.is_end_stream() {
+            self.state.ended.store(true, Ordering::Relaxed);
+        } else {
             self.state.client_gone.notify_one();
         }
     }

@@ -11,7 +11,6 @@ use hyper_util::server::conn::auto;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use wasmtime::component::Component;
 
 use super::call::ExportCalls;
 use super::code::{CompiledCode, LinkedProgram, start_error};
@@ -23,10 +22,10 @@ use super::listen::bind_listeners;
 use super::output::Output;
 use super::preloaded_engines::PreloadedEngines;
 use super::request::{RequestHandler, RequestQueue};
+use super::request_timeout::RequestTimeout;
 use super::state::StoreFactory;
 use super::worlds::ServerPre;
 use super::{WorkerExit, WorkerSpec};
-use crate::engine::{MAX_CONCURRENT_REQUESTS, instances_in_pool};
 
 /// Most open connections. For a further one, an idle connection is closed, or else it waits. Keeps idle clients from
 /// using up file descriptors.
@@ -83,7 +82,7 @@ pub(super) async fn serve(
     on_ready();
     stopped.await;
     accepting.shutdown().await;
-    drain(&stop, handler.timeout).await;
+    drain(&stop, &handler).await;
     WorkerExit::exited(0)
 }
 
@@ -100,8 +99,7 @@ fn prepare(
     let stores = Arc::new(StoreFactory::new(spec, &output, shared)?);
     let (linked, capacity, idle_limit) = match shared {
         None => {
-            let linked = code.component(&preloaded.pooled_engine, &preloaded.server_linker)?;
-            let capacity = pool_capacity(linked.component())?;
+            let (linked, capacity) = code.server(preloaded)?;
             (linked, capacity, capacity)
         }
         // The pool is too small for many guests.
@@ -121,26 +119,11 @@ fn prepare(
         instances: InstancePool::new(component, stores, spec.reuse, idle_limit),
         queue: RequestQueue::new(request_limit, shared.map(|shared| Arc::clone(&shared.requests))),
         own_host: own_host(&spec.addresses, port),
-        timeout: spec.request_timeout.unwrap_or(WorkerSpec::DEFAULT_REQUEST_TIMEOUT),
+        timeout: RequestTimeout::new(spec.request_timeout),
         output,
         scheduler,
         tasks,
     })
-}
-
-/// Returns how many instances of this component fit into the pool: fewer if it consists of many modules.
-fn pool_capacity(component: &Component) -> Result<usize, WorkerExit> {
-    let limit = match component.resources_required() {
-        Some(required) => instances_in_pool(required.num_memories, required.num_tables),
-        // Imported modules are not counted; if the pool is too small, the request fails with the pool's message.
-        None => MAX_CONCURRENT_REQUESTS,
-    };
-    match usize::try_from(limit) {
-        Ok(limit) if limit > 0 => Ok(limit),
-        Ok(_) | Err(_) => {
-            Err(WorkerExit::not_started("run the component", "it has more memories or tables than the pool"))
-        }
-    }
 }
 
 /// Accepts connections, and serves each once it has a permit.
@@ -205,10 +188,15 @@ async fn serve_connection(
     }
 }
 
-/// Closes all connections after their current requests, and waits for them as long as one request may take.
-async fn drain(stop: &watch::Sender<()>, timeout: Duration) {
+/// Closes all connections after their current requests, and waits for them and for work after responses, at most for
+/// the request timeout.
+async fn drain(stop: &watch::Sender<()>, handler: &RequestHandler) {
     stop.send_replace(());
-    if tokio::time::timeout(timeout, stop.closed()).await.is_err() {
+    let finished = async {
+        stop.closed().await;
+        handler.queue.wait_until_empty().await;
+    };
+    if tokio::time::timeout(handler.timeout.duration(), finished).await.is_err() {
         tracing::warn!("drain timeout reached; dropping requests in flight");
     }
 }

@@ -79,12 +79,13 @@ impl Drop for GuestTurn<'_> {
 }
 
 impl EpochTicker {
-    pub(super) fn start(engine: &Engine) -> io::Result<Self> {
+    pub(super) fn start(engines: &[&Engine]) -> io::Result<Self> {
         let shared = Arc::new(TickerState::default());
-        let engine = engine.weak();
+        let engines: Vec<_> = engines.iter().map(|engine| engine.weak()).collect();
         let state = Arc::clone(&shared);
         let thread = thread::Builder::new().name("epoch".to_owned()).spawn(move || {
-            let tick = || engine.upgrade().map(|engine| engine.increment_epoch()).is_some();
+            let tick =
+                || engines.iter().all(|engine| engine.upgrade().map(|engine| engine.increment_epoch()).is_some());
             run_ticker(&state, tick);
         })?;
         let scheduler = GuestScheduler::new(shared, thread.thread().clone());

@@ -1,14 +1,18 @@
 //! Worlds of components: those of WASI 0.2, and those of 0.3, which wasmtime calls experimental.
 //!
 //! The rest of the worker handles both alike. Only here it matters that a guest of 0.3 runs in its store's own event
-//! loop, which has to go on until the last byte of a response is written.
+//! loop, which has to go on until the last byte of a response is written and the guest's tasks have ended.
+//!
+//! A component that exports both versions runs as 0.3, as in wasmtime: Rust's standard library adds a 0.2 export to
+//! programs whose real entry point is that of 0.3.
+
+use std::future::poll_fn;
 
 use bytes::Bytes;
 use http::header::HOST;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{Request, Response, Uri};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use tokio::sync::oneshot;
 use wasmtime::component::InstancePre;
 use wasmtime::{Engine, Store, format_err};
@@ -16,7 +20,7 @@ use wasmtime_wasi::{p2, p3};
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 use wasmtime_wasi_http::{Error, WasiHttpView, p2 as http2, p3 as http3};
 
-use super::request::GuestResponse;
+use super::request::{GuestResponse, RequestBody};
 use super::state::ComponentState;
 
 /// Linked component that runs to its end.
@@ -33,10 +37,10 @@ pub(super) enum Command {
 
 impl CommandPre {
     pub(super) fn new(linked: InstancePre<ComponentState>) -> wasmtime::Result<Self> {
-        match p2::bindings::CommandPre::new(linked.clone()) {
-            Ok(command) => Ok(Self::Preview2(command)),
+        match p3::bindings::CommandPre::new(linked.clone()) {
+            Ok(command) => Ok(Self::Preview3(command)),
             // If neither matches, the error names the entry point of 0.2.
-            Err(error) => p3::bindings::CommandPre::new(linked).map(Self::Preview3).map_err(|_| error),
+            Err(_) => p2::bindings::CommandPre::new(linked).map(Self::Preview2),
         }
     }
 
@@ -74,9 +78,9 @@ pub(super) enum Server {
 
 impl ServerPre {
     pub(super) fn new(linked: InstancePre<ComponentState>) -> wasmtime::Result<Self> {
-        match http2::bindings::ProxyPre::new(linked.clone()) {
-            Ok(proxy) => Ok(Self::Preview2(proxy)),
-            Err(error) => http3::bindings::ServicePre::new(linked).map(Self::Preview3).map_err(|_| error),
+        match http3::bindings::ServicePre::new(linked.clone()) {
+            Ok(service) => Ok(Self::Preview3(service)),
+            Err(_) => http2::bindings::ProxyPre::new(linked).map(Self::Preview2),
         }
     }
 
@@ -100,7 +104,7 @@ impl Server {
     pub(super) async fn handle(
         &self,
         store: &mut Store<ComponentState>,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         sender: oneshot::Sender<GuestResponse>,
         has_open_body: &mut bool,
     ) -> wasmtime::Result<()> {
@@ -125,6 +129,9 @@ impl Server {
                     drop(sender.send(Ok(response)));
                     drop(body_sent.await);
                     *has_open_body = false;
+
+                    // A task may go on after it has returned its response.
+                    poll_fn(|cx| store.poll_no_interesting_tasks(cx)).await;
                     Ok(())
                 };
                 store.run_concurrent(handling).await?
@@ -134,7 +141,7 @@ impl Server {
 }
 
 /// Adds the host to the URI, which HTTP/1.1 has in a header.
-fn with_authority(request: Request<Incoming>) -> wasmtime::Result<Request<Incoming>> {
+fn with_authority(request: Request<RequestBody>) -> wasmtime::Result<Request<RequestBody>> {
     let (mut parts, body) = request.into_parts();
     if parts.uri.authority().is_none() {
         let host = parts.headers.get(HOST).ok_or_else(|| format_err!("the request names no host"))?;

@@ -34,12 +34,12 @@ pub(crate) fn each_limit_stops_hostile_code() {
     let hostile = hostile_module();
     let limits = CompileLimits::default();
     let second = Duration::from_secs(1);
-    let result = check(&hostile, CompileLimits { cpu: second, ..limits });
+    let result = check(&hostile, CompileLimits { cpu: Some(second), ..limits });
     assert!(matches!(result, Err(CompileError::Cpu(limit)) if limit == second), "{result:?}");
-    let result = check(&hostile, CompileLimits { memory: 64 << 20, ..limits });
+    let result = check(&hostile, CompileLimits { memory: Some(64 << 20), ..limits });
     assert!(matches!(result, Err(CompileError::Memory(_))), "{result:?}");
     let wall = Duration::from_millis(500);
-    let result = check(&hostile, CompileLimits { wall, ..limits });
+    let result = check(&hostile, CompileLimits { wall: Some(wall), ..limits });
     assert!(matches!(result, Err(CompileError::Wall(limit)) if limit == wall), "{result:?}");
 }
 
@@ -59,13 +59,15 @@ pub(crate) fn oversized_artifacts_are_rejected() {
 pub(crate) fn compiler_is_confined() {
     assert!(nix::unistd::geteuid().is_root(), "this test needs root: only root can drop to another user");
     // The odd limit distinguishes this child from those of other tests.
-    let limits = CompileLimits { memory: (1 << 30) + 4097, wall: Duration::from_secs(20), ..CompileLimits::default() };
+    let memory: u64 = (1 << 30) + 4097;
+    let limits =
+        CompileLimits { memory: Some(memory), wall: Some(Duration::from_secs(20)), ..CompileLimits::default() };
     let compiling = std::thread::spawn(move || check(&hostile_module(), limits));
     let deadline = Instant::now() + Duration::from_secs(20);
     let pid = loop {
         // The child is recognised by its arguments, and by its user once it has confined itself.
         let is_confined = |pid: &String| status(pid).contains("Uid:\t65534\t65534\t65534\t65534");
-        match child_with(&limits.memory.to_string()).filter(is_confined) {
+        match child_with(&memory.to_string()).filter(is_confined) {
             Some(pid) => break pid,
             None => {
                 assert!(Instant::now() < deadline && !compiling.is_finished(), "the compiler process was not found");

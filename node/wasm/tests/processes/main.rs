@@ -12,6 +12,7 @@ mod cache;
 mod calls;
 mod command;
 mod compile;
+mod features;
 mod http;
 mod instance_reuse;
 mod preview3;
@@ -19,6 +20,7 @@ mod shared;
 mod streams;
 mod support;
 mod tls;
+mod unimplemented;
 mod worker;
 
 use std::process::ExitCode;
@@ -63,6 +65,12 @@ fn trials() -> Vec<Trial> {
         command::sigterm_stops_a_spinning_guest,
         command::unprivileged_worker_loads_its_code,
         command::missing_interface_is_reported,
+        features::commands_use_the_engines_default_features,
+        features::gc_heap_counts_against_the_memory_limit,
+        features::pool_holds_all_requests_of_a_complex_component,
+        features::component_that_exceeds_the_pool_runs_without_it,
+        unimplemented::calls_return_an_error_that_names_the_function,
+        unimplemented::calls_trap_if_no_error_can_hold_the_message,
         calls::arguments_and_results_are_converted,
         calls::invalid_calls_are_explained,
         calls::failed_call_leaves_the_container_running,
@@ -100,10 +108,14 @@ fn trials() -> Vec<Trial> {
         preview3::command_prints_and_returns_its_result,
         preview3::service_responds_like_other_servers,
         preview3::service_instances_are_reused,
+        preview3::entry_point_of_0_3_is_preferred,
+        preview3::work_goes_on_after_the_response,
+        preview3::work_after_the_response_times_out,
         preview3::spinning_service_times_out,
         preview3::service_requests_need_permission,
         shared::guests_do_not_affect_each_other,
         shared::each_guest_has_its_own_arguments_directories_and_output,
+        shared::guests_use_the_engines_default_features,
         shared::outgoing_connections_use_the_shims_sockets,
         shared::killing_a_guest_closes_its_connections,
     ]

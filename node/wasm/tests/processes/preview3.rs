@@ -11,6 +11,7 @@ use crate::support::{TestEnv, fixture, spec};
 use crate::worker::Worker;
 
 const SERVICE: &str = "preview3-http.wasm";
+const BACKGROUND: &str = "background-work.wasm";
 const COMMAND: &str = "preview3-cli.wasm";
 
 pub(crate) fn command_prints_and_returns_its_result() {
@@ -47,6 +48,48 @@ pub(crate) fn service_instances_are_reused() {
     });
     let counts: Vec<String> = (0..3).map(|_| post(server.port, "/count", "").1).collect();
     assert_eq!(counts, ["1", "2", "1"]);
+}
+
+pub(crate) fn entry_point_of_0_3_is_preferred() {
+    let text = r#"(component
+        (core module $m (func (export "old") (result i32) unreachable) (func (export "new") (result i32) (i32.const 0)))
+        (core instance $m (instantiate $m))
+        (func $old (result (result)) (canon lift (core func $m "old")))
+        (func $new async (result (result)) (canon lift (core func $m "new")))
+        (instance $old (export "run" (func $old)))
+        (instance $new (export "run" (func $new)))
+        (export "wasi:cli/run@0.2.0" (instance $old))
+        (export "wasi:cli/run@0.3.0" (instance $new)))"#;
+    let exit = crate::features::run(text, None);
+    assert_eq!(exit.code, 0, "{exit:?}");
+}
+
+pub(crate) fn work_goes_on_after_the_response() {
+    for (reuse, last) in [(Reuse::PerRequest, 1), (Reuse::Requests(NonZeroU32::new(5).unwrap()), 2)] {
+        let server = serve_guest(BACKGROUND, |spec| {
+            spec.reuse = reuse;
+            spec.concurrency = NonZeroU32::new(1);
+            // Longer than a guest may go on after its client has disconnected.
+            spec.env = vec![("WORK_MS".to_owned(), "1200".to_owned())];
+        });
+        assert_eq!(post(server.port, "/", "").0, 200);
+        server.worker.wait_for_stderr("finished 1\n");
+
+        // A stop waits for the work too.
+        assert_eq!(post(server.port, "/", "").0, 200);
+        server.worker.terminate();
+        assert_eq!(server.worker.wait_exit().stderr, format!("finished 1\nfinished {last}\n"));
+    }
+}
+
+pub(crate) fn work_after_the_response_times_out() {
+    let limit = Duration::from_secs(1);
+    let server = serve_guest(BACKGROUND, |spec| {
+        spec.request_timeout = Some(limit);
+        spec.env = vec![("WORK_MS".to_owned(), "3600000".to_owned())];
+    });
+    assert_eq!(within(limit, || post(server.port, "/", "").0), 200);
+    server.worker.wait_for_stderr("POST /: the work after the response did not end within 1s");
 }
 
 pub(crate) fn spinning_service_times_out() {

@@ -198,6 +198,15 @@ pub(crate) fn each_guest_has_its_own_arguments_directories_and_output() {
     }
 }
 
+pub(crate) fn guests_use_the_engines_default_features() {
+    let mut worker = SharedWorker::spawn();
+    let path = worker.env.artifact(&format!(r#"(module {} (func (export "_start")))"#, crate::features::FEATURES));
+    let guest = path.to_str().unwrap();
+    worker.start(1, guest, spec(guest), Vec::new());
+    let end = worker.wait(1, |message| matches!(message, FromWorker::End(_)));
+    assert!(matches!(end, FromWorker::End(WorkerExit { code: 0, .. })), "{end:?}");
+}
+
 pub(crate) fn outgoing_connections_use_the_shims_sockets() {
     let mut worker = SharedWorker::spawn();
     let (request_sender, _requests) = channel();
