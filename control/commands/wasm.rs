@@ -9,6 +9,7 @@ mod push;
 mod run;
 mod samples;
 mod spin_app;
+mod tmp;
 mod watch;
 
 use std::process::ExitCode;

@@ -9,10 +9,12 @@ use anyhow::Context;
 use api::quantity::Quantity;
 use cli::arguments::Run;
 use runtime::privileges::Privileges;
-use wasm::{Cache, CompileLimits, Digest, EntryPoint, PreloadedEngines, Preopen, WorkerSpec};
+use wasm::{Cache, Digest, EntryPoint, PreloadedEngines, Preopen, WorkerSpec};
 
 use super::artifact::{self, Artifact};
+use super::tmp::TmpDirectory;
 use super::{access, watch};
+use crate::roles::wasm_compiler::limits_from_environment;
 
 /// Runs an artifact until it exits. The process must have only one thread when the worker starts.
 pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitCode> {
@@ -36,6 +38,9 @@ pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitC
         None if options.variables.is_empty() => compiled(&dir, &file)?.into(),
         None => anyhow::bail!("--variable is only for Spin applications: use --config"),
     };
+    // A Spin component sees only the files of its manifest.
+    let imports = if file.spin.is_some() { &[][..] } else { &artifact.imports };
+    let _tmp = TmpDirectory::add(&dir, imports, &mut spec.preopens).context("cannot create the program's /tmp")?;
     let preloaded = PreloadedEngines::new()?;
     let serves = (spec.entry == EntryPoint::Http).then_some(options.port);
     let exit = wasm::worker::run(&preloaded, spec, code, None, || {
@@ -83,6 +88,7 @@ fn compiled(dir: &Path, file: &Artifact) -> anyhow::Result<std::fs::File> {
     let exe = std::env::current_exe().context("cannot find the running binary")?;
     let cache = Cache::open(&dir.join("compiled"))?;
     let digest = Digest::of(&file.bytes);
-    let code = cache.get_or_compile(&exe, &file.path, digest, CompileLimits::default());
+    let limits = limits_from_environment(|name| std::env::var(name).ok())?;
+    let code = cache.get_or_compile(&exe, &file.path, digest, limits);
     code.with_context(|| format!("cannot compile {}", file.name))
 }

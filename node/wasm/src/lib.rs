@@ -32,6 +32,8 @@ mod secret;
 
 mod sys;
 
+mod tmp;
+
 pub mod worker;
 
 pub use backends::default_store;
@@ -41,10 +43,12 @@ pub use compose::{ComposeError, MAX_DEPENDENCIES, Part, compose};
 pub use engine::EngineKind;
 pub use grants::{AccessKind, BackendSettings, Grants};
 pub use inspect::{
-    Artifact, BinaryFormat, EntryPoint, InspectError, MissingImport, inspect, missing_imports, unimplemented_imports,
+    Artifact, BinaryFormat, EntryPoint, InspectError, MissingImport, Unsupported, inspect, leading_imports,
+    missing_imports, unimplemented_imports,
 };
 pub use secret::Secret;
 pub use sys::{receive_with_fds, register_output, send_with_fds};
+pub use tmp::{TMP, needs_tmp};
 pub use worker::link::{CallAnswer, FromWorker, Link, ToWorker};
 pub use worker::metrics::{HttpRequestMetrics, LATENCY_BOUNDS, WasmMetrics};
 pub use worker::{

@@ -14,7 +14,7 @@ use hyper_util::server::conn::auto;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use wasmtime::component::{Component, InstancePre};
+use wasmtime::component::InstancePre;
 
 use super::call::ExportCalls;
 use super::code::{CompiledCode, LinkedProgram, start_error};
@@ -26,12 +26,12 @@ use super::listen::bind_listeners;
 use super::output::Output;
 use super::preloaded_engines::PreloadedEngines;
 use super::request::{Incoming, RequestHandler, RequestQueue, ResponseBody};
+use super::request_timeout::RequestTimeout;
 use super::state::{ComponentState, StoreFactory};
 use super::subscriptions::{self, MessageSettings, Subscriber};
 use super::tasks::GuestTasks;
 use super::worlds::ServerPre;
 use super::{WorkerExit, WorkerSpec};
-use crate::engine::{MAX_CONCURRENT_REQUESTS, instances_in_pool};
 
 /// Most open connections. For a further one, an idle connection is closed, or else it waits. Keeps idle clients from
 /// using up file descriptors.
@@ -61,6 +61,9 @@ pub(super) trait HttpServer: Send + Sync + 'static {
     /// Returns how long requests in flight can take after the stop signal.
     fn drain_timeout(&self) -> Duration;
 
+    /// Waits until no guest runs, which can be after the last response.
+    fn wait_until_idle(&self) -> impl Future<Output = ()> + Send;
+
     fn open_connection(&self, client: SocketAddr) -> Self::Connection;
 
     fn response(
@@ -78,7 +81,11 @@ impl HttpServer for RequestHandler {
     }
 
     fn drain_timeout(&self) -> Duration {
-        self.timeout
+        self.timeout.duration()
+    }
+
+    async fn wait_until_idle(&self) {
+        self.queue.wait_until_empty().await;
     }
 
     fn open_connection(&self, _client: SocketAddr) -> ConnectionGuard {
@@ -164,8 +171,7 @@ fn prepare(
     let stores = Arc::new(StoreFactory::new(spec, &output, shared)?);
     let (linked, capacity, idle_limit) = match shared {
         None => {
-            let linked = code.component(&preloaded.pooled_engine, &preloaded.server_linker)?;
-            let capacity = pool_capacity(linked.component())?;
+            let (linked, capacity) = code.server(preloaded)?;
             (linked, capacity, capacity)
         }
         // The pool is too small for many guests.
@@ -218,26 +224,11 @@ impl HandlerFactory<'_> {
             instances: InstancePool::new(component, stores, spec.reuse, idle_limit),
             queue,
             own_host: own_host(&spec.addresses, *port),
-            timeout: spec.request_timeout.unwrap_or(WorkerSpec::DEFAULT_REQUEST_TIMEOUT),
+            timeout: RequestTimeout::new(spec.request_timeout),
             output: output.clone(),
             scheduler: export_calls.scheduler.clone(),
             tasks: export_calls.tasks.clone(),
         })
-    }
-}
-
-/// Returns how many instances of this component fit into the pool: fewer if it consists of many modules.
-pub(super) fn pool_capacity(component: &Component) -> Result<usize, WorkerExit> {
-    let limit = match component.resources_required() {
-        Some(required) => instances_in_pool(required.num_memories, required.num_tables),
-        // Imported modules are not counted; if the pool is too small, the request fails with the pool's message.
-        None => MAX_CONCURRENT_REQUESTS,
-    };
-    match usize::try_from(limit) {
-        Ok(limit) if limit > 0 => Ok(limit),
-        Ok(_) | Err(_) => {
-            Err(WorkerExit::not_started("run the component", "it has more memories or tables than the pool"))
-        }
     }
 }
 
@@ -304,10 +295,15 @@ async fn serve_connection(
     }
 }
 
-/// Closes all connections after their current requests, and waits for them as long as one request may take.
+/// Closes all connections after their current requests, and waits for them and for work after responses, at most for
+/// the request timeout.
 async fn drain(stop: &watch::Sender<()>, server: &impl HttpServer) {
     stop.send_replace(());
-    if tokio::time::timeout(server.drain_timeout(), stop.closed()).await.is_err() {
+    let finished = async {
+        stop.closed().await;
+        server.wait_until_idle().await;
+    };
+    if tokio::time::timeout(server.drain_timeout(), finished).await.is_err() {
         tracing::warn!("drain timeout reached; dropping requests in flight");
     }
 }

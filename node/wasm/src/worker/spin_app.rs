@@ -27,7 +27,7 @@ use super::code::{CompiledCode, LinkedProgram};
 use super::guest::GuestContext;
 use super::listen::bind_listeners;
 use super::request::RequestQueue;
-use super::serve::{HandlerFactory, pool_capacity, request_limit, serve_until_stopped};
+use super::serve::{HandlerFactory, request_limit, serve_until_stopped};
 use super::state::{ComponentState, StoreFactory};
 use super::subscriptions::{MessageSettings, Subscriber, redis_trigger};
 use super::{PreloadedEngines, WorkerExit, WorkerSpec};
@@ -115,8 +115,8 @@ impl<'a> LinkedApplication<'a> {
         let mut capacity = usize::MAX;
         for (source, file) in sources.filter(|(source, _)| retained.contains(source)) {
             let code = CompiledCode { file, program: Arc::default() };
-            let linked = code.component(&preloaded.pooled_engine, &preloaded.server_linker)?;
-            capacity = capacity.min(pool_capacity(linked.component())?);
+            let (linked, instances) = code.server(preloaded)?;
+            capacity = capacity.min(instances);
             binaries.insert(source, linked);
         }
 

@@ -70,6 +70,12 @@ impl HttpServer for SpinServer {
         self.timeout
     }
 
+    async fn wait_until_idle(&self) {
+        for handler in self.levels.iter().flatten() {
+            handler.queue.wait_until_empty().await;
+        }
+    }
+
     fn open_connection(&self, client: SocketAddr) -> Connection {
         let handlers = self.levels.iter().take(1).flatten();
         Connection { client, guards: handlers.map(|handler| handler.instances.open_connection()).collect() }
