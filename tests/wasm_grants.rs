@@ -95,6 +95,46 @@ fn configuration_and_secrets_are_granted_by_annotations() {
 }
 
 #[test]
+fn grants_are_derived_from_running_and_finished_containers() {
+    let (fixture, kubectl) = fixture("derived");
+    let grants = |pod: &str| {
+        let mut command = std::process::Command::new(crate::support::BIREME);
+        let output = command
+            .args(["wasm", "grants", pod, "-n", "derived"])
+            .env("KUBECONFIG", fixture.cluster.kubeconfig())
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    kubectl.create("{apiVersion: v1, kind: Secret, metadata: {name: keys}, stringData: {one: sesame, two: hidden}}");
+    let secrets = "wasm.bireme.dev/secrets.app: 'token=keys/one,unused=keys/two'";
+    let finished = grants_pod(&fixture.images, "finished", secrets, "token, password");
+    kubectl.create(&finished.replace("restartPolicy: Never", "restartPolicy: Never, runtimeClassName: wasm-dense"));
+    let image = fixture.images.guest("http-cases");
+    let probe =
+        "readinessProbe: {httpGet: {path: '/call?localhost:80', port: 80}, timeoutSeconds: 60, periodSeconds: 1}";
+    kubectl.create(&objects::pod(
+        "running",
+        &[&format!("{{name: app, image: '{image}', ports: [{{containerPort: 80}}], {probe}}}")],
+        &[],
+    ));
+
+    wait_for_field(&fixture.cluster, &kubectl, "pod/finished", ".status.phase", "Succeeded");
+    let expected = [
+        "annotations:",
+        "  # DENIED: secret \"password\"; replace SECRET/KEY with its source",
+        "  wasm.bireme.dev/secrets.app: \"password=SECRET/KEY,token=keys/one\"",
+    ];
+    assert_eq!(grants("pod/finished").lines().collect::<Vec<_>>(), expected);
+
+    wait_for_field(&fixture.cluster, &kubectl, "pod/running", ".status.containerStatuses[0].ready", "true");
+    let expected =
+        "annotations:\n  # DENIED: host \"localhost:80\"\n  wasm.bireme.dev/outgoing-hosts.app: \"localhost:80\"\n";
+    assert_eq!(grants("running"), expected);
+}
+
+#[test]
 fn a_container_waits_for_a_missing_config_map() {
     let (fixture, kubectl) = fixture("missing");
     kubectl.create(&grants_pod(&fixture.images, "early", "wasm.bireme.dev/config.app: absent", ""));

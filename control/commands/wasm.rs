@@ -1,7 +1,8 @@
-//! `wasm`: creates, builds, inspects, runs and pushes one artifact, without a cluster.
+//! `wasm`: creates, builds, inspects, runs and pushes one artifact without a cluster, and derives a pod's grants.
 
 mod artifact;
 mod build;
+mod grants;
 mod inspect;
 mod new;
 mod push;
@@ -26,5 +27,9 @@ pub(crate) fn run(wasm: &Wasm, privileges: Privileges) -> anyhow::Result<ExitCod
         WasmCommand::Inspect(options) => inspect::run(options),
         WasmCommand::Run(options) => run::run(options, privileges),
         WasmCommand::Push(options) => push::run(options),
+        WasmCommand::Grants(options) => {
+            crate::run_client_command(&options.target, privileges, async |client| grants::run(client, options).await)?;
+            Ok(ExitCode::SUCCESS)
+        }
     }
 }

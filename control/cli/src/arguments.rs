@@ -33,7 +33,7 @@ pub use recover::{Recover, RecoverCommand};
 pub use resources::{Apply, Delete, Get, Logs, OutputFormat};
 pub use token::{RmToken, Token, TokenCommand, Tokens};
 pub use user::{AddUser, RemoveUser, User, UserCommand, Users};
-pub use wasm::{Inspect, KeptArtifacts, Push, Run, Volume, Wasm, WasmCommand};
+pub use wasm::{Inspect, KeptArtifacts, Push, Run, ShowGrants, Volume, Wasm, WasmCommand};
 pub use wasm_build::{Build, GuestKind, Language, New};
 pub use why::Why;
 
@@ -121,7 +121,7 @@ pub enum Command {
     Image(Image),
 
     // Development.
-    /// Create, build, inspect, run and push WebAssembly apps, without a cluster
+    /// Create, build, inspect, run and push WebAssembly apps, and derive their grants
     Wasm(Wasm),
     /// Create, build, test and push control-plane plugins
     Plugin(Plugin),

@@ -13,9 +13,9 @@ use crate::node_client::{NodeClient, error_text};
 use crate::query::{self, Query};
 use crate::response::Reply;
 
-/// Query parameters that are forwarded to the node.
-const FORWARDED_PARAMETERS: [&str; 6] =
-    ["follow", "tailLines", "sinceSeconds", "sinceTime", "timestamps", "limitBytes"];
+/// Query parameters that are forwarded to the node. `wasmAccesses` is for `bireme wasm grants`.
+const FORWARDED_PARAMETERS: [&str; 7] =
+    ["follow", "tailLines", "sinceSeconds", "sinceTime", "timestamps", "limitBytes", "wasmAccesses"];
 
 /// Handles `pods/log`.
 pub(crate) async fn stream_log(nodes: &NodeClient, view: &View, pod: &Record, query: &Query) -> Result<Reply, Status> {

@@ -12,6 +12,7 @@ mod images;
 mod logs;
 mod ports;
 mod sessions;
+mod wasm_accesses;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -37,6 +37,7 @@ pub use wasm::{
     AccessKind, BackendSettings, Grants, HttpRequestMetrics, LATENCY_BOUNDS, Reuse, ReuseError, Secret,
     ServiceEndpoints, ServiceNames, WasmMetrics,
 };
+pub use wasm::{AccessRecord, AccessReport};
 
 /// Id of a pod sandbox: the pod's uid.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -482,6 +483,11 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
 
     /// Reads the metrics of a running Wasm container. This wakes its worker, so call it only on request.
     async fn wasm_metrics(&self, id: &ContainerId) -> Result<WasmMetrics>;
+
+    /// Reads what a Wasm container used or was denied; `None` if there is no record.
+    async fn wasm_accesses(&self, id: &ContainerId) -> Result<Option<AccessRecord>> {
+        Ok(self.wasm_metrics(id).await?.accesses)
+    }
 
     /// Events of the runtime. Called once; the queue is bounded and loses nothing: while it is full, the runtime waits.
     fn events(&self) -> mpsc::Receiver<RuntimeEvent>;

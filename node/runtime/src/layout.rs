@@ -7,6 +7,7 @@
 //!     hosts  hostname  resolv.conf   mounted in the containers
 //!     containers/<id>/container.json run file, written by the agent
 //!     containers/<id>/exit.json      run file, written by the shim
+//!     containers/<id>/accesses.json  run file, written by the shim when a Wasm container ends
 //!     containers/<id>/termination    the termination message
 //! <state>/containers/<id>/           upper/ and work/ of the writable layer
 //! <state>/images/                    blobs, layers, index (see [`crate::images`])
@@ -161,6 +162,11 @@ impl PodDir {
     /// Run file with a container's exit.
     pub fn exit_file(&self, id: &ContainerId) -> PathBuf {
         self.container(id).join("exit.json")
+    }
+
+    /// Run file with what a Wasm container that has ended used or was denied.
+    pub fn accesses_file(&self, id: &ContainerId) -> PathBuf {
+        self.container(id).join("accesses.json")
     }
 
     /// File of a container's termination message.

@@ -310,6 +310,10 @@ impl Runtime for LocalRuntime {
         resources::wasm_figures(&self.inner, id).await
     }
 
+    async fn wasm_accesses(&self, id: &ContainerId) -> Result<Option<wasm::AccessRecord>> {
+        resources::wasm_accesses(&self.inner, id).await
+    }
+
     fn events(&self) -> mpsc::Receiver<RuntimeEvent> {
         let receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner).take();
         // A second caller gets a closed queue.

@@ -166,11 +166,10 @@ fn child(
     let directories = worker.directories.into_iter().flat_map(GuestDirectories::raw);
     let keep: Vec<RawFd> = directories.chain([code.as_raw_fd(), link.as_raw_fd()]).collect();
     let exit = match confine::confine(&worker.confinement(), shim, streams, &keep) {
-        Err(error) => WorkerExit {
-            code: 128,
-            message: format!("cannot confine the Wasm worker: {}", crate::shim::stderr_log::error_chain(&error)),
-            reason: ExitReason::StartError,
-        },
+        Err(error) => {
+            let message = format!("cannot confine the Wasm worker: {}", crate::shim::stderr_log::error_chain(&error));
+            WorkerExit::new(128, ExitReason::StartError, message)
+        }
         Ok(()) => {
             wasm::worker::run(engine, spec, code, Some(Arc::clone(link)), || send_message(link, &FromWorker::Ready))
         }

@@ -18,6 +18,8 @@ pub mod cache;
 
 pub mod engine;
 
+mod access_record;
+
 mod grants;
 
 mod host;
@@ -32,6 +34,7 @@ mod sys;
 
 pub mod worker;
 
+pub use access_record::{AccessList, AccessRecord, AccessReport, LISTEN_PREFIX};
 pub use cache::{Cache, CacheError, Digest, PublicKey, Signer};
 pub use compile::{COMPILE_ROLE, CompileError, CompileLimits, child_main, compile};
 pub use engine::EngineKind;

@@ -30,6 +30,7 @@ mod socket_permissions;
 mod state;
 mod tasks;
 mod ticker;
+mod tracing;
 mod worlds;
 
 use std::fs::File;
@@ -53,6 +54,7 @@ pub(crate) use process::WorkerProcess;
 pub(crate) use state::{ComponentState, StoreFactory};
 pub(crate) use ticker::GuestScheduler;
 
+use crate::access_record::AccessRecord;
 use crate::grants::{BackendSettings, Grants};
 use crate::inspect::{BinaryFormat, EntryPoint};
 use crate::sys;
@@ -166,6 +168,9 @@ pub struct WorkerExit {
     pub reason: ExitReason,
     /// Error, or trap with its backtrace; at most 4 KiB.
     pub message: String,
+    /// Hosts, stores and secrets that the container used or was denied.
+    #[serde(default, skip_serializing_if = "AccessRecord::is_empty")]
+    pub accesses: AccessRecord,
 }
 
 /// Reason for a worker's exit.
@@ -197,32 +202,38 @@ impl ExitReason {
 }
 
 impl WorkerExit {
+    /// Returns an exit without a record of accesses.
+    #[must_use]
+    pub fn new(code: i32, reason: ExitReason, message: String) -> Self {
+        Self { code, reason, message, accesses: AccessRecord::default() }
+    }
+
     /// The guest exited with `code`.
     fn exited(code: i32) -> Self {
         let reason = if code == 0 { ExitReason::Completed } else { ExitReason::Error };
-        Self { code, reason, message: String::new() }
+        Self::new(code, reason, String::new())
     }
 
     /// The guest trapped.
     fn trapped(error: &wasmtime::Error) -> Self {
-        Self { code: CODE_TRAP, reason: ExitReason::WasmTrap, message: trap_message(error) }
+        Self::new(CODE_TRAP, ExitReason::WasmTrap, trap_message(error))
     }
 
     /// The guest was not started; `what` was attempted.
     pub(crate) fn not_started(what: &str, error: impl std::fmt::Display) -> Self {
         let message = shortened(format!("cannot {what}: {error:#}"));
-        Self { code: CODE_START_ERROR, reason: ExitReason::StartError, message }
+        Self::new(CODE_START_ERROR, ExitReason::StartError, message)
     }
 
     /// SIGTERM stopped the guest.
     fn terminated() -> Self {
         let message = "stopped by SIGTERM".to_owned();
-        Self { code: CODE_TERMINATED, reason: ExitReason::Terminated, message }
+        Self::new(CODE_TERMINATED, ExitReason::Terminated, message)
     }
 
     /// The guest was killed, and its process goes on.
     fn killed() -> Self {
-        Self { code: CODE_KILLED, reason: ExitReason::Terminated, message: String::new() }
+        Self::new(CODE_KILLED, ExitReason::Terminated, String::new())
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::{Build, New, ReportFormat};
+use super::{Build, New, ReportFormat, Target};
 
 /// Options of `wasm`.
 #[derive(Clone, Debug, Args)]
@@ -16,7 +16,7 @@ pub struct Wasm {
     pub command: WasmCommand,
 }
 
-/// Commands for one artifact, without a cluster.
+/// Commands for Wasm. Only `grants` needs a cluster.
 #[derive(Clone, Debug, Subcommand)]
 pub enum WasmCommand {
     /// Create a project in Rust, C, Go, Python or JavaScript
@@ -31,6 +31,18 @@ pub enum WasmCommand {
     Run(Box<Run>),
     /// Push a .wasm file to a registry as a CNCF Wasm OCI artifact
     Push(Push),
+    /// Print the annotations that grant what a pod's Wasm containers used or were denied
+    Grants(ShowGrants),
+}
+
+/// Options of `wasm grants`.
+#[derive(Clone, Debug, Args)]
+pub struct ShowGrants {
+    /// Pod as `NAME` or `pod/NAME`
+    pub pod: String,
+    /// Cluster
+    #[command(flatten)]
+    pub target: Target,
 }
 
 /// Options of `wasm inspect`.

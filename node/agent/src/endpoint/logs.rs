@@ -12,8 +12,8 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use tokio::sync::mpsc;
 
-use super::EndpointContext;
 use super::sessions::running_container;
+use super::{EndpointContext, wasm_accesses};
 use crate::logs::{self, LogOptions, LogStream};
 use crate::pod;
 use crate::pod_handle::PodHandle;
@@ -36,6 +36,9 @@ pub(super) async fn container_logs(
     let pod = handle.pod();
     if pod.spec.as_ref().and_then(|spec| pod::find_container(spec, &container)).is_none() {
         return (StatusCode::NOT_FOUND, format!("container {container} is not valid for pod {name}")).into_response();
+    }
+    if query.get(wasm_accesses::PARAMETER).is_some_and(|value| value == "true") {
+        return wasm_accesses::respond(context.pods.runtime(), &pod, &container).await;
     }
     let files = handle.logs(&container).unwrap_or_default();
     let previous = query.get("previous").is_some_and(|value| value == "true");

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use wasm::AccessRecord;
+
 use super::containers::not_found;
 use super::sandboxes::shim_error;
 use super::{Inner, image_volumes, run_blocking, shared_workers, shim_client, system_error};
@@ -126,6 +128,26 @@ pub(super) async fn wasm_figures(inner: &Arc<Inner>, id: &ContainerId) -> Result
         Ok(other) => Err(system_error(attempt, io::Error::other(format!("the pod's shim answered {other:?}")))),
         Err(error) => Err(shim_error(&attempt, &error)),
     }
+}
+
+/// Reads what a Wasm container used or was denied: from its worker, or from the file that its shim wrote at its end.
+pub(super) async fn wasm_accesses(inner: &Arc<Inner>, id: &ContainerId) -> Result<Option<AccessRecord>> {
+    let (is_running, file) = {
+        let state = inner.state();
+        let entry = state.container(id).ok_or_else(|| not_found(id))?;
+        let file = inner.layout.pod(&entry.record.config.sandbox).accesses_file(id);
+        (matches!(entry.state, ContainerState::Running { .. }), file)
+    };
+    if is_running {
+        match wasm_figures(inner, id).await {
+            // It has just ended.
+            Err(RuntimeError::NotFound(_)) => {}
+            result => return Ok(result?.accesses),
+        }
+    }
+
+    let attempt = format!("read the accesses of Wasm container {}", id.0);
+    run_blocking(move || runfile::read(&file).map_err(|error| system_error(attempt, io::Error::other(error)))).await
 }
 
 /// Removes the images that neither the caller nor a container uses.

@@ -35,6 +35,7 @@ pub(super) struct ContainerInfo {
     pub(super) id: ContainerId,
     pub(super) stop_signal: i32,
     pub(super) exit_file: PathBuf,
+    accesses_file: PathBuf,
     pub(super) termination_file: PathBuf,
 }
 
@@ -45,6 +46,7 @@ impl ContainerInfo {
             id: plan.container.clone(),
             stop_signal: plan.stop_signal,
             exit_file: pod.exit_file(&plan.container),
+            accesses_file: pod.accesses_file(&plan.container),
             termination_file: pod.termination_file(&plan.container),
         }
     }
@@ -75,6 +77,11 @@ impl ContainerInfo {
             worker_exit.reason.as_str().clone_into(&mut exit.reason);
             if exit.message.is_empty() {
                 exit.message = worker_exit.message;
+            }
+            if !worker_exit.accesses.is_empty()
+                && let Err(error) = runfile::write(&self.accesses_file, &worker_exit.accesses)
+            {
+                log_message(&format!("container {}: cannot record its accesses: {}", self.id.0, error_chain(&error)));
             }
         }
         if exit.oom_killed {

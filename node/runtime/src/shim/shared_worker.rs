@@ -441,7 +441,7 @@ impl SharedWorker {
         let oom_killed = self.group.oom_kills().is_ok_and(|kills| kills > self.oom_kills);
         let (code, _) = exit_code(status);
         let message = format!("the process that it shared with other pods of its namespace exited with {code}");
-        let worker_exit = WorkerExit { code, reason: ExitReason::Terminated, message };
+        let worker_exit = WorkerExit::new(code, ExitReason::Terminated, message);
         let numbers: Vec<u64> = self.guests.keys().copied().collect();
         let exits = numbers
             .into_iter()

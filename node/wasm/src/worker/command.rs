@@ -1,6 +1,6 @@
 //! Guests that run to their end.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -26,8 +26,10 @@ pub(super) async fn run_component(
     on_ready: impl FnOnce(),
 ) -> WorkerExit {
     let GuestContext { output, export_calls, stop, shared, .. } = context;
+    let factory = OnceLock::new();
     let starting = async {
         let stores = Arc::new(StoreFactory::new(spec, &output, shared.as_ref())?);
+        factory.get_or_init(|| Arc::clone(&stores));
         let linked = code.component(&preloaded.single_engine, &preloaded.command_linker)?;
         let command = CommandPre::new(linked.clone()).map_err(start_error("find wasi:cli/run"))?;
         let mut store = stores.component_store(&preloaded.single_engine).map_err(start_error("prepare the guest"))?;
@@ -36,12 +38,19 @@ pub(super) async fn run_component(
         export_calls.serve(LinkedProgram::Component(linked), stores);
         Ok((store, instance))
     };
-    run_until_stopped(stop, on_ready, starting, async |(mut store, instance)| match instance.run(&mut store).await {
-        Ok(Ok(())) => WorkerExit::exited(0),
-        Ok(Err(())) => WorkerExit::exited(1),
-        Err(error) => exit_for_error(&error),
+    let exit = run_until_stopped(stop, on_ready, starting, async |(mut store, instance)| {
+        match instance.run(&mut store).await {
+            Ok(Ok(())) => WorkerExit::exited(0),
+            Ok(Err(())) => WorkerExit::exited(1),
+            Err(error) => exit_for_error(&error),
+        }
     })
-    .await
+    .await;
+
+    match factory.get() {
+        Some(stores) => stores.finish(exit).await,
+        None => exit,
+    }
 }
 
 /// Runs a module's `_start`.

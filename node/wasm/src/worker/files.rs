@@ -4,6 +4,7 @@
 mod archive;
 mod list;
 mod paths;
+mod read;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,7 @@ use tar::Builder;
 use super::Preopen;
 use list::ListOptions;
 use paths::{GuestFiles, ResolvedPath, absolute, file_type};
+pub(super) use read::{list_container_directory, read_container_file};
 
 /// Supported commands, for messages.
 pub(super) const COMMANDS: &str = "ls, cat, test -d|-e|-f and tar";

@@ -83,7 +83,7 @@ impl Instance {
 /// Creates instances, and keeps reusable ones.
 pub(super) struct InstancePool {
     component: ServerPre,
-    stores: Arc<StoreFactory>,
+    pub(super) stores: Arc<StoreFactory>,
     reuse: Reuse,
     /// Instances that the engine's pool can hold.
     capacity: usize,

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use wasmtime::Trap;
 
+use crate::access_record::AccessRecord;
+
 /// Upper bounds of the latency histogram's buckets, in microseconds. Guests answer within tenths of a millisecond, so
 /// there are more short buckets than usual.
 pub const LATENCY_BOUNDS: [u64; 14] = [
@@ -28,6 +30,10 @@ pub struct WasmMetrics {
     pub traps: u64,
     /// HTTP requests.
     pub requests: HttpRequestMetrics,
+    /// Hosts, stores and secrets that the container used or was denied; `None` from workers of earlier releases. Guests
+    /// choose these names, so they must not become labels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accesses: Option<AccessRecord>,
 }
 
 /// HTTP requests by their outcome.

@@ -1,35 +1,38 @@
 //! Outgoing HTTP of guests, plain or over TLS, to the hosts that the pod allows.
 
 mod allowed_hosts;
-mod backend_network;
+mod body;
+mod client;
+mod connector;
+mod container_network;
 mod exchange;
-mod send;
+mod failure;
 mod service_names;
+mod target;
 mod trace;
+mod trust_store;
 
-use std::collections::HashSet;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Weak};
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
+use http_body_util::BodyExt;
 use tokio::net::TcpStream;
-use tokio::sync::OnceCell;
-use tokio_rustls::TlsConnector;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use super::WorkerSpec;
 use super::output::Output;
+use super::tracing::Tracer;
+use crate::grants::AccessKind;
+use crate::host::AccessLog;
 pub use allowed_hosts::{AllowedHosts, HostPatternError};
-pub(super) use backend_network::BackendNetwork;
-use send::Network;
+use body::InstanceBody;
+pub(super) use client::HttpClient;
+pub(super) use container_network::ContainerNetwork;
+pub(super) use failure::lookup_error;
 pub use service_names::{ServiceEndpoints, ServiceNames};
-pub(super) use trace::TraceContext;
-
-/// Most denied hosts that are reported on standard error, once each.
-const MAX_REPORTED_HOSTS: usize = 32;
-
-/// TLS configuration, shared by all guests of a process.
-static TLS: OnceCell<TlsConnector> = OnceCell::const_new();
+pub(super) use target::{Target, without_brackets};
+pub(super) use trace::{TRACEPARENT, TRACESTATE, TraceContext};
 
 /// A network in which another process makes the connections.
 pub(crate) trait RemoteNetwork: Send + Sync {
@@ -45,46 +48,59 @@ pub(crate) trait RemoteNetwork: Send + Sync {
 /// The remedy for a pod if a host is denied.
 const POD_REMEDY: &str = "grant it with the pod annotation wasm.bireme.dev/outgoing-hosts.<container>";
 
-/// Reads the certificate authorities of this machine, before the process loses its files.
+/// Reads the CAs of this machine, before the process loses its files.
 pub(crate) fn prepare_tls() {
-    if let Ok(connector) = send::connector() {
-        // Nothing else has set it so early.
-        drop(TLS.set(connector));
+    drop(trust_store::node_cas());
+}
+
+/// The connections, CAs and span exporter that all components of one container share.
+#[derive(Clone)]
+pub(super) struct Egress {
+    pub(super) network: Arc<ContainerNetwork>,
+    client: Arc<HttpClient>,
+    pub(super) tracer: Tracer,
+}
+
+impl Egress {
+    /// `spec` is that of the container: its environment and directories select the CAs and the span exporter.
+    pub(super) fn new(spec: &WorkerSpec, output: &Output, remote: Option<Arc<dyn RemoteNetwork>>) -> Self {
+        let network = Arc::new(ContainerNetwork::new(spec, output, remote));
+        let client = Arc::new(HttpClient::new(Arc::clone(&network)));
+        Self { network, tracer: Tracer::new(spec, output, &client), client }
     }
 }
 
-/// Hook of `wasi:http/outgoing-handler`, shared by all instances of a worker.
+/// Hook of `wasi:http/outgoing-handler`. Each instance has a clone.
 #[derive(Clone)]
 pub(super) struct OutgoingHttp {
     shared: Arc<Shared>,
     /// Trace context of the incoming request.
     trace: TraceContext,
+    /// Lives as long as the instance, from its first request on.
+    instance: Option<Arc<()>>,
 }
 
 struct Shared {
     grants: AllowedHosts,
-    network: Option<Arc<dyn RemoteNetwork>>,
-    services: Option<ServiceNames>,
-    reported: Mutex<HashSet<String>>,
-    output: Output,
+    egress: Egress,
+    access: Arc<AccessLog>,
 }
 
 type SendResult = Result<(http::Response<WasiBody>, Box<dyn Future<Output = Result<(), Error>> + Send>), Error>;
 
 impl OutgoingHttp {
-    pub(super) fn new(
-        spec: &WorkerSpec,
-        output: &Output,
-        network: Option<Arc<dyn RemoteNetwork>>,
-    ) -> Result<Self, HostPatternError> {
-        let (grants, services) = (AllowedHosts::parse(&spec.grants.outgoing_hosts)?, spec.services.clone());
-        let shared = Shared { grants, network, services, reported: Mutex::default(), output: output.clone() };
-        Ok(Self { shared: Arc::new(shared), trace: TraceContext::default() })
+    pub(super) fn new(spec: &WorkerSpec, egress: Egress, access: Arc<AccessLog>) -> Result<Self, HostPatternError> {
+        let shared = Shared { grants: AllowedHosts::parse(&spec.grants.outgoing_hosts)?, egress, access };
+        Ok(Self { shared: Arc::new(shared), trace: TraceContext::default(), instance: None })
     }
 
     /// Names of Services, on a node without root.
     pub(super) fn services(&self) -> Option<&ServiceNames> {
-        self.shared.services.as_ref()
+        self.shared.egress.network.services.as_ref()
+    }
+
+    pub(super) fn tracer(&self) -> &Tracer {
+        &self.shared.egress.tracer
     }
 
     /// Sets the trace context for the next requests.
@@ -94,13 +110,41 @@ impl OutgoingHttp {
 }
 
 impl Shared {
-    /// Logs once per host why the guest got `HTTP-request-denied`.
+    /// Records a denied host, and logs once why the guest got `HTTP-request-denied`.
     fn deny(&self, host: &str) {
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
-        if reported.len() < MAX_REPORTED_HOSTS && reported.insert(host.to_owned()) {
-            let remedy = self.network.as_ref().map_or(POD_REMEDY, |network| network.remedy());
-            self.output.write_message(&format!("outgoing HTTP to {host} denied: {remedy}"));
+        if self.access.record(AccessKind::Host, host, false) {
+            let network = &self.egress.network;
+            let remedy = network.remote.as_ref().map_or(POD_REMEDY, |remote| remote.remedy());
+            network.output.write_message(&format!("outgoing HTTP to {host} denied: {remedy}"));
         }
+    }
+
+    /// Sends a request that is granted.
+    async fn send(
+        &self,
+        mut request: http::Request<WasiBody>,
+        target: &Target,
+        options: Option<RequestOptions>,
+        instance: Weak<()>,
+    ) -> SendResult {
+        self.access.record(AccessKind::Host, &target.to_string(), true);
+        let span = self.egress.tracer.start_client_span(&mut request, target);
+
+        let request = request.map(|body| InstanceBody { body, instance: instance.clone() }.boxed_unsync());
+        let result = self.egress.client.send(request, target, options.unwrap_or_default()).await;
+        span.end_with(&result);
+
+        // A WASI 0.3 proxy can return this response and end, while the request's body is still being passed through.
+        let keep_sending = instance.upgrade();
+        let response = result?.map(|body| {
+            let body = body.map_err(move |error| {
+                let _owned_by_the_body = &keep_sending;
+                error
+            });
+            body.boxed_unsync()
+        });
+        // The connection has a task of its own.
+        Ok((response, Box::new(ready(Ok(())))))
     }
 }
 
@@ -114,21 +158,14 @@ impl WasiHttpHooks for OutgoingHttp {
     ) -> Box<dyn Future<Output = SendResult> + Send> {
         let shared = Arc::clone(&self.shared);
         self.trace.inject(request.headers_mut());
+        let instance = Arc::downgrade(self.instance.get_or_insert_default());
         Box::new(async move {
-            let target = send::Target::of(request.uri())?;
+            let target = Target::of(request.uri())?;
             if !shared.grants.allow(&target.host, target.port) {
                 shared.deny(&target.to_string());
                 return Err(Error::HttpRequestDenied);
             }
-            let tls = if target.tls { Some(TLS.get_or_try_init(read_authorities).await?) } else { None };
-            let network = Network { remote: shared.network.as_deref(), services: shared.services.as_ref() };
-            let (response, connection) =
-                send::send(request, &target, network, tls, options.unwrap_or_default()).await?;
-            Ok((response, Box::new(connection) as Box<dyn Future<Output = Result<(), Error>> + Send>))
+            shared.send(request, &target, options, instance).await
         })
     }
-}
-
-async fn read_authorities() -> Result<TlsConnector, Error> {
-    tokio::task::spawn_blocking(send::connector).await.map_err(|_| Error::ConfigurationError)?
 }

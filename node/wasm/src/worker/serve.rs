@@ -84,7 +84,7 @@ pub(super) async fn serve(
     stopped.await;
     accepting.shutdown().await;
     drain(&stop, handler.timeout).await;
-    WorkerExit::exited(0)
+    handler.instances.stores.finish(WorkerExit::exited(0)).await
 }
 
 /// Links the component and creates its handler.
@@ -182,10 +182,11 @@ async fn serve_connection(
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
     let guard = handler.instances.open_connection();
     let id = guard.id;
-    let service = service_fn(|request| {
+    let service = service_fn(|mut request| {
         permit.mark_active();
+        let span = handler.instances.stores.tracer().start_server_span(&mut request);
         let handler = Arc::clone(&handler);
-        async move { Ok::<_, Infallible>(handler.handle(id, request).await) }
+        async move { Ok::<_, Infallible>(span.end_after(handler.handle(id, request).await)) }
     });
     let connection = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);

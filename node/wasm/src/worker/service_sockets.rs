@@ -2,7 +2,7 @@
 //! a connection to that address to one of its endpoints.
 //!
 //! These functions replace those of WASI in the linker, and call them. On nodes with root, where the kernel balances the
-//! connections, they change nothing.
+//! connections, they only record name lookups.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,13 +12,15 @@ use wasmtime::StoreContextMut;
 use wasmtime::component::{Accessor, Linker, Resource};
 use wasmtime_wasi::p2::bindings::sockets as sockets2;
 use wasmtime_wasi::p3::bindings::sockets as sockets3;
-use wasmtime_wasi::sockets::{WasiSockets, WasiSocketsView};
+use wasmtime_wasi::sockets::{SocketAddrUse, WasiSockets, WasiSocketsView};
 
 use self::sockets2::ip_name_lookup::{Host as _, ResolveAddressStream};
 use self::sockets2::tcp::HostTcpSocket as _;
 use self::sockets3::ip_name_lookup::HostWithStore as _;
 use self::sockets3::types::HostTcpSocketWithStore as _;
+use super::socket_permissions::{NAME_LOOKUP, record_address};
 use super::state::ComponentState;
+use crate::grants::AccessKind;
 
 /// Most endpoints that one instance may connect to instead of a Service.
 const REDIRECTED_MAX: usize = 10_000;
@@ -44,6 +46,7 @@ impl RedirectedPeers {
 impl ComponentState {
     /// A name that resolves to the addresses of a Service; the same name if it is none.
     fn resolvable(&self, name: String) -> String {
+        self.host.access.record(AccessKind::Socket, NAME_LOOKUP, self.sockets.allows_name_lookup());
         let services = self.outgoing.services();
         let address = services.and_then(|services| services.addresses(&name).into_iter().next());
         address.map_or(name, |address| address.to_string())
@@ -53,6 +56,7 @@ impl ComponentState {
     fn redirect(&self, address: SocketAddr) -> SocketAddr {
         let services = self.outgoing.services().filter(|_| self.sockets.allows_peer(address));
         let Some(endpoint) = services.and_then(|services| services.endpoint(address)) else { return address };
+        record_address(&self.host.access, address, SocketAddrUse::TcpConnect, true);
         self.redirected.insert(endpoint);
         endpoint
     }

@@ -1,15 +1,20 @@
 //! Permissions of a guest's sockets. Outgoing HTTP has its own.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use wasmtime_wasi::WasiCtxBuilder;
 use wasmtime_wasi::sockets::SocketAddrUse;
 
 use super::WorkerSpec;
 use super::service_sockets::RedirectedPeers;
+use crate::access_record::LISTEN_PREFIX;
+use crate::grants::AccessKind;
+use crate::host::AccessLog;
+use crate::inspect::EntryPoint;
 
 /// Grant for name lookups.
-const NAME_LOOKUP: &str = "name-lookup";
+pub(super) const NAME_LOOKUP: &str = "name-lookup";
 
 /// Socket permissions of a guest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +71,9 @@ impl SocketPermissions {
                 allowed.peers.push(PeerRule::parse(grant).ok_or_else(|| SocketGrantError(grant.clone()))?);
             }
         }
-        Ok(if allowed == AllowedSockets::default() { Self::Denied } else { Self::Allowed(allowed) })
+        // A container without a grant can still create sockets, so that the addresses that it tries are recorded.
+        let is_plugin = spec.entry == EntryPoint::Reactor;
+        Ok(if is_plugin && allowed == AllowedSockets::default() { Self::Denied } else { Self::Allowed(allowed) })
     }
 
     /// Whether the guest may connect to this address.
@@ -78,28 +85,53 @@ impl SocketPermissions {
         }
     }
 
+    /// Whether the guest may look up names.
+    pub(super) fn allows_name_lookup(&self) -> bool {
+        match self {
+            Self::Denied => false,
+            Self::Allowed(sockets) => sockets.name_lookup,
+            Self::All => true,
+        }
+    }
+
     /// Applies the permissions to a guest's context, which denies everything else but connections that were redirected.
-    pub(super) fn apply(&self, context: &mut WasiCtxBuilder, redirected: &RedirectedPeers) {
+    pub(super) fn apply(&self, context: &mut WasiCtxBuilder, redirected: &RedirectedPeers, access: &Arc<AccessLog>) {
         let any_allowed = *self != Self::Denied;
         // Both kinds of sockets can be created, but do nothing without an allowed address.
         context.allow_tcp(any_allowed).allow_udp(any_allowed);
-        match self {
-            Self::Denied => {
-                context.allow_ip_name_lookup(false);
+        context.allow_ip_name_lookup(self.allows_name_lookup());
+
+        let (permissions, redirected, access) = (self.clone(), redirected.clone(), Arc::clone(access));
+        context.socket_addr_check(move |address, purpose| {
+            let is_redirected = matches!(purpose, SocketAddrUse::TcpConnect) && redirected.contains(address);
+            let is_allowed = match &permissions {
+                Self::Denied => false,
+                Self::Allowed(sockets) => is_redirected || sockets.allow(address, purpose),
+                Self::All => true,
+            };
+            // The address of the Service has been recorded instead of its endpoint's.
+            if !is_redirected {
+                record_address(&access, address, purpose, is_allowed);
             }
-            Self::Allowed(sockets) => {
-                let (allowed, redirected) = (sockets.clone(), redirected.clone());
-                context.allow_ip_name_lookup(sockets.name_lookup).socket_addr_check(move |address, purpose| {
-                    let is_allowed = allowed.allow(address, purpose)
-                        || matches!(purpose, SocketAddrUse::TcpConnect) && redirected.contains(address);
-                    Box::pin(async move { is_allowed })
-                });
-            }
-            Self::All => {
-                context.allow_ip_name_lookup(true).inherit_network();
-            }
-        }
+            Box::pin(async move { is_allowed })
+        });
     }
+}
+
+/// Records the use of an address in the form of its grant.
+pub(super) fn record_address(access: &AccessLog, address: SocketAddr, purpose: SocketAddrUse, is_allowed: bool) {
+    let name = match purpose {
+        SocketAddrUse::TcpConnect | SocketAddrUse::UdpSend => {
+            SocketAddr::new(address.ip().to_canonical(), address.port()).to_string()
+        }
+        SocketAddrUse::TcpBind | SocketAddrUse::UdpBind if address.port() == 0 => return,
+        SocketAddrUse::TcpBind | SocketAddrUse::UdpBind | SocketAddrUse::TcpListen => {
+            format!("{LISTEN_PREFIX}{}", address.port())
+        }
+        // The peer chose these.
+        SocketAddrUse::TcpAccept | SocketAddrUse::UdpReceive => return,
+    };
+    access.record(AccessKind::Socket, &name, is_allowed);
 }
 
 impl AllowedSockets {

@@ -13,10 +13,11 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 use super::guest::SharedResources;
 use super::memory_budget::{MemoryBudget, StoreLimiter};
 use super::metrics::{Counters, WasmMetrics};
-use super::outgoing::{BackendNetwork, OutgoingHttp, RemoteNetwork};
+use super::outgoing::{Egress, OutgoingHttp, RemoteNetwork};
 use super::output::Output;
 use super::service_sockets::RedirectedPeers;
 use super::socket_permissions::SocketPermissions;
+use super::tracing::Tracer;
 use super::{Preopen, WorkerExit, WorkerSpec};
 use crate::host::{self, AccessLog, HostContext};
 
@@ -116,8 +117,8 @@ impl StoreFactory {
         network: Option<Arc<dyn RemoteNetwork>>,
         budget: Arc<MemoryBudget>,
     ) -> Result<Self, WorkerExit> {
-        let backend_network = BackendNetwork { remote: network.clone(), services: spec.services.clone() };
-        let backends = host::open_backends(&spec.backends, Arc::new(backend_network))?;
+        let egress = Egress::new(spec, output, network);
+        let backends = host::open_backends(&spec.backends, Arc::clone(&egress.network) as Arc<dyn backends::Network>)?;
         let host = HostContext::new(spec, output, backends, Arc::new(AccessLog::new(output)))?;
 
         Ok(Self {
@@ -126,7 +127,7 @@ impl StoreFactory {
             preopens: spec.preopens.clone(),
             network: SocketPermissions::from_spec(spec)
                 .map_err(|error| WorkerExit::not_started("read the granted sockets", error))?,
-            outgoing: OutgoingHttp::new(spec, output, network)
+            outgoing: OutgoingHttp::new(spec, egress, Arc::clone(&host.access))
                 .map_err(|error| WorkerExit::not_started("read the granted outgoing hosts", error))?,
             host: Arc::new(host),
             budget,
@@ -141,7 +142,18 @@ impl StoreFactory {
         let memory = self.budget.used();
         let traps = self.counters.traps();
         let requests = self.counters.requests();
-        WasmMetrics { instances, instances_made, memory, computed, traps, requests }
+        let accesses = Some(self.host.access.snapshot());
+        WasmMetrics { instances, instances_made, memory, computed, traps, requests, accesses }
+    }
+
+    pub(super) fn tracer(&self) -> &Tracer {
+        self.outgoing.tracer()
+    }
+
+    /// Exports the remaining spans of a container that ends, and adds its accesses to its exit.
+    pub(super) async fn finish(&self, exit: WorkerExit) -> WorkerExit {
+        self.tracer().flush().await;
+        WorkerExit { accesses: self.host.access.snapshot(), ..exit }
     }
 
     /// Sets the function that frees memory at the limit: it drops something if possible, and returns whether it did.
@@ -210,7 +222,7 @@ impl StoreFactory {
                 .preopened_dir(&preopen.host, &preopen.guest, permissions)
                 .map_err(|error| error.context(format!("cannot open the directory {}", preopen.host.display())))?;
         }
-        self.network.apply(&mut context, redirected);
+        self.network.apply(&mut context, redirected, &self.host.access);
         Ok(context)
     }
 }

@@ -63,6 +63,11 @@ pub(crate) fn sockets_need_permission() {
     let connect = format!("connect={}", listener.local_addr().unwrap().port());
     let mut spec = spec("hello-cli.wasm");
     check(&env, &spec, &connect, "connect: access-denied");
+    let mut connecting = spec.clone();
+    connecting.args.push(connect.clone());
+    let accesses = run(&env, "hello-cli.wasm", &connecting).exit.accesses;
+    let denied = &accesses.list(wasm::AccessKind::Socket, false).unwrap().names;
+    assert!(denied.contains(&listener.local_addr().unwrap().to_string()), "{denied:?}");
     spec.grants.peers = vec!["127.0.0.1:1".to_owned(), "name-lookup".to_owned()];
     check(&env, &spec, &connect, "connect: access-denied");
     spec.grants.peers = vec![format!("127.0.0.0/8:{}", listener.local_addr().unwrap().port())];

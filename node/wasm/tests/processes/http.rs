@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use wasm::{ExitReason, FromWorker, Link, ToWorker, WasmMetrics, WorkerSpec};
+use wasm::{AccessKind, AccessRecord, ExitReason, FromWorker, Link, ToWorker, WasmMetrics, WorkerSpec};
 
 use crate::instance_reuse::Client;
 use crate::support::{TestEnv, reserve_port, spec};
@@ -66,7 +66,7 @@ pub(crate) fn post(port: u16, path: &str, body: &str) -> (u16, String) {
 }
 
 /// Like [`post`], with more headers, each with its line end.
-fn post_with_headers(port: u16, path: &str, headers: &str, body: &str) -> (u16, String) {
+pub(crate) fn post_with_headers(port: u16, path: &str, headers: &str, body: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     let length = body.len();
@@ -138,6 +138,25 @@ pub(crate) fn outgoing_requests_need_permission() {
     server.worker.wait_for_stderr("outgoing HTTP to 127.0.0.1:1 denied: grant it with the pod annotation");
     let server = serve(|spec| spec.grants.outgoing_hosts = vec!["127.0.0.1:1".to_owned()]);
     assert_eq!(post(server.port, "/call?127.0.0.1:1", "").1, "ErrorCode::ConnectionRefused");
+}
+
+pub(crate) fn accesses_are_reported_in_metrics_and_at_the_exit() {
+    let (env, port, closed_port) = (TestEnv::new(), reserve_port(), reserve_port());
+    let (granted, denied) = (format!("127.0.0.1:{closed_port}"), format!("127.0.0.1:{port}"));
+    let mut spec = spec("http-cases.wasm");
+    spec.port = Some(port);
+    spec.addresses = vec![Ipv4Addr::LOCALHOST.into()];
+    spec.grants.outgoing_hosts = vec![granted.clone()];
+    let (worker, link) = Worker::start_with_link(&spec, &env.compiled("http-cases.wasm"));
+
+    let mut expected = AccessRecord::default();
+    for (host, allowed) in [(granted, true), (denied, false)] {
+        post(port, &format!("/call?{host}"), "");
+        expected.insert(AccessKind::Host, &host, allowed);
+    }
+    assert_eq!(metrics(&link).accesses.as_ref(), Some(&expected));
+    worker.terminate();
+    assert_eq!(worker.wait_exit().exit.accesses, expected);
 }
 
 pub(crate) fn trace_context_is_passed_on() {

@@ -16,6 +16,7 @@ mod http;
 mod instance_reuse;
 mod preview3;
 mod shared;
+mod spans;
 mod streams;
 mod support;
 mod tls;
@@ -79,6 +80,9 @@ fn trials() -> Vec<Trial> {
         instance_reuse::full_queue_refuses_requests_at_once,
         http::outgoing_requests_need_permission,
         http::trace_context_is_passed_on,
+        http::accesses_are_reported_in_metrics_and_at_the_exit,
+        spans::spans_are_exported_in_batches_over_http,
+        spans::spans_are_flushed_at_shutdown_over_grpc,
         tls::tls_certificate_must_match_the_host,
         http::trap_fails_only_its_own_request,
         http::spinning_requests_do_not_delay_others,
@@ -105,6 +109,7 @@ fn trials() -> Vec<Trial> {
         shared::guests_do_not_affect_each_other,
         shared::each_guest_has_its_own_arguments_directories_and_output,
         shared::outgoing_connections_use_the_shims_sockets,
+        shared::each_guest_has_its_own_cas,
         shared::killing_a_guest_closes_its_connections,
     ]
 }

@@ -210,6 +210,29 @@ pub(crate) fn outgoing_connections_use_the_shims_sockets() {
     }
 }
 
+pub(crate) fn each_guest_has_its_own_cas() {
+    let certificate = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let volume = tempfile::tempdir().unwrap();
+    std::fs::write(volume.path().join("ca.crt"), certificate.cert.pem()).unwrap();
+    let call = format!("/call?127.0.0.1:{};tls", crate::tls::tls_server(&certificate));
+
+    let mut worker = SharedWorker::spawn();
+    let cases = [
+        (1, "/ca/ca.crt", "status 200"),
+        (2, "", "ErrorCode::TlsCertificateError"),
+        (3, "/ca/missing", "ErrorCode::ConfigurationError"),
+    ];
+    for (guest, bundle, expected) in cases {
+        let port = worker.serve(guest, |spec| {
+            spec.grants.outgoing_hosts = vec!["127.0.0.1".to_owned()];
+            spec.env = vec![("SSL_CERT_FILE".to_owned(), bundle.to_owned())];
+            spec.preopens = vec![Preopen { host: volume.path().to_owned(), guest: "/ca".to_owned(), read_only: true }];
+        });
+        assert_eq!(worker.post(port, &call).1, expected);
+    }
+    worker.wait_for_output(3, "cannot read CA certificates from /ca/missing");
+}
+
 pub(crate) fn killing_a_guest_closes_its_connections() {
     let mut worker = SharedWorker::spawn();
     let port = worker.serve(1, |_| {});

@@ -33,8 +33,7 @@ pub(crate) fn authority() -> &'static Path {
 }
 
 /// Starts a server in this process that answers one request per connection; returns its port.
-fn tls_server() -> u16 {
-    let certificate = &certificate().0;
+pub(crate) fn tls_server(certificate: &CertifiedKey<KeyPair>) -> u16 {
     let key = PrivateKeyDer::try_from(certificate.signing_key.serialize_der()).unwrap();
     let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
@@ -60,10 +59,11 @@ fn tls_server() -> u16 {
 }
 
 pub(crate) fn tls_certificate_must_match_the_host() {
-    let port = tls_server();
+    let port = tls_server(&certificate().0);
     let server = serve(|spec| spec.grants.outgoing_hosts = vec!["127.0.0.1".to_owned(), NAME.to_owned()]);
     let called = |host: &str| post(server.port, &format!("/call?{host}:{port};tls;body"), "").1;
     assert_eq!(called(NAME), "status 200, secret");
     let refused = called("127.0.0.1");
-    assert!(refused.starts_with("ErrorCode::Tls"), "{refused}");
+    assert_eq!(refused, "ErrorCode::TlsCertificateError");
+    server.worker.wait_for_stderr(&format!("the TLS certificate of 127.0.0.1:{port} is not trusted"));
 }

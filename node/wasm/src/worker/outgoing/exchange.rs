@@ -7,7 +7,7 @@ use http::{HeaderValue, Request, Response};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use wasmtime_wasi_http::{Error, WasiHttpHooks};
 
-use super::{OutgoingHttp, send};
+use super::{OutgoingHttp, Target};
 
 /// Longest body of a response: the list of some ten thousand machines.
 const BODY_MAX: usize = 16 << 20;
@@ -29,7 +29,7 @@ pub(crate) enum ExchangeError {
 impl OutgoingHttp {
     /// Sends a request, and reads its response.
     pub(crate) async fn exchange(&mut self, mut request: Request<Bytes>) -> Result<Response<Bytes>, ExchangeError> {
-        let target = send::Target::of(request.uri())?;
+        let target = Target::of(request.uri())?;
         if !request.headers().contains_key(HOST) {
             let authority = request.uri().authority().map(|authority| HeaderValue::from_str(authority.as_str()));
             let host = authority.and_then(Result::ok).ok_or(Error::HttpRequestUriInvalid)?;
@@ -37,18 +37,12 @@ impl OutgoingHttp {
         }
         let request = request.map(|body| Full::new(body).map_err(|never| match never {}).boxed_unsync());
         let sent = Box::into_pin(self.send_request(request, None, Box::new(ready(Ok(()))))).await;
-        let (response, connection) = sent.map_err(|error| match error {
+        let (response, _) = sent.map_err(|error| match error {
             Error::HttpRequestDenied => ExchangeError::Denied(target.to_string()),
             error => ExchangeError::Failed(error),
         })?;
         let (head, body) = response.into_parts();
-        let mut body = std::pin::pin!(Limited::new(body, BODY_MAX).collect());
-        let collected = tokio::select! {
-            biased;
-            collected = &mut body => collected,
-            // The rest has arrived, or the body says what is wrong.
-            _closed = Box::into_pin(connection) => body.await,
-        };
+        let collected = Limited::new(body, BODY_MAX).collect().await;
         let collected = collected.map_err(|error| {
             let is_too_long = error.is::<LengthLimitError>();
             ExchangeError::Body(if is_too_long { format!("more than {BODY_MAX} bytes") } else { error.to_string() })

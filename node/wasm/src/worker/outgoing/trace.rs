@@ -3,10 +3,10 @@
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 
 /// Ids of the trace and the calling span.
-const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+pub(in crate::worker) const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
 /// Data of tracing systems; ignored without [`TRACEPARENT`], and may be split into several headers.
-const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
+pub(in crate::worker) const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 
 /// Trace context of a request; empty if it has none.
 #[derive(Clone, Debug, Default)]

@@ -9,7 +9,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use super::protocol::{DnsFiles, SocketKind};
 use super::resolver;
 use super::sockets::SocketFactory;
-use crate::worker::outgoing::RemoteNetwork;
+use crate::worker::outgoing::{RemoteNetwork, lookup_error};
 
 /// Connects from a pod's network.
 pub(in crate::worker) struct PodNetwork {
@@ -28,7 +28,7 @@ impl PodNetwork {
     async fn connect_to(&self, host: &str, port: u16) -> io::Result<TcpStream> {
         let addresses = match host.trim_start_matches('[').trim_end_matches(']').parse() {
             Ok(address) => vec![address],
-            Err(_) => resolver::resolve(&self.names, &self.sockets, host).await?,
+            Err(_) => resolver::resolve(&self.names, &self.sockets, host).await.map_err(lookup_error)?,
         };
         let mut last_error = io::Error::from(io::ErrorKind::NotFound);
         for address in addresses {

@@ -1,0 +1,231 @@
+//! Connections for hyper's client: plain or TLS, in the container's network.
+
+use std::io::{self, IoSlice};
+use std::os::fd::AsRawFd;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use backends::Network;
+use futures::future::BoxFuture;
+use http::Uri;
+use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use hyper_util::rt::TokioIo;
+use nix::errno::Errno;
+use nix::sys::socket::{MsgFlags, recv, setsockopt, sockopt};
+use rustls::ClientConfig;
+use rustls_pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use wasmtime_wasi_http::Error;
+
+use super::container_network::ContainerNetwork;
+use super::failure::{ConnectError, tls_error_code};
+use super::target::{Target, without_brackets};
+
+/// Maximum duration of a connection attempt, whatever timeout the guest sets. An attempt goes on in the background if
+/// another connection becomes idle first.
+const MAX_CONNECT_TIME: Duration = Duration::from_secs(120);
+
+/// Time after which an HTTP/2 connection with unacknowledged data is closed, in milliseconds. All requests to a server
+/// share it, so they would otherwise fail for many minutes after the server's node has gone.
+const HTTP2_UNACKNOWLEDGED_MS: u32 = 20_000;
+
+/// Bytes that [`Socket`] reads without an event: enough for a TLS alert or a GOAWAY frame.
+const DIRECT_READ_SIZE: usize = 256;
+
+const ALPN_HTTP2: &[u8] = b"h2";
+const ALPN_HTTP1: &[u8] = b"http/1.1";
+
+/// Opens connections to one server.
+#[derive(Clone)]
+pub(super) struct Connector {
+    pub(super) target: Target,
+    /// Whether plain connections use HTTP/2.
+    pub(super) is_h2c: bool,
+    pub(super) network: Arc<ContainerNetwork>,
+    /// Permits for the connections of the container.
+    pub(super) permits: Arc<Semaphore>,
+}
+
+impl tower_service::Service<Uri> for Connector {
+    type Response = HttpConnection;
+    type Error = ConnectError;
+    type Future = BoxFuture<'static, Result<HttpConnection, ConnectError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ConnectError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let connector = self.clone();
+        Box::pin(async move {
+            let result = timeout(MAX_CONNECT_TIME, connector.connect()).await;
+            result.map_err(|elapsed| ConnectError::Tcp(elapsed.into()))?
+        })
+    }
+}
+
+impl Connector {
+    async fn connect(&self) -> Result<HttpConnection, ConnectError> {
+        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| ConnectError::Limit)?;
+        let tls =
+            if self.target.tls { Some(self.network.tls().await.map_err(ConnectError::TrustStore)?) } else { None };
+        let socket =
+            Socket(self.network.connect(&self.target.host, self.target.port).await.map_err(ConnectError::Tcp)?);
+
+        let (stream, negotiated_http2): (Box<dyn Stream>, bool) = match tls {
+            Some(config) => {
+                let stream = self.handshake(&config, socket).await?;
+                let (socket, session) = stream.get_ref();
+                let is_http2 = session.alpn_protocol() == Some(ALPN_HTTP2);
+                if is_http2 {
+                    socket.detect_lost_peer();
+                }
+                (Box::new(stream), is_http2)
+            }
+            None => {
+                if self.is_h2c {
+                    socket.detect_lost_peer();
+                }
+                (Box::new(socket), false)
+            }
+        };
+        Ok(HttpConnection {
+            stream: TokioIo::new(stream),
+            negotiated_http2,
+            used: UsedFlag::default(),
+            _permit: permit,
+        })
+    }
+
+    async fn handshake(&self, config: &ClientConfig, socket: Socket) -> Result<TlsStream<Socket>, ConnectError> {
+        let name = ServerName::try_from(without_brackets(&self.target.host).to_owned());
+        let name = name.map_err(|_| ConnectError::ServerName)?;
+        let mut config = config.clone();
+        config.alpn_protocols = vec![ALPN_HTTP2.to_vec(), ALPN_HTTP1.to_vec()];
+
+        let result = TlsConnector::from(Arc::new(config)).connect(name, socket).await;
+        result.inspect_err(|error| self.report_certificate_error(error)).map_err(ConnectError::Tls)
+    }
+
+    fn report_certificate_error(&self, error: &io::Error) {
+        if matches!(tls_error_code(error), Some(Error::TlsCertificateError)) {
+            let remedy = "if a private CA signed it, mount the CA's certificate and name it in SSL_CERT_FILE";
+            let message = format!("the TLS certificate of {} is not trusted ({error}): {remedy}", self.target);
+            self.network.report_once(&self.target.to_string(), &message);
+        }
+    }
+}
+
+/// Whether a connection has carried a response. Responses and errors of hyper's client have it as an extension.
+#[derive(Clone, Debug, Default)]
+pub(super) struct UsedFlag(pub(super) Arc<AtomicBool>);
+
+/// Plain or TLS stream.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// An open connection to a server.
+pub(super) struct HttpConnection {
+    stream: TokioIo<Box<dyn Stream>>,
+    negotiated_http2: bool,
+    used: UsedFlag,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Connection for HttpConnection {
+    fn connected(&self) -> Connected {
+        let connected = Connected::new().extra(self.used.clone());
+        if self.negotiated_http2 { connected.negotiated_h2() } else { connected }
+    }
+}
+
+impl Read for HttpConnection {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
+    }
+}
+
+impl Write for HttpConnection {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+/// A TCP socket that asks the kernel on every read.
+///
+/// hyper reads from an idle connection before it sends a request, and takes another one if the server has closed it.
+/// tokio answers from the events that it has seen, which are old after a guest has kept the only thread busy.
+struct Socket(TcpStream);
+
+impl Socket {
+    fn detect_lost_peer(&self) {
+        if let Err(error) = setsockopt(&self.0, sockopt::TcpUserTimeout, &HTTP2_UNACKNOWLEDGED_MS) {
+            tracing::debug!(%error, "cannot set TCP_USER_TIMEOUT");
+        }
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if let Poll::Ready(result) = Pin::new(&mut self.0).poll_read(cx, buffer) {
+            return Poll::Ready(result);
+        }
+        // tokio also returns `Pending` to make a busy task yield.
+        if !tokio::task::coop::has_budget_remaining() {
+            return Poll::Pending;
+        }
+
+        let length = buffer.remaining().min(DIRECT_READ_SIZE);
+        match recv(self.0.as_raw_fd(), buffer.initialize_unfilled_to(length), MsgFlags::MSG_DONTWAIT) {
+            Ok(length) => {
+                buffer.advance(length);
+                Poll::Ready(Ok(()))
+            }
+            Err(Errno::EAGAIN | Errno::EINTR) => Poll::Pending,
+            Err(errno) => Poll::Ready(Err(errno.into())),
+        }
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
