@@ -170,18 +170,15 @@ fn child(
     let directories = worker.directories.into_iter().flat_map(GuestDirectories::raw);
     let keep: Vec<RawFd> = directories.chain(code.iter().map(File::as_raw_fd)).chain([link.as_raw_fd()]).collect();
     let exit = match confine::confine(&worker.confinement(), shim, streams, &keep) {
-        Err(error) => WorkerExit {
-            code: 128,
-            message: format!("cannot confine the Wasm worker: {}", crate::shim::stderr_log::error_chain(&error)),
-            reason: ExitReason::StartError,
-        },
+        Err(error) => {
+            let message = format!("cannot confine the Wasm worker: {}", crate::shim::stderr_log::error_chain(&error));
+            WorkerExit::new(128, ExitReason::StartError, message)
+        }
         Ok(()) => match worker.program(code) {
             Some(code) => {
                 wasm::worker::run(engine, spec, code, Some(Arc::clone(link)), || send_message(link, &FromWorker::Ready))
             }
-            None => {
-                WorkerExit { code: 128, message: "the worker has no code".to_owned(), reason: ExitReason::StartError }
-            }
+            None => WorkerExit::new(128, ExitReason::StartError, "the worker has no code".to_owned()),
         },
     };
     let code = exit.code;

@@ -20,6 +20,8 @@ pub mod cache;
 
 pub mod engine;
 
+mod access_record;
+
 mod grants;
 
 mod host;
@@ -36,6 +38,7 @@ mod tmp;
 
 pub mod worker;
 
+pub use access_record::{AccessList, AccessRecord, AccessReport, LISTEN_PREFIX};
 pub use backends::default_store;
 pub use cache::{Cache, CacheError, Digest, PublicKey, Signer};
 pub use compile::{COMPILE_ROLE, CompileError, CompileLimits, child_main, compile};

@@ -58,6 +58,9 @@ pub(super) trait HttpServer: Send + Sync + 'static {
     /// Returns the tasks to which its connections belong.
     fn tasks(&self) -> &GuestTasks;
 
+    /// Returns the stores that have the container's span exporter and access log.
+    fn stores(&self) -> &StoreFactory;
+
     /// Returns how long requests in flight can take after the stop signal.
     fn drain_timeout(&self) -> Duration;
 
@@ -78,6 +81,10 @@ impl HttpServer for RequestHandler {
 
     fn tasks(&self) -> &GuestTasks {
         &self.tasks
+    }
+
+    fn stores(&self) -> &StoreFactory {
+        &self.instances.stores
     }
 
     fn drain_timeout(&self) -> Duration {
@@ -155,7 +162,7 @@ pub(super) async fn serve_until_stopped(
     stopped.await;
     accepting.shutdown().await;
     drain(&stop, &*handler).await;
-    WorkerExit::exited(0)
+    handler.stores().finish(WorkerExit::exited(0)).await
 }
 
 /// Links the component and creates its handler, and its subscriber if it also handles messages.
@@ -271,11 +278,12 @@ async fn serve_connection(
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
     let state = Arc::new(handler.open_connection(client));
-    let service = service_fn(|request: Request<hyper::body::Incoming>| {
+    let service = service_fn(|mut request: Request<hyper::body::Incoming>| {
         permit.mark_active();
+        let span = handler.stores().tracer().start_server_span(&mut request);
         let request = request.map(|body| body.map_err(wasmtime_wasi_http::Error::from).boxed_unsync());
         let (handler, state) = (Arc::clone(&handler), Arc::clone(&state));
-        async move { Ok::<_, Infallible>(handler.response(state, request).await) }
+        async move { Ok::<_, Infallible>(span.end_after(handler.response(state, request).await)) }
     });
     let connection = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);

@@ -57,6 +57,8 @@ struct LinkedComponent {
 struct LinkedApplication<'a> {
     settings: &'a Settings,
     context: &'a GuestContext,
+    /// The stores from which those of the components are derived.
+    container: StoreFactory,
     components: Vec<LinkedComponent>,
     /// Number of instances that fit into the engine's pool, whichever components they belong to.
     capacity: usize,
@@ -124,7 +126,8 @@ impl<'a> LinkedApplication<'a> {
             let linked = binaries.get(component.source.as_str()).ok_or_else(|| missing(&component.source))?;
             configure(settings, component, linked, &container, program.files.as_deref(), context)
         });
-        Ok(Self { settings, context, components: components.collect::<Result<_, _>>()?, capacity, server })
+        let components = components.collect::<Result<_, _>>()?;
+        Ok(Self { settings, context, container, components, capacity, server })
     }
 
     /// Returns the stores of a component's instances at one depth.
@@ -180,7 +183,7 @@ impl<'a> LinkedApplication<'a> {
         let levels = levels.collect::<Result<_, _>>()?;
 
         let ids = served.iter().map(|component| component.grants.id.clone()).collect();
-        let server = Arc::new(SpinServer::new(self.settings, ids, levels, self.capacity, tasks.clone())?);
+        let server = Arc::new(SpinServer::new(self.settings, ids, levels, self.capacity, self.container.clone(), tasks.clone())?);
         self.server.get_or_init(|| Arc::downgrade(&server));
         Ok(server)
     }

@@ -83,17 +83,17 @@ pub(super) async fn run(
         let linked = code.component(&preloaded.single_engine, &preloaded.command_linker)?;
         let settings = MessageSettings::new(&spec, &output, &export_calls.scheduler, &tasks, shared.as_ref());
         let subscriber = subscriber(&linked, &stores, settings)?.ok_or_else(no_handler)?;
-        export_calls.serve(LinkedProgram::Component(linked), stores);
-        Ok((subscriber, stop.listen()?))
+        export_calls.serve(LinkedProgram::Component(linked), Arc::clone(&stores));
+        Ok((subscriber, stores, stop.listen()?))
     };
-    let (subscriber, stopped) = match prepare() {
+    let (subscriber, stores, stopped) = match prepare() {
         Ok(prepared) => prepared,
         Err(exit) => return exit,
     };
 
     on_ready();
     subscriber.run(stopped).await;
-    WorkerExit::exited(0)
+    stores.finish(WorkerExit::exited(0)).await
 }
 
 /// Returns the subscriber for the container's subscriptions on its broker; `None` if the component handles no messages.

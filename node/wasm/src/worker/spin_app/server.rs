@@ -17,6 +17,7 @@ use crate::worker::host_header::{ensure_host, own_host};
 use crate::worker::instance_pool::ConnectionGuard;
 use crate::worker::request::{Incoming, RequestHandler, ResponseBody, error_response};
 use crate::worker::serve::HttpServer;
+use crate::worker::state::StoreFactory;
 use crate::worker::tasks::GuestTasks;
 use crate::worker::{WorkerExit, WorkerSpec};
 
@@ -43,6 +44,7 @@ pub(super) struct SpinServer {
     info: Response<Bytes>,
     own_host: HeaderValue,
     timeout: Duration,
+    container: StoreFactory,
     tasks: GuestTasks,
 }
 
@@ -64,6 +66,10 @@ impl HttpServer for SpinServer {
 
     fn tasks(&self) -> &GuestTasks {
         &self.tasks
+    }
+
+    fn stores(&self) -> &StoreFactory {
+        &self.container
     }
 
     fn drain_timeout(&self) -> Duration {
@@ -103,6 +109,7 @@ impl SpinServer {
         ids: Vec<String>,
         levels: Vec<Vec<Arc<RequestHandler>>>,
         capacity: usize,
+        container: StoreFactory,
         tasks: GuestTasks,
     ) -> Result<Self, WorkerExit> {
         const ATTEMPT: &str = "read the application's routes";
@@ -129,7 +136,7 @@ impl SpinServer {
 
         let own_host = own_host(&settings.spec.addresses, settings.port);
         let timeout = settings.spec.request_timeout.unwrap_or(WorkerSpec::DEFAULT_REQUEST_TIMEOUT);
-        Ok(Self { router, targets, ids, levels, capacity, info, own_host, timeout, tasks })
+        Ok(Self { router, targets, ids, levels, capacity, info, own_host, timeout, container, tasks })
     }
 
     /// Drops an idle instance of any component, and returns whether there was one.
