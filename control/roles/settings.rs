@@ -233,13 +233,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
     };
     let listen = flags.listen.or_else(|| file?.listen).unwrap_or(default_listen);
     let registry = file.and_then(|file| file.registry.clone());
-    if let Some(sharing) = file.and_then(|file| file.compiled_code.as_ref()) {
-        anyhow::ensure!(
-            sharing.publish || !sharing.trusted_keys.is_empty(),
-            "compiledCode: {} is neither written nor read: set publish: true, or set trustedKeys",
-            sharing.repository,
-        );
-    }
+    check_code_sharing(file)?;
     let cri = file.and_then(|file| file.cri.clone());
     let shares_code = file.is_some_and(|file| file.compiled_code.is_some());
     let own_settings = [("registry", registry.is_some()), ("compiledCode", shares_code), ("cri", cri.is_some())];
@@ -286,6 +280,17 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         join_target,
         parts: Parts::All,
     })
+}
+
+/// Refuses a repository for compiled code that would not be used.
+fn check_code_sharing(file: Option<&ConfigFile>) -> anyhow::Result<()> {
+    let Some(sharing) = file.and_then(|file| file.compiled_code.as_ref()) else { return Ok(()) };
+    anyhow::ensure!(
+        sharing.publish || !sharing.trusted_keys.is_empty(),
+        "compiledCode: {} is neither written nor read: set publish: true, or set trustedKeys",
+        sharing.repository,
+    );
+    Ok(())
 }
 
 /// Refuses flags that exclude each other.

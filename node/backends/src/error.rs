@@ -43,7 +43,7 @@ pub enum Error {
     /// The backend refused or failed the operation.
     #[error("cannot {attempt}: {cause}")]
     Failed {
-        /// What was attempted.
+        /// The operation that failed.
         attempt: String,
         /// The cause.
         #[source]

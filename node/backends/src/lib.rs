@@ -1,4 +1,4 @@
-//! Where Wasm components keep their state and send their messages: key-value stores, SQL databases, blob stores and
+//! Backends for the state and messages of Wasm components: key-value stores, SQL databases, blob stores and
 //! message brokers.
 //!
 //! Each capability is a trait with one implementation per kind of server. [`Backends`] opens them by label, as the

@@ -203,10 +203,10 @@ pub struct ContainerConfig {
 pub struct WasmConfig {
     /// Port on which a `wasi:http` component is served: the first `containerPort`.
     pub port: Option<u16>,
-    /// What the guest may access.
+    /// The guest's grants.
     #[serde(flatten)]
     pub grants: Grants,
-    /// Where its state and messages go.
+    /// The backends of its state and messages.
     #[serde(default)]
     pub backends: BackendSettings,
     /// Timeout of an HTTP request, in milliseconds; the worker's default if absent.

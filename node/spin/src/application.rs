@@ -15,7 +15,7 @@ pub const MAX_COMPONENTS: usize = 128;
 /// Maximum size of an [`Application`] as JSON, in bytes. It is part of the record of each container.
 const MAX_SIZE: usize = 1 << 20;
 
-/// What a worker needs to know about an application. Nodes store it, so its fields are a format.
+/// An application as a worker runs it. Nodes store it, so its fields are a format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Application {
@@ -60,11 +60,11 @@ pub struct Component {
 pub struct HttpTrigger {
     /// Route; `None` if only other components can call it.
     pub route: Option<String>,
-    /// What responds.
+    /// The source of the response.
     pub target: HttpTarget,
 }
 
-/// What responds to the requests of a trigger.
+/// The source of a trigger's responses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum HttpTarget {

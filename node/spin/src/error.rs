@@ -13,7 +13,7 @@ pub enum Error {
     Unsupported {
         /// The feature, by the name that the application uses.
         feature: String,
-        /// What to do.
+        /// The remedy.
         remedy: &'static str,
     },
     /// The application contradicts itself or exceeds a limit.

@@ -74,7 +74,7 @@ struct Trigger {
 pub struct ManifestComponent {
     /// Location of its binary.
     pub source: Source,
-    /// How it is built.
+    /// Its build command.
     pub build: Option<Build>,
     #[serde(default)]
     variables: BTreeMap<String, String>,

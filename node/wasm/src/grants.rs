@@ -1,10 +1,10 @@
-//! What a container may access. Everything else is denied.
+//! The grants of a container. Everything else is denied.
 
 use serde::{Deserialize, Serialize};
 
 use crate::secret::Secret;
 
-/// What a container may access. The default grants nothing.
+/// The resources that a container may access. The default grants nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Grants {
@@ -91,7 +91,7 @@ impl AccessKind {
     }
 }
 
-/// Where a container's state and messages go.
+/// The backends of a container's state and messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackendSettings {

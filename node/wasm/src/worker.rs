@@ -109,10 +109,10 @@ pub struct WorkerSpec {
     pub port: Option<u16>,
     /// Addresses of the pod, which determine the IP families to listen on. Both if empty.
     pub addresses: Vec<IpAddr>,
-    /// What the guest may access.
+    /// The guest's grants.
     #[serde(flatten)]
     pub grants: Grants,
-    /// Where its state and messages go.
+    /// The backends of its state and messages.
     #[serde(default)]
     pub backends: BackendSettings,
     /// Longest time for one HTTP request. Without it, only [`WorkerSpec::DEFAULT_REQUEST_TIMEOUT`] applies.

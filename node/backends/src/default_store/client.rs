@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::protocol::{Answer, HandleOperation, Operation, Resource};
+use super::protocol::{HandleOperation, Operation, Resource, StoreResult};
 use super::{DefaultStore, ServerLocation};
 use crate::blobs::BlobStore;
 use crate::key_value::KeyValueStore;
@@ -58,11 +58,11 @@ impl Client {
     }
 
     /// Sends a request. It is never repeated, because it may have had its effect.
-    async fn call(&self, operation: Operation) -> Result<Answer> {
+    async fn call(&self, operation: Operation) -> Result<StoreResult> {
         self.connection().await?.call(operation).await
     }
 
-    async fn open(&self, resource: Resource) -> Result<(OpenHandle, Answer)> {
+    async fn open(&self, resource: Resource) -> Result<(OpenHandle, StoreResult)> {
         self.connection().await?.open(resource).await
     }
 
@@ -133,7 +133,7 @@ impl SqliteConnection for OpenHandle {
             return Err(Error::InvalidArgument(format!("a statement can have at most {MAX_PARAMETERS} parameters")));
         }
         let answer = self.call(HandleOperation::Execute(statement, parameters)).await?;
-        if let Answer::Rows(rows) = answer { Ok(rows) } else { Err(unexpected()) }
+        if let StoreResult::Rows(rows) = answer { Ok(rows) } else { Err(unexpected()) }
     }
 }
 

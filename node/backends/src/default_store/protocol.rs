@@ -136,11 +136,11 @@ pub(super) enum HandleOperation {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Response {
     pub(super) id: u64,
-    pub(super) result: Result<Answer, Failure>,
+    pub(super) result: Result<StoreResult, Failure>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Answer {
+pub(super) enum StoreResult {
     Done,
     Bool(bool),
     Counter(i64),

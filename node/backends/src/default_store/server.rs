@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 use super::credential::{self, Credential, Side};
 use super::embedded::EmbeddedStore;
-use super::protocol::{self, Answer, Frame, Greeting, Hello, Operation, Request, Response, Welcome};
+use super::protocol::{self, Frame, Greeting, Hello, Operation, Request, Response, StoreResult, Welcome};
 use crate::{Error, OPERATION_TIMEOUT, Result};
 use operations::Handles;
 
@@ -207,8 +207,8 @@ impl Server {
 }
 
 /// Encodes a response, or an error if too many large responses are waiting.
-fn encode_response(id: u64, result: Result<Answer>, memory: &Arc<Semaphore>) -> Frame {
-    let encode = |result: Result<Answer>| protocol::encode(&Response { id, result: result.map_err(Into::into) });
+fn encode_response(id: u64, result: Result<StoreResult>, memory: &Arc<Semaphore>) -> Frame {
+    let encode = |result: Result<StoreResult>| protocol::encode(&Response { id, result: result.map_err(Into::into) });
     let refuse = |cause: &'static str| (encode(Err(Error::failed("send the result", cause))).unwrap_or_default(), None);
 
     let Ok(content) = encode(result) else { return refuse("it cannot be encoded") };

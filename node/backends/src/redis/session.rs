@@ -91,7 +91,7 @@ impl RedisServers {
     }
 }
 
-/// What a guest sees as its own connection.
+/// A guest's view of a connection.
 ///
 /// It shares the container's connection until its first command that is not known to be stateless, such as `SELECT`,
 /// `MULTI` or `BLPOP`. From then on it has a dedicated one, which is never replaced, because its state would be lost.

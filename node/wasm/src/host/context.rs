@@ -1,4 +1,4 @@
-//! What the host interfaces of a component share.
+//! State that a component's host interfaces share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -32,7 +32,7 @@ const MAX_PENDING_BYTES: usize = 32 << 20;
 /// Number of bytes that a call counts as, in addition to its arguments.
 const CALL_OVERHEAD: usize = 8 << 10;
 
-/// What the messaging interfaces know about one instance.
+/// The messaging state of one instance.
 #[derive(Default)]
 pub(crate) struct MessagingState {
     /// Reply subject of the message that it handles.

@@ -1,4 +1,4 @@
-//! What the key-value and blob interfaces share: errors, a limit on buffers, and streams of WASI 0.3.
+//! Code that the key-value and blob interfaces share: errors, a limit on buffers, and streams of WASI 0.3.
 
 use std::pin::Pin;
 use std::sync::Arc;

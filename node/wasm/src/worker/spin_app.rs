@@ -183,7 +183,14 @@ impl<'a> LinkedApplication<'a> {
         let levels = levels.collect::<Result<_, _>>()?;
 
         let ids = served.iter().map(|component| component.grants.id.clone()).collect();
-        let server = Arc::new(SpinServer::new(self.settings, ids, levels, self.capacity, self.container.clone(), tasks.clone())?);
+        let server = Arc::new(SpinServer::new(
+            self.settings,
+            ids,
+            levels,
+            self.capacity,
+            self.container.clone(),
+            tasks.clone(),
+        )?);
         self.server.get_or_init(|| Arc::downgrade(&server));
         Ok(server)
     }

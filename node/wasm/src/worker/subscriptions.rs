@@ -35,7 +35,7 @@ const ANNOTATION: &str = "wasm.bireme.dev/subscriptions.<container>";
 /// Queue group of a container that belongs to no workload.
 const DEFAULT_GROUP: &str = "bireme";
 
-/// Where and within which limits the messages of a container are handled.
+/// Limits and tasks for handling a container's messages.
 #[derive(Clone)]
 pub(super) struct MessageSettings {
     /// Maximum number of messages that are handled at the same time.

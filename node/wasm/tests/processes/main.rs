@@ -48,10 +48,11 @@ fn main() -> ExitCode {
         _ => {}
     }
     let measurements = trials![storage::get_overhead].into_iter().map(|trial| trial.with_ignored_flag(true));
-    libtest_mimic::run(&Arguments::from_args(), trials().into_iter().chain(messaging_trials()).chain(measurements).collect()).exit_code()
+    let trials = [compiler_trials(), worker_trials(), host_trials()].into_iter().flatten().chain(measurements);
+    libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
 }
 
-fn messaging_trials() -> Vec<Trial> {
+fn host_trials() -> Vec<Trial> {
     trials![
         messaging::handlers_reply_and_survive_failures_and_outages,
         messaging::a_handler_that_never_returns_is_stopped,
@@ -60,10 +61,21 @@ fn messaging_trials() -> Vec<Trial> {
         messaging::missing_subscriptions_and_brokers_are_start_errors,
         messaging::spin_guests_use_granted_redis_servers_and_get_their_messages,
         shared::guests_handle_messages_from_redis,
+        unimplemented::calls_return_an_error_that_names_the_function,
+        unimplemented::calls_trap_if_no_error_can_hold_the_message,
+        http::accesses_are_reported_in_metrics_and_at_the_exit,
+        spans::spans_are_exported_in_batches_over_http,
+        spans::spans_are_flushed_at_shutdown_over_grpc,
+        storage::each_interface_works_with_a_grant_only,
+        storage::server_keeps_state_between_requests,
+        storage::mistyped_label_does_not_open_an_empty_store,
+        sql::sqlite_works_in_every_version_and_needs_a_grant,
+        sql::earlier_minor_versions_link,
+        postgres::postgresql_works_in_every_version_and_needs_a_grant,
     ]
 }
 
-fn trials() -> Vec<Trial> {
+fn compiler_trials() -> Vec<Trial> {
     trials![
         compile::each_limit_stops_hostile_code,
         compile::invalid_code_returns_the_compilers_message,
@@ -74,6 +86,11 @@ fn trials() -> Vec<Trial> {
         cache::code_of_another_artifact_or_node_is_rejected,
         cache::key_is_private_and_persistent,
         cache::retain_removes_unused_code,
+    ]
+}
+
+fn worker_trials() -> Vec<Trial> {
+    trials![
         command::component_gets_arguments_and_environment,
         command::guest_accesses_only_its_directories,
         command::sockets_need_permission,
@@ -88,8 +105,6 @@ fn trials() -> Vec<Trial> {
         features::gc_heap_counts_against_the_memory_limit,
         features::pool_holds_all_requests_of_a_complex_component,
         features::component_that_exceeds_the_pool_runs_without_it,
-        unimplemented::calls_return_an_error_that_names_the_function,
-        unimplemented::calls_trap_if_no_error_can_hold_the_message,
         calls::arguments_and_results_are_converted,
         calls::invalid_calls_are_explained,
         calls::failed_call_leaves_the_container_running,
@@ -106,9 +121,6 @@ fn trials() -> Vec<Trial> {
         instance_reuse::full_queue_refuses_requests_at_once,
         http::outgoing_requests_need_permission,
         http::trace_context_is_passed_on,
-        http::accesses_are_reported_in_metrics_and_at_the_exit,
-        spans::spans_are_exported_in_batches_over_http,
-        spans::spans_are_flushed_at_shutdown_over_grpc,
         tls::tls_certificate_must_match_the_host,
         http::trap_fails_only_its_own_request,
         http::spinning_requests_do_not_delay_others,
@@ -119,9 +131,6 @@ fn trials() -> Vec<Trial> {
         http::requests_need_a_host_since_http_1_1,
         http::sigterm_waits_for_running_requests,
         http::server_without_port_is_rejected,
-        storage::each_interface_works_with_a_grant_only,
-        storage::server_keeps_state_between_requests,
-        storage::mistyped_label_does_not_open_an_empty_store,
         streams::body_parts_and_trailers_are_relayed_in_order,
         streams::pipelined_requests_are_answered_in_order,
         streams::aborted_response_looks_incomplete,
@@ -130,9 +139,6 @@ fn trials() -> Vec<Trial> {
         streams::instance_with_an_open_body_is_not_reused,
         streams::idle_instances_release_memory_for_others,
         streams::head_response_does_not_count_as_disconnect,
-        sql::sqlite_works_in_every_version_and_needs_a_grant,
-        sql::earlier_minor_versions_link,
-        postgres::postgresql_works_in_every_version_and_needs_a_grant,
         preview3::command_prints_and_returns_its_result,
         preview3::service_responds_like_other_servers,
         preview3::service_instances_are_reused,

@@ -8,13 +8,13 @@ use futures::StreamExt;
 use super::{Client, unexpected};
 use crate::Result;
 use crate::blobs::{BlobStore, Content, ObjectMetadata};
-use crate::default_store::protocol::{Answer, BlobOperation, HandleOperation, Operation, Resource};
+use crate::default_store::protocol::{BlobOperation, HandleOperation, Operation, Resource, StoreResult};
 
 /// Maximum size of a chunk that is written.
 const CHUNK: usize = 128 << 10;
 
 impl Client {
-    async fn call_blobs(&self, container: &str, operation: BlobOperation) -> Result<Answer> {
+    async fn call_blobs(&self, container: &str, operation: BlobOperation) -> Result<StoreResult> {
         self.call(Operation::Blobs { container: container.to_owned(), operation }).await
     }
 }
@@ -27,7 +27,7 @@ impl BlobStore for Client {
 
     async fn container_created_at(&self, container: &str) -> Result<Option<u64>> {
         let answer = self.call_blobs(container, BlobOperation::ContainerCreatedAt).await?;
-        if let Answer::Time(time) = answer { Ok(time) } else { Err(unexpected()) }
+        if let StoreResult::Time(time) = answer { Ok(time) } else { Err(unexpected()) }
     }
 
     async fn delete_container(&self, container: &str) -> Result<()> {
@@ -36,22 +36,26 @@ impl BlobStore for Client {
 
     async fn list(&self, container: &str, after: Option<&str>) -> Result<Vec<String>> {
         let answer = self.call_blobs(container, BlobOperation::List { after: after.map(str::to_owned) }).await?;
-        if let Answer::Names(names) = answer { Ok(names) } else { Err(unexpected()) }
+        if let StoreResult::Names(names) = answer { Ok(names) } else { Err(unexpected()) }
     }
 
     async fn metadata(&self, container: &str, object: &str) -> Result<Option<ObjectMetadata>> {
         let answer = self.call_blobs(container, BlobOperation::Metadata(object.to_owned())).await?;
-        if let Answer::Metadata(metadata) = answer { Ok(metadata) } else { Err(unexpected()) }
+        if let StoreResult::Metadata(metadata) = answer { Ok(metadata) } else { Err(unexpected()) }
     }
 
     async fn read(&self, container: &str, object: &str, range: Range<u64>) -> Result<(u64, Content)> {
         let (container, object) = (container.to_owned(), object.to_owned());
         let download = Resource::Download { container, object, start: range.start, end: range.end };
-        let (handle, Answer::Length(length)) = self.open(download).await? else { return Err(unexpected()) };
+        let (handle, StoreResult::Length(length)) = self.open(download).await? else { return Err(unexpected()) };
 
         let chunks = futures::stream::try_unfold(handle, |handle| async move {
             let answer = handle.call(HandleOperation::Read).await?;
-            if let Answer::Chunk(chunk) = answer { Ok(chunk.map(|chunk| (chunk, handle))) } else { Err(unexpected()) }
+            if let StoreResult::Chunk(chunk) = answer {
+                Ok(chunk.map(|chunk| (chunk, handle)))
+            } else {
+                Err(unexpected())
+            }
         });
         Ok((length, chunks.boxed()))
     }

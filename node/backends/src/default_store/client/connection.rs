@@ -16,8 +16,8 @@ use super::SERVER;
 use crate::default_store::credential::{self, Credential, Side};
 use crate::default_store::embedded::{check_length, lock};
 use crate::default_store::protocol::{
-    self, Answer, Failure, Frame, Greeting, Handle, HandleOperation, Hello, Operation, Request, Resource, Response,
-    Welcome,
+    self, Failure, Frame, Greeting, Handle, HandleOperation, Hello, Operation, Request, Resource, Response,
+    StoreResult, Welcome,
 };
 use crate::{Error, OPERATION_TIMEOUT, Result};
 
@@ -25,7 +25,7 @@ use crate::{Error, OPERATION_TIMEOUT, Result};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// A request that waits for its response. It counts toward the limit even if its caller has given up.
-type Pending = (oneshot::Sender<std::result::Result<Answer, Failure>>, OwnedSemaphorePermit);
+type Pending = (oneshot::Sender<std::result::Result<StoreResult, Failure>>, OwnedSemaphorePermit);
 
 /// The unanswered requests, or the reason why the connection has ended.
 type State = Mutex<std::result::Result<HashMap<u64, Pending>, String>>;
@@ -66,19 +66,19 @@ impl Connection {
     }
 
     /// Sends a request and waits for its response.
-    pub(super) async fn call(&self, operation: Operation) -> Result<Answer> {
+    pub(super) async fn call(&self, operation: Operation) -> Result<StoreResult> {
         self.call_as(self.next_id.fetch_add(1, Ordering::Relaxed), operation).await
     }
 
     /// Opens a database, an upload or a download.
-    pub(super) async fn open(self: Arc<Self>, resource: Resource) -> Result<(OpenHandle, Answer)> {
+    pub(super) async fn open(self: Arc<Self>, resource: Resource) -> Result<(OpenHandle, StoreResult)> {
         // It exists before the request, so that a caller who gives up closes it.
         let handle = OpenHandle { id: self.next_id.fetch_add(1, Ordering::Relaxed), connection: self };
         let answer = handle.connection.call_as(handle.id, Operation::Open(resource)).await?;
         Ok((handle, answer))
     }
 
-    async fn call_as(&self, id: u64, operation: Operation) -> Result<Answer> {
+    async fn call_as(&self, id: u64, operation: Operation) -> Result<StoreResult> {
         let content =
             protocol::encode(&Request { id, operation }).map_err(|error| Error::failed("encode a request", error))?;
         check_length("request", content.len(), protocol::MAX_REQUEST as usize)?;
@@ -108,7 +108,7 @@ pub(super) struct OpenHandle {
 }
 
 impl OpenHandle {
-    pub(super) async fn call(&self, operation: HandleOperation) -> Result<Answer> {
+    pub(super) async fn call(&self, operation: HandleOperation) -> Result<StoreResult> {
         self.connection.call(Operation::Use(self.id, operation)).await
     }
 }

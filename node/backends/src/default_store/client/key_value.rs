@@ -6,7 +6,7 @@ use async_trait::async_trait;
 
 use super::{Client, unexpected};
 use crate::Result;
-use crate::default_store::protocol::{Answer, KeyValueOperation, Operation};
+use crate::default_store::protocol::{KeyValueOperation, Operation, StoreResult};
 use crate::key_value::{Entry, KeyPage, KeyValueStore, Precondition};
 
 /// Maximum number of keys in one request.
@@ -25,7 +25,7 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    async fn call(&self, operation: KeyValueOperation) -> Result<Answer> {
+    async fn call(&self, operation: KeyValueOperation) -> Result<StoreResult> {
         self.client.call(Operation::KeyValue { label: self.label.clone(), operation }).await
     }
 }
@@ -37,7 +37,7 @@ impl KeyValueStore for Bucket {
     }
 
     async fn entry(&self, key: &str) -> Result<Option<Entry>> {
-        let Answer::Entry(entry) = self.call(KeyValueOperation::Entry(key.to_owned())).await? else {
+        let StoreResult::Entry(entry) = self.call(KeyValueOperation::Entry(key.to_owned())).await? else {
             return Err(unexpected());
         };
         Ok(entry.map(|(value, version)| Entry { value: value.into(), version }))
@@ -50,7 +50,7 @@ impl KeyValueStore for Bucket {
 
     async fn set_if(&self, key: &str, value: Vec<u8>, ttl: Option<Duration>, condition: Precondition) -> Result<bool> {
         let set = KeyValueOperation::Set { key: key.to_owned(), value: value.into(), ttl, condition: Some(condition) };
-        if let Answer::Bool(was_set) = self.call(set).await? { Ok(was_set) } else { Err(unexpected()) }
+        if let StoreResult::Bool(was_set) = self.call(set).await? { Ok(was_set) } else { Err(unexpected()) }
     }
 
     async fn delete(&self, key: &str) -> Result<()> {
@@ -59,17 +59,17 @@ impl KeyValueStore for Bucket {
 
     async fn exists(&self, key: &str) -> Result<bool> {
         let answer = self.call(KeyValueOperation::Exists(key.to_owned())).await?;
-        if let Answer::Bool(exists) = answer { Ok(exists) } else { Err(unexpected()) }
+        if let StoreResult::Bool(exists) = answer { Ok(exists) } else { Err(unexpected()) }
     }
 
     async fn keys(&self, prefix: &str, cursor: Option<String>) -> Result<KeyPage> {
         let answer = self.call(KeyValueOperation::Keys { prefix: prefix.to_owned(), cursor }).await?;
-        if let Answer::Keys(page) = answer { Ok(page) } else { Err(unexpected()) }
+        if let StoreResult::Keys(page) = answer { Ok(page) } else { Err(unexpected()) }
     }
 
     async fn increment(&self, key: &str, delta: i64) -> Result<i64> {
         let answer = self.call(KeyValueOperation::Increment(key.to_owned(), delta)).await?;
-        if let Answer::Counter(sum) = answer { Ok(sum) } else { Err(unexpected()) }
+        if let StoreResult::Counter(sum) = answer { Ok(sum) } else { Err(unexpected()) }
     }
 
     async fn get_many(&self, keys: &[String]) -> Result<Vec<Option<Vec<u8>>>> {

@@ -21,14 +21,14 @@ pub(super) struct Bucket {
 }
 
 /// The version of an entry, and its value unless that is longer than was asked for.
-type Found = Option<(i64, Option<Vec<u8>>)>;
+type StoredValue = Option<(i64, Option<Vec<u8>>)>;
 
 impl Bucket {
     pub(super) fn new(catalog: Arc<Catalog>, label: &str) -> Self {
         Self { catalog, label: label.into() }
     }
 
-    async fn find(&self, key: &str, max_length: u32) -> Result<Found> {
+    async fn find(&self, key: &str, max_length: u32) -> Result<StoredValue> {
         check_length("key", key.len(), MAX_KEY)?;
         let inline_length = max_length.min(MAX_INLINE_VALUE);
         match self.catalog.read_inline(|connection| find(connection, &self.label, key, inline_length)) {
@@ -130,7 +130,7 @@ impl KeyValueStore for Bucket {
     }
 }
 
-fn find(connection: &Connection, label: &str, key: &str, max_length: u32) -> rusqlite::Result<Found> {
+fn find(connection: &Connection, label: &str, key: &str, max_length: u32) -> rusqlite::Result<StoredValue> {
     let sql = "SELECT version, CASE WHEN length(value) <= ?4 THEN value END FROM entries
         WHERE label = ?1 AND key = ?2 AND (expires IS NULL OR expires > ?3)";
     let mut statement = connection.prepare_cached(sql)?;

@@ -13,13 +13,13 @@ use crate::blobs::{BlobStore, Content};
 use crate::default_store::DefaultStore;
 use crate::default_store::embedded::EmbeddedStore;
 use crate::default_store::protocol::{
-    Answer, BlobOperation, Handle, HandleOperation, KeyValueOperation, MAX_HANDLES, Operation, Resource,
+    BlobOperation, Handle, HandleOperation, KeyValueOperation, MAX_HANDLES, Operation, Resource, StoreResult,
 };
 use crate::key_value::KeyValueStore;
 use crate::sql::SqliteConnection;
 use crate::{Error, Result};
 
-/// What a handle refers to.
+/// The resource of a handle.
 enum Opened {
     Database(Box<dyn SqliteConnection>),
     Download(Content),
@@ -42,7 +42,7 @@ impl Handles {
         store: &Arc<EmbeddedStore>,
         id: u64,
         operation: Operation,
-    ) -> BoxFuture<'static, Result<Answer>> {
+    ) -> BoxFuture<'static, Result<StoreResult>> {
         let store = Arc::clone(store);
         match operation {
             Operation::KeyValue { label, operation } => {
@@ -68,25 +68,25 @@ impl Handles {
                 let slot = self.0.get(&handle).cloned().unwrap_or_default();
                 async move { use_handle(&mut *slot.lock().await, operation).await }.boxed()
             }
-            Operation::Close(_) => std::future::ready(Ok(Answer::Done)).boxed(),
+            Operation::Close(_) => std::future::ready(Ok(StoreResult::Done)).boxed(),
         }
     }
 }
 
-async fn key_value(store: &dyn KeyValueStore, operation: KeyValueOperation) -> Result<Answer> {
+async fn key_value(store: &dyn KeyValueStore, operation: KeyValueOperation) -> Result<StoreResult> {
     match operation {
         KeyValueOperation::Entry(key) => {
-            Ok(Answer::Entry(store.entry(&key).await?.map(|entry| (entry.value.into(), entry.version))))
+            Ok(StoreResult::Entry(store.entry(&key).await?.map(|entry| (entry.value.into(), entry.version))))
         }
-        KeyValueOperation::Exists(key) => store.exists(&key).await.map(Answer::Bool),
-        KeyValueOperation::Keys { prefix, cursor } => store.keys(&prefix, cursor).await.map(Answer::Keys),
+        KeyValueOperation::Exists(key) => store.exists(&key).await.map(StoreResult::Bool),
+        KeyValueOperation::Keys { prefix, cursor } => store.keys(&prefix, cursor).await.map(StoreResult::Keys),
         KeyValueOperation::Set { key, value, ttl, condition: None } => {
             store.set(&key, value.into(), ttl).await.map(done)
         }
         KeyValueOperation::Set { key, value, ttl, condition: Some(condition) } => {
-            store.set_if(&key, value.into(), ttl, condition).await.map(Answer::Bool)
+            store.set_if(&key, value.into(), ttl, condition).await.map(StoreResult::Bool)
         }
-        KeyValueOperation::Increment(key, delta) => store.increment(&key, delta).await.map(Answer::Counter),
+        KeyValueOperation::Increment(key, delta) => store.increment(&key, delta).await.map(StoreResult::Counter),
         KeyValueOperation::SetMany(entries) => {
             store.set_many(entries.into_iter().map(|(key, value)| (key, value.into())).collect()).await.map(done)
         }
@@ -94,23 +94,23 @@ async fn key_value(store: &dyn KeyValueStore, operation: KeyValueOperation) -> R
     }
 }
 
-async fn blobs(store: &dyn BlobStore, container: &str, operation: BlobOperation) -> Result<Answer> {
+async fn blobs(store: &dyn BlobStore, container: &str, operation: BlobOperation) -> Result<StoreResult> {
     match operation {
         BlobOperation::CreateContainer => store.create_container(container).await.map(done),
-        BlobOperation::ContainerCreatedAt => store.container_created_at(container).await.map(Answer::Time),
+        BlobOperation::ContainerCreatedAt => store.container_created_at(container).await.map(StoreResult::Time),
         BlobOperation::DeleteContainer => store.delete_container(container).await.map(done),
-        BlobOperation::List { after } => store.list(container, after.as_deref()).await.map(Answer::Names),
-        BlobOperation::Metadata(object) => store.metadata(container, &object).await.map(Answer::Metadata),
+        BlobOperation::List { after } => store.list(container, after.as_deref()).await.map(StoreResult::Names),
+        BlobOperation::Metadata(object) => store.metadata(container, &object).await.map(StoreResult::Metadata),
         BlobOperation::Delete(object) => store.delete(container, &object).await.map(done),
     }
 }
 
-async fn open(store: &EmbeddedStore, resource: Resource) -> Result<(Opened, Answer)> {
+async fn open(store: &EmbeddedStore, resource: Resource) -> Result<(Opened, StoreResult)> {
     match resource {
-        Resource::Database { label } => Ok((Opened::Database(store.sqlite(&label).await?), Answer::Done)),
+        Resource::Database { label } => Ok((Opened::Database(store.sqlite(&label).await?), StoreResult::Done)),
         Resource::Download { container, object, start, end } => {
             let (length, content) = store.blobs().await?.read(&container, &object, start..end).await?;
-            Ok((Opened::Download(content), Answer::Length(length)))
+            Ok((Opened::Download(content), StoreResult::Length(length)))
         }
         Resource::Upload { container, object } => {
             let (chunks, mut received) = mpsc::channel::<Option<Bytes>>(1);
@@ -121,23 +121,23 @@ async fn open(store: &EmbeddedStore, resource: Resource) -> Result<(Opened, Answ
 
             let blobs = store.blobs().await?;
             let write = tokio::spawn(async move { blobs.write(&container, &object, content.boxed()).await });
-            Ok((Opened::Upload(chunks, write), Answer::Done))
+            Ok((Opened::Upload(chunks, write), StoreResult::Done))
         }
     }
 }
 
-async fn use_handle(slot: &mut Option<Opened>, operation: HandleOperation) -> Result<Answer> {
+async fn use_handle(slot: &mut Option<Opened>, operation: HandleOperation) -> Result<StoreResult> {
     match (slot.as_mut(), operation) {
         (Some(Opened::Database(database)), HandleOperation::Execute(statement, parameters)) => {
-            return database.execute(statement, parameters).await.map(Answer::Rows);
+            return database.execute(statement, parameters).await.map(StoreResult::Rows);
         }
         (Some(Opened::Download(content)), HandleOperation::Read) => {
-            return content.next().await.transpose().map(Answer::Chunk);
+            return content.next().await.transpose().map(StoreResult::Chunk);
         }
         (Some(Opened::Upload(chunks, _)), HandleOperation::Write(chunk)) => {
             let sent = chunks.send(Some(chunk)).await;
             if sent.is_ok() {
-                return Ok(Answer::Done);
+                return Ok(StoreResult::Done);
             }
         }
         (Some(Opened::Upload(chunks, _)), HandleOperation::Commit) => drop(chunks.send(None).await),
@@ -151,6 +151,6 @@ async fn use_handle(slot: &mut Option<Opened>, operation: HandleOperation) -> Re
     write.await.map_err(|error| Error::failed("write the object", error))?.map(done)
 }
 
-fn done((): ()) -> Answer {
-    Answer::Done
+fn done((): ()) -> StoreResult {
+    StoreResult::Done
 }

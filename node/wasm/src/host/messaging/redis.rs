@@ -1,4 +1,4 @@
-//! What the versions of Spin's Redis interface share.
+//! Code that the versions of Spin's Redis interface share.
 
 use std::sync::Arc;
 

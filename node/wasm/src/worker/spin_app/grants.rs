@@ -1,4 +1,4 @@
-//! What an application grants to one of its components.
+//! The grants of an application's component.
 
 use std::sync::Arc;
 

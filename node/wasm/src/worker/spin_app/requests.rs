@@ -17,7 +17,7 @@ pub(super) fn server(link: &ServerLink) -> Option<Arc<SpinServer>> {
     link.get()?.upgrade()
 }
 
-/// Where an outgoing request goes.
+/// The destination of an outgoing request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::worker) enum Destination {
     /// To a server, if the pod allows it too.

@@ -1,4 +1,4 @@
-//! What the host reads from a Spin container's environment and files.
+//! Settings that the host reads from a Spin container's environment and files.
 
 use std::fs::File;
 use std::io::{self, Read};

@@ -21,7 +21,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Maximum wait, after the stop signal, for messages that the broker has already sent.
 const UNSUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Where messages come from.
+/// The source of messages.
 pub(super) enum Source {
     /// The container's broker, as a member of a queue group.
     Broker { broker: Arc<dyn Broker>, group: String },
