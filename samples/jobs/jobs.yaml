@@ -48,10 +48,10 @@ spec:
         - sh
         - -c
         - |
+          set -o pipefail
           while true; do
             job=$(wget -qO- --post-data=x http://jobs/claims)
-            if [ -n "$job" ] && wget -qO /tmp/text "http://jobs/jobs/$job/text"; then
-              checksum=$(sha256sum /tmp/text | cut -d ' ' -f 1)
+            if [ -n "$job" ] && checksum=$(wget -qO- "http://jobs/jobs/$job/text" | sha256sum | cut -d ' ' -f 1); then
               wget -qO- --post-data="$checksum" "http://jobs/jobs/$job/result" && echo "finished job $job"
             else
               sleep 1
