@@ -52,6 +52,7 @@ pub(super) fn backends(options: &Run, dir: &Path) -> anyhow::Result<BackendSetti
         workload,
         runtime_config: runtime_config.transpose()?.map(Into::into),
         default_store: Some(Location::Directory(store)),
+        serves_default_store: false,
     })
 }
 

@@ -16,7 +16,7 @@ use registry_client::BlobStore;
 use registry_client::manifest::Manifest;
 use runtime::images::spin_artifact::{SpinArtifact, SpinBinary};
 use spin::VARIABLE_PREFIX;
-use wasm::{AccessKind, EntryPoint, Program, SpinProgram, WorkerSpec};
+use wasm::{EntryPoint, Program, SpinProgram, WorkerSpec};
 
 use super::artifact::Artifact;
 
@@ -83,15 +83,6 @@ impl SpinApp {
         application.components.iter_mut().for_each(|component| component.env.extend(options.env.clone()));
         spec.env = variables(options)?;
         spec.entry = EntryPoint::Http;
-
-        let grants = &mut spec.grants;
-        let flags = [
-            (AccessKind::Host, &grants.outgoing_hosts),
-            (AccessKind::Socket, &grants.peers),
-            (AccessKind::KeyValue, &grants.key_value_stores),
-            (AccessKind::Database, &grants.databases),
-        ];
-        grants.explicit = flags.into_iter().filter(|(_, values)| !values.is_empty()).map(|(kind, _)| kind).collect();
 
         let code = self.artifact.binaries.iter().map(|binary| compile(&self.binary(binary)?));
         let code = code.collect::<anyhow::Result<_>>()?;
