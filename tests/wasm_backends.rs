@@ -91,6 +91,7 @@ fn components_on_two_nodes_share_state_and_exchange_messages() {
     let config = format!(
         "key_value_store.cache = {{ type = 'redis', url = 'redis://{GATEWAY}' }}\n\
          message_broker.default = {{ type = 'nats', url = 'nats://{GATEWAY}' }}\n\
+         sqlite_database.default.type = 'default'\n\
          postgres_database.default.url = 'postgres://app@{GATEWAY}/postgres'\n"
     );
     cluster.kubectl.ok(&["create", "secret", "generic", "backends", &format!("--from-literal=config={config}")]);

@@ -118,7 +118,7 @@ fn grants_are_derived_from_running_and_finished_containers() {
     kubectl.create("{apiVersion: v1, kind: Secret, metadata: {name: keys}, stringData: {one: sesame, two: hidden}}");
     let secrets = "wasm.bireme.dev/secrets.app: 'token=keys/one,unused=keys/two'";
     let finished = grants_pod(&fixture.images, "finished", secrets, "token, password");
-    kubectl.create(&finished.replace("restartPolicy: Never", "restartPolicy: Never, runtimeClassName: wasm-dense"));
+    kubectl.create(&finished.replace("restartPolicy: Never", "restartPolicy: Never\n  runtimeClassName: wasm-dense"));
     let image = fixture.images.guest("http-cases");
     let probe =
         "readinessProbe: {httpGet: {path: '/call?localhost:80', port: 80}, timeoutSeconds: 60, periodSeconds: 1}";

@@ -67,8 +67,11 @@ impl RuntimeConfig {
     #[must_use]
     pub fn uses_default_store(&self, key_value: &[String], databases: &[String], containers: &[String]) -> bool {
         let is_key_value = |label: &String| {
-            let config = self.key_value_store.get(label);
-            config.map_or(label == DEFAULT_LABEL, |config| matches!(config, KeyValueConfig::Default { .. }))
+            // Without any section, wasmCloud's interfaces keep every label in the default store.
+            let is_implied = label == DEFAULT_LABEL || self.key_value_store.is_empty();
+            self.key_value_store
+                .get(label)
+                .map_or(is_implied, |config| matches!(config, KeyValueConfig::Default { .. }))
         };
         let is_database = |label: &String| {
             self.sqlite_database.contains_key(label)

@@ -83,11 +83,10 @@ impl NatsServer {
             .max_reconnects(1)
             .connection_timeout(OPERATION_TIMEOUT)
             .ping_interval(PING_INTERVAL)
-            .client_capacity(MAX_UNSENT)
-            .tls_server_name(&self.url.host)
-            .require_tls(self.url.tls);
+            .client_capacity(MAX_UNSENT);
         if self.url.tls {
-            options = options.tls_client_config(rustls::ClientConfig::clone(&*self.network.tls().await?));
+            let config = rustls::ClientConfig::clone(&*self.network.tls().await?);
+            options = options.require_tls(true).tls_server_name(&self.url.host).tls_client_config(config);
         }
         Ok(match (self.url.username.clone(), self.url.password.clone()) {
             (Some(user), Some(password)) => options.user_and_password(user.0, password.0),

@@ -175,7 +175,9 @@ impl Backends {
     }
 
     async fn default_store(&self) -> Result<&Arc<dyn DefaultStore>> {
-        let missing = || Error::failed("open the default store", "this container has none");
+        let reason =
+            "the container has none: give the label a section with type = \"default\" in the runtime configuration";
+        let missing = || Error::failed("open the default store", reason);
         let open = async || default_store::open(self.location.as_ref().ok_or_else(missing)?, &self.network).await;
         self.default_store.get_or_try_init(open).await
     }

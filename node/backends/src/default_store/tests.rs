@@ -189,3 +189,25 @@ fn only_labels_that_are_not_configured_elsewhere_need_the_store() {
     assert!(config.uses_default_store(&[], &default, &[]));
     assert!(config.uses_default_store(&[], &[], &unknown));
 }
+
+#[test]
+fn only_labels_without_another_backend_need_the_store() {
+    const REDIS: &str = "key_value_store.cache = { type = 'redis', url = 'redis://cache' }";
+    const POSTGRES: &str = "postgres_database.default.url = 'postgres://app@db'";
+    let both = format!("{POSTGRES}\nsqlite_database.default.type = 'default'");
+    let labels = |label: &str| label.split_terminator(',').map(str::to_owned).collect::<Vec<_>>();
+
+    for (config, key_value, database, expected) in [
+        ("", "", "", false),
+        ("", "counter", "", true),
+        ("", "", "default", true),
+        (REDIS, "cache,counter", "", false),
+        (REDIS, "cache,default", "", true),
+        (POSTGRES, "", "default", false),
+        (&both, "", "default", true),
+    ] {
+        let parsed = crate::RuntimeConfig::parse(config).unwrap();
+        let is_used = parsed.uses_default_store(&labels(key_value), &labels(database), &[]);
+        assert_eq!(is_used, expected, "{config:?} {key_value:?} {database:?}");
+    }
+}

@@ -20,7 +20,8 @@ async fn servers_are_reached_by_name_with_tls_and_credentials() {
         format!("--port 0 --tls-port PORT --tls-auth-clients no --tls-cert-file {certificate} --tls-key-file {key}");
     let redis = format!("{redis} --requirepass other --user me on >s3cr@t ~* +@all");
     let nats = format!("--tls --tlscert {certificate} --tlskey {key} --user me --pass s3cr@t");
-    for (kind, scheme, arguments) in [(Kind::Redis, "rediss", redis), (Kind::Nats, "tls", nats)] {
+    let servers = [(Kind::Redis, "rediss", redis, "wrongpass"), (Kind::Nats, "tls", nats, "authorization")];
+    for (kind, scheme, arguments, refusal) in servers {
         let server = Server::start(kind, &arguments.split(' ').collect::<Vec<_>>());
         let get = async |authority: &str| {
             let config = server.config_with_url(&format!("{scheme}://{authority}:{}", server.port));
@@ -29,7 +30,7 @@ async fn servers_are_reached_by_name_with_tls_and_credentials() {
         };
 
         assert_eq!(get("me:s3cr%40t@broker.test").await.unwrap(), None);
-        for (authority, expected) in [("me:s3cr%40t@other.test", "certificate"), ("me:s3cr3t@broker.test", "auth")] {
+        for (authority, expected) in [("me:s3cr%40t@other.test", "certificate"), ("me:s3cr3t@broker.test", refusal)] {
             let error = get(authority).await.unwrap_err().to_string();
             assert!(error.to_lowercase().contains(expected) && !error.contains("s3cr"), "{error}");
         }

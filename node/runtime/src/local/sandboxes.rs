@@ -27,7 +27,7 @@ use crate::shim::stderr_log::error_chain;
 /// Reason of an error if a sandbox cannot be created, as in the kubelet's event.
 const FAILED_CREATE: &str = "FailedCreatePodSandBox";
 /// Handlers of other container runtimes that stand for the sandboxes of this one: the image decides between them.
-const ORDINARY_HANDLERS: [&str; 3] = ["crun", "runc", "wasmtime"];
+const ORDINARY_HANDLERS: [&str; 4] = ["crun", "runc", "spin", "wasmtime"];
 /// Most attempts to call the zygote, which is restarted at once when it dies.
 const FORK_TRIES: u32 = 20;
 /// Wait between attempts.

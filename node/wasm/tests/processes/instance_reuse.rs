@@ -27,7 +27,7 @@ impl Client {
     }
 
     pub(crate) fn send(&mut self, path: &str) {
-        write!(self.0, "GET {path} HTTP/1.1\r\nHost: test\r\n\r\n").unwrap();
+        self.0.write_all(format!("GET {path} HTTP/1.1\r\nHost: test\r\n\r\n").as_bytes()).unwrap();
     }
 
     /// Sends a request; returns the response's status and the text of its only chunk.

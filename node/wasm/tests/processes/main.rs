@@ -16,6 +16,7 @@ mod features;
 mod http;
 mod instance_reuse;
 mod messaging;
+mod overhead;
 mod postgres;
 mod postgres_server;
 mod preview3;
@@ -47,7 +48,7 @@ fn main() -> ExitCode {
         Some(shared::ROLE) => return shared::role_main(),
         _ => {}
     }
-    let measurements = trials![storage::get_overhead].into_iter().map(|trial| trial.with_ignored_flag(true));
+    let measurements = trials![overhead::of_host_interfaces].into_iter().map(|trial| trial.with_ignored_flag(true));
     let trials = [compiler_trials(), worker_trials(), host_trials()].into_iter().flatten().chain(measurements);
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
 }

@@ -3,7 +3,6 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
 
 use async_trait::async_trait;
 use backends::default_store::Location;
@@ -35,14 +34,14 @@ impl backends::Network for NoNetwork {
 }
 
 /// Opens a default store in this process.
-fn open_store(directory: &Path) -> (Backends, tokio::runtime::Runtime) {
+pub(crate) fn open_store(directory: &Path) -> (Backends, tokio::runtime::Runtime) {
     let location = Location::Directory(directory.to_owned());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     (Backends::new(RuntimeConfig::default(), Arc::new(NoNetwork), Some(location)), runtime)
 }
 
 /// Grants key-value stores and blob containers with these names, in a default store.
-fn grant(spec: &mut WorkerSpec, directory: &Path, names: &[&str]) {
+pub(crate) fn grant(spec: &mut WorkerSpec, directory: &Path, names: &[&str]) {
     spec.grants.key_value_stores = names.iter().map(ToString::to_string).collect();
     spec.grants.blob_containers = spec.grants.key_value_stores.clone();
     spec.backends.default_store = Some(Location::Directory(directory.to_owned()));
@@ -57,7 +56,7 @@ fn run(env: &TestEnv, store: &TempDir, interface: &str, label: &str) -> Finished
 }
 
 #[track_caller]
-fn check(server: &TestServer, path: &str, body: &str, status: u16, response: &str) {
+pub(crate) fn check(server: &TestServer, path: &str, body: &str, status: u16, response: &str) {
     assert_eq!(post(server.port, path, body), (status, response.to_owned()), "{path}");
 }
 
@@ -185,36 +184,4 @@ pub(crate) fn mistyped_label_does_not_open_an_empty_store() {
     check(&server, "/kv/get/sessions/key", "", 500, "no-such-store");
     check(&server, "/kv/get//key", "", 500, "access-denied");
     check(&server, "/blob/create/any", "", 200, "");
-}
-
-/// Prints the duration of a native `get` and of a guest's, in the best of several rounds:
-/// `cargo test --release -p wasm --test processes -- --ignored storage::get_overhead`.
-pub(crate) fn get_overhead() {
-    const GETS: u32 = 10_000;
-    let best = |round: &dyn Fn()| {
-        let durations = (0..7).map(|_| {
-            let started = Instant::now();
-            round();
-            started.elapsed() / GETS
-        });
-        durations.min().unwrap()
-    };
-    let (directory, value) = (TempDir::new().unwrap(), "x".repeat(100));
-
-    let guest = {
-        let server = serve_guest("storage-http.wasm", |spec| grant(spec, directory.path(), &["default"]));
-        check(&server, "/kv/set//key", &value, 200, "");
-        best(&|| check(&server, &format!("/kv/repeat-get//key/{GETS}"), "", 200, ""))
-    };
-
-    let (backends, runtime) = open_store(directory.path());
-    let store = runtime.block_on(backends.key_value("default")).unwrap();
-    let native = best(&|| {
-        runtime.block_on(async {
-            for _ in 0..GETS {
-                assert!(store.get("key").await.unwrap().is_some());
-            }
-        });
-    });
-    println!("native: {native:?}, guest: {guest:?}, added: {:?}", guest.saturating_sub(native));
 }

@@ -10,10 +10,13 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Gid, Pid, Uid, setresgid, setresuid};
-use wasm::{Link, PreloadedEngines, WorkerExit, WorkerSpec};
+use wasm::{Link, PreloadedEngines, Program, SpinProgram, WorkerExit, WorkerSpec};
 
 /// First argument of this executable in the worker role.
 pub(crate) const ROLE: &str = "worker";
+
+/// First argument of a guest that is a Spin application. The second is the application in JSON.
+pub(crate) const SPIN: &str = "spin";
 
 /// Printed once the worker is ready.
 const READY: &str = "READY";
@@ -41,6 +44,13 @@ pub(crate) fn role_main() -> ExitCode {
         setresgid(Gid::from_raw(user), Gid::from_raw(user), Gid::from_raw(user)).unwrap();
         setresuid(Uid::from_raw(user), Uid::from_raw(user), Uid::from_raw(user)).unwrap();
     }
+    let code = match &spec.args[..] {
+        [name, application] if name == SPIN => {
+            let application = serde_json::from_str(application).unwrap();
+            Program::Spin(Box::new(SpinProgram { application, code: vec![code], files: None }))
+        }
+        _ => code.into(),
+    };
     let exit = wasm::worker::run(&preloaded, spec, code, link, || println!("{READY}"));
     println!("{EXIT}{}", serde_json::to_string(&exit).unwrap());
     std::io::stdout().flush().unwrap();
