@@ -179,22 +179,11 @@ fn the_encoding_of_version_1_is_stable() {
 }
 
 #[test]
-fn only_labels_that_are_not_configured_elsewhere_need_the_store() {
-    let text = "key_value_store.default = {type = 'redis', url = 'redis://cache'}\nkey_value_store.local.type = 'spin'";
-    let config = RuntimeConfig::parse(text).unwrap();
-    let [default, local, unknown] = ["default", "local", "unknown"].map(|label| [label.to_owned()]);
-
-    assert!(!config.uses_default_store(&default, &unknown, &[]));
-    assert!(config.uses_default_store(&local, &[], &[]));
-    assert!(config.uses_default_store(&[], &default, &[]));
-    assert!(config.uses_default_store(&[], &[], &unknown));
-}
-
-#[test]
 fn only_labels_without_another_backend_need_the_store() {
     const REDIS: &str = "key_value_store.cache = { type = 'redis', url = 'redis://cache' }";
     const POSTGRES: &str = "postgres_database.default.url = 'postgres://app@db'";
     let both = format!("{POSTGRES}\nsqlite_database.default.type = 'default'");
+    let local = format!("{REDIS}\nkey_value_store.local.type = 'spin'");
     let labels = |label: &str| label.split_terminator(',').map(str::to_owned).collect::<Vec<_>>();
 
     for (config, key_value, database, expected) in [
@@ -203,11 +192,14 @@ fn only_labels_without_another_backend_need_the_store() {
         ("", "", "default", true),
         (REDIS, "cache,counter", "", false),
         (REDIS, "cache,default", "", true),
+        (&local, "local", "", true),
+        ("", "", "unknown", false),
         (POSTGRES, "", "default", false),
         (&both, "", "default", true),
     ] {
-        let parsed = crate::RuntimeConfig::parse(config).unwrap();
+        let parsed = RuntimeConfig::parse(config).unwrap();
         let is_used = parsed.uses_default_store(&labels(key_value), &labels(database), &[]);
         assert_eq!(is_used, expected, "{config:?} {key_value:?} {database:?}");
     }
+    assert!(RuntimeConfig::default().uses_default_store(&[], &[], &labels("photos")));
 }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::jetstream;
+use async_nats::jetstream::context::KeyValueErrorKind;
 use async_nats::jetstream::kv::{self, UpdateErrorKind};
-use async_nats::jetstream::stream::LastRawMessageErrorKind;
+use async_nats::jetstream::stream::{self, LastRawMessageErrorKind};
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -70,13 +71,29 @@ impl NatsStore {
 
         let store = match context.get_key_value(&self.name).await {
             Ok(store) => store,
-            // Creating a bucket never changes an existing one.
+            Err(error) if error.kind() == KeyValueErrorKind::InvalidStoreName => return Err(self.failed("open", error)),
+            // Creating a stream never changes an existing one.
             Err(_) => {
-                let config = kv::Config { bucket: self.name.clone(), history: 1, ..kv::Config::default() };
-                context.create_key_value(config).await.map_err(|error| self.failed("open", error))?
+                context.create_stream(self.stream_config()).await.map_err(|error| self.failed("create", error))?;
+                context.get_key_value(&self.name).await.map_err(|error| self.failed("open", error))?
             }
         };
         Ok(Bucket { connection, store })
+    }
+
+    /// Returns the stream behind a bucket without history. The library can create it too, but not before NATS 2.10.
+    fn stream_config(&self) -> stream::Config {
+        stream::Config {
+            name: format!("KV_{}", self.name),
+            subjects: vec![format!("$KV.{}.>", self.name)],
+            max_messages_per_subject: 1,
+            discard: stream::DiscardPolicy::New,
+            num_replicas: 1,
+            allow_direct: true,
+            allow_rollup: true,
+            deny_delete: true,
+            ..stream::Config::default()
+        }
     }
 
     /// Runs an operation on the bucket.

@@ -89,7 +89,10 @@ impl Broker for NatsBroker {
 
         let patterns = patterns.to_vec();
         let group = QueueGroup { connection, subscribers, patterns, server_error, stop, is_draining: false };
-        Ok(stream::unfold(group, |mut group| async move { Some((group.next().await?, group)) }).boxed())
+        // An error drops the subscribers. Otherwise the library would renew them, and they would take messages from the group.
+        let next =
+            |mut group: QueueGroup| async move { Ok(group.next().await.transpose()?.map(|message| (message, group))) };
+        Ok(stream::try_unfold(group, next).boxed())
     }
 }
 
