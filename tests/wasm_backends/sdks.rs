@@ -42,7 +42,11 @@ fn build_and_import(author: &Author, project: &str, cluster: &TwoNodes, name: &s
 #[ignore = "`cargo xtask test-sdks` runs it"]
 fn the_python_sample_works_with_its_linux_worker() {
     let (author, cluster) = (Author::new(), TwoNodes::start());
-    build_and_import(&author, &copy(&author, "samples/jobs"), &cluster, "jobs:test");
+    let project = copy(&author, "samples/jobs");
+    // Takes the place of a virtual environment.
+    let sdk = tool("componentize-py/spin_sdk/__init__.py");
+    std::os::unix::fs::symlink(sdk.parent().unwrap(), format!("{project}/spin_sdk")).unwrap();
+    build_and_import(&author, &project, &cluster, "jobs:test");
     let manifest = fs::read_to_string(repository("samples/jobs/jobs.yaml")).unwrap();
     let manifest = manifest.replace("registry.example.com/me/jobs:v1", "jobs:test");
     cluster.kubectl.create(&manifest.replace("busybox:1.37", cluster.testbed.import_busybox()));

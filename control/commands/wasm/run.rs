@@ -9,7 +9,7 @@ use anyhow::Context;
 use api::quantity::Quantity;
 use cli::arguments::Run;
 use runtime::privileges::Privileges;
-use wasm::{Cache, Digest, EntryPoint, PreloadedEngines, Preopen, WorkerSpec};
+use wasm::{BinaryFormat, Cache, Digest, EntryPoint, PreloadedEngines, Preopen, WorkerSpec};
 
 use super::artifact::{self, Artifact};
 use super::tmp::TmpDirectory;
@@ -27,6 +27,10 @@ pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitC
     let file = artifact::composed(file, &options.imports, &dir)?;
     let artifact = wasm::inspect(&file.bytes)?;
     let unknown: Vec<String> = wasm::missing_imports(&artifact).iter().map(ToString::to_string).collect();
+    anyhow::ensure!(
+        artifact.form == BinaryFormat::Component || !unknown.iter().any(|name| name.starts_with("wasi:")),
+        "the artifact is a core module that imports WIT interfaces: convert it with `wasm-tools component new`"
+    );
     anyhow::ensure!(
         unknown.is_empty(),
         "the artifact has imports that Bireme does not provide: {}",
