@@ -45,7 +45,7 @@ fn the_python_sample_works_with_its_linux_worker() {
     let project = copy(&author, "samples/jobs");
     // Takes the place of a virtual environment.
     let sdk = tool("componentize-py/spin_sdk/__init__.py");
-    std::os::unix::fs::symlink(sdk.parent().unwrap(), format!("{project}/spin_sdk")).unwrap();
+    run(Command::new("cp").arg("--recursive").arg(sdk.parent().unwrap()).arg(&project));
     build_and_import(&author, &project, &cluster, "jobs:test");
     let manifest = fs::read_to_string(repository("samples/jobs/jobs.yaml")).unwrap();
     let manifest = manifest.replace("registry.example.com/me/jobs:v1", "jobs:test");
