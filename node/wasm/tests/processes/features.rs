@@ -27,6 +27,7 @@ pub(crate) const FEATURES: &str = r"
       (call $expect (block $caught (result i32) (try_table (catch $thrown $caught) (throw $thrown (i32.const 7))) (i32.const 0)))
       (i32.store $wide (i64.const 8) (i32.const 7))
       (i32.store $second (i32.const 8) (i32.load $wide (i64.const 8)))
+      (call $expect (i32.atomic.rmw.add $second (i32.const 8) (i32.const 0)))
       (call $tail (i32x4.extract_lane 0 (v128.load $second (i32.const 8)))))
     (start $check)";
 
