@@ -8,6 +8,10 @@ use anyhow::Context;
 
 use super::tally::Tally;
 
+/// Tests that take too long for every run, and have commands of their own: `test-sdks`, `test-s3` and a benchmark.
+const SEPARATE_TESTS: [&str; 3] =
+    ["wasm_backends::sdks::", "blobs::s3::tests::objects_are_stored_in_a_real_server", "overhead::of_host_interfaces"];
+
 /// The executable of a test target.
 #[derive(Debug)]
 pub(super) struct TestProgram {
@@ -47,6 +51,8 @@ impl TestProgram {
         let (reader, writer) = std::io::pipe()?;
         let mut command = Command::new(&self.executable);
         command.args(filter).current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
+        // One argument each, because programs with their own harness take every other word for a filter.
+        command.args(SEPARATE_TESTS.map(|name| format!("--skip={name}")));
         if std::env::var_os("RUST_TEST_THREADS").is_none() {
             command.env("RUST_TEST_THREADS", threads.to_string());
         }
