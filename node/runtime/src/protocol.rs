@@ -56,7 +56,7 @@ impl Versions {
 
 /// Largest body of a frame. Most of it are a container's environment and arguments (`ARG_MAX` is 2 MiB).
 pub const BODY_LIMIT: usize = 4 << 20;
-/// Most descriptors in one frame: the compiled code of a Spin application's components.
+/// Maximum number of descriptors in one frame: the compiled code of a Spin application's components.
 pub const DESCRIPTOR_LIMIT: usize = spin::MAX_COMPONENTS;
 
 /// A request of the agent to its zygote.
