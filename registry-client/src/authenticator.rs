@@ -160,7 +160,8 @@ impl Authenticator {
                 "it asks for the password to be sent unencrypted, to {realm}"
             )));
         }
-        let mut fields = vec![("scope", scope.to_owned())];
+        // A login asks for no repository.
+        let mut fields = Vec::from_iter((!self.repository.is_empty()).then(|| ("scope", scope.to_owned())));
         fields.extend(service.map(|service| ("service", service)));
         let request = match &self.credentials {
             Some(credentials) if credentials.username == IDENTITY_TOKEN => {

@@ -85,12 +85,23 @@ impl Client {
         credentials: Option<&Credentials>,
         actions: Actions,
     ) -> Result<RemoteRepository, HostError> {
+        self.repository(reference, reference.repository(), credentials, actions)
+    }
+
+    /// Returns any repository at the registry of a reference. The empty name stands for the root of the registry's API.
+    pub(crate) fn repository(
+        &self,
+        reference: &Reference,
+        name: &str,
+        credentials: Option<&Credentials>,
+        actions: Actions,
+    ) -> Result<RemoteRepository, HostError> {
         let host = reference.address().to_owned();
         let plain_http = self.config.uses_plain_http(reference);
         let scheme = if plain_http { "http" } else { "https" };
-        let base_url = format!("{scheme}://{host}/v2/{}", reference.repository());
+        let base_url = format!("{scheme}://{host}/v2/{name}").trim_end_matches('/').to_owned();
         let http = self.http(self.config.settings_for(reference.registry()))?;
-        let authenticator = Authenticator::new(credentials.cloned(), reference.repository(), actions, plain_http);
+        let authenticator = Authenticator::new(credentials.cloned(), name, actions, plain_http);
         Ok(RemoteRepository { host, base_url, origin: None, http, authenticator })
     }
 

@@ -1,5 +1,7 @@
 //! Builds images and artifacts on this machine.
 
+mod layered;
+
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
@@ -9,6 +11,8 @@ use crate::blobs::BlobStore;
 use crate::digest::Digest;
 use crate::go_json::null_or;
 use crate::manifest::{Descriptor, ImageConfig, Manifest, ProcessConfig, RootFs, host_architecture, media};
+
+pub use layered::{append_layer, copy_uncompressed};
 
 /// Time of creation of every Wasm artifact. The time of the build would give the same file another digest each time.
 const CREATED: &str = "1970-01-01T00:00:00Z";

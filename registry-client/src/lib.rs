@@ -13,6 +13,7 @@ pub mod hosts;
 mod authenticator;
 mod client;
 pub mod local;
+pub mod lookup;
 mod remote_image;
 pub mod manifest;
 mod manifest_cache;

@@ -58,6 +58,11 @@ impl RemoteRepository {
         read_body(self.get(&format!("manifests/{name}"), &accept_manifests()).await?, DOCUMENT_LENGTH_MAX).await
     }
 
+    /// Fetches a small document by its path below the repository.
+    pub(crate) async fn fetch_document(&self, path: &str) -> Result<Vec<u8>, RequestError> {
+        read_body(self.get(path, &HeaderMap::new()).await?, DOCUMENT_LENGTH_MAX).await
+    }
+
     /// Fetches a blob from an offset on, or from the beginning if the registry does not support ranges.
     pub(crate) async fn fetch_blob(&self, digest: &Digest, offset: u64) -> Result<BlobResponse, RequestError> {
         // A response that is compressed in transit has neither the requested length nor the requested range.

@@ -80,7 +80,7 @@ impl ImageSource {
 
     /// Returns the manifest or index that the reference names. If it is cached, the registry only confirms that it is
     /// still the one, and that these credentials give access to it.
-    async fn named_manifest(&self) -> Result<(Digest, Vec<u8>), PullError> {
+    pub(crate) async fn named_manifest(&self) -> Result<(Digest, Vec<u8>), PullError> {
         let (name, expected) = (self.reference.name_in_repository(), self.reference.digest());
         if self.manifests.as_ref().is_some_and(|manifests| manifests.knows(&self.reference))
             && let Some(digest) = self.current_digest().await?
@@ -182,7 +182,7 @@ impl ImageSource {
     }
 
     /// Converts a failed request into an error for the user.
-    pub(super) fn pull_error(&self, what: &str, error: RequestError) -> PullError {
+    pub(crate) fn pull_error(&self, what: &str, error: RequestError) -> PullError {
         let reference = self.name();
         let what = what.to_owned();
         match error {

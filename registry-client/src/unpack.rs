@@ -6,6 +6,7 @@
 
 mod child;
 mod decompress;
+mod extract;
 mod lower_layers;
 mod sparse;
 mod tree;
@@ -20,6 +21,8 @@ use crate::digest::Digest;
 use crate::manifest::media;
 
 pub use child::{child_main, unpack};
+pub(crate) use decompress::decompress;
+pub use extract::{ExtractOptions, extract};
 pub use lower_layers::LowerLayers;
 
 /// Hidden first argument with which this binary runs [`child_main`].

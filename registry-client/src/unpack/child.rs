@@ -228,7 +228,7 @@ fn entry_error(path: &Path, tree: &Tree, cause: &io::Error) -> io::Error {
 }
 
 /// Result of an entry.
-enum WriteOutcome {
+pub(super) enum WriteOutcome {
     Written,
     DeviceSkipped,
 }
@@ -239,25 +239,49 @@ fn write_entry(
     entry: &mut tar::Entry<'_, impl Read>,
     sparse: Option<SparseFile>,
 ) -> io::Result<WriteOutcome> {
+    if apply_whiteout(tree, &relative(path)?)? {
+        return Ok(WriteOutcome::Written);
+    }
+    create_entry(tree, EntryTarget { directory: Path::new(""), owner: None }, path, entry, sparse)
+}
+
+/// Place and owner of the files of an archive.
+#[derive(Clone, Copy)]
+pub(super) struct EntryTarget<'a> {
+    /// The directory to which the paths in the archive are relative.
+    pub(super) directory: &'a Path,
+    /// Replaces the owner in the archive.
+    pub(super) owner: Option<(u32, u32)>,
+}
+
+/// Creates the file of an entry.
+pub(super) fn create_entry<R: Read>(
+    tree: &mut Tree,
+    EntryTarget { directory, owner }: EntryTarget<'_>,
+    path: &Path,
+    entry: &mut tar::Entry<'_, R>,
+    sparse: Option<SparseFile>,
+) -> io::Result<WriteOutcome> {
     /// Type of files in archives from before POSIX, in which a slash at the end of its name marks a directory.
     const OLD_FILE: u8 = 0;
     let is_old_directory =
         entry.header().as_old().linkflag == [OLD_FILE] && path.as_os_str().as_bytes().ends_with(b"/");
-    let path = relative(path)?;
+    let path = directory.join(relative(path)?);
+    let read_metadata = |entry: &mut tar::Entry<'_, R>| {
+        read_metadata(entry).map(|metadata| EntryMetadata { owner: owner.unwrap_or(metadata.owner), ..metadata })
+    };
     let target = |entry: &tar::Entry<'_, _>| -> io::Result<PathBuf> {
         let target = entry.link_name()?.map(std::borrow::Cow::into_owned);
         target
             .filter(|target| !target.as_os_str().is_empty())
             .ok_or_else(|| io::Error::other("it is a link to nothing"))
     };
-    if apply_whiteout(tree, &path)? {
-        return Ok(WriteOutcome::Written);
-    }
+
     match entry.header().entry_type() {
         EntryType::Char | EntryType::Block => return Ok(WriteOutcome::DeviceSkipped),
         // A global header applies to all later entries, and holds nothing that a layer needs.
         EntryType::XGlobalHeader => {}
-        EntryType::Link => tree.create_hard_link(&path, &relative(&target(entry)?)?)?,
+        EntryType::Link => tree.create_hard_link(&path, &directory.join(relative(&target(entry)?)?))?,
         EntryType::Symlink => {
             let target = target(entry)?;
             tree.create_symlink(&path, &target, &read_metadata(entry)?)?;

@@ -64,14 +64,25 @@ pub(super) const DIRECTORY: OFlag = OFlag::O_RDONLY.union(OFlag::O_DIRECTORY).un
 impl Tree {
     /// Opens the root directory, which is empty.
     pub(super) fn new(root: &Path, lower: Option<LowerLayers>) -> io::Result<Self> {
-        Ok(Self {
-            root: File::open(root)?,
+        Ok(Self::below(File::open(root)?, lower))
+    }
+
+    /// Takes an open root directory.
+    pub(super) fn below(root: File, lower: Option<LowerLayers>) -> Self {
+        Self {
+            root,
             lower,
             depends_on_lower: false,
             last_directory: None,
             directory_times: Vec::new(),
             buffer: vec![0; BUFFER_SIZE],
-        })
+        }
+    }
+
+    /// Whether the file at a path is a directory; `None` if there is none. Its missing parents are created.
+    pub(super) fn is_directory(&mut self, path: &Path) -> io::Result<Option<bool>> {
+        let Some((directory, name)) = self.locate(path)? else { return Ok(Some(true)) };
+        Ok(stat(&directory, &name)?.map(|stat| kind(&stat) == SFlag::S_IFDIR))
     }
 
     /// Returns the size and free space of the file system.
