@@ -207,13 +207,14 @@ impl ImageCollector {
     }
 }
 
-/// Ids of the images that the node's pods use or need.
+/// Ids of the images that the node's pods use or need, and of those that cannot be pulled again.
 ///
 /// # Errors
 /// If the runtime cannot be read.
 pub(crate) async fn images_in_use(context: &Context, pods: &Pods) -> Result<BTreeSet<String>, RuntimeError> {
     let containers = context.runtime.list_containers().await?;
     let mut used: BTreeSet<String> = containers.into_iter().map(|container| container.image).collect();
+    used.extend(context.runtime.protected_images());
     for pod in pods.all().iter().filter(|handle| !handle.has_ended()).map(|handle| handle.pod()) {
         let kind = pod.spec.as_ref().and_then(forced_kind);
         for image in pod.spec.iter().flat_map(pod::images).collect::<Vec<_>>() {

@@ -110,6 +110,7 @@ pub use node_properties::{Capacity, ClusterDns};
 pub use pod_logs::remove_logs;
 pub use protection::{PriorityGracePeriod, Protection, ProtectionConfig};
 pub use setting_error::SettingError;
+pub use spec::wasm_config_from_labels;
 pub use static_pods::StaticPods;
 pub use sysctls::{NotNamespaced, UnsafeSysctls};
 pub use trace::{TraceCheck, TracePort, TraceTarget, TracedObjects, trace};

@@ -29,6 +29,7 @@ use runtime::contract::{
     ContainerConfig, ContainerId, Image, Limits, LogLimits, Mount, SandboxConfig, SandboxId, SandboxKind, SandboxOwner,
 };
 
+pub use self::wasm::wasm_config_from_labels;
 use crate::node_properties::{Capacity, ClusterDns};
 use crate::pod;
 use crate::sysctls::UnsafeSysctls;

@@ -60,6 +60,7 @@ pub(crate) fn from_cri(context: &LinuxContainerSecurityContext, image_user: Opti
         strict_groups: context.supplemental_groups_policy() == SupplementalGroupsPolicy::Strict,
         unmasked_proc: false,
         apparmor: context.apparmor.as_ref().filter(|_| !context.privileged).and_then(apparmor),
+        group_names: Vec::new(),
     })
 }
 

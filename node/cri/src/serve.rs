@@ -36,7 +36,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::UnixListenerStream;
 
-pub use socket::{SocketError, remove_stale};
+pub use socket::{SocketError, open_socket, remove_stale};
 use streaming::StreamingServer;
 
 /// Longest message, in bytes, as with containerd and CRI-O.
@@ -138,7 +138,7 @@ impl Server {
         let pods = runtime.list_pod_sandboxes().await?.into_iter().map(|pod| pod.config.id.0);
         let cleaned = remove_stale_logs(&config.logs, &pods.collect());
         cleaned.map_err(|cause| ServeError::Logs { dir: config.logs.clone(), cause })?;
-        let listener = socket::open(&config.listen)?;
+        let listener = open_socket(&config.listen)?;
         let listen = config.listen.clone();
         let (sessions, streaming) = StreamingServer::serve(Arc::clone(&runtime)).await.map_err(ServeError::Sessions)?;
         let config = Arc::new(config);

@@ -22,6 +22,7 @@ mod features;
 mod images;
 mod limits;
 mod mount;
+mod options;
 mod security;
 mod usage;
 pub use crate::logs::Limits as LogLimits;
@@ -30,6 +31,7 @@ pub use features::RuntimeFeatures;
 pub use images::{ArchiveStream, IMAGE_IN_USE, ImageDetails, ImageRemoval, ImageService, Layer, NamedImage};
 pub use limits::{Limits, QosClass};
 pub use mount::{ImageFiles, Mount, Propagation};
+pub use options::{CgroupOptions, ContainerOptions, Device, ExecOptions, ProcessOptions, Tmpfs, Ulimit};
 pub use security::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, LinuxUser, Seccomp, Security};
 pub use streams::{Duplex, Session, StreamOptions, TerminalSize};
 pub use usage::{ContainerUsage, DeviceIo, DiskUsage, IoCounts, PodUsage, Usage};
@@ -407,6 +409,11 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
 
     /// Removes all images that are neither in `used` ([`Image::id`]) nor used by containers. Returns the freed bytes.
     async fn remove_unused_images(&self, used: &[String]) -> Result<u64>;
+
+    /// Lists the images ([`Image::id`]) that cannot be pulled again, which [`Runtime::remove_unused_images`] keeps.
+    fn protected_images(&self) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Lists all local images.
     async fn list_images(&self) -> Result<Vec<Image>>;

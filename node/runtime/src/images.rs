@@ -21,6 +21,7 @@ pub mod export;
 mod entrypoint;
 pub mod import;
 mod layer_size;
+mod local;
 mod layers;
 mod names;
 pub mod remote_kind;
@@ -32,5 +33,6 @@ pub mod store;
 mod garbage;
 mod volume;
 
+pub use local::UNNAMED_REPOSITORY;
 pub use names::ResolvedName;
 pub use store::{ImageContent, ImageStore, StoredImage};

@@ -4,7 +4,7 @@
 //! [`sandboxes`], [`containers`] and [`resources`] implement the calls, [`shared_workers`] manages the workers of dense
 //! pods, [`watch`] receives events of the shims, [`restore`] reads the pods of an earlier agent; [`zygote`] and
 //! [`shim_client`] talk to the processes; [`exec`], [`attach`], [`pipes`], [`terminal`] and [`port_forward`] implement
-//! the sessions of clients.
+//! the sessions of clients; [`standalone`] has the calls that only the Docker engine needs.
 
 mod restore;
 mod attach;
@@ -20,6 +20,7 @@ mod plan;
 mod resources;
 mod sandboxes;
 mod shared_workers;
+mod standalone;
 mod state;
 mod terminal;
 mod wasm_rootfs;
@@ -50,6 +51,8 @@ use crate::privileges::Privileges;
 use crate::protocol::Versions;
 use crate::shim::stderr_log::error_chain;
 
+pub use attach::PendingSession;
+pub use plan::signal_number;
 #[cfg(test)]
 pub(crate) use state::ContainerRecord;
 
@@ -211,6 +214,10 @@ impl Runtime for LocalRuntime {
         resources::remove_unused_images(&self.inner, used).await
     }
 
+    fn protected_images(&self) -> Vec<String> {
+        self.inner.images.protected_images()
+    }
+
     async fn list_images(&self) -> Result<Vec<Image>> {
         Ok(self.inner.images.list().iter().map(|stored| stored.image.clone()).collect())
     }
@@ -276,7 +283,7 @@ impl Runtime for LocalRuntime {
     }
 
     async fn exec(&self, id: &ContainerId, command: &[String], options: StreamOptions) -> Result<Session> {
-        exec::exec(&self.inner, id, command, options).await
+        exec::exec(&self.inner, id, command, options, None).await
     }
 
     async fn attach(&self, id: &ContainerId, options: StreamOptions) -> Result<Session> {

@@ -38,9 +38,15 @@ pub struct Line {
     text: Vec<u8>,
     /// Whether the container wrote a newline after it.
     has_newline: bool,
+    stream: Stream,
 }
 
 impl Line {
+    /// The stream to which the container wrote it.
+    pub fn stream(&self) -> Stream {
+        self.stream
+    }
+
     /// Time of its first part, if the entry has one.
     pub fn at(&self) -> Option<Timestamp> {
         std::str::from_utf8(&self.time).ok()?.parse().ok()
@@ -74,7 +80,7 @@ impl LineAssembler {
         let Entry { time, stream, is_full, text } = Entry::parse(entry);
         let open = &mut self.open[stream.index()];
         let mut line =
-            open.take().unwrap_or_else(|| Line { time: time.to_vec(), text: Vec::new(), has_newline: false });
+            open.take().unwrap_or_else(|| Line { time: time.to_vec(), text: Vec::new(), has_newline: false, stream });
         line.text.extend_from_slice(text);
         line.has_newline = is_full;
         if !line.has_newline && line.text.len() < LINE_MAX {

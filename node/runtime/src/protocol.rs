@@ -20,7 +20,10 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::contract::{ContainerId, Exit, Limits, LinuxUser, LogLimits, Mount, SandboxId, Security, WasmConfig};
+use crate::contract::{
+    ContainerId, ContainerOptions, ExecOptions, Exit, Limits, LinuxUser, LogLimits, Mount, SandboxId, Security,
+    WasmConfig,
+};
 use crate::linux::IdRange;
 use crate::privileges::Privileges;
 
@@ -129,6 +132,25 @@ pub enum Request {
     /// Attach to the streams of a running container: [`Reply::Joined`], and [`Reply::Ended`] once it has ended. The
     /// descriptors are pipes for the requested outputs. Shims of earlier releases do not support it.
     Attach(AttachPlan),
+    /// Attach to a container that runs or is about to start: [`Reply::Done`] at once, then as for [`Request::Attach`].
+    /// The container waits for this client, which therefore gets all output. Only for sandboxes of the Docker engine.
+    AttachLossless(AttachPlan),
+    /// Send a signal to the first process of a container: [`Reply::Done`]. Only for sandboxes of the Docker engine.
+    Signal {
+        /// The container.
+        container: ContainerId,
+        /// Number of the signal.
+        signal: i32,
+    },
+    /// Set the size of a container's terminal: [`Reply::Done`]. Only for sandboxes of the Docker engine.
+    Resize {
+        /// The container.
+        container: ContainerId,
+        /// Columns.
+        columns: u16,
+        /// Lines.
+        rows: u16,
+    },
     /// Get the metrics of a Wasm container: [`Reply::Figures`]. Shims of earlier releases do not support it.
     Figures {
         /// The container.
@@ -338,6 +360,9 @@ pub struct LinuxPlan {
     /// Running container whose process namespace it joins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub processes_of: Option<ContainerId>,
+    /// Options that pods do not have. Sent only to shims of the Docker engine's sandboxes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub options: Option<Box<ContainerOptions>>,
 }
 
 /// A Wasm container.
@@ -436,4 +461,7 @@ pub struct ExecPlan {
     pub argv: Vec<String>,
     /// Whether it gets a terminal of the container instead of descriptors: [`Reply::Joined`] once it runs.
     pub tty: bool,
+    /// Differences from the container's first process. Sent only to shims of the Docker engine's sandboxes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub options: Option<Box<ExecOptions>>,
 }

@@ -8,6 +8,7 @@
 mod attach;
 mod connection;
 mod container;
+mod control;
 mod exits;
 mod exec;
 mod netns;
@@ -30,7 +31,7 @@ use nix::sys::signal::{SigSet, Signal};
 use serde::{Deserialize, Serialize};
 
 use crate::cgroup::Hierarchy;
-use crate::contract::SandboxConfig;
+use crate::contract::{SandboxConfig, SandboxOwner};
 use crate::layout::PodDir;
 use crate::privileges::Privileges;
 use crate::{linux, runfile, sys};
@@ -200,13 +201,17 @@ fn enter_namespaces(record: &SandboxRecord) -> Result<Option<Arc<linux::UserName
     } else {
         record.ids.map(linux::UserNamespace::new).transpose()?
     };
-    let mut flags = CloneFlags::CLONE_NEWUTS;
+    let host_uts = matches!(&config.owner, SandboxOwner::Client(client) if client.host_uts);
+    let mut flags = CloneFlags::empty();
+    flags.set(CloneFlags::CLONE_NEWUTS, !host_uts);
     flags.set(CloneFlags::CLONE_NEWIPC, !config.host_ipc);
     match &users {
         Some(users) => users.enter_new_namespaces(flags)?,
         None => attempt("create the pod's namespaces", unshare(flags))?,
     }
-    attempt(format!("set the host name {:?}", config.hostname), nix::unistd::sethostname(&config.hostname))?;
+    if !host_uts {
+        attempt(format!("set the host name {:?}", config.hostname), nix::unistd::sethostname(&config.hostname))?;
+    }
     for (name, value) in &config.sysctls {
         let path = sysctl_path(name)?;
         let written = sysctl_value(name, value, record.ids)?;

@@ -42,6 +42,7 @@ pub(super) fn security_context(
         },
         strict_groups: pod_context.supplemental_groups_policy.as_deref() == Some("Strict"),
         unmasked_proc: container_context.proc_mount.as_deref() == Some("Unmasked"),
+        group_names: Vec::new(),
         apparmor: container_context
             .app_armor_profile
             .or(pod_context.app_armor_profile)

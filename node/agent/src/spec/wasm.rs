@@ -1,5 +1,6 @@
 //! Annotations by which a pod grants capabilities to its Wasm containers. Everything not granted is denied.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
@@ -11,6 +12,8 @@ use crate::pod;
 /// Kinds of access that a Spin application grants itself, and that a pod's annotations can restrict.
 const EXPLICIT_KINDS: [AccessKind; 4] =
     [AccessKind::Host, AccessKind::Socket, AccessKind::KeyValue, AccessKind::Database];
+/// Prefix of all annotations for Wasm containers.
+const DOMAIN: &str = "wasm.bireme.dev/";
 /// Subjects whose messages the guest receives, separated by commas: `wasm.bireme.dev/subscriptions.<container>`.
 const SUBSCRIPTIONS: &str = "wasm.bireme.dev/subscriptions.";
 /// Longest time for one request, in milliseconds: `wasm.bireme.dev/request-timeout-ms.<container>`.
@@ -35,10 +38,44 @@ pub(super) fn config(
         let name = format!("{prefix}{}", container.name);
         pod.metadata.annotations.as_ref().and_then(|annotations| annotations.get(&name)).map(|value| value.trim())
     };
-    let number = "expected an integer of at least 1";
-    let refused =
-        |prefix: &str, why: String| ConfigError::Annotation { name: format!("{prefix}{}", container.name), why };
     let ports = container.ports.iter().flatten().filter_map(|port| u16::try_from(port.container_port).ok());
+    let mut config = self_contained_config(annotation, &ports.collect::<Vec<_>>())
+        .map_err(|(prefix, why)| ConfigError::Annotation { name: format!("{prefix}{}", container.name), why })?;
+
+    config.grants.config = grant_annotations::config(pod, container, objects)?;
+    config.grants.secrets = grant_annotations::secrets(pod, container, objects)?;
+    config.backends.runtime_config = grant_annotations::runtime_config(pod, container, objects)?;
+    config.services = node.service_endpoints.clone().map(|file| {
+        let namespace = pod::namespace(pod).to_owned();
+        ServiceNames { file, namespace }
+    });
+    Ok(config)
+}
+
+/// Grants and serving options of a Docker container, from labels that are named like the annotations of a pod, without
+/// the container's name.
+///
+/// # Errors
+/// If a label is invalid, or needs objects of the cluster.
+pub fn wasm_config_from_labels(labels: &BTreeMap<String, String>, ports: &[u16]) -> Result<WasmConfig, String> {
+    let supported =
+        [AccessKind::Host.annotation(), AccessKind::Socket.annotation(), REQUEST_TIMEOUT, INSTANCES, CONCURRENCY];
+    let supported = supported.map(|prefix| prefix.trim_end_matches('.'));
+    if let Some(name) = labels.keys().find(|name| name.starts_with(DOMAIN) && !supported.contains(&name.as_str())) {
+        return Err(format!("label {name} is not supported for Docker containers, only {}", supported.join(", ")));
+    }
+
+    let label = |prefix: &str| labels.get(prefix.trim_end_matches('.')).map(|value| value.trim());
+    self_contained_config(label, ports)
+        .map_err(|(prefix, why)| format!("label {}: {why}", prefix.trim_end_matches('.')))
+}
+
+/// The settings that name no other object. An error has the prefix of the invalid annotation, and the reason.
+fn self_contained_config<'a>(
+    annotation: impl Fn(&str) -> Option<&'a str>,
+    ports: &[u16],
+) -> Result<WasmConfig, (&'static str, String)> {
+    let number = "expected an integer of at least 1";
     let sockets = annotation(AccessKind::Socket.annotation()).filter(|grant| *grant != "false");
     let reuse = annotation(INSTANCES).map(str::parse).transpose();
     let concurrency = annotation(CONCURRENCY).map(str::parse).transpose();
@@ -50,9 +87,9 @@ pub(super) fn config(
         outgoing_hosts: granted(AccessKind::Host),
         sockets: sockets == Some("true"),
         peers: split_list(sockets.filter(|grant| *grant != "true")),
-        listen_ports: ports.clone().collect(),
-        config: grant_annotations::config(pod, container, objects)?,
-        secrets: grant_annotations::secrets(pod, container, objects)?,
+        listen_ports: ports.to_vec(),
+        config: Vec::new(),
+        secrets: Vec::new(),
         key_value_stores: granted(AccessKind::KeyValue),
         databases: granted(AccessKind::Database),
         blob_containers: granted(AccessKind::Blobs),
@@ -61,20 +98,14 @@ pub(super) fn config(
         explicit: explicit.collect(),
     };
     Ok(WasmConfig {
-        port: ports.clone().next(),
+        port: ports.first().copied(),
         grants,
-        backends: BackendSettings {
-            runtime_config: grant_annotations::runtime_config(pod, container, objects)?,
-            ..BackendSettings::default()
-        },
-        request_timeout_ms: timeout.map_err(|_| refused(REQUEST_TIMEOUT, number.to_owned()))?.map(NonZeroU64::get),
-        reuse: reuse.map_err(|error: ReuseError| refused(INSTANCES, error.to_string()))?.unwrap_or_default(),
-        concurrency: concurrency.map_err(|_| refused(CONCURRENCY, number.to_owned()))?,
+        backends: BackendSettings::default(),
+        request_timeout_ms: timeout.map_err(|_| (REQUEST_TIMEOUT, number.to_owned()))?.map(NonZeroU64::get),
+        reuse: reuse.map_err(|error: ReuseError| (INSTANCES, error.to_string()))?.unwrap_or_default(),
+        concurrency: concurrency.map_err(|_| (CONCURRENCY, number.to_owned()))?,
         dependencies: Vec::new(),
-        services: node.service_endpoints.clone().map(|file| {
-            let namespace = pod::namespace(pod).to_owned();
-            ServiceNames { file, namespace }
-        }),
+        services: None,
     })
 }
 

@@ -81,6 +81,10 @@ pub(super) fn find_by_id<T>(
 /// Returns the pod of a CRI client, and refuses the agent's: it would revert the change, or miss it.
 pub(super) fn require_client_pod(pod: &Sandbox) -> Result<&runtime::contract::ClientPod, Status> {
     match &pod.config.owner {
+        SandboxOwner::Client(client) if client.is_docker => Err(Status::failed_precondition(format!(
+            "{} is a Docker container: change it with `docker`",
+            pod.config.name
+        ))),
         SandboxOwner::Client(client) => Ok(client),
         SandboxOwner::Agent => {
             let namespace = &pod.config.namespace;

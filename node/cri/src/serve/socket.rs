@@ -31,7 +31,10 @@ pub enum SocketError {
 }
 
 /// Listens at a path. Replaces a socket that no process serves.
-pub(super) fn open(path: &Path) -> Result<UnixListener, SocketError> {
+///
+/// # Errors
+/// Another process serves the socket, or the path cannot be used.
+pub fn open_socket(path: &Path) -> Result<UnixListener, SocketError> {
     is_stale(path)?;
     let failed = |cause| SocketError::Io { path: path.to_owned(), cause };
     // The permissions are set before the socket is visible at its path.
@@ -83,9 +86,9 @@ mod tests {
     async fn only_an_unserved_socket_is_replaced() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("run/cri.sock");
-        let first = open(&path).unwrap();
+        let first = open_socket(&path).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, MODE);
-        let error = open(&path).unwrap_err().to_string();
+        let error = open_socket(&path).unwrap_err().to_string();
         assert_eq!(
             error,
             format!("{} is served by another process: stop it, or choose another socket", path.display())
@@ -93,10 +96,10 @@ mod tests {
         remove_stale(&path).unwrap();
         assert!(path.exists(), "a served socket is not removed");
         drop(first);
-        drop(open(&path).unwrap());
+        drop(open_socket(&path).unwrap());
         remove_stale(&path).unwrap();
         assert!(!path.exists());
         std::fs::write(&path, "text").unwrap();
-        assert!(open(&path).unwrap_err().to_string().ends_with("is not a socket: choose another path"));
+        assert!(open_socket(&path).unwrap_err().to_string().ends_with("is not a socket: choose another path"));
     }
 }

@@ -1,5 +1,7 @@
 //! A cgroup: one directory in every mounted tree.
 
+mod options;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::{self, File};

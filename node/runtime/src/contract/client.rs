@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Container, ContainerConfig};
+use super::{Container, ContainerConfig, ContainerOptions};
 
 /// The creator of a sandbox, who manages it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,7 +14,7 @@ pub enum SandboxOwner {
     /// The agent, for a pod of the API. Also the default for records of releases that had no CRI clients.
     #[default]
     Agent,
-    /// A CRI client. The agent leaves the sandbox alone.
+    /// A CRI client, or the Docker engine. The agent leaves the sandbox alone.
     Client(Box<ClientPod>),
 }
 
@@ -39,6 +39,13 @@ pub struct ClientPod {
     pub privileged: bool,
     /// Ports of its containers, for Wasm components that do not listen themselves.
     pub ports: Vec<u16>,
+    /// Whether the Docker engine created it. This is no variant of [`SandboxOwner`], because earlier releases remove
+    /// sandboxes whose owner they cannot read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_docker: bool,
+    /// Whether its containers are in the node's UTS namespace.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub host_uts: bool,
 }
 
 /// Data of a container that a CRI client creates.
@@ -53,6 +60,9 @@ pub struct ClientContainer {
     pub image: String,
     /// Log file, which stays when the sandbox is removed; a file below the sandbox's `log_dir` if absent.
     pub log: Option<PathBuf>,
+    /// Options that pods do not have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub options: Option<ContainerOptions>,
 }
 
 /// A container with its configuration.

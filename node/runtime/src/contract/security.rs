@@ -41,6 +41,9 @@ pub struct Security {
     /// `appArmorProfile`: the name of a profile that is loaded on the node.
     #[serde(default)]
     pub apparmor: Option<String>,
+    /// Further supplemental groups, by their names in the container's `/etc/group`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub group_names: Vec<String>,
 }
 
 /// `seccompProfile.type`.

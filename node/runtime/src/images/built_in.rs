@@ -6,6 +6,7 @@ use registry_client::image_builder::wasm_artifact;
 use registry_client::manifest::PlatformPreference;
 use registry_client::{PulledImage, Reference};
 
+use super::local::Origin;
 use super::pull::ImageError;
 use super::store::{ImageStore, StoredImage};
 use crate::contract::SandboxKind;
@@ -28,6 +29,6 @@ impl ImageStore {
         let digest = wasm_artifact(&self.blobs, PLACEHOLDER, None)
             .map_err(|source| ImageError::Disk { reference: reference.to_owned(), source })?;
         let pulled = PulledImage::from_store(parsed, &self.blobs, &digest, PlatformPreference::Wasm)?;
-        self.prepare_stored(parsed, reference, kind, &pulled).await
+        self.prepare_stored(parsed, reference, kind, &pulled, Origin::Registry).await
     }
 }

@@ -9,6 +9,7 @@ use registry_client::manifest::PlatformPreference;
 use registry_client::reference::NotAReference;
 use registry_client::{PullError, PulledImage, Reference};
 
+use super::local::{Origin, unnamed_reference};
 use super::pull::ImageError;
 use super::store::{ImageStore, StoredImage};
 use crate::contract::SandboxKind;
@@ -50,6 +51,25 @@ pub enum ImportError {
     Read(#[source] io::Error),
 }
 
+/// Source of the names of imported images.
+enum Naming {
+    /// The only image gets this name.
+    Given(Reference),
+    /// The archive must name each image.
+    Required,
+    /// The archive may name its images.
+    Optional,
+}
+
+impl Naming {
+    fn given(&self) -> Option<&Reference> {
+        match self {
+            Self::Given(name) => Some(name),
+            Self::Required | Self::Optional => None,
+        }
+    }
+}
+
 /// An imported image, whose content is in the store.
 struct ImportedImage {
     reference: Reference,
@@ -68,25 +88,44 @@ impl ImageStore {
         name: Option<String>,
     ) -> Result<Vec<(Reference, Arc<StoredImage>)>, ImportError> {
         let name = name.map(|name| name.parse::<Reference>()).transpose()?;
+        self.import_as(source, name.map_or(Naming::Required, Naming::Given)).await
+    }
+
+    /// Imports the images of an archive as `docker load` does: those without a name are kept by their digests.
+    ///
+    /// # Errors
+    /// Same as [`ImageStore::import`].
+    pub async fn load(
+        self: &Arc<Self>,
+        source: impl Read + Send + 'static,
+    ) -> Result<Vec<(Reference, Arc<StoredImage>)>, ImportError> {
+        self.import_as(source, Naming::Optional).await
+    }
+
+    async fn import_as(
+        self: &Arc<Self>,
+        source: impl Read + Send + 'static,
+        naming: Naming,
+    ) -> Result<Vec<(Reference, Arc<StoredImage>)>, ImportError> {
         // Prevents garbage collection until each image is recorded.
         let _lock = self.pull_lock.read().await;
         let store = Arc::clone(self);
-        let joined = tokio::task::spawn_blocking(move || store.read_images(source, name.as_ref())).await;
+        let joined = tokio::task::spawn_blocking(move || store.read_images(source, &naming)).await;
         let imported = joined.map_err(|error| ImportError::Read(io::Error::other(error)))??;
         let mut images = Vec::new();
         for ImportedImage { reference, kind, pulled } in imported {
-            let image = self.prepare_stored(&reference, &reference.to_string(), kind, &pulled).await?;
+            let image = self.prepare_stored(&reference, &reference.to_string(), kind, &pulled, Origin::Local).await?;
             images.push((reference, image));
         }
         Ok(images)
     }
 
-    fn read_images(&self, mut source: impl Read, name: Option<&Reference>) -> Result<Vec<ImportedImage>, ImportError> {
+    fn read_images(&self, mut source: impl Read, naming: &Naming) -> Result<Vec<ImportedImage>, ImportError> {
         let mut head = Vec::new();
         source.by_ref().take(WASM_MAGIC.len() as u64).read_to_end(&mut head).map_err(ImportError::Read)?;
         let is_wasm = head == WASM_MAGIC;
         let source = Cursor::new(head).chain(source);
-        if is_wasm { Ok(vec![self.read_wasm(source, name)?]) } else { self.read_archive(source, name) }
+        if is_wasm { Ok(vec![self.read_wasm(source, naming.given())?]) } else { self.read_archive(source, naming) }
     }
 
     /// Creates an artifact for a bare binary, so that a new build runs without a registry.
@@ -108,14 +147,14 @@ impl ImageStore {
         Ok(ImportedImage { reference: reference.clone(), kind: None, pulled })
     }
 
-    fn read_archive(&self, source: impl Read, name: Option<&Reference>) -> Result<Vec<ImportedImage>, ImportError> {
+    fn read_archive(&self, source: impl Read, naming: &Naming) -> Result<Vec<ImportedImage>, ImportError> {
         let mut archive = Archive::read(source, &self.blobs, &self.scratch)?;
         let entries = archive.images.clone();
-        if name.is_some() && entries.len() > 1 {
+        if naming.given().is_some() && entries.len() > 1 {
             return Err(ImportError::OneName(entries.len()));
         }
         // All names are checked before anything is stored.
-        let named = entries.iter().map(|entry| Ok((entry, references(entry, name)?)));
+        let named = entries.iter().map(|entry| Ok((entry, references(entry, naming)?)));
         let named = named.collect::<Result<Vec<(&ArchivedImage, Vec<Reference>)>, ImportError>>()?;
         let mut imported = Vec::new();
         for (entry, references) in named {
@@ -134,13 +173,14 @@ impl ImageStore {
     }
 }
 
-fn references(entry: &ArchivedImage, name: Option<&Reference>) -> Result<Vec<Reference>, ImportError> {
-    if let Some(name) = name {
+fn references(entry: &ArchivedImage, naming: &Naming) -> Result<Vec<Reference>, ImportError> {
+    if let Some(name) = naming.given() {
         return Ok(vec![name.clone()]);
     }
     let unnamed = |tag: String| ImportError::Unnamed { what: "the archive", tag };
     match &entry.name {
         ImageName::References(names) => names.iter().map(|name| Ok(name.parse()?)).collect(),
+        _ if matches!(naming, Naming::Optional) => Ok(vec![unnamed_reference(&entry.digest)?]),
         ImageName::Tag(tag) => Err(unnamed(format!(" but for the tag {tag}"))),
         ImageName::None => Err(unnamed(String::new())),
     }

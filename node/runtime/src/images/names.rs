@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use registry_client::{Digest, Reference};
 
+use super::local::Origin;
 use super::store::{ImageStore, Index, StoreError, StoredImage, key};
 use crate::contract::{NamedImage, SandboxKind};
 
@@ -80,7 +81,7 @@ impl ImageStore {
             image.image.id = format!("{}/{}@{digest}", new.registry(), new.repository());
         }
         image.image.reference = new.to_string();
-        self.record(new, None, image)
+        self.record(new, None, image, Origin::Local)
     }
 
     /// Returns the images that have no other reference.

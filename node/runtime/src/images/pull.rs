@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use super::detect::{self, ManifestKind, UnsupportedManifest};
 use super::entrypoint;
 use super::layers::LayerError;
+use super::local::Origin;
 use super::spin_artifact::SpinError;
 use super::store::{CodeError, ImageContent, ImageStore, Index, StoreError, StoredImage};
 use crate::contract::{Image, SandboxKind};
@@ -168,18 +169,23 @@ impl ImageStore {
         let preferred =
             if kind == Some(SandboxKind::Wasm) { PlatformPreference::Wasm } else { PlatformPreference::Linux };
         if let Some(pulled) = self.repositories.find_image(&parsed, preferred) {
-            return self.prepare_stored(&parsed, reference, kind, &pulled?).await;
+            return self.prepare_stored(&parsed, reference, kind, &pulled?, Origin::Registry).await;
         }
         let resolved = self.client.preferring(preferred).resolve(&parsed, credentials).await?;
         let id = image_id(&parsed, &resolved.digest);
         if let Some(existing) = self.find_runnable(&id).await {
             let image = Image { reference: reference.to_owned(), ..existing.image.clone() };
-            return Ok(self.record(&parsed, kind, StoredImage { image, ..StoredImage::clone(&existing) })?);
+            return Ok(self.record(
+                &parsed,
+                kind,
+                StoredImage { image, ..StoredImage::clone(&existing) },
+                Origin::Registry,
+            )?);
         }
         resolved.store_manifest(&self.blobs)?;
         let source = Some((&resolved, resolved.meter(progress)));
         let image = PullJob { store: self, reference, id, manifest: &resolved.manifest, source }.prepare().await?;
-        Ok(self.record(&parsed, kind, image)?)
+        Ok(self.record(&parsed, kind, image, Origin::Registry)?)
     }
 
     /// Prepares an image whose content is in the store, and records it. The caller holds `pull_lock`, which prevents
@@ -190,10 +196,11 @@ impl ImageStore {
         reference: &str,
         kind: Option<SandboxKind>,
         pulled: &PulledImage,
+        origin: Origin,
     ) -> Result<Arc<StoredImage>, ImageError> {
         let id = image_id(parsed, &pulled.digest);
         let image = PullJob { store: self, reference, id, manifest: &pulled.manifest, source: None }.prepare().await?;
-        Ok(self.record(parsed, kind, image)?)
+        Ok(self.record(parsed, kind, image, origin)?)
     }
 
     /// Prepares the Wasm images again that an earlier release has stored, which kept only their programs. Images of

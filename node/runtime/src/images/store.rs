@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::code_sharing::{CodeSharing, SharedCode};
 use super::layers::LayerStore;
+use super::local::Origin;
 use super::{damaged_blobs, names, repair};
 use crate::contract::{Image, SandboxKind};
 use crate::privileges::Privileges;
@@ -71,7 +72,7 @@ impl ImageContent {
     }
 
     /// Returns the unpacked layers, the lowest first.
-    pub(crate) fn layers(&self) -> &[Digest] {
+    pub fn layers(&self) -> &[Digest] {
         match self {
             Self::Linux { layers } => layers,
             Self::Wasm { layers, .. } => layers.as_deref().unwrap_or_default(),
@@ -127,6 +128,10 @@ pub(super) struct Index {
     /// Whether the images have their volumes, which earlier releases did not store.
     #[serde(default)]
     has_volumes: bool,
+    /// The references that no registry has given, so that their images cannot be pulled again. Absent if an earlier
+    /// release wrote the index.
+    #[serde(default)]
+    pub(super) local_references: Option<BTreeSet<String>>,
 }
 
 impl Index {
@@ -211,6 +216,7 @@ impl ImageStore {
         let mut index = repair::read_index(&index_file, has_blobs)?;
         index.add_volumes(&blobs);
         index.update_entry_points();
+        index.add_local_references(&client);
 
         let scratch = dir.join("import");
         // Left by an import that was killed.
@@ -284,11 +290,13 @@ impl ImageStore {
         reference: &Reference,
         kind: Option<SandboxKind>,
         image: StoredImage,
+        origin: Origin,
     ) -> Result<Arc<StoredImage>, StoreError> {
         let image = Arc::new(image);
         self.update_index(|index| {
             index.images.insert(image.image.id.clone(), Arc::clone(&image));
             index.references.insert(key(reference, kind), image.image.id.clone());
+            index.set_origin(key(reference, kind), origin);
         })?;
         Ok(image)
     }

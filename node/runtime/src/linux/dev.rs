@@ -87,8 +87,13 @@ pub(super) fn populate(
 }
 
 fn bind_device(root: &ContainerRoot, path: &Path) -> Result<(), LaunchError> {
+    bind_device_at(root, path, path)
+}
+
+/// Binds a device file of the node at a path of the container.
+pub(super) fn bind_device_at(root: &ContainerRoot, device: &Path, path: &Path) -> Result<(), LaunchError> {
     let bound = || {
-        let device = mounts::clone_mount(path)?;
+        let device = mounts::clone_mount(device)?;
         let target = root.make_file(path)?;
         sys::move_mount(device.as_fd(), target.as_fd())
     };

@@ -134,6 +134,9 @@ fn resolve_from(
     // The process' own group is one of them, so that no program in the container can drop it to bypass a permission
     // that is denied to the group (CVE-2022-36109).
     let mut groups: Vec<u32> = security.groups.iter().copied().chain(memberships).chain([gid]).collect();
+    for name in &security.group_names {
+        groups.push(group_id(group_text, name)?);
+    }
     groups.sort_unstable();
     groups.dedup();
 

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag};
-use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, UtimensatFlags, utimensat};
 use nix::sys::time::TimeSpec;
 use nix::unistd::mkfifo;
@@ -24,14 +23,12 @@ use super::{overlay, rootfs};
 ///
 /// # Errors
 /// The image cannot be mounted, a path is not a directory, or the disk cannot be written.
-pub(crate) fn copy_image_directories(
+pub fn copy_image_directories(
     lowers: &[PathBuf],
     mount_point: &Path,
     directories: &[(&Path, &Path)],
 ) -> io::Result<()> {
     let copy = || -> io::Result<()> {
-        unshare(CloneFlags::CLONE_NEWNS)?;
-        rootfs::make_private().map_err(io::Error::other)?;
         let image = ContainerRoot::new(overlay::mount_read_only(lowers, mount_point)?);
         for (from, to) in directories {
             match image.open(from, OFlag::O_RDONLY | OFlag::O_DIRECTORY) {
@@ -46,9 +43,7 @@ pub(crate) fn copy_image_directories(
         }
         Ok(())
     };
-    // The mount ends with the thread, even if this process is killed.
-    let copied = std::thread::scope(|scope| scope.spawn(copy).join());
-    copied.unwrap_or_else(|_| Err(io::Error::other("the thread that copies has panicked")))
+    rootfs::with_private_mounts(copy)
 }
 
 /// Copies everything in a directory. `copies` has the first copy of each file with several names.

@@ -21,6 +21,9 @@ use crate::cgroup::Cgroup;
 pub fn launch(spec: &LaunchSpec) -> Result<LaunchedProcess, LaunchError> {
     let prepared = PreparedProcess::new(&spec.process, spec.users.as_deref())?;
     spec.group.set_container_rules(spec.process.security.privileged)?;
+    if !spec.process.security.privileged {
+        spec.options.devices.iter().try_for_each(|device| spec.group.allow_device(device))?;
+    }
     let (namespaces, join) = pid_namespace(&spec.pid_namespace)?;
     spawn::spawn(CloneFlags::CLONE_NEWNS | namespaces, &spec.group, join.as_ref(), |channel| {
         unshare(CloneFlags::CLONE_NEWCGROUP).map_err(LaunchError::system("create a cgroup namespace"))?;

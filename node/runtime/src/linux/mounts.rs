@@ -145,18 +145,26 @@ impl<'a> DetachedVolume<'a> {
         Ok(Self { mount, detached })
     }
 
+    /// Returns its path in the container.
+    pub(super) fn target(&self) -> &Path {
+        &self.mount.container
+    }
+
     /// Attaches it in the container.
     pub(super) fn attach(&self, root: &ContainerRoot) -> Result<(), LaunchError> {
-        let attached = || {
-            let target = root.make_mount_point(&self.mount.container, &self.detached)?;
-            // A mount inside /proc could forge files that the container's tools, and our own exec, read there.
-            if fstatfs(&target)?.filesystem_type() == PROC_SUPER_MAGIC {
-                return Err(Errno::EPERM);
-            }
-            sys::move_mount(self.detached.as_fd(), target.as_fd())
-        };
-        attached().map_err(LaunchError::mount(self.mount.host.display().to_string(), &self.mount.container))
+        attach(root, &self.detached, self.target())
+            .map_err(LaunchError::mount(self.mount.host.display().to_string(), self.target()))
     }
+}
+
+/// Attaches a detached mount at a path of the container, which is created if it is missing.
+pub(super) fn attach(root: &ContainerRoot, mount: &OwnedFd, path: &Path) -> Result<(), Errno> {
+    let target = root.make_mount_point(path, mount)?;
+    // A mount inside /proc could forge files that the container's tools, and our own exec, read there.
+    if fstatfs(&target)?.filesystem_type() == PROC_SUPER_MAGIC {
+        return Err(Errno::EPERM);
+    }
+    sys::move_mount(mount.as_fd(), target.as_fd())
 }
 
 /// Masks the paths that a container must not see, and makes those read-only that it must not change. Paths that this

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::sys::prctl;
+use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::stat::{Mode, SFlag, fstat, umask};
 use nix::unistd::{Gid, Uid, dup2_stderr, dup2_stdin, dup2_stdout, fchdir, fchown, getcwd, setsid};
 
@@ -19,7 +20,8 @@ use super::error::errno_of;
 use super::identity::{self, ProcessIdentity};
 use super::seccomp::Filter;
 use super::spawn::Channel;
-use super::{LaunchError, Process, Stdio, UserNamespace, apparmor, sys, tty};
+use super::{LaunchError, Process, Stdio, UserNamespace, apparmor, init, sys, tty};
+use crate::contract::Ulimit;
 
 /// Everything that is known before the child is started, so that a wrong configuration is found without one.
 #[derive(Debug)]
@@ -71,10 +73,15 @@ pub(super) fn become_process(
 
     set_oom_score(process.oom_score_adj, channel);
     setsid().map_err(LaunchError::system("start a session"))?;
+    if let (Some(terminal), Some((columns, rows))) = (&terminal, process.options.terminal_size) {
+        crate::sys::set_terminal_size(terminal.master.as_fd(), columns, rows)
+            .map_err(io_failed("size the terminal"))?;
+    }
     connect_stdio(&process.stdio, terminal, &StreamOwner::of(&identity, users)?, channel)?;
     sys::close_on_exec_from(3).map_err(LaunchError::system("close the node's descriptors"))?;
     sys::reset_signals().map_err(LaunchError::system("reset signals"))?;
     umask(Mode::from_bits_truncate(0o022));
+    process.options.ulimits.iter().try_for_each(set_ulimit)?;
     if let Some(UserNamespaceEntry { namespace: users, own_mounts }) = users {
         drop(root);
         users.join(own_mounts)?;
@@ -96,6 +103,9 @@ pub(super) fn become_process(
     if prepared.no_new_privileges {
         prctl::set_no_new_privs().map_err(LaunchError::system("give up new privileges"))?;
         prepared.filter.load()?;
+    }
+    if process.options.init {
+        init::fork_command(channel)?;
     }
     if let Some(profile) = &process.security.apparmor {
         apparmor::change_profile_on_exec(profile)?;
@@ -119,6 +129,34 @@ impl StreamOwner {
         };
         Ok(Self { uid: Uid::from_raw(on_node(identity.uid)?), gid: Gid::from_raw(on_node(identity.gid)?) })
     }
+}
+
+/// Returns the resource of a name such as `nofile` (getrlimit(2)).
+pub fn ulimit_resource(name: &str) -> Option<Resource> {
+    Some(match name {
+        "as" => Resource::RLIMIT_AS,
+        "core" => Resource::RLIMIT_CORE,
+        "cpu" => Resource::RLIMIT_CPU,
+        "data" => Resource::RLIMIT_DATA,
+        "fsize" => Resource::RLIMIT_FSIZE,
+        "locks" => Resource::RLIMIT_LOCKS,
+        "memlock" => Resource::RLIMIT_MEMLOCK,
+        "msgqueue" => Resource::RLIMIT_MSGQUEUE,
+        "nice" => Resource::RLIMIT_NICE,
+        "nofile" => Resource::RLIMIT_NOFILE,
+        "nproc" => Resource::RLIMIT_NPROC,
+        "rss" => Resource::RLIMIT_RSS,
+        "rtprio" => Resource::RLIMIT_RTPRIO,
+        "rttime" => Resource::RLIMIT_RTTIME,
+        "sigpending" => Resource::RLIMIT_SIGPENDING,
+        "stack" => Resource::RLIMIT_STACK,
+        _ => return None,
+    })
+}
+
+fn set_ulimit(Ulimit { name, soft, hard }: &Ulimit) -> Result<(), LaunchError> {
+    let set = ulimit_resource(name).ok_or(Errno::EINVAL).and_then(|resource| setrlimit(resource, *soft, *hard));
+    set.map_err(LaunchError::system(format!("set ulimit {name}")))
 }
 
 fn set_oom_score(score: Option<i32>, channel: &Channel) {

@@ -1,16 +1,19 @@
 //! Sets up a container's root file system: mounts everything, then makes the overlay the only root.
 
 use std::ffi::CStr;
+use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
 
 use nix::fcntl::OFlag;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{chdir, fchdir, pivot_root};
 
 use super::container_root::ContainerRoot;
 use super::mounts::DetachedVolume;
-use super::{LaunchError, LaunchSpec, dev, mounts, overlay, sys, tty};
+use super::{LaunchError, LaunchSpec, dev, mounts, overlay, sys, tmpfs, tty};
+use crate::contract::Tmpfs;
 
 /// Result of [`enter`].
 pub(super) struct EnteredRootfs {
@@ -32,8 +35,8 @@ pub(super) fn enter(spec: &LaunchSpec) -> Result<EnteredRootfs, LaunchError> {
     }
     mounts::mount_kernel_file_systems(&root, security.privileged, &spec.group)?;
     let terminal = dev::populate(&root, &spec.process, users, &shared_memory)?;
-    sources.iter().try_for_each(|source| source.attach(&root))?;
-    drop(sources);
+    spec.options.devices.iter().try_for_each(|device| dev::bind_device_at(&root, &device.host, &device.container))?;
+    attach_volumes(&root, sources, &spec.options.tmpfs)?;
     if !security.privileged && !security.unmasked_proc {
         mounts::mask_paths(&root)?;
     }
@@ -43,6 +46,34 @@ pub(super) fn enter(spec: &LaunchSpec) -> Result<EnteredRootfs, LaunchError> {
     }
     pivot(&root).map_err(LaunchError::system("make the container's files the root"))?;
     Ok(EnteredRootfs { terminal })
+}
+
+/// Attaches volumes, which are in order, and file systems in memory, so that none hides one that is below it.
+fn attach_volumes(root: &ContainerRoot, volumes: Vec<DetachedVolume<'_>>, tmpfs: &[Tmpfs]) -> Result<(), LaunchError> {
+    let depth = |path: &Path| path.components().count();
+    let mut in_memory: Vec<&Tmpfs> = tmpfs.iter().collect();
+    in_memory.sort_by_key(|tmpfs| depth(&tmpfs.path));
+
+    let mut in_memory = in_memory.into_iter().peekable();
+    for volume in volumes {
+        while let Some(outer) = in_memory.next_if(|tmpfs| depth(&tmpfs.path) < depth(volume.target())) {
+            tmpfs::mount(root, outer)?;
+        }
+        volume.attach(root)?;
+    }
+    in_memory.try_for_each(|inner| tmpfs::mount(root, inner))
+}
+
+/// Runs a function on a thread with a mount namespace of its own. Its mounts end with the thread, even if this process
+/// is killed.
+pub(super) fn with_private_mounts<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    let on_thread = || {
+        unshare(CloneFlags::CLONE_NEWNS)?;
+        make_private().map_err(io::Error::other)?;
+        work()
+    };
+    let joined = std::thread::scope(|scope| scope.spawn(on_thread).join());
+    joined.unwrap_or_else(|_| Err(io::Error::other("the thread that mounts has panicked")))
 }
 
 /// Makes an empty, read-only directory the root.

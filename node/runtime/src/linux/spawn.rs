@@ -45,6 +45,8 @@ enum ChildReport {
     Warning(String),
     /// The user of the process.
     User(LinuxUser),
+    /// It stays as the init process, and a child of it executes the command.
+    Init,
     /// It cannot execute its command.
     Failed(LaunchError),
 }
@@ -61,6 +63,10 @@ impl Channel {
 
     pub(super) fn send_user(&self, user: LinuxUser) -> Result<(), LaunchError> {
         self.send(&ChildReport::User(user), None).map_err(LaunchError::system("report the process' user"))
+    }
+
+    pub(super) fn send_init(&self) -> Result<(), LaunchError> {
+        self.send(&ChildReport::Init, None).map_err(LaunchError::system("report the init process"))
     }
 
     pub(super) fn send_console(&self, master: &OwnedFd) -> Result<(), LaunchError> {
@@ -148,11 +154,13 @@ fn clone_into(namespaces: CloneFlags, group: &Cgroup, join: Option<&OwnedFd>) ->
 /// Receives reports until the channel is closed.
 fn collect_reports(channel: &OwnedFd, mut launched: LaunchedProcess) -> Result<LaunchedProcess, LaunchError> {
     let deadline = Instant::now() + REPORT_TIMEOUT;
+    let mut is_init = false;
     while let Some((report, fd)) = receive(channel, deadline)? {
         match report {
             ChildReport::Console => launched.console = fd,
             ChildReport::Warning(message) => launched.warnings.push(message),
             ChildReport::User(user) => launched.user = Some(user),
+            ChildReport::Init => is_init = true,
             ChildReport::Failed(error) => return Err(error),
         }
     }
@@ -160,7 +168,7 @@ fn collect_reports(channel: &OwnedFd, mut launched: LaunchedProcess) -> Result<L
     // only an error makes the caller reap it here.
     let mut polled = [PollFd::new(launched.pidfd.as_fd(), PollFlags::POLLIN)];
     let ended = poll(&mut polled, PollTimeout::ZERO).map_err(LaunchError::system("poll the child"))?;
-    if ended > 0 && !has_executed(launched.pid) { Err(LaunchError::Lost) } else { Ok(launched) }
+    if ended > 0 && !is_init && !has_executed(launched.pid) { Err(LaunchError::Lost) } else { Ok(launched) }
 }
 
 /// Whether an ended child had executed its command. The kernel's flag marks a process that has not called execve since

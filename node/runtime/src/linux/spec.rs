@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{SharedMemory, UserNamespace};
 use crate::cgroup::Cgroup;
-use crate::contract::{LinuxUser, Mount, Security};
+use crate::contract::{ContainerOptions, LinuxUser, Mount, ProcessOptions, Security};
 
 /// A process to run in a container.
 #[derive(Debug)]
@@ -26,6 +26,8 @@ pub struct Process {
     pub stdio: Stdio,
     /// `oom_score_adj`; unchanged if absent. Without `CAP_SYS_RESOURCE` it cannot be lowered, which is only a warning.
     pub oom_score_adj: Option<i32>,
+    /// Resource limits, size of the terminal, and init process.
+    pub options: ProcessOptions,
 }
 
 /// Standard streams of a process.
@@ -77,6 +79,8 @@ pub struct LaunchSpec {
     pub rootfs: Rootfs,
     /// Mounts, in order, over the usual `/proc`, `/dev` and `/sys`.
     pub mounts: Vec<Mount>,
+    /// Its devices and file systems in memory.
+    pub options: ContainerOptions,
     /// Its process namespace.
     pub pid_namespace: PidNamespace,
     /// The pod's user namespace, if it has its own.

@@ -1,4 +1,4 @@
-//! Attaches clients to the streams of a running container.
+//! Attaches clients to the streams of a container.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -7,55 +7,107 @@ use std::sync::Arc;
 use streams::{Session, StreamOptions};
 use tokio::net::unix::pipe;
 
+use super::containers::not_found;
 use super::exec::{RunningContainer, expect_last_reply, unexpected_reply};
 use super::pipes::{self, PipeInput};
 use super::sandboxes::shim_error;
-use super::shim_client::{REPLY_TIMEOUT, ShimClientError, ShimConnection};
+use super::shim_client::{REPLY_TIMEOUT, ShimAddress, ShimClientError, ShimConnection};
 use super::terminal::Terminal;
 use super::{Inner, system_error};
 use crate::contract::{ContainerId, Result, RuntimeError};
 use crate::protocol::{AttachPlan, Reply, Request};
 
+/// An attachment that the shim has been asked for.
+#[derive(Debug)]
+pub struct PendingSession {
+    connection: ShimConnection,
+    stdin: bool,
+    stdout: Option<pipe::Receiver>,
+    stderr: Option<pipe::Receiver>,
+    /// The operation, for errors.
+    attempt: String,
+}
+
 /// Attaches a client. The shim copies the container's output to it; the client's input goes to the container directly.
 pub(super) async fn attach(inner: &Arc<Inner>, id: &ContainerId, options: StreamOptions) -> Result<Session> {
     let target = RunningContainer::find(inner, id)?;
-    let attempt = format!("attach to container {:?}", target.name);
-    let failed = |cause| system_error(attempt.clone(), cause);
-    let mut shim_ends = Vec::new();
-    let stdout = output(options.stdout, &mut shim_ends).map_err(failed)?;
-    let stderr = output(options.stderr, &mut shim_ends).map_err(failed)?;
-    let StreamOptions { stdin, stdout: out, stderr: err, .. } = options;
-    let request = Request::Attach(AttachPlan { container: id.clone(), stdin, stdout: out, stderr: err });
-    let reply = async {
-        let mut connection = ShimConnection::open(&target.shim, &request, &shim_ends).await?;
-        Ok((connection.expect().await?, connection))
-    };
-    let reply = tokio::time::timeout(REPLY_TIMEOUT, reply).await.unwrap_or(Err(ShimClientError::Timeout));
-    drop(shim_ends);
-    let (terminal, mut connection) = match reply {
-        Ok((Reply::Joined { terminal }, connection)) => (terminal, connection),
-        Ok((Reply::Failed { reason, message }, _)) => {
-            return Err(RuntimeError::Start { reason: reason.as_str(), message });
-        }
-        Ok((other, _)) => return Err(failed(unexpected_reply(&other))),
-        Err(ShimClientError::Gone(cause)) => {
-            let message =
-                format!("{cause}; recreate the pod, because the release that started it does not support this");
-            return Err(failed(io::Error::new(cause.kind(), message)));
-        }
-        Err(error) => return Err(shim_error(&attempt, &error)),
-    };
-    let stdout = stdout.map(|pipe| Box::pin(pipe) as _);
-    let input = connection.take_descriptor();
-    if !terminal {
-        let stdin = input.map(PipeInput::new).transpose().map_err(failed)?.map(|pipe| Box::pin(pipe) as _);
-        let stderr = stderr.map(|pipe| Box::pin(pipe) as _);
-        return Ok(Session { stdin, stdout, stderr, terminal_size: None, exit_code: Box::pin(finish(connection)) });
+    PendingSession::request(&target.shim, id, &target.name, options, Request::Attach).await?.join().await
+}
+
+/// Attaches a client that gets all output to a container that runs or is about to start. Returns once the shim knows
+/// the client.
+pub(super) async fn attach_lossless(inner: &Inner, id: &ContainerId, options: StreamOptions) -> Result<PendingSession> {
+    let record = inner.state().container(id).ok_or_else(|| not_found(id))?.record.clone();
+    let shim = inner.shim_address(record.shim_sandbox());
+
+    let mut pending = PendingSession::request(&shim, id, &record.config.name, options, Request::AttachLossless).await?;
+    match pending.next_reply().await? {
+        Reply::Done => Ok(pending),
+        other => Err(system_error(pending.attempt, unexpected_reply(&other))),
     }
-    let terminal = input.ok_or_else(|| io::ErrorKind::NotFound.into()).and_then(Terminal::new).map_err(failed)?;
-    let stdin = stdin.then(|| Box::pin(terminal.clone()) as _);
-    let (size, end) = terminal.with_size(finish(connection));
-    Ok(Session { stdin, stdout, stderr: None, terminal_size: Some(size), exit_code: end })
+}
+
+impl PendingSession {
+    async fn request(
+        shim: &ShimAddress,
+        id: &ContainerId,
+        name: &str,
+        options: StreamOptions,
+        request: fn(AttachPlan) -> Request,
+    ) -> Result<Self> {
+        let attempt = format!("attach to container {name:?}");
+        let failed = |cause| system_error(attempt.clone(), cause);
+        let mut shim_ends = Vec::new();
+        let stdout = output(options.stdout, &mut shim_ends).map_err(failed)?;
+        let stderr = output(options.stderr, &mut shim_ends).map_err(failed)?;
+
+        let StreamOptions { stdin, stdout: out, stderr: err, .. } = options;
+        let request = request(AttachPlan { container: id.clone(), stdin, stdout: out, stderr: err });
+        let opened = tokio::time::timeout(REPLY_TIMEOUT, ShimConnection::open(shim, &request, &shim_ends)).await;
+        let connection =
+            opened.unwrap_or(Err(ShimClientError::Timeout)).map_err(|error| shim_error(&attempt, &error))?;
+        Ok(Self { connection, stdin, stdout, stderr, attempt })
+    }
+
+    async fn next_reply(&mut self) -> Result<Reply> {
+        match tokio::time::timeout(REPLY_TIMEOUT, self.connection.expect())
+            .await
+            .unwrap_or(Err(ShimClientError::Timeout))
+        {
+            Ok(Reply::Failed { reason, message }) => Err(RuntimeError::Start { reason: reason.as_str(), message }),
+            Ok(reply) => Ok(reply),
+            Err(ShimClientError::Gone(cause)) => {
+                let message =
+                    format!("{cause}; recreate the pod, because the release that started it does not support this");
+                Err(system_error(self.attempt.clone(), io::Error::new(cause.kind(), message)))
+            }
+            Err(error) => Err(shim_error(&self.attempt, &error)),
+        }
+    }
+
+    /// Returns the session. The container must have been started.
+    ///
+    /// # Errors
+    /// The container could not be started, or had ended before the client attached.
+    pub async fn join(mut self) -> Result<Session> {
+        let reply = self.next_reply().await?;
+        let Self { mut connection, stdin, stdout, stderr, attempt } = self;
+        let failed = |cause| system_error(attempt.clone(), cause);
+        let Reply::Joined { terminal } = reply else { return Err(failed(unexpected_reply(&reply))) };
+
+        let stdout = stdout.map(|pipe| Box::pin(pipe) as _);
+        let input = connection.take_descriptor();
+        if !terminal {
+            let stdin = input.map(PipeInput::new).transpose().map_err(failed)?.map(|pipe| Box::pin(pipe) as _);
+            let stderr = stderr.map(|pipe| Box::pin(pipe) as _);
+            return Ok(Session { stdin, stdout, stderr, terminal_size: None, exit_code: Box::pin(finish(connection)) });
+        }
+
+        let terminal = input.ok_or_else(|| io::ErrorKind::NotFound.into()).and_then(Terminal::new).map_err(failed)?;
+        let stdin = stdin.then(|| Box::pin(terminal.clone()) as _);
+        let (size, end) = terminal.with_size(finish(connection));
+        Ok(Session { stdin, stdout, stderr: None, terminal_size: Some(size), exit_code: end })
+    }
 }
 
 fn output(requested: bool, shim_ends: &mut Vec<OwnedFd>) -> io::Result<Option<pipe::Receiver>> {

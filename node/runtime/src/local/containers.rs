@@ -4,7 +4,6 @@ use std::fmt::Write;
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,9 @@ use super::plan::{self, PlanInput};
 use super::sandboxes::{self, remove_tree, shim_error};
 use super::shim_client::{self, ShimClientError};
 use super::state::ContainerRecord;
-use super::{Inner, cgroup_error, image_volumes, run_blocking, shared_workers, system_error, wasm_rootfs};
+use super::{
+    Inner, cgroup_error, image_volumes, run_blocking, shared_workers, system_error, wasm_rootfs, writable_layers,
+};
 use crate::cgroup::Cgroup;
 use crate::contract::{
     APPARMOR_DEFAULT, ContainerConfig, ContainerId, ContainerState, LinuxUser, Propagation, QosClass, Result,
@@ -133,7 +134,7 @@ fn create_files(inner: &Inner, record: &mut ContainerRecord, group: &Cgroup) -> 
         std::fs::DirBuilder::new().mode(0o700).create(pod.container(&record.id))?;
         match &mut record.plan.sandbox {
             PlannedSandbox::Linux(linux) => {
-                make_writable_layer(&linux.writable)?;
+                writable_layers::create(&linux.writable)?;
                 image_volumes::create(&linux.mounts, &linux.layers, &linux.writable)?;
             }
             PlannedSandbox::Wasm(wasm) => {
@@ -169,14 +170,6 @@ fn check_supported(linux: &LinuxPlan) -> Result<()> {
         .map_err(|cause| system_error("read the node's mounts", cause))?;
     let refusal = linux.mounts.iter().find_map(|mount| propagation::unsupported_reason(&table, mount));
     refusal.map_or(Ok(()), |message| Err(refused(message)))
-}
-
-pub(super) fn make_writable_layer(dir: &Path) -> io::Result<()> {
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    for name in ["upper", "work", "merged"] {
-        std::fs::DirBuilder::new().mode(0o755).create(dir.join(name))?;
-    }
-    Ok(())
 }
 
 fn new_id() -> io::Result<ContainerId> {

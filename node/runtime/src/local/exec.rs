@@ -16,7 +16,7 @@ use super::sandboxes::shim_error;
 use super::shim_client::{REPLY_TIMEOUT, ShimAddress, ShimClientError, ShimConnection};
 use super::terminal::Terminal;
 use super::{Inner, system_error};
-use crate::contract::{ContainerId, ContainerState, ExecOutcome, Result, RuntimeError, SandboxKind};
+use crate::contract::{ContainerId, ContainerState, ExecOptions, ExecOutcome, Result, RuntimeError, SandboxKind};
 use crate::protocol::{ExecPlan, Reply, Request};
 use crate::shim::stderr_log::error_chain;
 
@@ -31,6 +31,8 @@ pub(super) struct RunningContainer {
     pub(super) name: String,
     pub(super) kind: SandboxKind,
     pub(super) shim: ShimAddress,
+    /// Options of the commands that are started through this value.
+    options: Option<Box<ExecOptions>>,
 }
 
 impl RunningContainer {
@@ -43,7 +45,7 @@ impl RunningContainer {
             }
             (entry.record.shim_sandbox().clone(), entry.record.config.name.clone(), entry.record.kind)
         };
-        Ok(Self { id: id.clone(), name, kind, shim: inner.shim_address(&shim) })
+        Ok(Self { id: id.clone(), name, kind, shim: inner.shim_address(&shim), options: None })
     }
 
     /// Starts a command, or calls an export. It is ended when the connection is dropped.
@@ -53,7 +55,7 @@ impl RunningContainer {
         tty: bool,
         descriptors: &[OwnedFd],
     ) -> std::result::Result<ShimConnection, ShimClientError> {
-        let plan = ExecPlan { container: self.id.clone(), argv: command.to_vec(), tty };
+        let plan = ExecPlan { container: self.id.clone(), argv: command.to_vec(), tty, options: self.options.clone() };
         ShimConnection::open(&self.shim, &Request::Exec(plan), descriptors).await
     }
 
@@ -69,8 +71,9 @@ pub(super) async fn exec(
     id: &ContainerId,
     command: &[String],
     options: StreamOptions,
+    exec_options: Option<Box<ExecOptions>>,
 ) -> Result<Session> {
-    let target = RunningContainer::find(inner, id)?;
+    let target = RunningContainer { options: exec_options, ..RunningContainer::find(inner, id)? };
     let attempt = target.attempt(command);
     let failed = |cause| system_error(attempt.clone(), cause);
     let request_failed = |error| shim_error(&attempt, &error);

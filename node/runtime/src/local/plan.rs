@@ -147,7 +147,7 @@ fn stop_signal(input: &PlanInput<'_>) -> Result<i32> {
 }
 
 /// Parses `SIGQUIT`, `QUIT`, `3`, `SIGRTMIN+3` and `SIGRTMAX-3`, as image configs and pods write them.
-fn signal_number(name: &str) -> Option<i32> {
+pub fn signal_number(name: &str) -> Option<i32> {
     if let Ok(number) = name.parse() {
         return Some(number).filter(|number| (1..=SIGRTMAX).contains(number));
     }
@@ -175,15 +175,20 @@ fn linux(input: &PlanInput<'_>) -> LinuxPlan {
     let mut security = input.config.security.clone();
     // The shim would ask the kernel for it, which fails without AppArmor.
     security.apparmor.take_if(|profile| profile == APPARMOR_UNCONFINED);
+    let options = input.config.client.as_ref().and_then(|client| client.options.clone());
+    let base_layer = options.as_ref().and_then(|options| options.base_layer.clone());
+    let user = options.as_ref().and_then(|options| options.user.clone());
+    let writable = options.as_ref().and_then(|options| options.writable.clone());
     LinuxPlan {
-        layers: input.layers.clone(),
-        writable: input.writable.clone(),
+        layers: base_layer.into_iter().chain(input.layers.iter().cloned()).collect(),
+        writable: writable.unwrap_or_else(|| input.writable.clone()),
         mounts: mounts(input),
         working_dir: PathBuf::from(directory),
-        image_user: input.image.image.user.clone(),
+        image_user: user.or_else(|| input.image.image.user.clone()),
         security,
         oom_score_adj: input.config.oom_score_adj,
         processes_of: input.config.processes_of.clone(),
+        options: options.map(Box::new),
     }
 }
 
@@ -201,7 +206,11 @@ fn mounts(input: &PlanInput<'_>) -> Vec<Mount> {
     }
     let is_mounted = |path: &Path| input.config.mounts.iter().any(|mount| mount.container == path);
     mounts.retain(|mount| !is_mounted(&mount.container));
-    mounts.extend(super::image_volumes::mounts(input));
+    // A client with its own writable layer manages the image's volumes too.
+    let options = input.config.client.as_ref().and_then(|client| client.options.as_ref());
+    if options.is_none_or(|options| options.writable.is_none()) {
+        mounts.extend(super::image_volumes::mounts(input));
+    }
     mounts.extend(input.config.mounts.iter().cloned());
     // A mount inside another one must come after it, or it would be hidden.
     mounts.sort_by_key(|mount| mount.container.components().count());

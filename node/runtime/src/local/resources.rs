@@ -157,7 +157,8 @@ pub(super) async fn remove_unused_images(inner: &Arc<Inner>, used: &[String]) ->
         return Ok(0);
     }
     let container_images = inner.state().list_containers().into_iter().map(|container| container.image);
-    let used: BTreeSet<String> = used.iter().cloned().chain(container_images).collect();
+    let protected = inner.images.protected_images();
+    let used: BTreeSet<String> = used.iter().cloned().chain(container_images).chain(protected).collect();
     let images = Arc::clone(&inner.images);
     run_blocking(move || {
         images

@@ -60,7 +60,7 @@ fn prepare_rootfs(privileges: Privileges, wasm: &mut WasmPlan) -> io::Result<()>
         planned.mounts.retain(|mount| mounts.contains(mount));
         planned.volumes.clear();
     }
-    super::containers::make_writable_layer(&planned.writable)?;
+    super::writable_layers::create(&planned.writable)?;
     *rootfs = Some(planned);
     Ok(())
 }

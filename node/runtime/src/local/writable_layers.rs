@@ -1,6 +1,8 @@
 //! The file system of writable layers. An overlay cannot have its writable layer on another overlay, which is what a container
 //! has as its root. A node in one keeps these layers in memory, unless its directory is a volume.
 
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use nix::errno::Errno;
@@ -15,8 +17,21 @@ pub fn are_in_memory(path: &Path) -> Result<bool, Errno> {
     Ok(statfs(path)?.filesystem_type() == OVERLAYFS_SUPER_MAGIC)
 }
 
+/// Creates the directories of one writable layer, unless they exist.
+///
+/// # Errors
+/// If the disk cannot be written.
+pub fn create(dir: &Path) -> io::Result<()> {
+    let mut builder = std::fs::DirBuilder::new();
+    builder.recursive(true).mode(0o700).create(dir)?;
+    ["upper", "work", "merged"].iter().try_for_each(|name| builder.mode(0o755).create(dir.join(name)))
+}
+
 /// Makes the directory fit for writable layers. The mount ends with the cleanup of the node.
-pub(super) fn prepare(directory: &Path) -> Result<(), Errno> {
+///
+/// # Errors
+/// If its file system cannot be asked, or the mount fails.
+pub fn prepare(directory: &Path) -> Result<(), Errno> {
     if !are_in_memory(directory)? {
         return Ok(());
     }

@@ -4,6 +4,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 
 use super::container::Container;
+use super::output::OutputFanout;
 use super::server::{Shim, WaitingFor};
 use crate::contract::ContainerId;
 use crate::protocol::{AttachPlan, FailureReason, Reply};
@@ -15,15 +16,52 @@ struct ContainerInput {
     descriptor: Option<OwnedFd>,
 }
 
+/// A client that waits for the start of its container.
+#[derive(Debug)]
+pub(super) struct EarlyClient {
+    plan: AttachPlan,
+    pipes: Vec<OwnedFd>,
+}
+
 impl Shim<'_> {
     /// Attaches a client until the container ends or the client disconnects.
     pub(super) fn attach(&mut self, id: u64, plan: &AttachPlan, descriptors: Vec<OwnedFd>) -> Result<(), Reply> {
+        self.attach_with(id, plan, descriptors, OutputFanout::attach)
+    }
+
+    /// Attaches a client that gets all output, now or at the start of its container.
+    pub(super) fn attach_lossless(&mut self, id: u64, plan: AttachPlan, pipes: Vec<OwnedFd>) -> Result<(), Reply> {
+        self.reply(id, &Reply::Done);
+        if self.containers.contains_key(&plan.container) || self.ended.contains_key(&plan.container) {
+            return self.attach_with(id, &plan, pipes, OutputFanout::attach_lossless);
+        }
+        self.early_clients.insert(id, EarlyClient { plan, pipes });
+        Ok(())
+    }
+
+    /// Attaches the clients that waited for a container, before any of its output is read.
+    pub(super) fn attach_early_clients(&mut self, container: &ContainerId) {
+        let waiting = self.early_clients.extract_if(.., |_, client| client.plan.container == *container);
+        for (id, EarlyClient { plan, pipes }) in waiting.collect::<Vec<_>>() {
+            if let Err(failure) = self.attach_with(id, &plan, pipes, OutputFanout::attach_lossless) {
+                self.reply(id, &failure);
+            }
+        }
+    }
+
+    fn attach_with(
+        &mut self,
+        id: u64,
+        plan: &AttachPlan,
+        descriptors: Vec<OwnedFd>,
+        attach: fn(&mut OutputFanout, u64, [Option<OwnedFd>; 2]) -> io::Result<()>,
+    ) -> Result<(), Reply> {
         let container = plan.container.clone();
         let mut pipes = descriptors.into_iter();
         let outputs = [plan.stdout, plan.stderr].map(|requested| if requested { pipes.next() } else { None });
         let result = match (self.containers.get_mut(&container), &mut self.shared) {
             (Some(running), _) => open_input(running, plan.stdin).and_then(|input| {
-                running.output.attach(id, outputs)?;
+                attach(&mut running.output, id, outputs)?;
                 Ok(Some(input))
             }),
             (None, Some(shared)) => {

@@ -20,6 +20,8 @@ pub(super) struct AttachedPipe {
     pipe: OwnedFd,
     /// Whether the container waits for the client.
     container_waits: bool,
+    /// Longest wait for the client; unlimited if absent.
+    timeout: Option<Duration>,
     /// Output that the client has not read yet, and the time of its last read.
     pending: Option<(Vec<u8>, Instant)>,
     /// Skipped bytes since the last notice.
@@ -34,7 +36,12 @@ impl AttachedPipe {
             // With a smaller pipe, more is skipped.
             fcntl(&pipe, FcntlArg::F_SETPIPE_SZ(PIPE_SIZE)).unwrap_or_default();
         }
-        Ok(Self { pipe, container_waits: patient, pending: None, skipped: 0 })
+        Ok(Self { pipe, container_waits: patient, timeout: Some(CLIENT_TIMEOUT), pending: None, skipped: 0 })
+    }
+
+    /// Creates a pipe whose client gets all output: the container waits until the client reads or disconnects.
+    pub(super) fn lossless(pipe: OwnedFd) -> io::Result<Self> {
+        Ok(Self { timeout: None, ..Self::new(pipe, true)? })
     }
 
     /// Returns the pipe if it is full.
@@ -44,7 +51,7 @@ impl AttachedPipe {
 
     /// Returns the time at which pending output is skipped.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.pending.as_ref().map(|(_, since)| *since + CLIENT_TIMEOUT)
+        Some(self.pending.as_ref()?.1 + self.timeout?)
     }
 
     /// Sends output to the client; returns `false` if the client has closed its end.
@@ -79,7 +86,7 @@ impl AttachedPipe {
         let Some((mut pending, since)) = self.pending.take() else { return true };
         match self.send(&pending) {
             Err(_) => return false,
-            Ok(0) if since + CLIENT_TIMEOUT <= now => self.skipped += pending.len(),
+            Ok(0) if self.timeout.is_some_and(|timeout| since + timeout <= now) => self.skipped += pending.len(),
             Ok(0) => self.pending = Some((pending, since)),
             Ok(sent) => {
                 drop(pending.drain(..sent));

@@ -11,7 +11,7 @@ use super::container::Container;
 use super::server::{Shim, WaitingFor};
 use super::sessions::ExecSession;
 use super::stderr_log::{error_chain, log_message};
-use crate::contract::{ContainerId, Security};
+use crate::contract::{ContainerId, ExecOptions, ProcessOptions, Security, Ulimit};
 use crate::linux;
 use crate::protocol::{ExecPlan, FailureReason, LinuxPlan, Reply};
 use crate::wasm_worker::WorkerHandle;
@@ -23,6 +23,7 @@ pub(super) struct ExecDefaults {
     cwd: PathBuf,
     image_user: Option<String>,
     security: Security,
+    ulimits: Vec<Ulimit>,
 }
 
 impl ExecDefaults {
@@ -32,6 +33,26 @@ impl ExecDefaults {
             cwd: plan.working_dir.clone(),
             image_user: plan.image_user.clone(),
             security: plan.security.clone(),
+            ulimits: plan.options.as_ref().map(|options| options.process.ulimits.clone()).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the process of a command.
+    fn process(&self, command: Vec<String>, stdio: linux::Stdio, options: ExecOptions) -> linux::Process {
+        let privileged = self.security.privileged || options.privileged;
+        linux::Process {
+            command,
+            env: [self.env.clone(), options.env].concat(),
+            cwd: options.working_dir.unwrap_or_else(|| self.cwd.clone()),
+            image_user: options.user.or_else(|| self.image_user.clone()),
+            security: Security { privileged, ..self.security.clone() },
+            stdio,
+            oom_score_adj: None,
+            options: ProcessOptions {
+                ulimits: self.ulimits.clone(),
+                terminal_size: options.terminal_size,
+                init: false,
+            },
         }
     }
 }
@@ -53,15 +74,7 @@ fn start(
         }
     };
     let spec = linux::ExecSpec {
-        process: linux::Process {
-            command: plan.argv,
-            env: defaults.env.clone(),
-            cwd: defaults.cwd.clone(),
-            image_user: defaults.image_user.clone(),
-            security: defaults.security.clone(),
-            stdio,
-            oom_score_adj: None,
-        },
+        process: defaults.process(plan.argv, stdio, plan.options.map(|options| *options).unwrap_or_default()),
         pid: container.pid.as_raw(),
         users,
         group: container.group.clone(),
@@ -93,9 +106,10 @@ impl Shim<'_> {
         let waiting = match (self.containers.get_mut(&plan.container), self.exec_defaults.get(&plan.container)) {
             (Some(running), Some(defaults)) => {
                 let container = plan.container.clone();
+                let is_detached = plan.options.as_ref().is_some_and(|options| options.is_detached);
                 let (pid, console) = start(running, defaults, self.users.clone(), plan, descriptors)?;
                 terminal = console;
-                self.sessions.insert(pid, ExecSession::new(container));
+                self.sessions.insert(pid, ExecSession::new(container, is_detached));
                 WaitingFor::Exec(pid)
             }
             (Some(running), None) => {

@@ -101,6 +101,13 @@ impl OutputFanout {
         Ok(())
     }
 
+    /// Attaches a client that gets exactly the output from now on, however slowly it reads.
+    pub(super) fn attach_lossless(&mut self, connection: u64, pipes: [Option<OwnedFd>; 2]) -> io::Result<()> {
+        let [stdout, stderr] = pipes.map(|pipe| pipe.map(AttachedPipe::lossless).transpose());
+        self.clients.push(AttachedClient { connection, pipes: [stdout?, stderr?] });
+        Ok(())
+    }
+
     /// Removes a client.
     pub(super) fn detach(&mut self, connection: u64) {
         self.clients.retain(|client| client.connection != connection);

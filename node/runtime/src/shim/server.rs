@@ -13,6 +13,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::signalfd::SignalFd;
 use nix::unistd::Pid;
 
+use super::attach::EarlyClient;
 use super::connection::{Connection, Incoming};
 use super::container::{Container, WorkerMessages};
 use super::exec::ExecDefaults;
@@ -72,6 +73,8 @@ pub(super) struct Shim<'a> {
     signals: SignalFd,
     pub(super) connections: BTreeMap<u64, (Connection, WaitingFor)>,
     next_connection: u64,
+    /// Clients that wait for the start of a container, by connection.
+    pub(super) early_clients: BTreeMap<u64, EarlyClient>,
     pub(super) containers: BTreeMap<ContainerId, Container>,
     /// The worker of containers in dense pods.
     pub(super) shared: Option<SharedWorker>,
@@ -114,6 +117,7 @@ impl<'a> Shim<'a> {
             signals,
             connections: BTreeMap::new(),
             next_connection: 0,
+            early_clients: BTreeMap::new(),
             containers: BTreeMap::new(),
             shared: None,
             exec_defaults: BTreeMap::new(),
@@ -263,6 +267,7 @@ impl<'a> Shim<'a> {
 
     /// Removes a connection, and ends the command or call that it waits for.
     fn drop_connection(&mut self, id: u64) {
+        self.early_clients.remove(&id);
         match self.connections.remove(&id) {
             Some((_, WaitingFor::Exec(pid))) => self.hang_up(pid),
             Some((_, WaitingFor::Call(container, call))) => {
@@ -282,6 +287,9 @@ impl<'a> Shim<'a> {
             Request::Stop { container, grace_ms } => self.stop(id, &container, Duration::from_millis(grace_ms)),
             Request::Exec(plan) => self.exec(id, plan, descriptors).err(),
             Request::Attach(plan) => self.attach(id, &plan, descriptors).err(),
+            Request::AttachLossless(plan) => self.attach_lossless(id, plan, descriptors).err(),
+            Request::Signal { container, signal } => Some(self.signal(&container, signal)),
+            Request::Resize { container, columns, rows } => Some(self.resize(&container, columns, rows)),
             Request::Figures { container } => self.request_metrics(id, container).err(),
             Request::Watch => {
                 self.set_waiting(id, WaitingFor::Watch);
@@ -341,7 +349,7 @@ impl<'a> Shim<'a> {
                     self.set_waiting(id, WaitingFor::Started(container));
                     None
                 }
-                Err(failed) => self.start_failed(container, failed),
+                Err(failed) => self.start_failed(&container, failed),
             };
         }
         match start::start(self, plan, descriptors) {
@@ -349,17 +357,19 @@ impl<'a> Shim<'a> {
                 let reply = (started.started_at != 0).then(|| started.started_reply());
                 self.exec_defaults.extend(defaults.map(|defaults| (container.clone(), defaults)));
                 self.containers.insert(container.clone(), started);
+                self.attach_early_clients(&container);
                 if reply.is_none() {
                     self.set_waiting(id, WaitingFor::Started(container));
                 }
                 reply
             }
-            Err(failed) => self.start_failed(container, failed),
+            Err(failed) => self.start_failed(&container, failed),
         }
     }
 
-    fn start_failed(&mut self, container: ContainerId, failed: FailedStart) -> Option<Reply> {
-        self.record_exit(container, failed.exit, None);
+    fn start_failed(&mut self, container: &ContainerId, failed: FailedStart) -> Option<Reply> {
+        self.record_exit(container.clone(), failed.exit, None);
+        self.attach_early_clients(container);
         Some(Reply::Failed { reason: FailureReason::StartError, message: failed.message })
     }
 

@@ -25,11 +25,13 @@ pub(super) struct ExecSession {
     container: ContainerId,
     /// Set when the client has disconnected: the time at which remaining processes are killed.
     kill_at: Option<Instant>,
+    /// Whether it continues without its client.
+    is_detached: bool,
 }
 
 impl ExecSession {
-    pub(super) fn new(container: ContainerId) -> Self {
-        Self { container, kill_at: None }
+    pub(super) fn new(container: ContainerId, is_detached: bool) -> Self {
+        Self { container, kill_at: None, is_detached }
     }
 
     /// Returns the time at which the session has to be killed.
@@ -41,7 +43,7 @@ impl ExecSession {
 impl Shim<'_> {
     /// Sends SIGHUP to a command whose client has disconnected.
     pub(super) fn hang_up(&mut self, leader: Pid) {
-        let Some(session) = self.sessions.get_mut(&leader) else { return };
+        let Some(session) = self.sessions.get_mut(&leader).filter(|session| !session.is_detached) else { return };
         session.kill_at = Some(Instant::now() + HANGUP_GRACE);
         if let Some(container) = self.containers.get(&session.container) {
             log_failure(signal(&container.group, leader, Signal::SIGHUP, &mut BTreeSet::new()));

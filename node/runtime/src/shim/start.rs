@@ -154,9 +154,11 @@ fn start_linux(
     linux: LinuxPlan,
     group: &Cgroup,
 ) -> Result<StartedProcess, StartError> {
-    let pid_namespace = match &linux.processes_of {
-        Some(target) => target_pid_namespace(shim, target)?,
-        None => pid_namespace(shim, &plan.cgroup)?,
+    let options = linux.options.as_deref().cloned().unwrap_or_default();
+    let pid_namespace = match (&linux.processes_of, &options.pid_namespace) {
+        (Some(target), _) => target_pid_namespace(shim, target)?,
+        (None, Some(path)) => linux::PidNamespace::Join(path.clone()),
+        (None, None) => pid_namespace(shim, &plan.cgroup)?,
     };
     let shared_memory = shared_memory(shim)?;
     let exec_defaults = ExecDefaults::new(&plan.env, &linux);
@@ -176,9 +178,11 @@ fn start_linux(
             security: linux.security,
             stdio,
             oom_score_adj: Some(linux.oom_score_adj),
+            options: options.process.clone(),
         },
         rootfs,
         mounts: linux.mounts,
+        options,
         pid_namespace,
         users: shim.users.clone(),
         shared_memory,

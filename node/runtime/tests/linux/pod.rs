@@ -97,6 +97,7 @@ impl Fixture {
             security: self.security.clone(),
             stdio,
             oom_score_adj: None,
+            options: Default::default(),
         }
     }
 
@@ -108,6 +109,7 @@ impl Fixture {
             process: self.process(command, stdio),
             rootfs: Rootfs { lowers: self.lowers.clone(), upper: at("upper"), work: at("work"), merged: at("merged") },
             mounts: self.mounts.clone(),
+            options: Default::default(),
             pid_namespace: self.pid_namespace.clone(),
             users: self.users.clone(),
             shared_memory: Arc::clone(shared_memory),

@@ -77,6 +77,7 @@ pub(in crate::serve) fn container(
             annotations: request.annotations.into_iter().collect(),
             image: request.image.unwrap_or_default().image,
             log: log_path(client.log_dir.as_deref(), &request.log_path)?,
+            options: None,
         })),
         name: metadata.name,
     };

@@ -61,6 +61,7 @@ pub(in crate::serve) fn pod(
         handler: handler.to_owned(),
         privileged: linux.security_context.as_ref().is_some_and(|context| context.privileged),
         ports: ports(&request.port_mappings, namespaces.network)?,
+        ..ClientPod::default()
     };
     let hostname = if request.hostname.is_empty() && !namespaces.network { &metadata.name } else { &request.hostname };
     let config = SandboxConfig {

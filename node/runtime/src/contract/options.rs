@@ -1,0 +1,101 @@
+//! Options of containers and commands that Docker has and pods do not.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+/// Further options of a Linux container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ContainerOptions {
+    /// Directory of a writable layer that the caller owns. It outlives the container, and the next one may reuse it.
+    pub writable: Option<PathBuf>,
+    /// A layer below those of the image.
+    pub base_layer: Option<PathBuf>,
+    /// `user[:group]`, as names or numbers; it replaces the image's user.
+    pub user: Option<String>,
+    /// File systems in memory.
+    pub tmpfs: Vec<Tmpfs>,
+    /// Devices of the node.
+    pub devices: Vec<Device>,
+    /// Process namespace to join, as `/proc/<pid>/ns/pid`.
+    pub pid_namespace: Option<PathBuf>,
+    /// Options of the first process.
+    pub process: ProcessOptions,
+}
+
+/// Further options of a process.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ProcessOptions {
+    /// Resource limits.
+    pub ulimits: Vec<Ulimit>,
+    /// First size of its terminal, as columns and lines.
+    pub terminal_size: Option<(u16, u16)>,
+    /// Whether it runs below an init process, which forwards signals and reaps orphans.
+    pub init: bool,
+}
+
+/// A resource limit of a process (getrlimit(2)). `u64::MAX` is no limit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ulimit {
+    /// Name of the resource, such as `nofile`.
+    pub name: String,
+    /// Soft limit.
+    pub soft: u64,
+    /// Hard limit.
+    pub hard: u64,
+}
+
+/// A file system in memory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tmpfs {
+    /// Path in the container.
+    pub path: PathBuf,
+    /// Options as for mount(8), such as `size=64m` or `exec`. The defaults are `noexec`, `nosuid` and `nodev`.
+    pub options: Vec<String>,
+}
+
+/// A device of the node that a container may use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Device {
+    /// Its file on the node.
+    pub host: PathBuf,
+    /// Its path in the container.
+    pub container: PathBuf,
+    /// Some of the letters `r`, `w` and `m`, for read, write and mknod.
+    pub access: String,
+}
+
+/// Further settings of a container's cgroup. Absent ones are not changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CgroupOptions {
+    /// CPUs that it may use, such as `0-2,4`.
+    pub cpus: Option<String>,
+    /// Memory nodes that it may use.
+    pub memory_nodes: Option<String>,
+    /// Swap in addition to the memory limit, in bytes; `u64::MAX` is no limit.
+    pub swap: Option<u64>,
+    /// Memory that is reclaimed last, in bytes.
+    pub memory_reservation: Option<u64>,
+    /// Readiness to swap, from 0 to 100. Only cgroup v1 has it.
+    pub swappiness: Option<u64>,
+}
+
+/// Differences between a command and the first process of its container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ExecOptions {
+    /// `user[:group]`, as names or numbers.
+    pub user: Option<String>,
+    /// Further environment variables.
+    pub env: Vec<(String, String)>,
+    /// Working directory.
+    pub working_dir: Option<PathBuf>,
+    /// Whether it has all capabilities.
+    pub privileged: bool,
+    /// First size of its terminal, as columns and lines.
+    pub terminal_size: Option<(u16, u16)>,
+    /// Whether it continues when its session is dropped.
+    pub is_detached: bool,
+}

@@ -1,0 +1,109 @@
+//! Images that exist only on this node, because they were imported, tagged or committed here. Garbage collection keeps
+//! them, since they cannot be pulled again.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use registry_client::image_builder::append_layer;
+use registry_client::manifest::{Descriptor, PlatformPreference};
+use registry_client::reference::NotAReference;
+use registry_client::{Client, Digest, PulledImage, Reference};
+use serde_json::{Map, Value};
+
+use super::import::ImportError;
+use super::names;
+use super::store::{ImageStore, Index, StoredImage, WASM_KEY_SUFFIX};
+
+/// Repository under which images are kept by their digests. No registry can have its name.
+pub const UNNAMED_REPOSITORY: &str = "local.invalid/unnamed";
+
+/// Source of a reference.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// A registry, which can deliver the image again.
+    Registry,
+    /// A user of this node.
+    Local,
+}
+
+/// Returns the reference that keeps an image without a name.
+pub(super) fn unnamed_reference(digest: &Digest) -> Result<Reference, NotAReference> {
+    format!("{UNNAMED_REPOSITORY}@{digest}").parse()
+}
+
+impl Index {
+    /// Classifies the references that an earlier release stored. One counts as local unless its repository is known to
+    /// have been pulled from.
+    pub(super) fn add_local_references(&mut self, client: &Client) {
+        let was_pulled = |key: &str| {
+            let reference = key.strip_suffix(WASM_KEY_SUFFIX).unwrap_or(key).parse();
+            reference.is_ok_and(|reference| client.has_pulled(&reference))
+        };
+        self.local_references
+            .get_or_insert_with(|| self.references.keys().filter(|key| !was_pulled(key)).cloned().collect());
+    }
+
+    /// Records the source of a reference, and forgets those of references that are gone.
+    pub(super) fn set_origin(&mut self, key: String, origin: Origin) {
+        let local = self.local_references.get_or_insert_default();
+        local.retain(|other| *other != key && self.references.contains_key(other));
+        if origin == Origin::Local {
+            local.insert(key);
+        }
+    }
+}
+
+impl ImageStore {
+    /// Returns the client for registries.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Lists the ids of the images that have a local reference.
+    pub fn protected_images(&self) -> Vec<String> {
+        self.with_index(|index| {
+            index.local_references.iter().flatten().filter_map(|key| index.references.get(key).cloned()).collect()
+        })
+    }
+
+    /// Whether a reference was given on this node rather than by a registry.
+    pub fn is_local(&self, reference: &str) -> bool {
+        self.with_index(|index| index.local_references.as_ref().is_some_and(|local| local.contains(reference)))
+    }
+
+    /// Keeps an image by its digest, whatever happens to its names. Returns it as it is kept.
+    ///
+    /// # Errors
+    /// The index cannot be written.
+    pub fn keep(&self, image: &StoredImage) -> io::Result<Arc<StoredImage>> {
+        let digest = names::digest(&image.image.id).ok_or(io::ErrorKind::InvalidData)?;
+        let reference = unnamed_reference(&digest).map_err(io::Error::other)?;
+        match self.get(&reference.to_string()) {
+            Some(kept) => Ok(kept),
+            None => self.tag(image, &reference).map_err(io::Error::other),
+        }
+    }
+
+    /// Creates an image of the layers and the config of another one, and one more layer. Without a name it is kept by
+    /// its digest.
+    ///
+    /// # Errors
+    /// The layer cannot be written or unpacked.
+    pub async fn add_layer(
+        self: &Arc<Self>,
+        layers: Vec<Descriptor>,
+        config: Map<String, Value>,
+        name: Option<Reference>,
+        write_layer: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+    ) -> Result<Arc<StoredImage>, ImportError> {
+        // Prevents garbage collection until the image is recorded.
+        let _lock = self.pull_lock.read().await;
+        let blobs = Arc::clone(&self.blobs);
+        let joined = tokio::task::spawn_blocking(move || append_layer(&blobs, layers, config, write_layer)).await;
+        let digest = joined.map_err(io::Error::other).flatten().map_err(ImportError::Read)?;
+
+        let reference = name.map_or_else(|| unnamed_reference(&digest), Ok)?;
+        let pulled = PulledImage::from_store(&reference, &self.blobs, &digest, PlatformPreference::Linux)?;
+        Ok(self.prepare_stored(&reference, &reference.to_string(), None, &pulled, Origin::Local).await?)
+    }
+}

@@ -1,0 +1,132 @@
+//! Calls for containers that belong to no pod of the API. The Docker engine uses them in addition to
+//! [`Runtime`](crate::contract::Runtime).
+
+use std::io;
+use std::sync::Arc;
+
+use super::containers::not_found;
+use super::sandboxes::shim_error;
+use super::{LocalRuntime, PendingSession, attach, cgroup_error, exec, run_blocking, shim_client, system_error};
+use crate::cgroup::{Cgroup, CgroupError};
+use crate::contract::{
+    CgroupOptions, ContainerId, ContainerState, ExecOptions, Exit, Result, RuntimeError, Session, StreamOptions,
+    TerminalSize,
+};
+use crate::images::ImageStore;
+use crate::protocol::{Reply, Request};
+
+impl LocalRuntime {
+    /// Returns the node's image store.
+    pub fn images(&self) -> &Arc<ImageStore> {
+        &self.inner.images
+    }
+
+    /// Returns the state of a container, if it exists.
+    pub fn container_state(&self, id: &ContainerId) -> Option<ContainerState> {
+        self.inner.state().container(id).map(|entry| entry.state.clone())
+    }
+
+    /// Waits until a container has ended. Returns `None` if it was removed before.
+    pub async fn wait_container(&self, id: &ContainerId) -> Option<Exit> {
+        let mut changes = self.inner.state().changes.subscribe();
+        loop {
+            if let ContainerState::Exited(exit) = self.container_state(id)? {
+                return Some(exit);
+            }
+            changes.changed().await.ok()?;
+        }
+    }
+
+    /// Attaches to a container that runs or is about to start. The client gets all output: the container waits for it.
+    ///
+    /// # Errors
+    /// The container does not exist, or its shim does not answer.
+    pub async fn attach_lossless(&self, id: &ContainerId, options: StreamOptions) -> Result<PendingSession> {
+        attach::attach_lossless(&self.inner, id, options).await
+    }
+
+    /// Runs a command with its own user, environment and directory.
+    ///
+    /// # Errors
+    /// The container does not run.
+    pub async fn exec_with(
+        &self,
+        id: &ContainerId,
+        command: &[String],
+        streams: StreamOptions,
+        options: ExecOptions,
+    ) -> Result<Session> {
+        exec::exec(&self.inner, id, command, streams, Some(Box::new(options))).await
+    }
+
+    /// Sends a signal to the first process of a container.
+    ///
+    /// # Errors
+    /// The container does not run.
+    pub async fn signal_container(&self, id: &ContainerId, signal: i32) -> Result<()> {
+        self.control(id, "signal", Request::Signal { container: id.clone(), signal }).await
+    }
+
+    /// Sets the size of a container's terminal.
+    ///
+    /// # Errors
+    /// The container does not run.
+    pub async fn resize_terminal(&self, id: &ContainerId, TerminalSize { columns, rows }: TerminalSize) -> Result<()> {
+        self.control(id, "resize the terminal of", Request::Resize { container: id.clone(), columns, rows }).await
+    }
+
+    /// Freezes all processes of a container, or resumes them.
+    ///
+    /// # Errors
+    /// The kernel refuses.
+    pub async fn set_paused(&self, id: &ContainerId, is_paused: bool) -> Result<()> {
+        let change = move |group: &Cgroup| match is_paused {
+            // Otherwise some processes would stay frozen in a container that is not paused.
+            true => group.freeze().or_else(|error| group.thaw().and(Err(error))),
+            false => group.thaw(),
+        };
+        self.with_cgroup(id, "freeze or resume the container", change).await
+    }
+
+    /// Lists the processes of a container.
+    ///
+    /// # Errors
+    /// Its cgroup cannot be read.
+    pub async fn container_processes(&self, id: &ContainerId) -> Result<Vec<i32>> {
+        self.with_cgroup(id, "list the container's processes", Cgroup::procs).await
+    }
+
+    /// Applies options to the cgroup of a container. A change of its limits resets the swap limit.
+    ///
+    /// # Errors
+    /// The kernel refuses a value, or does not have the setting.
+    pub async fn set_cgroup_options(&self, id: &ContainerId, options: CgroupOptions) -> Result<()> {
+        if options == CgroupOptions::default() {
+            return Ok(());
+        }
+        let memory = self.inner.state().container(id).and_then(|entry| entry.record.config.limits.memory);
+        self.with_cgroup(id, "set the container's limits", move |group| group.set_options(&options, memory)).await
+    }
+
+    async fn with_cgroup<T: Send + 'static>(
+        &self,
+        id: &ContainerId,
+        attempt: &'static str,
+        work: impl FnOnce(&Cgroup) -> std::result::Result<T, CgroupError> + Send + 'static,
+    ) -> Result<T> {
+        let path = self.inner.state().container(id).ok_or_else(|| not_found(id))?.record.plan.cgroup.clone();
+        let group = self.inner.group(&path)?;
+        run_blocking(move || work(&group).map_err(|error| cgroup_error(attempt, &error))).await
+    }
+
+    async fn control(&self, id: &ContainerId, verb: &str, request: Request) -> Result<()> {
+        let sandbox = self.inner.state().container(id).ok_or_else(|| not_found(id))?.record.shim_sandbox().clone();
+        let attempt = format!("{verb} container {}", id.0);
+        match shim_client::call_with_timeout(&self.inner.shim_address(&sandbox), &request).await {
+            Ok(Reply::Done) => Ok(()),
+            Ok(Reply::Failed { message, .. }) => Err(RuntimeError::Invalid(message)),
+            Ok(other) => Err(system_error(attempt, io::Error::other(format!("the shim answered {other:?}")))),
+            Err(error) => Err(shim_error(&attempt, &error)),
+        }
+    }
+}
