@@ -20,15 +20,15 @@ const SOCKETS_MAX: usize = 4;
 /// Queries that a socket answers before other tasks get a turn.
 const BATCH: usize = 64;
 /// Longest query by UDP.
-const QUERY_MAX: usize = 4096;
+pub(crate) const QUERY_MAX: usize = 4096;
 /// Bytes of queries that wait in a socket.
 const RECEIVE_BUFFER: usize = 1 << 20;
 /// Maximum number of connections.
 const CONNECTIONS_MAX: usize = 1000;
 /// Time after which an idle connection is closed.
-const IDLE: Duration = Duration::from_secs(10);
+pub(crate) const IDLE: Duration = Duration::from_secs(10);
 /// Pause after a failed accept, such as when no descriptors are left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A server, which closes its sockets when it is dropped.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use super::firewall;
 use super::netlink::NetfilterSocket;
 use super::rules::ANNOUNCED;
 use super::{
-    announce, links, local_nodes, netns, nft, node_routes, policies, rules, service_routes, set_elements,
+    announce, containers, links, local_nodes, netns, nft, node_routes, policies, rules, service_routes, set_elements,
     unused_addresses,
 };
 
@@ -50,7 +50,8 @@ pub(crate) async fn remove_all(config: &NetworkConfig, handle: &Handle) -> Resul
         Ok(addresses) => record(announce::remove(handle, &addresses).await),
         Err(error) => record(Err(NetworkError::io(format!("read the nftables table {}", config.name))(error))),
     }
-    record(nft::load(&config.name, &rules::render_removal(&config.name)).await);
+    let tables = [config.name.clone(), containers::table_name(&config.name)];
+    record(nft::load(&config.name, &tables.map(|table| rules::render_removal(&table)).concat()).await);
     record(nft::load(&config.name, &policies::render_removal(&config.name)).await);
     let mut config = config.clone();
     match Allocations::load(&config.allocation_file()) {

@@ -169,10 +169,10 @@ fn port_key(port: &ServicePort, destination: Destination) -> KeyBytes {
 
 /// Fields in the layout of the kernel's registers.
 #[derive(Clone, Debug, Default)]
-struct KeyBytes(Vec<u8>);
+pub(crate) struct KeyBytes(pub(crate) Vec<u8>);
 
 impl KeyBytes {
-    fn address(mut self, address: IpAddr) -> Self {
+    pub(crate) fn address(mut self, address: IpAddr) -> Self {
         match address {
             IpAddr::V4(address) => self.0.extend_from_slice(&address.octets()),
             IpAddr::V6(address) => self.0.extend_from_slice(&address.octets()),
@@ -180,14 +180,14 @@ impl KeyBytes {
         self
     }
 
-    fn port(mut self, port: u16) -> Self {
+    pub(crate) fn port(mut self, port: u16) -> Self {
         self.0.extend_from_slice(&port.to_be_bytes());
         self.0.extend_from_slice(&[0; 2]);
         self
     }
 
     /// Numbers and labels are in the order of the machine.
-    fn number(mut self, number: u32) -> Self {
+    pub(crate) fn number(mut self, number: u32) -> Self {
         self.0.extend_from_slice(&number.to_ne_bytes());
         self
     }

@@ -8,13 +8,15 @@
 //! The cluster gives each node a range of addresses for its pods. Every node keeps routes to the ranges of the others,
 //! or tunnels if there is a router in between.
 //!
-//! Pods of another container runtime get the same by way of a CNI plugin ([`cni`]).
+//! Pods of another container runtime get the same by way of a CNI plugin ([`cni`]), and Docker containers have rules of
+//! their own ([`containers`]).
 //!
 //! This crate knows no Kubernetes object. It acts in the network namespace of the thread that calls it.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert"))]
 
 pub mod cni;
+pub mod containers;
 pub mod contract;
 pub mod firewall;
 pub mod local_nodes;
@@ -51,5 +53,5 @@ mod unused_addresses;
 pub use cleanup::cleanup_blocking;
 pub use config::{NetworkConfig, node_addresses};
 pub use error::NetworkError;
-pub use network::Network;
+pub use network::{AttachedInterface, Network};
 pub use sys::has_sctp;

@@ -12,6 +12,7 @@ use rtnetlink::{Error, Handle, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMe
 
 use super::allocation::Allocation;
 use super::config::NetworkConfig;
+use super::containers::InterfaceSettings;
 use super::error::NetworkError;
 use super::neighbours::{self, LinkAddress, pod_link_address};
 use super::{mtu, netns};
@@ -87,6 +88,52 @@ pub(crate) async fn configure_node(
     Ok(link)
 }
 
+/// A change of the interface of a Docker container.
+pub(crate) struct InterfaceChange<'a> {
+    pub(crate) allocation: &'a Allocation,
+    /// Further addresses that it no longer has.
+    pub(crate) removed: &'a [IpAddr],
+    pub(crate) settings: &'a InterfaceSettings,
+}
+
+/// Applies a change to both sides of a pair. `sources` are the node's own addresses.
+pub(crate) async fn reconfigure(
+    handle: &Handle,
+    netns_path: &Path,
+    InterfaceChange { allocation, removed, settings }: &InterfaceChange<'_>,
+    sources: &[IpAddr],
+) -> Result<(), NetworkError> {
+    let further = settings.addresses.iter().map(|(address, _)| *address);
+    let addresses: Vec<IpAddr> = allocation.addresses.iter().copied().chain(further).collect();
+    let link_address = settings.link_address.unwrap_or_else(|| pod_link_address(&allocation.addresses));
+
+    let all = Allocation { interface: allocation.interface.clone(), addresses: addresses.clone() };
+    let link = configure_node(handle, &all, sources).await?;
+    for address in &addresses {
+        neighbours::add(handle, link, *address, link_address).await?;
+    }
+
+    let inside = connect_inside(netns_path).await?;
+    for address in *removed {
+        let route = handle.route().del(link_route(link, *address, host_length(*address), None)?);
+        route.execute().await.map_err(NetworkError::netlink(format!("delete the route to {address}")))?;
+        remove_address(&inside, POD_LINK, *address).await?;
+    }
+
+    // This removes the neighbours, which the next step adds again.
+    let message = LinkUnspec::new_with_index(POD_LINK).address(link_address.to_vec()).build();
+    inside.link().set(message).execute().await.map_err(NetworkError::netlink("set the MAC address"))?;
+    configure_pod(&inside, &addresses).await?;
+    for (source, subnet) in settings.addresses.iter().filter_map(|(address, subnet)| Some((*address, (*subnet)?))) {
+        let invalid = |_| NetworkError::Invalid(format!("{source} is not a valid address in {subnet}"));
+        let route = RouteMessageBuilder::<IpAddr>::new().destination_prefix(subnet.first(), subnet.prefix_length);
+        let route = route.and_then(|route| route.pref_source(source)?.gateway(gateway(source))).map_err(invalid)?;
+        let request = inside.route().add(route.output_interface(POD_LINK).onlink().build()).replace();
+        request.execute().await.map_err(NetworkError::netlink(format!("add a route to {subnet}")))?;
+    }
+    Ok(())
+}
+
 /// Lets programs of the node reach host ports of a pod at 127.0.0.1. A rule keeps pods from the node's loopback.
 pub(crate) fn route_loopback(name: &str) -> Result<(), NetworkError> {
     let path = format!("/proc/sys/net/ipv4/conf/{name}/route_localnet");
@@ -116,19 +163,20 @@ pub(crate) async fn add_node_addresses(handle: &Handle, own: &[IpAddr]) -> Resul
 /// Removes the addresses that [`add_node_addresses`] added.
 pub(crate) async fn remove_node_addresses(handle: &Handle, own: &[IpAddr]) -> Result<(), NetworkError> {
     for address in own {
-        let add = handle.address().add(LOOPBACK, *address, host_length(*address));
-        let message = {
-            let mut add = add;
-            add.message_mut().clone()
-        };
-        match handle.address().del(message).execute().await {
-            Err(error) if errno(&error) != -libc::EADDRNOTAVAIL => {
-                return Err(NetworkError::netlink(format!("delete address {address}"))(error));
-            }
-            _ => {}
-        }
+        remove_address(handle, LOOPBACK, *address).await?;
     }
     Ok(())
+}
+
+/// Removes a single address from a link, if it has it.
+async fn remove_address(handle: &Handle, index: u32, address: IpAddr) -> Result<(), NetworkError> {
+    let message = handle.address().add(index, address, host_length(address)).message_mut().clone();
+    match handle.address().del(message).execute().await {
+        Err(error) if errno(&error) != -libc::EADDRNOTAVAIL => {
+            Err(NetworkError::netlink(format!("delete address {address}"))(error))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Creates both ends with one message, the pod's directly in its namespace. (A request with the peer already up fails.)

@@ -34,6 +34,6 @@ pub(crate) async fn add(
     address: IpAddr,
     link_address: LinkAddress,
 ) -> Result<(), NetworkError> {
-    let request = handle.neighbours().add(link, address).link_layer_address(&link_address);
+    let request = handle.neighbours().add(link, address).link_layer_address(&link_address).replace();
     request.execute().await.map_err(NetworkError::netlink(format!("add neighbour {address} on link {link}")))
 }

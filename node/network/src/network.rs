@@ -1,5 +1,7 @@
 //! The network of one node.
 
+mod containers;
+
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::fs;
@@ -26,6 +28,7 @@ use super::relay::Relays;
 use super::rules::FixedRules;
 use super::service_tables::ServiceTables;
 use super::{cleanup, links, netns, node_routes, service_routes, sysctls, unused_addresses};
+pub use containers::AttachedInterface;
 
 /// Longest pod UID: a UUID has 36 characters, the hash of a static pod 32.
 const UID_MAX: usize = 64;
@@ -105,7 +108,7 @@ impl Network {
         Ok(network)
     }
 
-    fn config(&self) -> Arc<NetworkConfig> {
+    pub(crate) fn config(&self) -> Arc<NetworkConfig> {
         Arc::clone(&self.config.borrow())
     }
 
