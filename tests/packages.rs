@@ -137,9 +137,14 @@ diff /tmp/before /tmp/after
 echo nothing is left
 "#;
 
-/// Services that would change the machine, whose kernel the system shares.
-const MASKED: [&str; 4] =
-    ["systemd-sysctl.service", "systemd-modules-load.service", "systemd-journald-audit.socket", "getty.target"];
+/// Services that would change the machine, whose kernel the system shares, and timers that create files.
+const MASKED: [&str; 5] = [
+    "systemd-sysctl.service",
+    "systemd-modules-load.service",
+    "systemd-journald-audit.socket",
+    "getty.target",
+    "timers.target",
+];
 
 /// Makes the packages once. Returns the one whose name has this ending.
 fn package(ending: &str) -> PathBuf {
@@ -247,5 +252,10 @@ fn pods_survive_an_upgrade_of_the_package_and_end_with_the_machine() {
     program.extend(["systemd.run_success_action=exit", "systemd.run_failure_action=exit"]);
     program.extend(masked.iter().map(String::as_str));
     let log = run(WITH_SERVICES, &[("web.wasm", repository("samples/fixtures/http-cases.wasm"))], &program);
-    assert!(log.contains("the pod runs on\n") && log.ends_with("\nnothing is left\n"), "{log}");
+    // Summaries of a run keep only the first lines of a failure.
+    let end: Vec<&str> = log.lines().rev().take(6).collect();
+    assert!(
+        log.contains("the pod runs on\n") && log.ends_with("\nnothing is left\n"),
+        "last line first: {end:#?}\n{log}"
+    );
 }
