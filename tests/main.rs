@@ -27,6 +27,7 @@ mod deletion;
 mod demo;
 mod dense;
 mod dns;
+mod docker;
 mod doctor;
 mod dual_stack;
 mod kubeconfig;

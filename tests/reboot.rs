@@ -124,7 +124,7 @@ fn has_exited(process: kernel::Process) -> bool {
 }
 
 /// Kills the cluster and its pods, and removes their mounts, cgroups and run files.
-fn cut_power(cluster: &mut Cluster) {
+pub(crate) fn cut_power(cluster: &mut Cluster) {
     let children = ["node-role", "server-role"].map(|role| kernel::child(cluster, role));
     for child in children {
         kill(Pid::from_raw(child.0), Signal::SIGSTOP).unwrap();

@@ -41,12 +41,14 @@ pub(crate) async fn run(options: &Ci, privileges: Privileges) -> anyhow::Result<
     let limit = limit.with_context(|| format!("--timeout {}: use a duration such as 5m", options.timeout))?;
     // Mistakes in files are found before anything starts.
     let objects = if options.manifests.is_empty() { Vec::new() } else { cli::manifest::read(&options.manifests)? };
-    let settings = resolve(&Up::ephemeral(options.config.clone(), options.nodes), privileges)?;
+    let settings =
+        resolve(&Up { docker: options.docker, ..Up::ephemeral(options.config.clone(), options.nodes) }, privileges)?;
     let progress = Progress::new();
     let (mut report, started) = (Report::default(), Instant::now());
     let mut cluster = Cluster::start(&settings, &progress).await?;
     report.add("cluster", started, None);
     let kubeconfig = cluster.kubeconfig.clone();
+    let docker_host = settings.docker.as_ref().map(|docker| docker.host(&cluster.instance));
     let logs = cluster.logs();
     let mut interrupt = signal(SignalKind::interrupt())?;
     let work = async {
@@ -56,7 +58,7 @@ pub(crate) async fn run(options: &Ci, privileges: Privileges) -> anyhow::Result<
         }
         // From here on, the terminal interrupts the command, which may clean up and choose its exit code.
         let started = Instant::now();
-        let status = run_command(options, &kubeconfig).await?;
+        let status = run_command(options, &kubeconfig, docker_host.as_deref()).await?;
         let code = exit_code(status);
         report.add(&options.command.join(" "), started, (code != 0).then(|| status.to_string()));
         Ok(code)
@@ -190,10 +192,17 @@ async fn pod_problems(client: &Client, object: &Value) -> Vec<String> {
 }
 
 /// Runs the command with the cluster's kubeconfig. Signals reach it: those of the terminal by themselves.
-async fn run_command(options: &Ci, kubeconfig: &Path) -> anyhow::Result<ExitStatus> {
+async fn run_command(options: &Ci, kubeconfig: &Path, docker_host: Option<&str>) -> anyhow::Result<ExitStatus> {
     let (program, arguments) = options.command.split_first().context("no command specified: pass one after `--`")?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut command = tokio::process::Command::new(program);
+    if let Some(host) = docker_host {
+        // These would lead the command to another engine, or make it speak TLS to the socket.
+        for name in ["DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH"] {
+            command.env_remove(name);
+        }
+        command.env("DOCKER_HOST", host);
+    }
     let mut child = command
         .args(arguments)
         .env("KUBECONFIG", kubeconfig)

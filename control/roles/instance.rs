@@ -222,6 +222,11 @@ impl Instance {
         self.data.join("node")
     }
 
+    /// Directory of the Docker engine: containers, volumes and networks.
+    pub(crate) fn docker_dir(&self) -> PathBuf {
+        self.node_dir().join("docker")
+    }
+
     /// Directory of files that need not survive a reboot. Without root it is in the data directory, where a `down` in
     /// another session finds it too; files of before a reboot count as those of dead pods.
     pub(crate) fn run_dir(&self) -> PathBuf {

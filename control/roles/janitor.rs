@@ -39,9 +39,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     instance.release().context("cannot release the address slot")?;
     // Otherwise the content of other mounts would be deleted with the directory.
     runtime::cleanup::unmount(&[&instance.data]).context("cannot unmount the file systems in the data directory")?;
-    if let Some(socket) = &launch.socket {
-        cri::serve::remove_stale(socket)?;
-    }
+    launch.sockets.iter().try_for_each(|socket| cri::serve::remove_stale(socket))?;
     remove(&instance.data)
 }
 

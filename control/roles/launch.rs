@@ -14,6 +14,7 @@ use server::audit::AuditConfig;
 use super::addresses::{JoinTarget, Ranges};
 use super::cri::CriSettings;
 use super::dashboard::DashboardSettings;
+use super::docker::DockerSettings;
 use super::identity::NodeCredentials;
 use super::instance::Instance;
 use super::registry::RegistrySettings;
@@ -91,6 +92,7 @@ pub(crate) struct NodeLaunch {
     pub(crate) registry: Option<RegistrySettings>,
     pub(crate) ingress: agent::IngressSettings,
     pub(crate) cri: Option<CriSettings>,
+    pub(crate) docker: Option<DockerSettings>,
     pub(crate) runtime: Option<RemoteRuntimeSettings>,
 }
 
@@ -100,8 +102,8 @@ pub(crate) struct JanitorLaunch {
     pub(crate) instance: Instance,
     /// Data directory, which is removed last.
     pub(crate) data: PathBuf,
-    /// Socket of the runtime, which may be outside the data directory.
-    pub(crate) socket: Option<PathBuf>,
+    /// Sockets of the node, which may be outside the data directory.
+    pub(crate) sockets: Vec<PathBuf>,
 }
 
 /// Report of a child: its data once it is ready, or the reason why it failed.

@@ -74,6 +74,7 @@ pub(crate) async fn start(
             static_pod_url: None,
             registry: None,
             cri: None,
+            docker: None,
             ..settings.clone()
         };
         Cluster::start(&settings, &Progress::silent()).await.with_context(|| format!("node {}", settings.node_name))

@@ -69,10 +69,17 @@ pub(crate) fn run() -> anyhow::Result<()> {
         };
         tokio::select! {
             result = tokio::task::spawn_blocking(parent_pipe::wait_for_end) => result??,
-            _ = power.recv() => running.end_pods().await,
+            _ = power.recv() => {
+                let containers = async {
+                    if let Some(docker) = &servers.docker {
+                        docker.stop_containers().await;
+                    }
+                };
+                tokio::join!(running.end_pods(), Box::pin(containers));
+            }
             () = Box::pin(follow_rotations(&running, &mut renewed)) => {}
         }
-        // The registry and the CRI server stop first, so that their clients create nothing while everything is removed.
+        // The optional servers stop first, so that their clients create nothing while everything is removed.
         drop(servers);
         running.shutdown(!launch.ephemeral).await;
         Ok(())
@@ -113,8 +120,12 @@ async fn use_new_credentials(agent: &agent::RunningAgent) -> anyhow::Result<()> 
     Ok(agent.renew(credentials).await?)
 }
 
-/// Optional servers of a node, which run until they are dropped: a registry, and its runtime over CRI.
-type Servers = (Option<Registry>, Option<cri::serve::Server>);
+/// Optional servers of a node, which run until they are dropped.
+struct Servers {
+    _registry: Option<Registry>,
+    _cri: Option<cri::serve::Server>,
+    docker: Option<docker::Server>,
+}
 
 /// Starts the runtime, the agent and the optional servers.
 async fn start(launch: &NodeLaunch) -> anyhow::Result<(agent::RunningAgent, Servers)> {
@@ -128,8 +139,8 @@ async fn start(launch: &NodeLaunch) -> anyhow::Result<(agent::RunningAgent, Serv
     // All three at once, because each waits for another process or the kernel, and the first pod waits for them. None is
     // dropped half-way when another fails.
     let (containers, networking, firewall_warnings) = tokio::join!(containers, networking(launch), firewall_warnings);
-    let Containers { runtime, registry, image_dir } = containers?;
-    let networking = networking?;
+    let Containers { runtime, local_runtime, registry, image_dir } = containers?;
+    let (networking, network) = networking?;
     let address = *launch.addresses.first().context("the node has no address")?;
     let config = AgentConfig {
         privileges: launch.instance.privileges,
@@ -160,12 +171,21 @@ async fn start(launch: &NodeLaunch) -> anyhow::Result<(agent::RunningAgent, Serv
         Some(settings) => Some(settings.start(&launch.instance, runtime, networking).await?),
         None => None,
     };
-    Ok((agent, (registry, cri)))
+    let docker = match (&launch.docker, local_runtime.zip(network)) {
+        (Some(settings), Some((runtime, network))) => {
+            Some(Box::pin(settings.start(&launch.name, &launch.instance, runtime, network)).await.context("docker")?)
+        }
+        (Some(_), None) => anyhow::bail!("docker: the engine needs root and the node's own runtime"),
+        (None, _) => None,
+    };
+    Ok((agent, Servers { _registry: registry, _cri: cri, docker }))
 }
 
 /// Runtime of the node's containers.
 struct Containers {
     runtime: Arc<dyn Runtime>,
+    /// The same, if it is the node's own.
+    local_runtime: Option<Arc<LocalRuntime>>,
     registry: Option<Registry>,
     /// Directory of the images.
     image_dir: PathBuf,
@@ -189,7 +209,7 @@ impl Containers {
             Some(settings) => Some(settings.start(&launch.identity, Arc::clone(runtime.repositories())).await?),
             None => None,
         };
-        Ok(Self { runtime, registry, image_dir })
+        Ok(Self { local_runtime: Some(Arc::clone(&runtime)), runtime, registry, image_dir })
     }
 
     /// Connects to another runtime, which runs only Linux containers.
@@ -197,19 +217,20 @@ impl Containers {
         process_setup::raise_open_files()?;
         let runtime = settings.start(&launch.instance, launch.registries.clone()).await?;
         let image_dir = runtime.image_dir().await?;
-        Ok(Self { runtime, registry: None, image_dir })
+        Ok(Self { runtime, local_runtime: None, registry: None, image_dir })
     }
 }
 
-async fn networking(launch: &NodeLaunch) -> anyhow::Result<Arc<dyn PodNetworking>> {
+/// Opens the network for the agent. With root, it also returns the pod network behind it.
+async fn networking(launch: &NodeLaunch) -> anyhow::Result<(Arc<dyn PodNetworking>, Option<Arc<Network>>)> {
     Ok(match launch.instance.privileges {
         Privileges::Root => {
             let config = NetworkConfig { pod_mtu: launch.pod_mtu, ..network_config(&launch.instance) };
             let policies = PolicyFilter::new(config.name.clone());
-            let network = Network::open(config).await;
-            Arc::new(Networking(network.context("cannot set up the pod network")?, policies))
+            let network = Network::open(config).await.context("cannot set up the pod network")?;
+            (Arc::new(Networking(Arc::clone(&network), policies)), Some(network))
         }
-        Privileges::None => Arc::new(HostNetwork::new(launch.addresses.clone())),
+        Privileges::None => (Arc::new(HostNetwork::new(launch.addresses.clone())), None),
     })
 }
 

@@ -21,6 +21,7 @@ use super::audit::AuditSettings;
 use super::backup::settings::{BackupSchedule, BackupSettings};
 use super::cri::CriSettings;
 use super::dashboard::DashboardSettings;
+use super::docker::DockerSettings;
 use super::host_settings::{HostKeys, HostSettings};
 use super::local_nodes::LocalNode;
 use super::logging::{LogSettings, LoggingSection};
@@ -85,11 +86,19 @@ struct ConfigFile {
     ingress: IngressSettings,
     logging: Option<LoggingSection>,
     cri: Option<CriSettings>,
+    /// The Docker Engine API. A section without keys turns it on, too.
+    #[serde(default, deserialize_with = "present")]
+    docker: Option<DockerSettings>,
     /// Another container runtime that runs the pods.
     runtime: Option<RemoteRuntimeSettings>,
     /// Outside issuers of tokens, with the names of Kubernetes' `AuthenticationConfiguration`.
     #[serde(default)]
     authentication: AuthenticationConfig,
+}
+
+/// Reads a section that has its defaults if it is empty.
+fn present<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<DockerSettings>, D::Error> {
+    Ok(Some(Option::deserialize(deserializer)?.unwrap_or_default()))
 }
 
 /// Encryption of the server's data.
@@ -155,6 +164,8 @@ pub(crate) struct Settings {
     pub(crate) logging: LogSettings,
     /// CRI socket of the node.
     pub(crate) cri: Option<CriSettings>,
+    /// Docker Engine API of the node.
+    pub(crate) docker: Option<DockerSettings>,
     /// Another container runtime that runs the pods.
     pub(crate) runtime: Option<RemoteRuntimeSettings>,
     /// Outside issuers of tokens, and requests without credentials.
@@ -201,10 +212,10 @@ pub(crate) fn resolve_server(flags: &Server, privileges: Privileges) -> anyhow::
 
 /// Resolves the settings of a node without a server.
 pub(crate) fn resolve_node(flags: &Node, privileges: Privileges) -> anyhow::Result<Settings> {
-    let Node { join, data_dir, node_name, ephemeral, address, config } = flags.clone();
+    let Node { join, data_dir, node_name, ephemeral, address, docker, config } = flags.clone();
     // Unlike a member, a node may be ephemeral, so the check of `resolve` must not see the target.
     let join_target = join_target(&join);
-    let up = Up { data_dir, address, node_name, ephemeral, config, ..Up::default() };
+    let up = Up { data_dir, address, node_name, ephemeral, docker, config, ..Up::default() };
     let settings = Settings { parts: Parts::Node, join_target, ..resolve(&up, privileges)? };
     let dir = &settings.data_dir;
     anyhow::ensure!(
@@ -236,8 +247,10 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
     check_code_sharing(file)?;
     let cri = file.and_then(|file| file.cri.clone());
     let shares_code = file.is_some_and(|file| file.compiled_code.is_some());
+    let docker = file.and_then(|file| file.docker.clone()).or_else(|| flags.docker.then(DockerSettings::default));
     let own_settings = [("registry", registry.is_some()), ("compiledCode", shares_code), ("cri", cri.is_some())];
-    let own_settings: Vec<&str> = own_settings.into_iter().filter(|(_, given)| *given).map(|(name, _)| name).collect();
+    let own_settings = own_settings.into_iter().chain([("docker", docker.is_some())]);
+    let own_settings: Vec<&str> = own_settings.filter_map(|(name, given)| given.then_some(name)).collect();
     let runtime = file.and_then(|file| file.runtime.clone()).map(|runtime| runtime.resolve(privileges, &own_settings));
     let registries = file.map(|file| file.registries.clone()).unwrap_or_default();
     let compile_limits = file.map(|file| file.wasm_compiler.resolve()).transpose();
@@ -275,6 +288,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         ingress: ingress(file, privileges)?,
         logging: LogSettings::resolve(file.and_then(|file| file.logging.as_ref()))?,
         cri: cri.map(|cri| cri.resolve(privileges)).transpose().context("cri")?,
+        docker: docker.map(|docker| docker.resolve(privileges)).transpose().context("docker")?,
         runtime: runtime.transpose().context("runtime")?,
         authentication: authentication(file)?,
         join_target,

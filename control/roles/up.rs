@@ -201,6 +201,7 @@ impl Cluster {
             registry: settings.registry.clone(),
             ingress: settings.ingress.clone(),
             cri: settings.cri.clone(),
+            docker: settings.docker.clone(),
             runtime: settings.runtime.clone(),
         };
 
@@ -215,8 +216,9 @@ impl Cluster {
     }
 
     async fn janitor(instance: &Instance, settings: &Settings) -> anyhow::Result<Child> {
-        let socket = settings.cri.as_ref().map(|cri| cri.listen.clone());
-        let launch = JanitorLaunch { instance: instance.clone(), data: instance.data.clone(), socket };
+        let docker_socket = settings.docker.as_ref().and_then(|docker| docker.socket.clone());
+        let sockets = settings.cri.iter().map(|cri| cri.listen.clone()).chain(docker_socket).collect();
+        let launch = JanitorLaunch { instance: instance.clone(), data: instance.data.clone(), sockets };
         // Its log must not be in the directory that it removes.
         let log = &ChildLog::discarded();
         let (janitor, ()) = Child::start(JANITOR, &launch, User::Same, Path::new("/"), log, |_| Ok(())).await?;
@@ -462,8 +464,8 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<()> {
 fn welcome(cluster: &Cluster, settings: &Settings, progress: &Progress) {
     let duration = progress.elapsed().as_millis();
     if settings.parts == Parts::Node {
-        return progress
-            .print_line(&format!("ready in {duration} ms; `kubectl get nodes` shows {}", settings.node_name));
+        progress.print_line(&format!("ready in {duration} ms; `kubectl get nodes` shows {}", settings.node_name));
+        return print_docker_host(cluster, settings, progress);
     }
 
     progress.print_line(&format!("ready in {duration} ms; try:"));
@@ -475,7 +477,17 @@ fn welcome(cluster: &Cluster, settings: &Settings, progress: &Progress) {
             "to add a machine, start it with `--join {}` and a token from `bireme token`",
             cluster.address
         ));
+    } else {
+        print_docker_host(cluster, settings, progress);
     }
+}
+
+/// Prints how Docker's clients reach the node, if it serves them.
+fn print_docker_host(cluster: &Cluster, settings: &Settings, progress: &Progress) {
+    let Some(host) = settings.docker.as_ref().map(|docker| docker.host(&cluster.instance)) else { return };
+    progress.print_line("for Docker's clients, either of:");
+    progress.print_line(&format!("  export DOCKER_HOST={host}"));
+    progress.print_line(&format!("  docker context create bireme --docker host={host} && docker context use bireme"));
 }
 
 #[test]

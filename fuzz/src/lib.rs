@@ -10,6 +10,8 @@
 mod bodies;
 mod continue_tokens;
 mod dns_messages;
+#[cfg(feature = "node")]
+mod docker_requests;
 mod expressions;
 mod extensions;
 #[cfg(feature = "node")]
@@ -90,6 +92,11 @@ pub const TARGETS: &[Target] = &[
     Target { name: "log-entries", run: logs::entries },
     #[cfg(feature = "node")]
     Target { name: "log-output", run: logs::output },
+    #[cfg(feature = "node")]
+    Target { name: "docker-body", run: docker_requests::body },
+    #[cfg(feature = "node")]
+    Target { name: "docker-parameter", run: docker_requests::parameter },
+    Target { name: "copied-archive", run: layers::copied_archive },
 ];
 
 /// Splits the input after its first line; `None` if it is not UTF-8 or has only one line.

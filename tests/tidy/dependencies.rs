@@ -9,7 +9,7 @@ use super::check;
 use super::files::root;
 
 /// The packages of the workspace, and those that each may use. Only the binary may use all of them.
-const MAY_USE: [(&str, &[&str]); 25] = [
+const MAY_USE: [(&str, &[&str]); 26] = [
     ("api", &[]),
     ("api-wire", &["api"]),
     ("api-kinds", &["api", "api-wire"]),
@@ -33,7 +33,11 @@ const MAY_USE: [(&str, &[&str]); 25] = [
     ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "wasm"]),
     ("runtime", &["spin", "wasm", "registry-client", "streams"]),
     ("cri", &["runtime", "streams"]),
-    ("fuzz", &["api", "api-wire", "api-kinds", "registry-client", "runtime", "spin", "streams", "dns", "ingress"]),
+    ("docker", &["api", "dns", "network", "registry-client", "runtime", "seam", "streams"]),
+    (
+        "fuzz",
+        &["docker", "api", "api-wire", "api-kinds", "registry-client", "runtime", "spin", "streams", "dns", "ingress"],
+    ),
     ("agent", &["api", "api-wire", "api-kinds", "crypto", "seam", "runtime", "network", "dns", "ingress", "streams"]),
 ];
 /// Packages without side effects, and the libraries that would allow some.

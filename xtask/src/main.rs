@@ -7,6 +7,7 @@ mod process;
 mod packages;
 mod tools;
 mod postgresql;
+mod docker;
 mod go;
 mod redis;
 mod guests;
@@ -32,6 +33,7 @@ usage: cargo xtask <command>
   test [filter]    set this machine up and run all checks: format, lints, all tests;
                    with a filter only the tests whose names contain it
   test-s3          install SeaweedFS with micromamba, and test backups and blobs in S3 against it
+  test-docker      run the integration tests of Docker's Python SDK against the Docker Engine API
   test-sdks        install Spin's SDKs for Python and JavaScript, and run applications built with them on two nodes
   package [binary] make a tarball, a Debian package and a container image in target/package, of a release build or of that binary
   fuzz [target] [seconds]
@@ -57,6 +59,7 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         ["test"] => test::run(&workspace, None),
         ["test", filter] => test::run(&workspace, Some(filter)),
         ["test-s3"] => s3::run(&workspace).map(|()| ExitCode::SUCCESS),
+        ["test-docker"] => docker::run(&workspace).map(|()| ExitCode::SUCCESS),
         ["test-sdks"] => sdks::run(&workspace).map(|()| ExitCode::SUCCESS),
         ["fuzz", rest @ ..] if rest.len() <= 2 => match rest {
             // A number alone is the time for all targets.

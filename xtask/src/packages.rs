@@ -79,6 +79,15 @@ pub(crate) const UMOCI: Requirement =
 /// Sends the requests of the tutorial.
 pub(crate) const CURL: Requirement =
     Requirement { package: "curl", purpose: "sends the requests of the tutorial", is_installed: || is_program("curl") };
+/// Makes the certificates of Docker's clients.
+pub(crate) const OPENSSL: Requirement = Requirement {
+    package: "openssl",
+    purpose: "makes certificates for the tests",
+    is_installed: || is_program("openssl"),
+};
+/// Lists the processes for `docker top`.
+pub(crate) const PROCPS: Requirement =
+    Requirement { package: "procps", purpose: "lists the processes of containers", is_installed: || is_program("ps") };
 /// Gives the machines of the chaos test their own clocks.
 pub(crate) const FAKETIME: Requirement = Requirement {
     package: "faketime",

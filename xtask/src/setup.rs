@@ -1,7 +1,8 @@
 //! Installation of the requirements of each task. It changes nothing if all are installed.
 
 use crate::packages::{
-    self, BUSYBOX, CHROMIUM, CURL, E2FSPROGS, FAKETIME, IPTABLES, MMDEBSTRAP, NFTABLES, PIP, QEMU, RUNC, SKOPEO, UMOCI,
+    self, BUSYBOX, CHROMIUM, CURL, E2FSPROGS, FAKETIME, IPTABLES, MMDEBSTRAP, NFTABLES, OPENSSL, PIP, PROCPS, QEMU,
+    RUNC, SKOPEO, UMOCI,
 };
 use crate::workspace::Workspace;
 use crate::{guests, tools};
@@ -20,7 +21,7 @@ pub(crate) fn for_tests(workspace: &Workspace) -> anyhow::Result<()> {
 /// Installs the Debian packages that the tests need.
 pub(crate) fn packages_for_tests() -> anyhow::Result<()> {
     let programs = [NFTABLES, IPTABLES, BUSYBOX, PIP, QEMU, E2FSPROGS, CHROMIUM, SKOPEO, UMOCI, RUNC, CURL, FAKETIME];
-    packages::install_missing(&[&programs[..], &MMDEBSTRAP, &guests::REQUIREMENTS].concat())
+    packages::install_missing(&[&programs[..], &[OPENSSL, PROCPS], &MMDEBSTRAP, &guests::REQUIREMENTS].concat())
 }
 
 /// Downloads the tools of the tests into the target directory. It needs the packages.

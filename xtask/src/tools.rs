@@ -77,6 +77,7 @@ pub(crate) fn fetch(workspace: &Workspace) -> anyhow::Result<()> {
         fetch_kernel(&tools).context("cannot fetch a kernel for the tests' machine")?;
     }
     small_debian(workspace)?;
+    crate::docker::fetch_clients(workspace).context("cannot fetch Docker's clients")?;
     go::fetch(workspace).context("cannot fetch Go")?;
     if !tools.join(postgresql::FILES).is_file() {
         postgresql::fetch(&tools).context("cannot fetch PostgreSQL")?;

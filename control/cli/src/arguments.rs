@@ -176,6 +176,9 @@ pub struct Up {
     /// Number of nodes to run, each in its own network namespace; requires --ephemeral, and root for more than one
     #[arg(long, value_name = "N", default_value = "1", requires = "ephemeral", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX))]
     pub nodes: u8,
+    /// Serve the Docker Engine API on a socket that only root can use
+    #[arg(long)]
+    pub docker: bool,
     /// Configuration file (`apiVersion: bireme.dev/v1alpha1`, `kind: UpConfiguration`); flags take precedence
     #[arg(long, value_name = "FILE", env = "BIREME_CONFIG")]
     pub config: Option<PathBuf>,
@@ -204,6 +207,7 @@ impl Default for Up {
             node_name: None,
             ephemeral: false,
             nodes: 1,
+            docker: false,
             config: None,
             join: Join::default(),
         }
@@ -281,6 +285,9 @@ pub struct Node {
     /// Address of this machine
     #[command(flatten)]
     pub address: NodeAddress,
+    /// Serve the Docker Engine API on a socket that only root can use
+    #[arg(long)]
+    pub docker: bool,
     /// Configuration file, in the same format as for `up`; flags take precedence
     #[arg(long, value_name = "FILE", env = "BIREME_CONFIG")]
     pub config: Option<PathBuf>,
@@ -340,6 +347,9 @@ pub struct Ci {
     /// Number of nodes to run, each in its own network namespace; more than one requires root
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX))]
     pub nodes: u8,
+    /// Serve the Docker Engine API, and set DOCKER_HOST for the command
+    #[arg(long)]
+    pub docker: bool,
     /// Configuration file, in the same format as for `up`
     #[arg(long, value_name = "FILE", env = "BIREME_CONFIG")]
     pub config: Option<PathBuf>,

@@ -1,0 +1,143 @@
+//! Serves the Docker Engine API of a node.
+
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Context;
+use docker::{Engine, EngineConfig, Listeners};
+use network::Network;
+use runtime::local::LocalRuntime;
+use runtime::privileges::Privileges;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
+use serde::{Deserialize, Serialize};
+use tokio::net::{TcpListener, UnixListener};
+
+use super::instance::Instance;
+use super::node_config::cluster_dns;
+
+/// Mode of a socket that a group may use.
+const GROUP_MODE: u32 = 0o660;
+
+/// Section `docker` of the configuration file. Without it and without `--docker`, the API is not served.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(crate) struct DockerSettings {
+    /// Path of the socket; in the run directory if absent.
+    pub(crate) socket: Option<PathBuf>,
+    /// Group whose members may use the socket, and thereby act as root.
+    group: Option<String>,
+    tcp: Option<TcpSettings>,
+}
+
+/// The API on TCP, which always requires a client certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct TcpSettings {
+    listen: SocketAddr,
+    certificate: PathBuf,
+    key: PathBuf,
+    #[serde(rename = "clientCA")]
+    client_ca: PathBuf,
+}
+
+impl DockerSettings {
+    /// Validates the settings before anything starts, and makes paths absolute for a process with another working
+    /// directory.
+    pub(crate) fn resolve(mut self, privileges: Privileges) -> anyhow::Result<Self> {
+        anyhow::ensure!(privileges == Privileges::Root, "Docker clients start containers as root: run Bireme as root");
+
+        let files = self.tcp.iter_mut().flat_map(|tcp| [&mut tcp.certificate, &mut tcp.key, &mut tcp.client_ca]);
+        for path in files.chain(&mut self.socket) {
+            *path = std::path::absolute(&*path)?;
+        }
+        self.group_id()?;
+        self.tcp.as_ref().map(TcpSettings::tls).transpose().context("tcp")?;
+        Ok(self)
+    }
+
+    /// Returns the value of `DOCKER_HOST` for this machine.
+    pub(crate) fn host(&self, instance: &Instance) -> String {
+        format!("unix://{}", self.socket_path(instance).display())
+    }
+
+    fn socket_path(&self, instance: &Instance) -> PathBuf {
+        self.socket.clone().unwrap_or_else(|| instance.run_dir().join("docker.sock"))
+    }
+
+    fn group_id(&self) -> anyhow::Result<Option<u32>> {
+        let Some(name) = &self.group else { return Ok(None) };
+        let group = nix::unistd::Group::from_name(name).context("group: cannot read the groups of this machine")?;
+        let id = group.map(|group| group.gid.as_raw()).or_else(|| name.parse().ok());
+        Ok(Some(id.with_context(|| format!("group: this machine has no group {name:?}"))?))
+    }
+
+    fn open_socket(&self, path: &Path) -> anyhow::Result<UnixListener> {
+        let listener = cri::serve::open_socket(path)?;
+        if let Some(group) = self.group_id()? {
+            let shared = std::os::unix::fs::chown(path, None, Some(group))
+                .and_then(|()| std::fs::set_permissions(path, std::fs::Permissions::from_mode(GROUP_MODE)));
+            shared.with_context(|| format!("group: cannot give {} to the group", path.display()))?;
+        }
+        Ok(listener)
+    }
+
+    /// Starts the engine of a node. The agent must have listed its own pods before; it ignores the sandboxes that are
+    /// created from now on.
+    pub(crate) async fn start(
+        &self,
+        name: &str,
+        instance: &Instance,
+        runtime: Arc<LocalRuntime>,
+        network: Arc<Network>,
+    ) -> anyhow::Result<docker::Server> {
+        let socket = self.socket_path(instance);
+        let mut listeners = Listeners { unix: self.open_socket(&socket)?, tls: None };
+        if let Some(tcp) = &self.tcp {
+            let listener = TcpListener::bind(tcp.listen).await;
+            listeners.tls =
+                Some((listener.with_context(|| format!("tcp: cannot listen on {}", tcp.listen))?, tcp.tls()?));
+        }
+
+        tracing::info!(socket = %socket.display(), "serving the Docker Engine API");
+        let config = EngineConfig {
+            name: name.to_owned(),
+            id: instance.id.clone(),
+            data: instance.docker_dir(),
+            run: instance.run_dir().join("docker"),
+            socket,
+            pod_ranges: instance.ranges().pods.into_iter().map(Into::into).collect(),
+            service_ranges: instance.ranges().services.into_iter().map(Into::into).collect(),
+            dns_servers: cluster_dns(instance).map(|dns| dns.servers).unwrap_or_default(),
+            wasm_config: agent::wasm_config_from_labels,
+        };
+        Ok(Engine::open(config, runtime, network).await?.serve(listeners))
+    }
+}
+
+impl TcpSettings {
+    fn tls(&self) -> anyhow::Result<Arc<ServerConfig>> {
+        let certificates = |key: &str, path: &Path| {
+            let all = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+            let all = all.with_context(|| format!("{key}: cannot read {}", path.display()))?;
+            anyhow::ensure!(!all.is_empty(), "{key}: {} has no certificate in PEM", path.display());
+            Ok(all)
+        };
+
+        let mut roots = RootCertStore::empty();
+        certificates("clientCA", &self.client_ca)?.into_iter().try_for_each(|ca| roots.add(ca)).context("clientCA")?;
+        let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build().context("clientCA")?;
+
+        let key = PrivateKeyDer::from_pem_file(&self.key)
+            .with_context(|| format!("key: cannot read {}", self.key.display()))?;
+        let tls = ServerConfig::builder().with_client_cert_verifier(verifier);
+        Ok(Arc::new(
+            tls.with_single_cert(certificates("certificate", &self.certificate)?, key)
+                .context("certificate and key")?,
+        ))
+    }
+}

@@ -1,0 +1,168 @@
+//! The stored form of a container.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use network::containers::InterfaceSettings;
+use runtime::contract::{ContainerId, SandboxId, SandboxKind};
+use serde::{Deserialize, Serialize};
+
+use super::health::Health;
+use crate::model::{Config, EndpointSettings, HostConfig};
+use crate::networks::PublishedPort;
+use crate::spec::mounts::MountPoint;
+
+/// A container: its request, and its state.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ContainerRecord {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) created: i64,
+    /// Digest of its image.
+    pub(crate) image: String,
+    pub(crate) kind: SandboxKind,
+    /// With the values of the image.
+    pub(crate) config: Config,
+    pub(crate) host_config: HostConfig,
+    /// Its bind mounts and volumes, outer ones first.
+    pub(crate) mounts: Vec<MountPoint>,
+    /// Its settings in each of its networks, by the network's name.
+    pub(crate) networks: BTreeMap<String, EndpointSettings>,
+    pub(crate) state: State,
+    /// The ends of its runs, for clients that wait.
+    #[serde(skip)]
+    pub(crate) exits: Exits,
+    #[serde(skip)]
+    pub(crate) is_removed: bool,
+}
+
+/// The runs of a container that have ended since the node started. Failed starts count too.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Exits {
+    pub(crate) count: u64,
+    /// Unlike the code in the state, this outlasts the next start.
+    pub(crate) last_code: i32,
+    /// Whether the next exit is a part of `docker restart`, which `--rm` must not remove the container for.
+    pub(crate) is_restart: bool,
+    /// Number of exits in a row after a short run, which delay a restart.
+    pub(crate) short_runs: u32,
+}
+
+/// The state of a container. Times are 0 until they have happened.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct State {
+    pub(crate) phase: Phase,
+    pub(crate) exit_code: i32,
+    pub(crate) oom_killed: bool,
+    /// Reason why the last start failed.
+    pub(crate) error: String,
+    pub(crate) started_at: i64,
+    pub(crate) finished_at: i64,
+    /// Number of starts by its restart policy since a client started it.
+    pub(crate) restart_count: u32,
+    /// Whether a client has stopped it, which suspends its restart policy.
+    pub(crate) is_stopped_by_user: bool,
+    pub(crate) health: Option<Health>,
+    /// Present from the beginning of a start until the exit.
+    pub(crate) run: Option<Run>,
+}
+
+/// The phases of a container.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Phase {
+    #[default]
+    Created,
+    Running,
+    Paused,
+    /// It has ended, and its restart policy is about to start it again.
+    Restarting,
+    Exited,
+}
+
+/// One run of a container.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Run {
+    /// Its sandbox, and its attachment to the node's network. No other run has this id.
+    pub(crate) sandbox: SandboxId,
+    /// Empty until the runtime has created the container.
+    pub(crate) container: ContainerId,
+    pub(crate) pid: u32,
+    /// Its network namespace; the node's if absent.
+    pub(crate) netns: Option<PathBuf>,
+    /// Absent unless it has an interface of its own.
+    pub(crate) interface: Option<Interface>,
+}
+
+/// The network interface of a running container.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Interface {
+    /// Name of the node's end.
+    pub(crate) name: String,
+    /// Its addresses in the node's range of pods.
+    pub(crate) addresses: Vec<IpAddr>,
+    /// Its MAC address, unless the settings have another one.
+    pub(crate) link_address: [u8; 6],
+    /// Its addresses in networks that have their own subnets, by the network's name.
+    pub(crate) assigned: BTreeMap<String, Vec<IpAddr>>,
+    /// The further addresses that the kernel has.
+    pub(crate) settings: InterfaceSettings,
+    pub(crate) ports: Vec<PublishedPort>,
+}
+
+impl Phase {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Created => "created",
+            Self::Running => "running",
+            Self::Paused => "paused",
+            Self::Restarting => "restarting",
+            Self::Exited => "exited",
+        }
+    }
+
+    /// Whether Docker's API calls it running.
+    pub(crate) fn is_active(self) -> bool {
+        matches!(self, Self::Running | Self::Paused | Self::Restarting)
+    }
+}
+
+impl ContainerRecord {
+    /// Returns its interface, while it runs with one.
+    pub(crate) fn interface(&self) -> Option<&Interface> {
+        self.state.run.as_ref()?.interface.as_ref()
+    }
+
+    /// Changes its interface, if it has one.
+    pub(crate) fn change_interface(&mut self, change: impl FnOnce(&mut Interface)) {
+        if let Some(interface) = self.state.run.as_mut().and_then(|run| run.interface.as_mut()) {
+            change(interface);
+        }
+    }
+
+    /// Records the end of a run, or a failed start.
+    pub(crate) fn count_exit(&mut self, code: i32) {
+        self.state.exit_code = code;
+        self.exits.count += 1;
+        self.exits.last_code = code;
+    }
+
+    /// Returns the names of its volumes.
+    pub(crate) fn volumes(&self) -> impl Iterator<Item = &str> {
+        self.mounts.iter().filter_map(MountPoint::volume)
+    }
+}
+
+impl Interface {
+    /// Returns the addresses under which members of a network reach it.
+    pub(crate) fn addresses_in(&self, network: &str) -> Vec<IpAddr> {
+        let assigned = self.assigned.get(network).map_or(&[][..], Vec::as_slice);
+        let lacks_family = |address: &&IpAddr| assigned.iter().all(|other| other.is_ipv4() != address.is_ipv4());
+        assigned.iter().chain(self.addresses.iter().filter(lacks_family)).copied().collect()
+    }
+}

@@ -1,0 +1,106 @@
+//! Continues with the containers of an earlier run of the node, which may have ended at any moment.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use runtime::contract::{ContainerState, Runtime, SandboxId, SandboxOwner};
+
+use super::{Container, ContainerRecord, Phase};
+use crate::engine::Engine;
+use crate::error::{Error, Result, log_failure};
+use crate::spec::Restart;
+
+/// Interval at which the rules are checked, because `nft flush ruleset` would end the isolation of networks.
+const RULES_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Engine {
+    /// Adopts the running containers, records the exits of the others, and applies restart policies.
+    pub(crate) async fn restore(self: &Arc<Self>, is_first_start_since_boot: bool) -> Result<()> {
+        self.discard_leftovers()?;
+        let containers = self.containers();
+        self.remove_unknown_sandboxes(&containers).await?;
+
+        let runs = containers
+            .iter()
+            .filter_map(|container| Some((container, container.read(|record| record.state.run.clone())?)));
+        let runs: Vec<_> =
+            runs.map(|(container, run)| (container, self.runtime.container_state(&run.container), run)).collect();
+        // After a reboot, pods may have the addresses in these records, so no rule must be made of them.
+        for (container, ..) in
+            runs.iter().filter(|(_, state, _)| !matches!(state, Some(ContainerState::Running { .. })))
+        {
+            container.change(|record| record.state.run.iter_mut().for_each(|run| run.interface = None));
+        }
+        self.update_rules().await?;
+
+        for container in containers.iter().filter(|container| container.read(|record| record.state.run.is_none())) {
+            self.restore_stopped(container, is_first_start_since_boot).await;
+        }
+        for (container, state, run) in runs {
+            let _operation = container.lock().await?;
+            match state {
+                Some(ContainerState::Running { .. }) => {
+                    log_failure(self.resume_network(container, &run.sandbox).await);
+                    self.supervise(container, run.container);
+                }
+                Some(ContainerState::Exited(exit)) => self.finish(container, Some(exit)).await,
+                Some(ContainerState::Created) | None => self.finish(container, None).await,
+            }
+        }
+
+        let engine = Arc::clone(self);
+        self.spawn(async move {
+            loop {
+                tokio::time::sleep(RULES_CHECK_INTERVAL).await;
+                log_failure(engine.update_rules().await);
+            }
+        });
+        Ok(())
+    }
+
+    /// Finishes the creations and removals that were interrupted.
+    fn discard_leftovers(&self) -> Result<()> {
+        for files in [&self.network_files, &self.volume_files] {
+            files.leftovers::<serde::de::IgnoredAny>()?.iter().try_for_each(|(name, _)| files.discard(name))?;
+        }
+        let containers = self.container_files.leftovers::<ContainerRecord>()?;
+        containers.iter().try_for_each(|(id, record)| self.discard_staged(id, record.as_ref()))
+    }
+
+    /// Removes the engine's sandboxes that no record names: their start was interrupted, or their cleanup.
+    async fn remove_unknown_sandboxes(&self, containers: &[Arc<Container>]) -> Result<()> {
+        let sandbox =
+            |container: &Arc<Container>| container.read(|record| Some(record.state.run.as_ref()?.sandbox.clone()));
+        let known: BTreeSet<SandboxId> = containers.iter().filter_map(sandbox).collect();
+
+        for sandbox in self.runtime.list_pod_sandboxes().await.map_err(Error::runtime("list the sandboxes"))? {
+            let id = &sandbox.config.id;
+            if matches!(&sandbox.config.owner, SandboxOwner::Client(client) if client.is_docker) && !known.contains(id)
+            {
+                self.runtime.remove_pod_sandbox(id).await.map_err(Error::runtime("remove a sandbox"))?;
+                self.network.detach(&id.0).await.map_err(Error::system("remove an interface"))?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn restore_stopped(self: &Arc<Self>, container: &Arc<Container>, is_first_start_since_boot: bool) {
+        let record = container.record();
+        let policy = Restart::of(&record.host_config.restart_policy).unwrap_or(Restart::Never);
+        let is_due = is_first_start_since_boot && policy.applies_after_boot(record.state.is_stopped_by_user);
+
+        match record.state.phase {
+            // Its client has lost the connection, and will not start it.
+            _ if record.host_config.auto_remove => log_failure(self.delete(container, true).await),
+            Phase::Restarting => self.restart_after(container, Duration::ZERO),
+            Phase::Exited if is_due => {
+                container.change(|record| {
+                    (record.state.phase, record.state.is_stopped_by_user) = (Phase::Restarting, false);
+                });
+                self.restart_after(container, Duration::ZERO);
+            }
+            Phase::Created | Phase::Running | Phase::Paused | Phase::Exited => {}
+        }
+    }
+}

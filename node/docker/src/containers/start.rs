@@ -1,0 +1,257 @@
+//! Starts containers: network, sandbox, and the runtime's container.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use runtime::contract::{
+    APPARMOR_DEFAULT, ClientContainer, ClientPod, ContainerConfig, ContainerId, ContainerOptions, Limits, LogLimits,
+    Mount, QosClass, Runtime, SandboxConfig, SandboxId, SandboxKind, SandboxOwner, WasmConfig,
+};
+
+use super::health::Health;
+use super::{Container, ContainerRecord, LAYER, Phase, Run, SECCOMP_PROFILE};
+use crate::engine::{Engine, short_id};
+use crate::error::{self, Error, Result, log_failure};
+use crate::spec::mounts::{MountSource, parse_propagation};
+use crate::spec::{self, NamespaceMode};
+use crate::time;
+
+/// The namespace of the engine's sandboxes, as `crictl` shows it.
+const NAMESPACE: &str = "docker";
+/// The paths under which clients expect the socket of their engine.
+const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
+
+impl Engine {
+    /// Starts a container at the request of a client.
+    pub(crate) async fn start(self: &Arc<Self>, container: &Arc<Container>) -> Result<()> {
+        let _operation = container.lock().await?;
+        match container.read(|record| record.state.phase) {
+            Phase::Paused => {
+                return Err(Error::Conflict("cannot start a paused container, try unpause instead".into()));
+            }
+            Phase::Running | Phase::Restarting => return Err(Error::NotModified),
+            Phase::Created | Phase::Exited => {}
+        }
+
+        container.change(|record| {
+            record.state.restart_count = 0;
+            record.state.is_stopped_by_user = false;
+            record.exits.short_runs = 0;
+        });
+        let started = self.launch(container).await;
+        if started.is_err() {
+            self.settle(container, None).await;
+        }
+        started
+    }
+
+    /// Runs a container, whose lock the caller holds. After a failure nothing of the run is left, and the record has
+    /// the reason.
+    pub(super) async fn launch(self: &Arc<Self>, container: &Arc<Container>) -> Result<()> {
+        let sandbox = SandboxId(format!("docker-{}-{}", short_id(&container.id), short_id(&self.new_id())).into());
+        let run =
+            Run { sandbox: sandbox.clone(), container: ContainerId("".into()), pid: 0, netns: None, interface: None };
+        let earlier = container.read(|record| record.state.clone());
+        container.change(|record| record.state.run = Some(run));
+
+        let Err(failure) = Box::pin(self.run_processes(container, &sandbox)).await else { return Ok(()) };
+
+        // The sandbox goes first, because the container may run and must not do so without its rules.
+        log_failure(self.runtime.stop_pod_sandbox(&sandbox).await.map_err(Error::runtime("stop the sandbox")));
+        self.release_run(container).await;
+        container.held().waiting.clear();
+        container.change(|record| {
+            record.state = super::record::State { error: error::message(&failure), ..earlier };
+            record.count_exit(exit_code_of(&record.state.error));
+        });
+        Err(failure)
+    }
+
+    async fn run_processes(self: &Arc<Self>, container: &Arc<Container>, sandbox: &SandboxId) -> Result<()> {
+        if self.closing.is_cancelled() {
+            return Err(Error::Conflict("cannot start the container: the node is shutting down".into()));
+        }
+        let image = self.runnable_image(&container.read(|record| record.image.clone())).await?;
+        self.attach_network(container, sandbox).await?;
+
+        let record = container.record();
+        let config = self.container_config(&record, sandbox, image)?;
+        let failed = || Error::runtime("start the container");
+        self.runtime.run_pod_sandbox(self.sandbox_config(&record, sandbox)?).await.map_err(failed())?;
+        let id = self.runtime.create_container(config).await.map_err(failed())?;
+        self.runtime.set_cgroup_options(&id, spec::cgroup_options(&record.host_config)?).await.map_err(failed())?;
+
+        let clients = self.announce_waiting_clients(container, &id).await?;
+        self.runtime.start_container(&id).await.map_err(failed())?;
+        for client in clients {
+            client.join().await;
+        }
+
+        let pid = match self.runtime.container_state(&id) {
+            Some(runtime::contract::ContainerState::Running { pid, .. }) => pid,
+            _ => 0,
+        };
+        container.change(|record| {
+            let state = &mut record.state;
+            (state.phase, state.started_at) = (Phase::Running, time::now());
+            (state.exit_code, state.oom_killed, state.error) = (0, false, String::new());
+            state.health = Health::at_start(&record.config);
+            state.run = state.run.take().map(|run| Run { container: id.clone(), pid, ..run });
+        });
+        self.save(container).await?;
+
+        self.publish(container, "start", &[]);
+        self.supervise(container, id);
+        Ok(())
+    }
+
+    fn sandbox_config(&self, record: &ContainerRecord, id: &SandboxId) -> Result<SandboxConfig> {
+        let host = &record.host_config;
+        let mut sysctls = spec::sysctls(host)?;
+        let host_uts = host.uts_mode == "host";
+        if !record.config.domainname.is_empty() && !host_uts {
+            sysctls.insert("kernel.domainname".to_owned(), record.config.domainname.clone());
+        }
+
+        let (hosts, resolv_conf) = self.name_files(record)?;
+        let owner = ClientPod { uid: record.id.clone(), is_docker: true, host_uts, ..ClientPod::default() };
+        Ok(SandboxConfig {
+            id: id.clone(),
+            namespace: NAMESPACE.to_owned(),
+            name: record.name.clone(),
+            hostname: record.config.hostname.clone(),
+            netns: record.state.run.as_ref().and_then(|run| run.netns.clone()),
+            addresses: record.interface().map(|interface| interface.addresses.clone()).unwrap_or_default(),
+            limits: sandbox_limits(spec::limits(host)?),
+            log_dir: self.config.run.join(&*id.0),
+            resolv_conf,
+            hosts,
+            sysctls,
+            share_processes: false,
+            host_pid: NamespaceMode::of(&host.pid_mode) == NamespaceMode::Host,
+            host_ipc: host.ipc_mode == "host",
+            user_namespace: false,
+            // The scheduler does not know these containers, so they must not take the CPU that pods have requested.
+            qos: QosClass::BestEffort,
+            dense: false,
+            handler: String::new(),
+            owner: SandboxOwner::Client(Box::new(owner)),
+        })
+    }
+
+    fn container_config(
+        &self,
+        record: &ContainerRecord,
+        sandbox: &SandboxId,
+        image: String,
+    ) -> Result<ContainerConfig> {
+        let (config, host) = (&record.config, &record.host_config);
+        let is_wasm = record.kind == SandboxKind::Wasm;
+
+        let mut security = spec::security(host, &self.container_files.directory(&record.id).join(SECCOMP_PROFILE))?;
+        if !security.privileged && self.runtime.supports_default_apparmor() {
+            security.apparmor.get_or_insert_with(|| APPARMOR_DEFAULT.to_owned());
+        }
+        let (log, log_limits) = match spec::log_limits(&host.log_config)? {
+            Some(limits) => (self.log_path(&record.id), limits),
+            None => (PathBuf::from("/dev/null"), LogLimits { size: u64::MAX, files: 1 }),
+        };
+        let client = ClientContainer {
+            image: config.image.clone(),
+            log: Some(log),
+            options: (!is_wasm).then(|| self.container_options(record)).transpose()?,
+            ..ClientContainer::default()
+        };
+
+        // A Wasm artifact has no program in its arguments, so the runtime must see which words are the entrypoint.
+        let (command, args) = match is_wasm {
+            true => (config.entrypoint.clone().unwrap_or_default(), config.cmd.clone().unwrap_or_default()),
+            false => (config.command(), Vec::new()),
+        };
+        Ok(ContainerConfig {
+            sandbox: sandbox.clone(),
+            name: "main".to_owned(),
+            attempt: 0,
+            image,
+            kind: Some(record.kind),
+            command,
+            args,
+            working_dir: Some(config.working_dir.clone()).filter(|directory| !directory.is_empty()),
+            env: [self.link_environment(record)?, spec::environment(&config.env)?].concat(),
+            mounts: self.mounts(record)?,
+            limits: spec::limits(host)?,
+            log: log_limits,
+            security,
+            oom_score_adj: host.oom_score_adj,
+            stdin: config.open_stdin,
+            stdin_once: config.stdin_once,
+            tty: config.tty,
+            termination_message_path: String::new(),
+            stop_signal: Some(config.stop_signal.clone()).filter(|signal| !signal.is_empty()),
+            processes_of: None,
+            wasm: if is_wasm { self.wasm_config(config)? } else { WasmConfig::default() },
+            client: Some(Box::new(client)),
+        })
+    }
+
+    fn container_options(&self, record: &ContainerRecord) -> Result<ContainerOptions> {
+        let pid_namespace = match NamespaceMode::of(&record.host_config.pid_mode) {
+            NamespaceMode::Container(other) => {
+                Some(format!("/proc/{}/ns/pid", self.container(other)?.running()?.pid).into())
+            }
+            NamespaceMode::Own | NamespaceMode::Host => None,
+        };
+        Ok(ContainerOptions {
+            writable: Some(self.container_files.directory(&record.id).join(LAYER)),
+            base_layer: Some(self.base_layer()),
+            user: Some(record.config.user.clone()),
+            pid_namespace,
+            ..spec::container_options(&record.host_config)?
+        })
+    }
+
+    /// Returns the mounts of a container, and creates the missing sources that `-v` creates.
+    pub(super) fn mounts(&self, record: &ContainerRecord) -> Result<Vec<Mount>> {
+        let mut mounts = Vec::new();
+        for point in &record.mounts {
+            let mut mount = Mount { recursive: point.read_only, ..Mount::new("", &point.destination, point.read_only) };
+            match &point.source {
+                MountSource::Volume { spec, .. } => mount.host = self.volume_source(&*self.volume(&spec.name)?),
+                MountSource::Bind { path, propagation, is_created, keeps_inner_writable } => {
+                    mount.host = self.bind_source(path).to_owned();
+                    mount.propagation = parse_propagation(propagation)?;
+                    mount.recursive &= !keeps_inner_writable;
+                    if *is_created && !mount.host.exists() {
+                        let attempt = format!("create the source of the mount {}", path.display());
+                        std::fs::create_dir_all(&mount.host).map_err(Error::system(attempt))?;
+                    }
+                }
+            }
+            mounts.push(mount);
+        }
+        Ok(mounts)
+    }
+
+    /// Returns the path that a bind mount shows. A container that asks for Docker's socket means the engine that runs
+    /// it: with another one, the reaper of testcontainers would remove that engine's containers.
+    pub(super) fn bind_source<'a>(&'a self, path: &'a Path) -> &'a Path {
+        if DOCKER_SOCKETS.iter().any(|socket| path == Path::new(socket)) { &self.config.socket } else { path }
+    }
+}
+
+/// Returns the limits of the sandbox of a container. CPU shares count between sandboxes.
+pub(super) fn sandbox_limits(container: Limits) -> Limits {
+    Limits { cpu_request_milli: container.cpu_request_milli, ..Limits::default() }
+}
+
+/// Returns the exit code for a command that could not be started, as a shell has it.
+pub(super) fn exit_code_of(message: &str) -> i32 {
+    let has_any = |texts: &[&str]| message.contains("exec: ") && texts.iter().any(|text| message.contains(text));
+    if has_any(&["executable file not found", "no such file or directory"]) {
+        127
+    } else if has_any(&["permission denied", "is a directory"]) {
+        126
+    } else {
+        128
+    }
+}

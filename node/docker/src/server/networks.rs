@@ -1,0 +1,143 @@
+//! Handlers for networks.
+
+use std::net::IpAddr;
+
+use api::ip_range::IpRange;
+use http::StatusCode;
+use serde_json::{Map, Value, json};
+
+use super::containers::PRUNE_FILTERS;
+use super::inspect::merged;
+use super::request::Request;
+use super::response::{self, Response};
+use crate::containers::ContainerRecord;
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::model::NetworkConnection;
+use crate::networks::NetworkRecord;
+use crate::spec::networks::subnets;
+use crate::time;
+
+const FILTERS: [&str; 8] = ["dangling", "driver", "id", "label", "label!", "name", "scope", "type"];
+
+pub(super) fn list(engine: &Engine, request: &Request) -> Result<Response> {
+    let filters = request.filters(&FILTERS)?;
+    let (names, ids, dangling) = (filters.patterns("name")?, filters.patterns("id")?, filters.flag("dangling")?);
+
+    let mut networks = engine.networks();
+    networks.retain(|network| {
+        let is_unused = !network.is_built_in() && !engine.objects().has_members(&network.spec.name);
+        names.matches(&network.spec.name)
+            && ids.matches(&network.id)
+            && dangling.is_none_or(|dangling| dangling == is_unused)
+            && filters.allows("driver", &network.spec.driver)
+            && filters.allows("scope", "local")
+            && filters.allows("type", if network.is_built_in() { "builtin" } else { "custom" })
+            && filters.allows_labels(&network.spec.labels)
+    });
+    Ok(response::ok(&networks.iter().map(|network| describe(engine, network)).collect()))
+}
+
+pub(super) fn inspect(engine: &Engine, name: &str, request: &Request) -> Result<Response> {
+    let network = engine.find_network(name)?;
+    if !matches!(request.text("scope"), "" | "local") {
+        return Err(Error::NotFound(format!("network {name} not found")));
+    }
+
+    let name = &network.spec.name;
+    let is_member = |record: &ContainerRecord| record.state.run.is_some() && record.networks.contains_key(name);
+    let members = engine.containers().into_iter().filter(|container| container.read(is_member)).map(|container| {
+        let record = container.record();
+        let endpoint = describe_endpoint(engine, Some(name), &record);
+        let with_prefix = |address: &str, length: &str| match endpoint[address].as_str() {
+            None | Some("") => String::new(),
+            Some(address) => format!("{address}/{}", endpoint[length]),
+        };
+        let member = json!({
+            "Name": record.name,
+            "EndpointID": endpoint["EndpointID"],
+            "MacAddress": endpoint["MacAddress"],
+            "IPv4Address": with_prefix("IPAddress", "IPPrefixLen"),
+            "IPv6Address": with_prefix("GlobalIPv6Address", "GlobalIPv6PrefixLen"),
+        });
+        (record.id, member)
+    });
+    Ok(response::ok(&merged(describe(engine, &network), json!({"Containers": members.collect::<Map<_, _>>()}))))
+}
+
+fn describe(engine: &Engine, network: &NetworkRecord) -> Value {
+    let spec = &network.spec;
+    let own = json!({"Id": network.id, "Created": time::format(network.created), "Scope": "local", "Containers": {}});
+    let mut description = merged(json!(spec), own);
+    description["EnableIPv4"] = spec.enable_ipv4.unwrap_or(true).into();
+    description["IPAM"]["Driver"] = "default".into();
+
+    // Without subnets of its own, its members have addresses of the pods' range.
+    if spec.ipam.config.is_empty() && spec.driver == "bridge" {
+        let pool = |gateway: IpAddr| {
+            Some(json!({"Subnet": range_of(&engine.config.pod_ranges, gateway)?.to_string(), "Gateway": gateway}))
+        };
+        description["IPAM"]["Config"] = engine.network.node_addresses().into_iter().filter_map(pool).collect();
+    }
+    description
+}
+
+fn range_of(ranges: &[IpRange], address: IpAddr) -> Option<IpRange> {
+    ranges.iter().copied().find(|range| range.contains(address))
+}
+
+/// Describes a container in one of its networks. Without a network, all values are empty.
+pub(super) fn describe_endpoint(engine: &Engine, name: Option<&str>, record: &ContainerRecord) -> Value {
+    let network = name.and_then(|name| engine.find_network(name).ok());
+    let name = name.unwrap_or_default();
+    let interface = record.interface().filter(|_| network.is_some());
+    let own_ranges =
+        network.iter().flat_map(|network| subnets(&network.spec).unwrap_or_default()).map(|subnet| subnet.range);
+    let ranges: Vec<IpRange> = own_ranges.chain(engine.config.pod_ranges.iter().copied()).collect();
+
+    let mut endpoint = json!(record.networks.get(name).cloned().unwrap_or_default());
+    endpoint["NetworkID"] = network.as_ref().map_or("", |network| &network.id).into();
+    endpoint["EndpointID"] = if interface.is_some() { record.id.as_str() } else { "" }.into();
+    endpoint["DNSNames"] = json!(Some(record.dns_names(name)).filter(|names| !names.is_empty()));
+    if let Some(interface) = interface {
+        let octets = interface.settings.link_address.unwrap_or(interface.link_address);
+        endpoint["MacAddress"] = octets.map(|octet| format!("{octet:02x}")).join(":").into();
+    }
+
+    let addresses = interface.map(|interface| interface.addresses_in(name)).unwrap_or_default();
+    let families = [
+        (true, ["IPAddress", "IPPrefixLen", "Gateway"]),
+        (false, ["GlobalIPv6Address", "GlobalIPv6PrefixLen", "IPv6Gateway"]),
+    ];
+    for (is_ipv4, [address_key, length_key, gateway_key]) in families {
+        let of_family = |addresses: &[IpAddr]| addresses.iter().copied().find(|address| address.is_ipv4() == is_ipv4);
+        let text = |address: Option<IpAddr>| address.map(|address| address.to_string()).unwrap_or_default().into();
+        let address = of_family(&addresses);
+        endpoint[address_key] = text(address);
+        endpoint[length_key] =
+            address.and_then(|address| range_of(&ranges, address)).map_or(0, |range| range.prefix_length).into();
+        endpoint[gateway_key] = text(address.and(of_family(&engine.network.node_addresses())));
+    }
+    endpoint
+}
+
+pub(super) async fn create(engine: &Engine, mut request: Request) -> Result<Response> {
+    let network = engine.create_network(request.decode().await?).await?;
+    Ok(response::created(&json!({"Id": network.id, "Warning": ""})))
+}
+
+/// Connects a container, or disconnects it.
+pub(super) async fn change(engine: &Engine, name: &str, connects: bool, mut request: Request) -> Result<Response> {
+    let NetworkConnection { container, endpoint_config } = request.decode().await?;
+    let (network, container) = (engine.find_network(name)?, engine.container(&container)?);
+    if connects {
+        engine.connect(&network, &container, endpoint_config).await?;
+    } else {
+        engine.disconnect(&network, &container).await?;
+    }
+    Ok(response::empty(StatusCode::OK))
+}
+
+pub(super) async fn prune(engine: &Engine, request: &Request) -> Result<Response> {
+    Ok(response::ok(&json!({"NetworksDeleted": engine.prune_networks(&request.filters(&PRUNE_FILTERS)?).await?})))
+}

@@ -1,0 +1,191 @@
+//! The Docker Engine API, driven by the real `docker` and `docker compose`. The scenarios are the scripts in `docker/`.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use nix::sched::{CloneFlags, unshare};
+
+use crate::reboot::cut_power;
+use crate::support::cluster::Cluster;
+use crate::support::debian_registry::{DebianRegistry, PASSWORD};
+use crate::support::images::Images;
+use crate::support::netns::Netns;
+use crate::support::{BIREME, repository, tool};
+
+/// Starts a cluster with the API, in a network namespace that the calling thread enters. `more` continues its
+/// configuration, which ends in the section `docker`.
+fn start(more: impl FnOnce(&Path) -> String) -> Cluster {
+    unshare(CloneFlags::CLONE_NEWNET).unwrap();
+    Netns::of_thread().run("ip link set lo up");
+    Cluster::configured(|folder| format!("docker:\n  socket: {}/docker.sock\n{}", folder.display(), more(folder)))
+}
+
+/// Returns a `PATH` with `docker` and `bireme`.
+fn search_path() -> String {
+    let programs = [tool("docker-clients/bin/docker"), BIREME.into()];
+    let [clients, own] = programs.map(|path| path.parent().unwrap().display().to_string());
+    format!("{clients}:{own}:{}", std::env::var("PATH").unwrap())
+}
+
+/// Runs a script after the prelude. Its directory and its client configuration last as long as the cluster.
+#[track_caller]
+fn run(cluster: &mut Cluster, script: &str, variables: &[(&str, &str)]) {
+    let (scenarios, folder) = (repository("tests/docker"), cluster.folder().join("client"));
+    let plugins = folder.join("config/cli-plugins");
+    if !plugins.exists() {
+        fs::create_dir_all(&plugins).unwrap();
+        std::os::unix::fs::symlink(tool("docker-clients/bin/docker-compose"), plugins.join("docker-compose")).unwrap();
+    }
+
+    // A file, because a process that a failed script leaves would keep a pipe open.
+    let errors = folder.join("errors");
+    let mut bash = Command::new("bash");
+    bash.args(["-c", &format!(". \"$SCENARIOS/prelude.sh\"\n{script}")])
+        .current_dir(&folder)
+        .envs(variables.iter().copied());
+    bash.env("PATH", search_path());
+    bash.env("DOCKER_HOST", format!("unix://{}/docker.sock", cluster.folder().display()));
+    bash.env("DOCKER_CONFIG", folder.join("config"))
+        .env("KUBECONFIG", cluster.kubeconfig())
+        .env("SCENARIOS", scenarios);
+    let status =
+        bash.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(&errors).unwrap()).status().unwrap();
+
+    if !status.success() {
+        let errors = fs::read_to_string(errors).unwrap();
+        cluster.fail(errors.find("lines ").map_or(&errors, |start| &errors[start..]));
+    }
+}
+
+#[test]
+fn containers_run_with_their_options_streams_files_and_logs() {
+    run(&mut start(|_| String::new()), ". $SCENARIOS/containers.sh", &[]);
+}
+
+#[test]
+fn networks_isolate_and_name_containers_and_volumes_outlive_them() {
+    run(&mut start(|_| String::new()), ". $SCENARIOS/networks.sh", &[]);
+}
+
+#[test]
+fn a_full_disk_refuses_changes_and_still_allows_removals() {
+    run(&mut start(|_| String::new()), ". $SCENARIOS/full-disk.sh", &[]);
+}
+
+const COLLECTED_IMAGES: &str = r#"
+import_box
+bireme image import --name imported:1 "$SCENARIOS/../../samples/fixtures/hello-module.wasm"
+docker run --name user "$USED"
+docker pull "$UNUSED"
+eventually '^0$' sh -c 'docker images --quiet "$UNUSED" | wc -l'
+docker run --rm --pull never box true
+docker run --rm --pull never imported:1
+docker start --attach user
+"#;
+
+#[test]
+fn garbage_collection_keeps_local_images_and_those_of_containers() {
+    let mut cluster = start(|_| "node: {imageGCHighThresholdPercent: 0, imageMinimumGCAge: 5s}\n".to_owned());
+    let images = Images::serve();
+    run(&mut cluster, COLLECTED_IMAGES, &[("USED", &images.busybox()), ("UNUSED", &images.guest("hello-cli"))]);
+}
+
+#[test]
+fn ci_gives_its_command_an_engine_and_removes_its_containers() {
+    let folder = tempfile::tempdir().unwrap();
+    let script = ". \"$0\"; import_box; field \"$(docker run -d box sleep 9999)\" .State.Pid";
+    let mut ci = Command::new(BIREME);
+    ci.args(["ci", "--docker", "--", "bash", "-c", script]).arg(repository("tests/docker/prelude.sh"));
+    let output =
+        ci.env("PATH", search_path()).env("DOCKER_CONFIG", folder.path()).current_dir(&folder).output().unwrap();
+
+    assert!(output.status.success(), "{output:?}");
+    let pid: u32 = String::from_utf8(output.stdout).unwrap().trim().parse().unwrap();
+    assert!(!fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default().contains("9999"));
+}
+
+#[test]
+fn images_of_both_kinds_move_between_registries_archives_and_pods() {
+    let mut cluster = start(|_| String::new());
+    let (registry, images) = (DebianRegistry::closed(), Images::serve());
+    let (command, server) = (images.guest("hello-cli"), images.guest("http-cases"));
+
+    let variables = [
+        ("REGISTRY", &*registry.address.to_string()),
+        ("PASSWORD", PASSWORD),
+        ("WASM_COMMAND", &command),
+        ("WASM_SERVER", &server),
+    ];
+    run(&mut cluster, ". $SCENARIOS/images.sh", &variables);
+}
+
+#[test]
+fn compose_runs_linux_and_wasm_services_and_recreates_nothing() {
+    let mut cluster = start(|_| String::new());
+    let images = Images::serve();
+    run(&mut cluster, ". $SCENARIOS/compose.sh", &[("WASM_SERVER", &images.guest("http-cases"))]);
+}
+
+#[test]
+fn tcp_admits_only_clients_with_a_certificate_of_the_ca() {
+    let mut cluster = start(|folder| {
+        let made = Command::new("sh").arg(repository("tests/docker/certificates.sh")).arg(folder).output().unwrap();
+        assert!(made.status.success(), "{made:?}");
+        let [certificate, key, ca] =
+            ["server.pem", "server.key", "ca.pem"].map(|name| folder.join(name).display().to_string());
+        format!("  tcp: {{listen: '127.0.0.1:2376', certificate: {certificate}, key: {key}, clientCA: {ca}}}\n")
+    });
+    let keys = cluster.folder().display().to_string();
+    run(&mut cluster, ". $SCENARIOS/tls.sh", &[("PORT", "2376"), ("KEYS", &keys)]);
+}
+
+const BEFORE_FAILURES: &str = r#"
+import_box
+docker network create net
+docker run -d --name always --restart always --network net -p 127.0.0.1:8080:80 -v data:/data box serve up
+docker run -d --name once box sleep 9999
+docker run -d --name stopped --restart unless-stopped box sleep 9999
+docker kill stopped
+docker run -d --name ending -v "$PWD:/signals" box sh -c 'until [ -e /signals/end ]; do sleep 0.1; done; echo bye; exit 7'
+docker exec always sh -c 'echo kept | tee /data/file > /file; sync /data/file /file'
+field always .State.Pid > pid
+eventually '^up$' get http://127.0.0.1:8080
+
+# The node is killed while these are in any of their steps.
+for client in 1 2 3; do (while docker run --rm --label busy -v /anonymous box true; do touch busy; done; true) 2>/dev/null & done
+eventually busy ls
+"#;
+
+const AFTER_THE_KILL: &str = r#"
+is "$(cat pid)" field always .State.Pid
+is up docker run --rm --network net box wget -qO- always
+is 7 docker wait ending
+is bye docker logs ending
+for id in $(docker ps -aq --filter label=busy); do docker rm --force --volumes "$id" || refused 'o such' docker inspect "$id"; done
+eventually '^data$' sh -c 'docker volume ls --quiet | xargs'
+"#;
+
+const AFTER_THE_REBOOT: &str = r#"
+eventually '^up$' get http://127.0.0.1:8080
+is $'kept\nkept' docker exec always cat /data/file /file
+is always docker ps --format '{{.Names}}'
+is 255 field once .State.ExitCode
+"#;
+
+#[test]
+fn containers_survive_a_kill_of_the_node_and_restart_after_a_power_failure() {
+    let mut cluster = start(|_| String::new());
+    run(&mut cluster, BEFORE_FAILURES, &[]);
+
+    let node = crate::support::kernel::child(&cluster, "node-role");
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(node.0), nix::sys::signal::Signal::SIGKILL).unwrap();
+    cluster.kill();
+    run(&mut cluster, "touch end; is up get http://127.0.0.1:8080", &[]);
+    cluster.restart();
+    run(&mut cluster, AFTER_THE_KILL, &[]);
+
+    cut_power(&mut cluster);
+    cluster.restart();
+    run(&mut cluster, AFTER_THE_REBOOT, &[]);
+}

@@ -1,0 +1,82 @@
+import_box
+
+# Streams and exit codes.
+is hello docker run --rm box echo hello
+is "out" sh -c 'docker run --rm box sh -c "echo out; echo err >&2" 2>/dev/null'
+head -c 3000000 /dev/urandom > random
+docker run --rm -i box cat < random | cmp - random
+exits 3 docker run --rm box sh -c 'exit 3'
+exits 127 docker run --rm box no-such-program
+exits 126 docker run --rm box /etc/passwd
+has '^/dev/pts/' docker run --rm -t box tty
+is "" docker ps -aq
+
+# Options are enforced, or refused by name.
+is "uid=405(guest) gid=100(users) groups=18(audio),100(users)" docker run --rm -u guest --group-add audio box id
+has 'CapEff:\s+0+1000$' docker run --rm --cap-drop ALL --cap-add NET_ADMIN box cat /proc/self/status
+refused 'Read-only' docker run --rm --read-only box touch /file
+has ' /scratch tmpfs .*size=1024k' docker run --rm --read-only --tmpfs /scratch:size=1m box cat /proc/mounts
+is "77 /tmp v name" docker run --rm --ulimit nofile=77 -w /tmp -e K=v -h name box sh -c 'echo $(ulimit -n) $PWD $K $(hostname)'
+is 0 docker run --rm --device /dev/zero:/dev/nothing box sh -c 'head -c 1 /dev/nothing | od -An -tu1 | tr -d " "'
+is "" docker run --rm --init box sh -c '[ $$ != 1 ]'
+refused "fork" docker run --rm --pids-limit 3 box sh -c 'for i in 1 2 3 4; do sleep 9 & done'
+exits 137 docker run --name greedy -m 16m box dd if=/dev/zero of=/dev/null bs=64M count=1
+is true field greedy .State.OOMKilled
+refused 'blkio-weight' docker run --rm --blkio-weight 300 box true
+refused 'gpus' docker run --rm --gpus all box true
+
+# The life of a container.
+docker run -d --name web --health-cmd 'test -e /tmp/index.html' --health-interval 100ms box serve hi
+refused 'already in use' docker create --name web box
+eventually '^healthy$' field web .State.Health.Status
+is hi docker exec -u guest -w /tmp web cat index.html
+is piped sh -c 'echo piped | docker exec -i web cat'
+exits 5 docker exec web sh -c 'exit 5'
+exits 127 docker exec web no-such-program
+has 'httpd -f' docker top web
+docker update --memory 64m --memory-swap 64m --cpus 0.5 web
+has ' / 64MiB' docker stats --no-stream web
+docker pause web
+has 'Paused' docker ps
+docker unpause web
+docker rename web site
+refused 'stop the container before removing' docker rm site
+docker restart site
+
+# Files.
+mkdir -p in/sub && echo copied > in/sub/file
+docker cp in site:/tmp/
+docker stop site
+docker cp site:/tmp/in/. out
+diff -r in out
+has '^A /tmp/in/sub/file$' docker diff site
+has '^tmp/in/sub/file$' sh -c 'docker export site | tar t'
+docker commit --change 'CMD ["cat", "/tmp/in/sub/file"]' site snapshot
+is copied docker run --rm snapshot
+refused 'Could not find the file' docker cp site:/nothing .
+
+# Archives cannot leave the container, whether by name or by link.
+mkdir outside && ln -s "$PWD/outside" link && echo bad > escaped
+tar -cf links.tar link && tar -rf links.tar --transform 's,^,link/,' escaped
+tar -cPf dots.tar --transform "s,^,../../../../../../../../..$PWD/outside/," escaped
+for archive in links.tar dots.tar; do api '/containers/site/archive?path=/tmp' -T $archive; done
+is "" ls outside
+
+# Logs, restart policies and events.
+docker run -d --name flaky --restart on-failure:2 box sh -c 'echo run; exit 1'
+eventually '^exited 2$' docker inspect --format '{{.State.Status}} {{.RestartCount}}' flaky
+is $'run\nrun\nrun' docker logs flaky
+is run docker logs --tail 1 flaky
+is $'one\ntwo' docker logs --follow "$(docker run -d box sh -c 'echo one; sleep 0.3; printf two')"
+is $'create\nstart\ndie\nstart\ndie\nstart\ndie' docker events --since 1 --until "$(date +%s.%N)" --filter container=flaky --format '{{.Action}}'
+
+# Malformed and oversized requests.
+has 'invalid JSON' api /containers/create --data '{"Image":'
+head -c 5000000 /dev/zero > large
+has 'more than' api /containers/create --data-binary @large
+has 'too old' api /v1.23/info
+has '"ApiVersion":"1.54"' api /v1.24/version
+
+has 'Containers +4' docker system df
+docker system prune --force
+is "" docker ps -aq

@@ -1,0 +1,33 @@
+//! Docker's clients, and `cargo xtask test-docker`, which runs the integration tests of its Python SDK.
+
+use anyhow::Context;
+
+use crate::workspace::Workspace;
+use crate::{process, report, setup};
+
+const CLIENTS: [&str; 2] = ["docker-cli=29.5.2", "docker-compose=5.5.1"];
+
+/// Downloads `docker` and Compose, unless they are there.
+pub(crate) fn fetch_clients(workspace: &Workspace) -> anyhow::Result<()> {
+    let prefix = workspace.tools().join("docker-clients");
+    if prefix.join("bin/docker-compose").is_file() {
+        return Ok(());
+    }
+
+    report("fetching docker and Compose");
+    let mut install = process::command("micromamba", &workspace.root);
+    install.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]).arg(&prefix);
+    process::run(install.args(CLIENTS))
+        .context("install micromamba, or put both programs into target/tools/docker-clients/bin")
+}
+
+/// Builds the binary, and runs the tests.
+pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<()> {
+    setup::for_tests(workspace)?;
+    process::run(process::cargo(&workspace.root).args(["build", "--locked", "--bin", "bireme"]))?;
+
+    let mut script = process::command("bash", &workspace.root);
+    process::run(
+        script.arg("tests/docker/docker-py.sh").arg(workspace.target.join("debug/bireme")).arg(workspace.tools()),
+    )
+}
