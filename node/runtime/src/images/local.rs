@@ -1,6 +1,7 @@
 //! Images that exist only on this node, because they were imported, tagged or committed here. Garbage collection keeps
 //! them, since they cannot be pulled again.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::sync::Arc;
 
@@ -59,10 +60,13 @@ impl ImageStore {
         &self.client
     }
 
-    /// Lists the ids of the images that have a local reference.
+    /// Lists the ids of the images that have a local reference. One image has an id in each of its repositories, and
+    /// removing the others would free nothing.
     pub fn protected_images(&self) -> Vec<String> {
         self.with_index(|index| {
-            index.local_references.iter().flatten().filter_map(|key| index.references.get(key).cloned()).collect()
+            let local = index.local_references.iter().flatten().filter_map(|key| index.references.get(key));
+            let digests: BTreeSet<_> = local.map(|id| names::digest(id)).collect();
+            index.references.values().filter(|id| digests.contains(&names::digest(id))).cloned().collect()
         })
     }
 
