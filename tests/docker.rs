@@ -49,6 +49,7 @@ fn run(cluster: &mut Cluster, script: &str, variables: &[(&str, &str)]) {
     bash.env("DOCKER_CONFIG", folder.join("config"))
         .env("KUBECONFIG", cluster.kubeconfig())
         .env("SCENARIOS", scenarios);
+    bash.env("KUBECTL", crate::support::kubectl::program());
     let status =
         bash.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(&errors).unwrap()).status().unwrap();
 
@@ -80,8 +81,9 @@ docker run --name user "$USED"
 docker pull "$UNUSED"
 eventually '^0$' sh -c 'docker images --quiet "$UNUSED" | wc -l'
 docker run --rm --pull never box true
-docker run --rm --pull never imported:1
+exits 3 docker run --rm --pull never imported:1
 docker start --attach user
+docker run --rm --pull never "$USED"
 "#;
 
 #[test]

@@ -33,6 +33,8 @@ is hi docker exec -u guest -w /tmp web cat index.html
 is piped sh -c 'echo piped | docker exec -i web cat'
 exits 5 docker exec web sh -c 'exit 5'
 exits 127 docker exec web no-such-program
+id=$(api /containers/web/exec --json '{"Cmd": ["echo", "plain"], "AttachStdout": true}' | cut -d '"' -f 4)
+is plain api "/exec/$id/start" --json '{"Tty": true}'
 has 'httpd -f' docker top web
 docker update --memory 64m --memory-swap 64m --cpus 0.5 web
 has ' / 64MiB' docker stats --no-stream web
@@ -74,6 +76,8 @@ is $'create\nstart\ndie\nstart\ndie\nstart\ndie' docker events --since 1 --until
 has 'invalid JSON' api /containers/create --data '{"Image":'
 head -c 5000000 /dev/zero > large
 has 'more than' api /containers/create --data-binary @large
+echo FROM box > root/Dockerfile
+refused 'does not support building' docker build root
 has 'too old' api /v1.23/info
 has '"ApiVersion":"1.54"' api /v1.24/version
 

@@ -1,6 +1,7 @@
 import_box
 containers=$(docker info --format '{{.DockerRootDir}}')/containers
 mount -t tmpfs -o size=4m small "$containers"
+trap 'umount --lazy "$containers"' EXIT
 mkdir "$containers"/{.staging,.trash}
 
 docker run -d --name web --restart always -v data:/data box sh -c 'echo kept > /data/file; exec serve up'

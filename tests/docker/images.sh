@@ -34,6 +34,15 @@ metadata: {name: pod}
 spec: {selector: {app: pod}, ports: [{port: 80}]}
 END
 eventually from-pod docker run --rm --init box timeout 3 wget -qO- pod.default.svc.cluster.local
+
+# Otherwise neither reaches the other.
+pod=$("$KUBECTL" get pod pod -o jsonpath={.status.podIP})
+exits 143 docker run --rm --init box timeout 1 wget -qO- "$pod"
+docker run -d --name web box serve web
+eventually '^web$' get "$(field web .NetworkSettings.Networks.bridge.IPAddress)"
+exits 143 "$KUBECTL" exec pod -- timeout 1 wget -qO- "$(field web .NetworkSettings.Networks.bridge.IPAddress)"
+docker kill web
+
 docker system prune --all --force
 is "" docker ps -aq
 is box:latest docker images --format '{{.Repository}}:{{.Tag}}'

@@ -79,9 +79,7 @@ pub(super) async fn upload(engine: &Engine, container: &Container, mut request: 
         let extracted = extracted
             .and_then(|owner| open.files.extract(&path, &mut archive, ExtractOptions { owner, keeps_directories }));
         drop(open);
-        // Some clients read the response only after they have sent everything.
-        let drained = io::copy(&mut archive, &mut io::sink());
-        extracted.and(drained).map_err(|error| file_error(error, &path, &id))
+        extracted.map_err(|error| file_error(error, &path, &id))
     })
     .await?;
 

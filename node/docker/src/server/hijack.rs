@@ -72,7 +72,7 @@ pub(super) fn hijack(mut request: Request, framing: Framing) -> (Response, BoxFu
     let Some(upgrade) = request.head.extensions.remove::<OnUpgrade>() else {
         let (ours, theirs) = tokio::io::duplex(CHUNK_SIZE);
         let (mut end, output) = tokio::io::split(ours);
-        let body = futures::stream::iter(request.body.map(BodyExt::into_data_stream));
+        let body = futures::stream::iter(request.body.0.take().map(BodyExt::into_data_stream));
         let input = Box::pin(StreamReader::new(futures::StreamExt::flatten(body).map_err(io::Error::other)));
         let closed = async move { drop(end.read_u8().await) }.boxed();
 

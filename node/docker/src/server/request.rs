@@ -27,6 +27,8 @@ pub(super) const API_MINOR_MAX: u32 = 54;
 const JSON_SIZE_MAX: usize = 4 << 20;
 /// Longest time for which a client may stall the transfer of a body.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// Longest time for which the rest of a body is discarded.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request.
 #[derive(Debug)]
@@ -37,7 +39,7 @@ pub(super) struct Request {
     pub(super) api_minor: u32,
     /// Counts the connection until it is closed, even after it was taken over.
     pub(super) slot: Arc<OwnedSemaphorePermit>,
-    pub(super) body: Option<Incoming>,
+    pub(super) body: UnreadBody,
     query: Vec<(String, String)>,
 }
 
@@ -47,7 +49,7 @@ impl Request {
         let path = percent_decode_str(head.uri.path()).decode_utf8_lossy();
         let (api_minor, path) = split_version(path.trim_matches('/'))?;
         let query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
-        Ok(Self { path: path.to_owned(), api_minor, slot, body: Some(body), query, head })
+        Ok(Self { path: path.to_owned(), api_minor, slot, body: UnreadBody(Some(body)), query, head })
     }
 
     /// Returns all values of a parameter.
@@ -90,7 +92,7 @@ impl Request {
 
     /// Reads the body as JSON.
     pub(super) async fn json(&mut self) -> Result<Value> {
-        let Some(body) = self.body.take() else { return Ok(Value::Null) };
+        let Some(body) = &mut self.body.0 else { return Ok(Value::Null) };
         if body.size_hint().lower() > JSON_SIZE_MAX as u64 {
             return Err(Error::TooLarge(JSON_SIZE_MAX));
         }
@@ -109,7 +111,7 @@ impl Request {
 
     /// Returns the body for a thread that may block.
     pub(super) fn reader(&mut self) -> BodyReader {
-        BodyReader { body: self.body.take(), chunk: Bytes::new(), runtime: Handle::current() }
+        BodyReader { body: UnreadBody(self.body.0.take()), chunk: Bytes::new(), runtime: Handle::current() }
     }
 }
 
@@ -132,20 +134,36 @@ fn split_version(path: &str) -> Result<(u32, &str)> {
     }
 }
 
+/// The rest of a body. It is discarded when this is dropped, because a client whose upload is cut off reports a broken
+/// pipe instead of the error in the response.
+#[derive(Debug)]
+pub(super) struct UnreadBody(pub(super) Option<Incoming>);
+
+impl Drop for UnreadBody {
+    fn drop(&mut self) {
+        if let (Some(mut body), Ok(runtime)) =
+            (self.0.take().filter(|body| !body.is_end_stream()), Handle::try_current())
+        {
+            let discard = async move { while let Some(Ok(_)) = body.frame().await {} };
+            runtime.spawn(async move { tokio::time::timeout(DISCARD_TIMEOUT, discard).await });
+        }
+    }
+}
+
 /// The body of a request as a blocking reader.
 #[derive(Debug)]
 pub(super) struct BodyReader {
-    body: Option<Incoming>,
+    body: UnreadBody,
     chunk: Bytes,
     runtime: Handle,
 }
 
 impl BufRead for BodyReader {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        while let Some(body) = self.body.as_mut().filter(|_| self.chunk.is_empty()) {
+        while let Some(body) = self.body.0.as_mut().filter(|_| self.chunk.is_empty()) {
             match self.runtime.block_on(async { tokio::time::timeout(STALL_TIMEOUT, body.frame()).await })? {
                 Some(frame) => self.chunk = frame.map_err(io::Error::other)?.into_data().unwrap_or_default(),
-                None => self.body = None,
+                None => self.body.0 = None,
             }
         }
         Ok(&self.chunk)
