@@ -179,6 +179,9 @@ impl Runtime for FakeRuntime {
         container.state = ContainerState::Running { started_at: 1_000_000_000, pid: 7 };
         Ok(container.user.clone())
     }
+    fn container_state(&self, id: &ContainerId) -> Option<ContainerState> {
+        lock(&self.containers).get(id).map(|container| container.state.clone())
+    }
     async fn stop_container(&self, id: &ContainerId, _: u64) -> Result<()> {
         self.call(format!("stop {}", id.0.rsplit('-').nth(1).unwrap_or_default()));
         if let Some(container) = lock(&self.containers).get_mut(id) {

@@ -31,9 +31,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use async_trait::async_trait;
 use runtime::config::LocalConfig;
 use runtime::contract::{
-    Container, ContainerConfig, ContainerId, Credentials, DiskUsage, Duplex, ExecOutcome, Image, ImageFiles, Limits,
-    LinuxUser, PodUsage, PullProgress, Result, Runtime, RuntimeError, RuntimeEvent, RuntimeFeatures, Sandbox,
-    SandboxConfig, SandboxId, SandboxKind, Session, StreamOptions, WasmMetrics,
+    Container, ContainerConfig, ContainerId, ContainerState, Credentials, DiskUsage, Duplex, ExecOutcome, Image,
+    ImageFiles, Limits, LinuxUser, PodUsage, PullProgress, Result, Runtime, RuntimeError, RuntimeEvent,
+    RuntimeFeatures, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session, StreamOptions, WasmMetrics,
 };
 use runtime::layout::Layout;
 use runtime::pod_cgroups::PodCgroups;
@@ -199,6 +199,10 @@ impl Runtime for RemoteRuntime {
 
     async fn start_container(&self, id: &ContainerId) -> Result<Option<LinuxUser>> {
         containers::start(&self.inner, id).await
+    }
+
+    fn container_state(&self, id: &ContainerId) -> Option<ContainerState> {
+        self.inner.state().container(id).ok().map(|tracked| tracked.container.state.clone())
     }
 
     async fn stop_container(&self, id: &ContainerId, grace_ms: u64) -> Result<()> {

@@ -448,6 +448,9 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
     /// linked, and listens if it serves HTTP). Returns the user of a Linux process, if it is known.
     async fn start_container(&self, id: &ContainerId) -> Result<Option<LinuxUser>>;
 
+    /// Returns the state of a container, if it exists.
+    fn container_state(&self, id: &ContainerId) -> Option<ContainerState>;
+
     /// Sends the stop signal and, after `grace_ms`, SIGKILL. Returns once the container has ended.
     async fn stop_container(&self, id: &ContainerId, grace_ms: u64) -> Result<()>;
 

@@ -40,9 +40,9 @@ use tokio::task::JoinHandle;
 use crate::cgroup::Cgroup;
 use crate::config::LocalConfig;
 use crate::contract::{
-    Container, ContainerConfig, ContainerDetails, ContainerId, Credentials, DiskUsage, Duplex, ExecOutcome, Image,
-    ImageFiles, Limits, LinuxUser, PodUsage, PullProgress, Result, Runtime, RuntimeError, RuntimeEvent, Sandbox,
-    SandboxConfig, SandboxId, SandboxKind, Session, StreamOptions, WasmMetrics,
+    Container, ContainerConfig, ContainerDetails, ContainerId, ContainerState, Credentials, DiskUsage, Duplex,
+    ExecOutcome, Image, ImageFiles, Limits, LinuxUser, PodUsage, PullProgress, Result, Runtime, RuntimeError,
+    RuntimeEvent, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session, StreamOptions, WasmMetrics,
 };
 use crate::images::ImageStore;
 use crate::layout::Layout;
@@ -252,6 +252,10 @@ impl Runtime for LocalRuntime {
 
     async fn start_container(&self, id: &ContainerId) -> Result<Option<LinuxUser>> {
         containers::start(&self.inner, id).await
+    }
+
+    fn container_state(&self, id: &ContainerId) -> Option<ContainerState> {
+        self.inner.state().container(id).map(|entry| entry.state.clone())
     }
 
     async fn stop_container(&self, id: &ContainerId, grace_ms: u64) -> Result<()> {

@@ -150,6 +150,17 @@ fn waits(status: &PodStatus, name: &str, reason: &str) -> bool {
 }
 
 #[tokio::test]
+async fn the_start_time_of_a_container_is_that_of_the_runtime() {
+    let node = Node::new(FakeRuntime::new()).await;
+    node.pods.apply(pod(json!({ "containers": [{ "name": "c", "image": "r/linux" }] })));
+
+    let status = node.until("the pod is ready", ready).await;
+
+    let state = json!(container(&status, "c").unwrap().state);
+    assert_eq!(state["running"]["startedAt"], "1970-01-01T00:00:01Z");
+}
+
+#[tokio::test]
 async fn a_pod_of_linux_and_wasm_containers_runs_and_is_deleted() {
     let node = Node::new(FakeRuntime::new()).await;
     let mut pod = pod(json!({ "containers": [

@@ -8,6 +8,7 @@ use runtime::contract::{
 use super::default_store::WAITING;
 use super::{StepFailure, StepResult, StepRunner, blocking, step_failure};
 use crate::events::EventType;
+use crate::observed::started_at;
 use crate::spec::references::{self, References};
 use crate::spec::{self, ContainerInputs, mounts};
 use crate::time::to_nanoseconds;
@@ -125,7 +126,10 @@ impl StepRunner {
                 user = started;
                 let name = &container.name;
                 self.record_event(Some(name), EventType::Normal, "Started", format!("Started container {name}"));
-                ContainerState::Running { started_at: now, pid: 0 }
+
+                // The next agent learns the time from the runtime, and the status must not change then.
+                let reported = self.context.runtime.container_state(&container.id).map(|state| started_at(&state));
+                ContainerState::Running { started_at: reported.filter(|time| *time > 0).unwrap_or(now), pid: 0 }
             }
             Err(error) => {
                 self.record_event(Some(&container.name), EventType::Warning, "Failed", format!("Error: {error}"));

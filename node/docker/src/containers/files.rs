@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use registry_client::Reference;
-use runtime::contract::SandboxKind;
+use runtime::contract::{ContainerState, Runtime, SandboxKind};
 use runtime::linux::{Change, ContainerFiles, Rootfs};
 use serde_json::json;
 use tokio::sync::OwnedMutexGuard;
@@ -34,10 +34,7 @@ impl Engine {
         // The root of a process that has just ended cannot be opened, and its layer is free.
         if let Ok(run) = container.running()
             && let Ok(files) = ContainerFiles::of_process(run.pid)
-            && matches!(
-                self.runtime.container_state(&run.container),
-                Some(runtime::contract::ContainerState::Running { .. })
-            )
+            && matches!(self.runtime.container_state(&run.container), Some(ContainerState::Running { .. }))
         {
             return Ok(OpenFiles { files, _operation: None });
         }

@@ -9,8 +9,8 @@ use super::sandboxes::shim_error;
 use super::{LocalRuntime, PendingSession, attach, cgroup_error, exec, run_blocking, shim_client, system_error};
 use crate::cgroup::{Cgroup, CgroupError};
 use crate::contract::{
-    CgroupOptions, ContainerId, ContainerState, ExecOptions, Exit, Result, RuntimeError, Session, StreamOptions,
-    TerminalSize,
+    CgroupOptions, ContainerId, ContainerState, ExecOptions, Exit, Result, Runtime, RuntimeError, Session,
+    StreamOptions, TerminalSize,
 };
 use crate::images::ImageStore;
 use crate::protocol::{Reply, Request};
@@ -19,11 +19,6 @@ impl LocalRuntime {
     /// Returns the node's image store.
     pub fn images(&self) -> &Arc<ImageStore> {
         &self.inner.images
-    }
-
-    /// Returns the state of a container, if it exists.
-    pub fn container_state(&self, id: &ContainerId) -> Option<ContainerState> {
-        self.inner.state().container(id).map(|entry| entry.state.clone())
     }
 
     /// Waits until a container has ended. Returns `None` if it was removed before.
