@@ -136,7 +136,9 @@ fn tcp_admits_only_clients_with_a_certificate_of_the_ca() {
         assert!(made.status.success(), "{made:?}");
         let [certificate, key, ca] =
             ["server.pem", "server.key", "ca.pem"].map(|name| folder.join(name).display().to_string());
-        format!("  tcp: {{listen: '127.0.0.1:2376', certificate: {certificate}, key: {key}, clientCA: {ca}}}\n")
+        format!(
+            "  group: nogroup\n  tcp: {{listen: '127.0.0.1:2376', certificate: {certificate}, key: {key}, clientCA: {ca}}}\n"
+        )
     });
     let keys = cluster.folder().display().to_string();
     run(&mut cluster, ". $SCENARIOS/tls.sh", &[("PORT", "2376"), ("KEYS", &keys)]);

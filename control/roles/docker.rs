@@ -55,7 +55,8 @@ impl DockerSettings {
         for path in files.chain(&mut self.socket) {
             *path = std::path::absolute(&*path)?;
         }
-        self.group_id()?;
+        let is_unreachable = self.group_id()?.is_some() && self.socket.is_none();
+        anyhow::ensure!(!is_unreachable, "group: also set socket, because only root can enter the default directory");
         self.tcp.as_ref().map(TcpSettings::tls).transpose().context("tcp")?;
         Ok(self)
     }

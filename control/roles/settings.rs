@@ -456,6 +456,8 @@ mod tests {
             &format!("encryption: {{keyFile: {}}}", file.display()),
             "line 1 is not a valid key: expected 32 bytes in base64",
         );
+        check("docker: {group: root}", "also set socket");
+        check("docker: {tcp: {listen: '0.0.0.0:2375'}}", "missing field `certificate`");
         check("registries: {docker.io: {mirrors: [m.example.com]}}", "use a value such as https://mirror.example.com");
         check("ingress: {httpPort: 443}", "ingress: httpPort and httpsPort are both 443: use different ports");
         check("logging: {maxSize: big}", "logging: maxSize: \"big\" is not a valid size");

@@ -1,4 +1,5 @@
 import_box
+is "600 root" stat --format '%a %U' "${DOCKER_HOST#unix://}"
 
 # Streams and exit codes.
 is hello docker run --rm box echo hello

@@ -6,4 +6,4 @@ is piped remote "${trusting[@]}" --tlscert "$KEYS/client.pem" --tlskey "$KEYS/cl
 refused . remote "${trusting[@]}" ps
 refused . remote "${trusting[@]}" --tlscert "$KEYS/stranger.pem" --tlskey "$KEYS/stranger.key" ps
 refused . remote ps
-is "600 root" stat --format '%a %U' "${DOCKER_HOST#unix://}"
+is "660 nogroup" stat --format '%a %G' "${DOCKER_HOST#unix://}"
