@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
+pub use crate::mode::Mode;
+
 /// Options of a build that affect its plan.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
@@ -62,6 +64,12 @@ pub struct Lines {
     pub first: usize,
     /// Last line, including here-documents.
     pub last: usize,
+}
+
+impl Lines {
+    pub(crate) fn single(line: usize) -> Self {
+        Self { first: line, last: line }
+    }
 }
 
 /// The stages to build.
@@ -262,7 +270,3 @@ pub struct GitUrl {
     /// Subdirectory, or empty.
     pub directory: String,
 }
-
-/// A `--chmod`, octal or symbolic.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mode(String);
