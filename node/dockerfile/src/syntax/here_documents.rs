@@ -58,6 +58,12 @@ pub(super) fn find(statement: &str) -> Vec<HereDocument> {
     let mut documents = Vec::new();
     let mut words = words::split_quoted(statement, DEFAULT_ESCAPE).into_iter();
     while let Some(word) = words.next() {
+        // In the shell's arithmetic, `<<` is a shift.
+        if word.contains("$((") && !word.contains("))") {
+            words.find(|word| word.contains("))"));
+            continue;
+        }
+
         let is_bare_operator = split_operator(word).is_some_and(|(_, delimiter)| delimiter.is_empty());
         let delimiter = if is_bare_operator { words.next() } else { None };
         documents.extend(HereDocument::parse(format!("{word} {}", delimiter.unwrap_or_default()).trim_end()));

@@ -97,7 +97,9 @@ impl Instruction {
         let (written_keyword, arguments) = words::split_first(&text);
         let keyword = written_keyword.to_ascii_uppercase();
         if !KEYWORDS.contains(&keyword.as_str()) {
-            return Err(Error::invalid(format!("unknown instruction: {written_keyword}")).suggest(&keyword, KEYWORDS));
+            // Escaping reveals invisible characters, such as the no-break spaces of text copied from a web page.
+            let message = format!("unknown instruction: {}", written_keyword.escape_debug());
+            return Err(Error::invalid(message).suggest(&keyword, KEYWORDS));
         }
 
         let (mut flags, arguments) = Flags::split(arguments, escape)?;

@@ -22,13 +22,15 @@ pub(super) struct Statements<'a> {
     rest: &'a [u8],
     /// Number of the last line that was read.
     line: usize,
+    /// Whether all lines so far were parser directives.
+    is_in_header: bool,
     escape: char,
     linter: &'a mut Linter,
 }
 
 impl<'a> Statements<'a> {
     pub(super) fn new(content: &'a [u8], escape: char, linter: &'a mut Linter) -> Self {
-        Self { rest: content, line: 0, escape, linter }
+        Self { rest: content, line: 0, is_in_header: true, escape, linter }
     }
 
     /// Returns the next statement, or `None` at the end of the file.
@@ -39,8 +41,10 @@ impl<'a> Statements<'a> {
         let mut has_crlf = false;
         while let Some(bytes) = self.read_line() {
             let line = String::from_utf8_lossy(trim_line_ending(bytes));
+            let directive = directives::split(&line);
+            self.is_in_header &= directive.is_some();
             if line.trim_start().starts_with('#') {
-                if let (Some(("check", value)), None) = (directives::split(&line), first_line) {
+                if let Some(("check", value)) = directive.filter(|_| !self.is_in_header && first_line.is_none()) {
                     // Below the directives, a malformed setting is just a comment.
                     local_checks = CheckSettings::parse(value).ok();
                 }
@@ -107,7 +111,10 @@ impl<'a> Statements<'a> {
                 None => document.raw_content.extend(line),
             }
         }
-        Err(Error::invalid(format!("unterminated heredoc: no line consists of {:?}", document.delimiter)))
+        Err(Error::invalid(format!(
+            "unterminated heredoc: end it with a line that has only {:?}, without spaces",
+            document.delimiter
+        )))
     }
 }
 
