@@ -12,6 +12,7 @@ mod continue_tokens;
 mod dns_messages;
 #[cfg(feature = "node")]
 mod docker_requests;
+mod dockerfiles;
 mod expressions;
 mod extensions;
 #[cfg(feature = "node")]
@@ -97,6 +98,8 @@ pub const TARGETS: &[Target] = &[
     #[cfg(feature = "node")]
     Target { name: "docker-parameter", run: docker_requests::parameter },
     Target { name: "copied-archive", run: layers::copied_archive },
+    Target { name: "dockerfile", run: dockerfiles::plan },
+    Target { name: "dockerignore", run: dockerfiles::patterns },
 ];
 
 /// Splits the input after its first line; `None` if it is not UTF-8 or has only one line.

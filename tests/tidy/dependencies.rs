@@ -9,7 +9,7 @@ use super::check;
 use super::files::root;
 
 /// The packages of the workspace, and those that each may use. Only the binary may use all of them.
-const MAY_USE: [(&str, &[&str]); 26] = [
+const MAY_USE: [(&str, &[&str]); 27] = [
     ("api", &[]),
     ("api-wire", &["api"]),
     ("api-kinds", &["api", "api-wire"]),
@@ -21,6 +21,7 @@ const MAY_USE: [(&str, &[&str]); 26] = [
     ("spin", &[]),
     ("wasm", &["backends", "crypto", "spin"]),
     ("streams", &[]),
+    ("dockerfile", &[]),
     ("xtask", &[]),
     ("scheduler", &["api"]),
     ("controllers", &["api", "api-kinds"]),
@@ -36,12 +37,24 @@ const MAY_USE: [(&str, &[&str]); 26] = [
     ("docker", &["api", "dns", "network", "registry-client", "runtime", "seam", "streams"]),
     (
         "fuzz",
-        &["docker", "api", "api-wire", "api-kinds", "registry-client", "runtime", "spin", "streams", "dns", "ingress"],
+        &[
+            "docker",
+            "dockerfile",
+            "api",
+            "api-wire",
+            "api-kinds",
+            "registry-client",
+            "runtime",
+            "spin",
+            "streams",
+            "dns",
+            "ingress",
+        ],
     ),
     ("agent", &["api", "api-wire", "api-kinds", "crypto", "seam", "runtime", "network", "dns", "ingress", "streams"]),
 ];
 /// Packages without side effects, and the libraries that would allow some.
-const PURE: [&str; 5] = ["api", "api-wire", "api-kinds", "scheduler", "controllers"];
+const PURE: [&str; 6] = ["api", "api-wire", "api-kinds", "scheduler", "controllers", "dockerfile"];
 const SIDE_EFFECTS: [&str; 6] = ["tokio", "hyper", "redb", "openraft", "rand", "socket2"];
 /// External packages, by the start of their names, that only one package of the workspace may use.
 const ONE_USER: [(&str, &str); 4] = [("openraft", "store"), ("redb", "store"), ("wasmtime", "wasm"), ("tonic", "cri")];
