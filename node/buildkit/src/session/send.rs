@@ -1,0 +1,107 @@
+//! The transfer of archives and directories to the client. A directory uses the packets of [`super::receive`], with
+//! the roles reversed.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use builder::contract::FileInfo;
+use bytes::{Bytes, BytesMut};
+use futures::future::try_join;
+use futures::{Stream, StreamExt, stream};
+use http::{HeaderMap, HeaderName};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
+
+use super::receive::{next_packet, unexpected};
+use super::{Session, io_error, messages, stat};
+use crate::limits::{CHUNK_BYTES_MAX, QUEUED_PACKETS_MAX};
+use crate::proto::session::{Packet, PacketType};
+
+const DIFF_COPY: &str = "/moby.filesync.v1.FileSend/DiffCopy";
+const EXPORTER_HEADER: HeaderName = HeaderName::from_static("buildkit-attachable-exporter-id");
+
+/// An entry of a directory, with the path of its content on the node.
+type Entry = (FileInfo, Option<PathBuf>);
+
+impl Session {
+    /// Sends a byte stream to the output at this position, and waits until the client has written it.
+    pub(crate) async fn send_archive(
+        &self,
+        exporter: usize,
+        archive: impl AsyncRead + Send + 'static,
+    ) -> io::Result<()> {
+        let mut responses = self.streaming(DIFF_COPY, headers(exporter), messages(archive).boxed()).await?;
+        responses.message().await.map(drop).map_err(io_error)
+    }
+
+    /// Sends files to the output at this position, and waits until the client has written them.
+    pub(crate) async fn send_directory(&self, exporter: usize, entries: &[Entry]) -> io::Result<()> {
+        // The listing is part of the request, because the client says nothing before it has seen a file.
+        let (outgoing, contents) = mpsc::channel(QUEUED_PACKETS_MAX);
+        let packets = listing(entries).chain(ReceiverStream::new(contents));
+        let mut incoming = self.streaming(DIFF_COPY, headers(exporter), packets.boxed()).await?;
+
+        // The client asks for each file at most once, so its requests are always read, however slow the files are.
+        let (requests, mut requested) = mpsc::channel(entries.len().max(1));
+        let send_files = async {
+            while let Some((id, path)) = requested.recv().await {
+                send_file(id, path, &outgoing).await?;
+            }
+            Ok(())
+        };
+        try_join(receive_requests(&mut incoming, entries, requests), send_files).await?;
+
+        outgoing.send(Packet { r#type: PacketType::Fin.into(), ..Default::default() }).await.ok();
+        drop(outgoing);
+        incoming.message().await.map(drop).map_err(io_error)
+    }
+}
+
+fn headers(exporter: usize) -> HeaderMap {
+    HeaderMap::from_iter([(EXPORTER_HEADER, exporter.into())])
+}
+
+/// Returns a packet for each entry, and an empty one as the end.
+fn listing(entries: &[Entry]) -> impl Stream<Item = Packet> + use<> {
+    let stats: Vec<_> = entries.iter().map(|(info, _)| Some(stat::encode(info))).chain([None]).collect();
+    stream::iter(stats).map(|stat| Packet { r#type: PacketType::Stat.into(), stat, ..Default::default() })
+}
+
+/// Queues the files that the client asks for, until it announces the end.
+async fn receive_requests<'a>(
+    incoming: &mut Streaming<Packet>,
+    entries: &'a [Entry],
+    requests: mpsc::Sender<(u32, Option<&'a Path>)>,
+) -> io::Result<()> {
+    loop {
+        let packet = next_packet(incoming).await?;
+        match (packet.r#type(), entries.get(packet.id as usize)) {
+            (PacketType::Fin, _) => return Ok(()),
+            (PacketType::Request, Some((_, path))) => {
+                requests.try_send((packet.id, path.as_deref())).map_err(|_| unexpected(&packet))?;
+            }
+            _ => return Err(unexpected(&packet)),
+        }
+    }
+}
+
+/// Sends the chunks of a file, and an empty one as its end. An entry without a path is empty.
+async fn send_file(id: u32, path: Option<&Path>, outgoing: &mpsc::Sender<Packet>) -> io::Result<()> {
+    let send = |data| outgoing.send(Packet { r#type: PacketType::Data.into(), id, data, stat: None });
+
+    if let Some(path) = path {
+        let failed = |error: io::Error| io::Error::new(error.kind(), format!("read {}: {error}", path.display()));
+        let mut file = tokio::fs::File::open(path).await.map_err(failed)?;
+        loop {
+            let mut chunk = BytesMut::with_capacity(CHUNK_BYTES_MAX);
+            // If the call has ended, its next response says why.
+            if file.read_buf(&mut chunk).await.map_err(failed)? == 0 || send(chunk.freeze()).await.is_err() {
+                break;
+            }
+        }
+    }
+    send(Bytes::new()).await.ok();
+    Ok(())
+}
