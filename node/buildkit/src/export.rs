@@ -1,13 +1,14 @@
 //! The delivery of a result to its destinations.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use builder::contract::{BuildService, Built, Client, Exported, ManifestSummary, Output, Progress, Writer};
-use futures::TryFutureExt;
-use futures::future::try_join;
+use builder::contract::{BuildService, Built, Client, Exported, ManifestSummary, Output, Progress};
+use futures::future::{BoxFuture, try_join};
+use futures::{FutureExt, TryFutureExt};
 use serde_json::json;
 
 use crate::error::Error;
@@ -36,42 +37,54 @@ impl Exporter<'_> {
         Ok(metadata.unwrap_or_default())
     }
 
+    /// Exports to one destination, and returns its metadata if it is an image.
     async fn export_to(&self, destination: Destination) -> Result<Option<BTreeMap<String, String>>, Error> {
-        match destination {
+        let (writer, reader) = tokio::io::duplex(PIPE_BYTES_MAX);
+        let writer = Box::new(writer);
+
+        let (exported, names) = match destination {
             Destination::Image { names, push } => {
-                let exported = self.export(Output::Image { names: names.clone(), push }).await?;
-                return Ok(exported.manifest.map(|manifest| image_metadata(&manifest, &names)));
+                (self.export(Output::Image { names: names.clone(), push }).await?, names)
             }
             Destination::OciArchive { exporter, names } => {
-                let output = |writer| Output::OciArchive { names: names.clone(), writer };
-                let exported = self.send_archive(exporter, output).await?;
-                return Ok(exported.manifest.map(|manifest| image_metadata(&manifest, &names)));
+                let output = Output::OciArchive { names: names.clone(), writer };
+                (self.stream(output, self.session.send_archive(exporter, reader).boxed()).await?, names)
             }
-            Destination::Tar { exporter } => drop(self.send_archive(exporter, Output::Tar).await?),
-            Destination::Directory { exporter } => self.send_directory(exporter).await?,
-            Destination::Cache { reference, ignores_errors } => match self.export(Output::Cache(reference)).await {
-                Ok(_) => {}
-                Err(error) if ignores_errors => {
-                    progress::warn(&self.progress, vec![format!("the cache was not exported: {error}")]).await;
-                }
-                Err(error) => return Err(error),
-            },
-        }
-        Ok(None)
+            Destination::OciLayout { names } => {
+                let output = Output::OciArchive { names: names.clone(), writer };
+                (self.stream(output, self.session.send_layout(reader).boxed()).await?, names)
+            }
+            Destination::Tar { exporter } => {
+                let delivery = self.session.send_archive(exporter, reader).boxed();
+                return self.stream(Output::Tar(writer), delivery).await.map(|_| None);
+            }
+            Destination::Directory { exporter } => return self.send_directory(exporter).await.map(|()| None),
+            Destination::Cache { reference, ignores_errors } => {
+                return self.push_cache(reference, ignores_errors).await.map(|()| None);
+            }
+        };
+        Ok(exported.manifest.map(|manifest| image_metadata(&manifest, &names)))
     }
 
     async fn export(&self, output: Output) -> Result<Exported, Error> {
         Ok(self.service.export(&self.built, output, self.client.clone(), self.progress.clone()).await?)
     }
 
-    /// Streams an archive to the client while the builder writes it.
-    async fn send_archive(&self, exporter: usize, output: impl FnOnce(Writer) -> Output) -> Result<Exported, Error> {
-        let (writer, reader) = tokio::io::duplex(PIPE_BYTES_MAX);
-        let delivery = self.session.send_archive(exporter, reader).map_err(Error::Delivery);
-
+    /// Delivers an archive to the client while the builder writes it.
+    async fn stream(&self, output: Output, delivery: BoxFuture<'_, io::Result<()>>) -> Result<Exported, Error> {
         // The delivery is polled first, because its error explains the broken pipe that the builder then sees.
-        let ((), exported) = try_join(delivery, self.export(output(Box::new(writer)))).await?;
+        let ((), exported) = try_join(delivery.map_err(Error::Delivery), self.export(output)).await?;
         Ok(exported)
+    }
+
+    async fn push_cache(&self, reference: String, ignores_errors: bool) -> Result<(), Error> {
+        match self.export(Output::Cache(reference)).await {
+            Err(error) if ignores_errors => {
+                progress::warn(&self.progress, vec![format!("the cache was not exported: {error}")]).await;
+                Ok(())
+            }
+            outcome => outcome.map(drop),
+        }
     }
 
     async fn send_directory(&self, exporter: usize) -> Result<(), Error> {
@@ -92,7 +105,32 @@ fn image_metadata(manifest: &ManifestSummary, names: &[String]) -> BTreeMap<Stri
         ("containerimage.descriptor".to_owned(), BASE64_STANDARD.encode(descriptor.to_string())),
     ]);
     if !names.is_empty() {
+        let names: Vec<_> = names.iter().map(|name| full_name(name)).collect();
         metadata.insert("image.name".to_owned(), names.join(","));
     }
     metadata
+}
+
+/// Adds the default registry and tag to a name. Clients take the tag of an OCI layout from it.
+fn full_name(name: &str) -> String {
+    let registry = match name.split_once('/') {
+        None => "docker.io/library/",
+        Some((host, _)) if host == "localhost" || host.contains(['.', ':']) => "",
+        Some(_) => "docker.io/",
+    };
+    let has_tag = name.rsplit('/').next().is_some_and(|last| last.contains(':'));
+    format!("{registry}{name}{}", if has_tag { "" } else { ":latest" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metadata_has_the_digest_and_full_names() {
+        let manifest = ManifestSummary { media_type: "type".into(), digest: "sha256:00".into(), size: 1 };
+        let metadata = image_metadata(&manifest, &["app".into(), "me/app:1".into(), "host:5000/app".into()]);
+        assert_eq!(metadata["containerimage.digest"], "sha256:00");
+        assert_eq!(metadata["image.name"], "docker.io/library/app:latest,docker.io/me/app:1,host:5000/app:latest");
+    }
 }

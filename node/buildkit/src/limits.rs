@@ -32,8 +32,11 @@ pub(crate) const QUEUED_CALLS_MAX: usize = 4;
 /// Maximum number of progress events that are queued for a client, or sent in one message.
 pub(crate) const QUEUED_EVENTS_MAX: usize = 64;
 
-/// Maximum number of packets that are queued when files are sent to a client.
+/// Maximum number of packets that are queued when files or blobs are sent to a client.
 pub(crate) const QUEUED_PACKETS_MAX: usize = 64;
+
+/// Maximum number of files that are read at once for an output to a directory.
+pub(crate) const OPEN_FILES_MAX: usize = 8;
 
 /// Maximum size of a message from a client, as in BuildKit.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;

@@ -43,7 +43,7 @@ pub(crate) struct ParsedCall {
 }
 
 /// The operation on the Dockerfile.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Build,
     Check,
@@ -58,9 +58,10 @@ pub(crate) fn parse(call: &SolveRequest, origin: &Origin) -> Result<ParsedCall, 
         return Err(Error::source_policy());
     }
 
+    let action = action(options.take("requestid").as_deref())?;
     let mut warnings = Vec::new();
     let imports = [origin.cache_imports, &call.cache_imports].concat();
-    let contexts = contexts::parse(&mut options, &call.frontend_inputs, origin)?;
+    let contexts = contexts::parse(&mut options, &call.frontend_inputs, origin, action)?;
     let mut request = BuildRequest {
         context: contexts.main,
         dockerfile_context: contexts.dockerfile,
@@ -85,7 +86,6 @@ pub(crate) fn parse(call: &SolveRequest, origin: &Origin) -> Result<ParsedCall, 
             .push("Bireme does not apply source policies (.rego files) that a remote context may contain".to_owned());
     }
 
-    let action = action(options.take("requestid").as_deref())?;
     let shared_sessions = options.take_prefixed("local-sessionid:");
     options.refuse_rest()?;
     Ok(ParsedCall { action, request, shared_sessions, warnings })
@@ -178,8 +178,8 @@ fn cache_sources(
     let mut sources: Vec<_> =
         imports.into_iter().map(|mut import| (import.r#type, import.attrs.remove("ref"))).collect();
     if let Some(text) = options.take("cache-imports") {
-        let entries: Option<Vec<serde_json::Value>> =
-            serde_json::from_str(&text).map_err(|_| Error::invalid("cache-imports", "…", "a JSON array"))?;
+        let entries: Option<Vec<serde_json::Value>> = serde_json::from_str(&text)
+            .map_err(|_| Error::invalid("cache-imports", "(not shown: it may contain tokens)", "a JSON array"))?;
         for entry in entries.unwrap_or_default() {
             let kind = entry["Type"].as_str().unwrap_or_default().to_owned();
             sources.push((kind, entry["Attrs"]["ref"].as_str().map(str::to_owned)));

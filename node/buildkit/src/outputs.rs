@@ -26,6 +26,8 @@ pub(crate) enum Destination {
     Image { names: Vec<String>, push: bool },
     /// An image archive on the client.
     OciArchive { exporter: usize, names: Vec<String> },
+    /// An OCI layout in a directory of the client, which has at most one.
+    OciLayout { names: Vec<String> },
     /// An archive of the files on the client.
     Tar { exporter: usize },
     /// A directory on the client.
@@ -77,9 +79,7 @@ fn destination(exporter: usize, options: &TypedOptions) -> Result<Option<Destina
             }
             Destination::Image { names, push }
         }
-        "oci" | "docker" if flag(options, "tar")? == Some(false) => {
-            return Err(Error::unsupported("the output option tar=false", "export an archive, and unpack it"));
-        }
+        "oci" | "docker" if flag(options, "tar")? == Some(false) => Destination::OciLayout { names },
         "oci" | "docker" => Destination::OciArchive { exporter, names },
         "tar" => Destination::Tar { exporter },
         "local" => Destination::Directory { exporter },
@@ -136,13 +136,15 @@ mod tests {
 
     #[test]
     fn outputs_keep_their_positions() {
-        let exporters = ["moby name=a,b push=true", "cacheonly", "local", "docker name=a compression=zstd", "tar"];
+        let exporters =
+            ["moby name=a,b push=true", "cacheonly", "local", "docker name=a compression=zstd", "tar", "oci tar=false"];
         let outputs = outputs(&exporters, &["inline", "registry ref=r/cache mode=max"]).unwrap();
         let expected = [
             Destination::Image { names: vec!["a".into(), "b".into()], push: true },
             Destination::Directory { exporter: 2 },
             Destination::OciArchive { exporter: 3, names: vec!["a".into()] },
             Destination::Tar { exporter: 4 },
+            Destination::OciLayout { names: vec![] },
             Destination::Cache { reference: "r/cache".into(), ignores_errors: false },
         ];
         assert_eq!(outputs.destinations, expected);
@@ -158,7 +160,6 @@ mod tests {
     #[test]
     fn unsupported_outputs_are_refused_by_name() {
         for (exporter, name) in [
-            ("oci tar=false", "tar=false"),
             ("image name=a push-by-digest=true", "push-by-digest"),
             ("image name=a push=perhaps", "perhaps"),
             ("registry", "a tag to push to"),

@@ -1,5 +1,8 @@
 //! The server: its shared state, its two kinds of connections, and the routing of calls.
 
+#[cfg(test)]
+mod tests;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 

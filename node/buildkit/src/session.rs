@@ -1,6 +1,7 @@
 //! Sessions: connections that a client opens, and on which the server calls the client's services.
 
 mod client;
+mod layout;
 mod receive;
 mod send;
 mod stat;
@@ -9,6 +10,7 @@ use std::io;
 use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
 use http::uri::{PathAndQuery, Uri};
 use http::{HeaderMap, Request, Response};
@@ -32,10 +34,12 @@ use crate::limits::{
     CHUNK_BYTES_MAX, CONNECTION_WINDOW_BYTES, HEADER_BYTES_MAX, MESSAGE_BYTES_MAX, PING_INTERVAL, PING_WAIT_MAX,
     STREAM_WINDOW_BYTES,
 };
-use crate::proto::BytesMessage;
+use crate::proto::session::PolicyResponse;
+use crate::proto::{BytesMessage, Empty};
 use crate::rendezvous::Rendezvous;
 use crate::server::Connection;
 
+const CHECK_POLICY: &str = "/moby.buildkit.v1.sourcepolicy.policysession.PolicyVerifier/CheckPolicy";
 const ID_HEADER: &str = "x-docker-expose-session-uuid";
 const SHARED_KEY_HEADER: &str = "x-docker-expose-session-sharedkey";
 
@@ -88,6 +92,13 @@ impl Session {
         &self.shared_key
     }
 
+    /// Whether the session's policy verifier has any policy. buildx also offers one after it has searched a remote or
+    /// uploaded context in vain. That one allows even a request without a source, which every real policy rejects.
+    pub(crate) async fn has_source_policy(&self) -> bool {
+        let response = self.unary(CHECK_POLICY, Empty {}).await;
+        !matches!(response, Ok(PolicyResponse { decision: Some(decision) }) if decision.action == 0)
+    }
+
     /// Calls a method that has one request and one response.
     async fn unary<Q, R>(&self, method: &'static str, request: Q) -> Result<R, Status>
     where
@@ -100,15 +111,19 @@ impl Session {
 
     /// Calls a method with streams in both directions. Requests flow at once, but this function only returns when the
     /// client has sent its first response or has ended the call.
-    async fn streaming<M: Message + Default + 'static>(
+    async fn streaming<Q, R>(
         &self,
         method: &'static str,
         headers: HeaderMap,
-        requests: futures::stream::BoxStream<'static, M>,
-    ) -> io::Result<Streaming<M>> {
+        requests: BoxStream<'static, Q>,
+    ) -> Result<Streaming<R>, Status>
+    where
+        Q: Message + 'static,
+        R: Message + Default + 'static,
+    {
         let request = tonic::Request::from_parts(MetadataMap::from_headers(headers), Extensions::new(), requests);
-        let response = self.grpc().streaming(request, PathAndQuery::from_static(method), ProstCodec::default()).await;
-        Ok(response.map_err(io_error)?.into_inner())
+        let path = PathAndQuery::from_static(method);
+        Ok(self.grpc().streaming(request, path, ProstCodec::default()).await?.into_inner())
     }
 
     fn grpc(&self) -> Grpc<Channel> {

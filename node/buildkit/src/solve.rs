@@ -14,6 +14,7 @@ use crate::error::Error;
 use crate::export::Exporter;
 use crate::limits::{ARRIVAL_WAIT_MAX, QUEUED_CALLS_MAX, QUEUED_EVENTS_MAX, RETURN_WAIT_MAX};
 use crate::options::{self, Action, Origin};
+use crate::outputs::Destination;
 use crate::proto::frontend::{self, ReturnRequest, SolveResult};
 use crate::proto::{SolveRequest, StatusResponse};
 use crate::rendezvous::Registration;
@@ -64,14 +65,10 @@ pub(crate) async fn run(state: &Arc<State>, request: &SolveRequest) -> Result<BT
     let _end_of_progress = ended.clone().drop_guard();
     let _registration = state.builds.register(&request.r#ref, BuildHandle { calls, watchers, ended })?;
 
-    // Even a refusal waits for the watcher. If that came after the end, the client would wait for it for seconds.
+    // A short build could otherwise end before its Status call arrives, and the client would wait for that in vain.
     let progress = first_watcher(watcher).await?;
-    check_request(request)?;
-    let outputs = outputs::parse(request)?;
-    progress::warn(&progress, outputs.warnings).await;
-
-    let mut build = Build { state, request, progress, results: Vec::new() };
-    let result = if request.frontend.is_empty() {
+    let mut build = Build { state, request, progress, destinations: Vec::new(), results: Vec::new() };
+    let result = if request.frontend.is_empty() && request.definition.is_none() {
         build.serve_bridge(&mut bridge).await?
     } else {
         build.solve(&direct_request(request)).await?
@@ -86,24 +83,12 @@ pub(crate) async fn run(state: &Arc<State>, request: &SolveRequest) -> Result<BT
     let session = state.sessions.wait_for(&request.session).await?;
     let client = Arc::new(SessionClient::new(session.clone(), BTreeMap::new()));
     let exporter = Exporter { service: &*state.service, built, session, client, progress: build.progress.clone() };
-    exporter.export_all(outputs.destinations).await
+    exporter.export_all(build.destinations).await
 }
 
 async fn first_watcher(mut watchers: mpsc::Receiver<Progress>) -> Result<Progress, Error> {
     let watcher = timeout(ARRIVAL_WAIT_MAX, watchers.recv()).await.ok().flatten();
     watcher.ok_or_else(|| Error::Timeout { awaited: "Status call".to_owned(), limit: ARRIVAL_WAIT_MAX })
-}
-
-/// Refuses the features that apply to a whole build.
-fn check_request(request: &SolveRequest) -> Result<(), Error> {
-    let has_rules = request.source_policy.as_ref().is_some_and(|policy| !policy.rules.is_empty());
-    if has_rules || !request.source_policy_session.is_empty() || request.proxy_network {
-        return Err(Error::source_policy());
-    }
-    if request.definition.as_ref().is_some_and(|definition| !definition.ops.is_empty()) {
-        return Err(Error::llb());
-    }
-    Ok(())
 }
 
 /// Returns the bridge call that is equivalent to a request that names its frontend itself.
@@ -121,6 +106,7 @@ struct Build<'a> {
     state: &'a State,
     request: &'a SolveRequest,
     progress: Progress,
+    destinations: Vec<Destination>,
     results: Vec<Registration<'a, Built>>,
 }
 
@@ -148,6 +134,11 @@ impl Build<'_> {
             return Err(if self.request.internal { Error::RemoteFile } else { Error::llb() });
         }
 
+        // Outputs are refused here, not earlier: a client sends its bridge calls even if the build has ended, and waits.
+        self.refuse_source_policy().await?;
+        let outputs = outputs::parse(self.request)?;
+        self.destinations = outputs.destinations;
+
         let session = self.state.sessions.wait_for(&self.request.session).await?;
         let origin = Origin {
             shared_key: session.shared_key(),
@@ -156,7 +147,7 @@ impl Build<'_> {
             results: &self.state.results,
         };
         let parsed = options::parse(call, &origin)?;
-        progress::warn(&self.progress, parsed.warnings).await;
+        progress::warn(&self.progress, [parsed.warnings, outputs.warnings].concat()).await;
 
         let mut shared_sessions = BTreeMap::new();
         for (directory, id) in parsed.shared_sessions {
@@ -174,5 +165,13 @@ impl Build<'_> {
                 Ok(SolveResult { r#ref: Some(linked::reference(id)), ..Default::default() })
             }
         }
+    }
+
+    async fn refuse_source_policy(&self) -> Result<(), Error> {
+        let SolveRequest { source_policy, source_policy_session: verifier, proxy_network, .. } = self.request;
+        let has_rules = source_policy.as_ref().is_some_and(|policy| !policy.rules.is_empty());
+        let has_verifier =
+            !verifier.is_empty() && self.state.sessions.wait_for(verifier).await?.has_source_policy().await;
+        if has_rules || has_verifier || *proxy_network { Err(Error::source_policy()) } else { Ok(()) }
     }
 }

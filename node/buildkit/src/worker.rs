@@ -18,6 +18,26 @@ const FRONTEND_CAPABILITIES: [&str; 6] =
 const LLB_CAPABILITIES: [&str; 5] =
     ["exporter.multiple", "gc.freespacefilter", "exporter.image.attestations", "cache.gha", "cache.s3"];
 
+/// Capabilities of the LLB with which buildx looks into a remote context. Without them it gives up, instead of sending
+/// the request that [`crate::error::Error::RemoteFile`] answers.
+const REMOTE_CONTEXT_CAPABILITIES: [&str; 15] = [
+    "constraints",
+    "platform",
+    "meta.description",
+    "file.base",
+    "source.http",
+    "source.http.auth",
+    "source.git",
+    "source.git.fullurl",
+    "source.git.httpauth",
+    "source.git.knownsshhosts",
+    "source.git.mountsshsock",
+    "source.git.subdir",
+    "source.git.checksum",
+    "source.git.keepgitdir",
+    "source.git.skipsubmodules",
+];
+
 /// The node, as BuildKit's only worker.
 #[derive(Clone, Debug)]
 pub struct Worker {
@@ -50,7 +70,7 @@ pub(crate) fn capabilities(worker: WorkerRecord) -> PongResponse {
     let enabled = |id: &str| Capability { id: id.to_owned(), enabled: true };
     PongResponse {
         frontend_capabilities: FRONTEND_CAPABILITIES.map(enabled).into(),
-        llb_capabilities: LLB_CAPABILITIES.map(enabled).into(),
+        llb_capabilities: LLB_CAPABILITIES.into_iter().chain(REMOTE_CONTEXT_CAPABILITIES).map(enabled).collect(),
         workers: vec![worker],
     }
 }

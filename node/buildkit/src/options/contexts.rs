@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use builder::contract::Context;
 
-use super::{Options, Origin};
+use super::{Action, Options, Origin};
 use crate::error::Error;
 use crate::linked;
 use crate::proto::Definition;
@@ -23,6 +23,7 @@ pub(super) fn parse(
     options: &mut Options,
     inputs: &BTreeMap<String, Definition>,
     origin: &Origin,
+    action: Action,
 ) -> Result<Contexts, Error> {
     let mut linked = BTreeMap::new();
     for (name, definition) in inputs {
@@ -49,6 +50,8 @@ pub(super) fn parse(
             ("local", local) => directory(origin, local, base_names.get(&name).map_or("", String::as_str)),
             ("docker-image", image) => Context::Image(image.trim_start_matches("//").to_owned()),
             ("input", input) => linked.get(input).cloned().ok_or_else(|| invalid("the result of another target"))?,
+            // The other target has only been checked too, so it has no result.
+            ("target", _) if action == Action::Check => Context::Empty,
             ("oci-layout", _) => {
                 return Err(Error::unsupported("oci-layout:// contexts", "load the image, and use docker-image://"));
             }

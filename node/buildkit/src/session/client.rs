@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
+use std::task::Poll;
 
 use builder::contract::{Client, Filter, Transfer};
 use futures::{StreamExt, stream};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tokio::io::AsyncRead;
 use tokio::net::UnixStream;
+use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::receive::DirectoryTransfer;
@@ -61,7 +63,8 @@ impl Client for SessionClient {
 
     async fn upload(&self, name: &str) -> io::Result<Box<dyn AsyncRead + Send + Unpin>> {
         let headers = header("urlpath", &format!("/{name}"))?;
-        Ok(Box::new(reader(self.session.streaming(UPLOAD, headers, stream::empty().boxed()).await?)))
+        let chunks = self.session.streaming(UPLOAD, headers, stream::empty::<Empty>().boxed()).await;
+        Ok(Box::new(reader(chunks.map_err(io_error)?)))
     }
 
     async fn credentials(&self, registry: &str) -> io::Result<Option<(String, String)>> {
@@ -86,8 +89,20 @@ impl Client for SessionClient {
     async fn forward_ssh_agent(&self, id: &str, connection: UnixStream) -> io::Result<()> {
         let (from_container, mut to_container) = connection.into_split();
         let headers = header("buildkit.ssh.id", id)?;
-        let responses = self.session.streaming(FORWARD_AGENT, headers, messages(from_container).boxed()).await?;
-        tokio::io::copy(&mut reader(responses), &mut to_container).await.map(drop)
+        let container_closed = CancellationToken::new();
+        let announce_end = container_closed.clone();
+        let end = stream::poll_fn(move |_| {
+            announce_end.cancel();
+            Poll::Ready(None)
+        });
+
+        let forward = async {
+            let requests = messages(from_container).chain(end).boxed();
+            let responses = self.session.streaming(FORWARD_AGENT, headers, requests).await.map_err(io_error)?;
+            tokio::io::copy(&mut reader(responses), &mut to_container).await.map(drop)
+        };
+        // The client reports the regular end of the requests as a closed pipe.
+        forward.await.or_else(|error| if container_closed.is_cancelled() { Ok(()) } else { Err(error) })
     }
 }
 

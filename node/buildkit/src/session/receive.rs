@@ -36,7 +36,8 @@ impl DirectoryTransfer {
 
         // The queue holds the requests of all files in flight, so a request never waits while chunks are to be read.
         let (outgoing, requests) = mpsc::channel(FILES_IN_FLIGHT_MAX);
-        let incoming = session.streaming(DIFF_COPY, headers, ReceiverStream::new(requests).boxed()).await?;
+        let requests = ReceiverStream::new(requests).boxed();
+        let incoming = session.streaming(DIFF_COPY, headers, requests).await.map_err(io_error)?;
         Ok(Self { outgoing, incoming, is_listed: false })
     }
 
