@@ -22,7 +22,7 @@ fn start(more: impl FnOnce(&Path) -> String) -> Cluster {
 }
 
 /// Returns a `PATH` with `docker` and `bireme`.
-fn search_path() -> String {
+pub(crate) fn search_path() -> String {
     let programs = [tool("docker-clients/bin/docker"), BIREME.into()];
     let [clients, own] = programs.map(|path| path.parent().unwrap().display().to_string());
     format!("{clients}:{own}:{}", std::env::var("PATH").unwrap())

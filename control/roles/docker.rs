@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
+use docker::orchestrator::Orchestrator;
 use docker::{Engine, EngineConfig, Listeners};
 use network::Network;
 use runtime::local::LocalRuntime;
@@ -15,10 +16,12 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
+use swarm::{Swarm, SwarmConfig};
 use tokio::net::{TcpListener, UnixListener};
 
 use super::instance::Instance;
-use super::node_config::cluster_dns;
+use super::launch::NodeLaunch;
+use super::node_config::{CLUSTER_DOMAIN, cluster_dns};
 
 /// Mode of a socket that a group may use.
 const GROUP_MODE: u32 = 0o660;
@@ -91,11 +94,11 @@ impl DockerSettings {
     /// created from now on.
     pub(crate) async fn start(
         &self,
-        name: &str,
-        instance: &Instance,
+        launch: &NodeLaunch,
         runtime: Arc<LocalRuntime>,
         network: Arc<Network>,
     ) -> anyhow::Result<docker::Server> {
+        let NodeLaunch { name, instance, .. } = launch;
         let socket = self.socket_path(instance);
         let mut listeners = Listeners { unix: self.open_socket(&socket)?, tls: None };
         if let Some(tcp) = &self.tcp {
@@ -110,6 +113,7 @@ impl DockerSettings {
             id: instance.id.clone(),
             data: instance.docker_dir(),
             run: instance.run_dir().join("docker"),
+            orchestrator: orchestrator(launch, &socket),
             socket,
             pod_ranges: instance.ranges().pods.into_iter().map(Into::into).collect(),
             service_ranges: instance.ranges().services.into_iter().map(Into::into).collect(),
@@ -118,6 +122,22 @@ impl DockerSettings {
         };
         Ok(Engine::open(config, runtime, network).await?.serve(listeners))
     }
+}
+
+/// Returns the cluster behind swarm mode. Only a control-plane node has it: root there is the cluster's administrator
+/// anyway, whereas a worker node may not create workloads.
+fn orchestrator(launch: &NodeLaunch, socket: &Path) -> Option<Arc<dyn Orchestrator>> {
+    launch.has_local_server.then(|| {
+        Arc::new(Swarm::new(SwarmConfig {
+            node_name: launch.name.clone(),
+            kubeconfig: launch.instance.swarm_kubeconfig(),
+            marker: launch.instance.docker_dir().join("swarm-mode"),
+            socket: socket.to_owned(),
+            dns_servers: cluster_dns(&launch.instance).map(|dns| dns.servers).unwrap_or_default(),
+            domain: CLUSTER_DOMAIN.to_owned(),
+            safe_sysctls: &agent::SAFE_SYSCTLS,
+        })) as _
+    })
 }
 
 impl TcpSettings {

@@ -222,6 +222,11 @@ impl Instance {
         self.data.join("node")
     }
 
+    /// The Docker engine's copy of the admin kubeconfig. The original may be a file that its user edits.
+    pub(crate) fn swarm_kubeconfig(&self) -> PathBuf {
+        self.run_dir().join("swarm/kubeconfig")
+    }
+
     /// Directory of the Docker engine: containers, volumes and networks.
     pub(crate) fn docker_dir(&self) -> PathBuf {
         self.node_dir().join("docker")

@@ -173,7 +173,7 @@ async fn start(launch: &NodeLaunch) -> anyhow::Result<(agent::RunningAgent, Serv
     };
     let docker = match (&launch.docker, local_runtime.zip(network)) {
         (Some(settings), Some((runtime, network))) => {
-            Some(Box::pin(settings.start(&launch.name, &launch.instance, runtime, network)).await.context("docker")?)
+            Some(Box::pin(settings.start(launch, runtime, network)).await.context("docker")?)
         }
         (Some(_), None) => anyhow::bail!("docker: the engine needs root and the node's own runtime"),
         (None, _) => None,

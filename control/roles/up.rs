@@ -62,6 +62,8 @@ pub(crate) struct Cluster {
     identity: Option<Identity>,
     /// Time at which the server of this machine issued the current certificates, in seconds since 1970.
     certified_at: i64,
+    /// Whether the node serves the Docker Engine API, whose swarm mode needs credentials of the server.
+    serves_docker: bool,
     janitor: Option<Child>,
     /// Further nodes on this machine.
     others: Vec<Self>,
@@ -88,13 +90,19 @@ impl Cluster {
         };
 
         let kubeconfig = settings.kubeconfig.clone().unwrap_or_else(|| instance.data.join("kubeconfig"));
-        let address = String::new();
-        let server = None;
-        let node = None;
-        let identity = None;
-        let (certified_at, others) = (0, Vec::new());
-        let mut cluster =
-            Self { kubeconfig, address, instance, server, node, identity, certified_at, janitor, others, _lock: lock };
+        let mut cluster = Self {
+            kubeconfig,
+            address: String::new(),
+            instance,
+            server: None,
+            node: None,
+            identity: None,
+            certified_at: 0,
+            serves_docker: settings.docker.is_some(),
+            janitor,
+            others: Vec::new(),
+            _lock: lock,
+        };
 
         // The cluster exists before its parts do, so that a failed start can stop those that already run.
         let started = match settings.nodes {
@@ -168,6 +176,11 @@ impl Cluster {
 
         super::dashboard::save_link(&self.instance.data, dashboard_link.as_deref())?;
         write_private(&self.kubeconfig, &admin_kubeconfig)?;
+        if self.serves_docker {
+            let path = self.instance.swarm_kubeconfig();
+            path.parent().map(private_dir).transpose()?;
+            write_private(&path, &admin_kubeconfig)?;
+        }
         self.certified_at = Seam::real().now().as_second();
         Ok((address, node))
     }

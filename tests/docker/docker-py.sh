@@ -1,7 +1,8 @@
 # Usage: docker-py.sh BIREME TOOLS [PYTEST OPTION...]
 #
-# Runs the integration tests of Docker's Python SDK that docker-py.txt lists. Others need builds, a swarm, --device-cgroup-rule or
-# the Internet. Everything runs in a network namespace without a route out, in which a local registry stands in for Docker Hub.
+# Runs the integration tests of Docker's Python SDK that docker-py.txt and docker-py-services.txt list. Others need builds,
+# --device-cgroup-rule or the Internet. Everything runs in a network namespace without a route out, in which a local
+# registry stands in for Docker Hub.
 set -euo pipefail
 here=$(realpath "$(dirname "$0")") bireme=$(realpath "$1") tools=$(realpath "$2")
 suite=$tools/docker-py
@@ -45,4 +46,4 @@ done
 docker image prune --all --force
 
 (cd "$suite" && PYTHONPATH=packages DOCKER_TEST_API_VERSION=1.41 \
-    python3 -m pytest -p no:cacheprovider --tb=short --timeout 150 "${@:3}" $(grep -v '^#' "$here/docker-py.txt"))
+    python3 -m pytest -p no:cacheprovider --tb=short --timeout 150 "${@:3}" $(grep -hv '^#' "$here"/docker-py{,-services}.txt))

@@ -28,6 +28,7 @@ const MAY_USE: [(&str, &[&str]); 27] = [
     ("network", &["api"]),
     ("dns", &["seam"]),
     ("ingress", &["api", "crypto"]),
+    ("swarm", &["api", "cli", "docker", "seam"]),
     ("store", &["api", "seam"]),
     ("server", &["api", "api-wire", "api-kinds", "crypto", "seam", "store"]),
     ("manager", &["api", "seam", "scheduler", "controllers"]),

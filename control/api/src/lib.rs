@@ -9,6 +9,7 @@ pub mod change;
 pub mod cron_schedule;
 pub mod custom_definition;
 pub mod disruption;
+pub mod docker_swarm;
 pub mod duration;
 mod error_chain;
 pub mod eviction;

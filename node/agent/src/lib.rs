@@ -112,5 +112,5 @@ pub use protection::{PriorityGracePeriod, Protection, ProtectionConfig};
 pub use setting_error::SettingError;
 pub use spec::wasm_config_from_labels;
 pub use static_pods::StaticPods;
-pub use sysctls::{NotNamespaced, UnsafeSysctls};
+pub use sysctls::{NotNamespaced, SAFE_SYSCTLS, UnsafeSysctls};
 pub use trace::{TraceCheck, TracePort, TraceTarget, TracedObjects, trace};

@@ -5,7 +5,7 @@ use runtime::sysctls::{Namespace, normalize_name};
 use serde::{Deserialize, Serialize};
 
 /// Sysctls that belong to one pod alone and cannot harm others.
-const SAFE: [&str; 12] = [
+pub const SAFE_SYSCTLS: [&str; 12] = [
     "kernel.shm_rmid_forced",
     "net.ipv4.ip_local_port_range",
     "net.ipv4.ip_local_reserved_ports",
@@ -69,7 +69,7 @@ impl UnsafeSysctls {
             Some(prefix) => name.starts_with(prefix),
             None => *pattern == name,
         };
-        let allowed = SAFE.contains(&name.as_str()) || self.0.iter().any(matches);
+        let allowed = SAFE_SYSCTLS.contains(&name.as_str()) || self.0.iter().any(matches);
         let shared_namespace = match Namespace::of(&name).filter(|_| allowed) {
             None => return Err(format!("\"{name}\" not allowlisted")),
             Some(Namespace::Net) => shared.net.then_some("Net"),

@@ -19,6 +19,7 @@ use crate::error::{Error, Result};
 use crate::events::EventLog;
 use crate::model::Labels;
 use crate::networks::NetworkRecord;
+use crate::orchestrator::Orchestrator;
 use crate::storage::{self, Collection};
 use crate::volumes::VolumeRecord;
 
@@ -47,6 +48,8 @@ pub struct EngineConfig {
     pub pod_ranges: Vec<IpRange>,
     /// Ranges of its Services.
     pub service_ranges: Vec<IpRange>,
+    /// The cluster behind swarm mode; absent on a node that may not manage it.
+    pub orchestrator: Option<Arc<dyn Orchestrator>>,
     /// The cluster's DNS servers.
     pub dns_servers: Vec<IpAddr>,
     /// Reader of the labels of Wasm containers.

@@ -33,8 +33,11 @@ pub enum Error {
     #[error("Bireme does not support {0}")]
     NotImplemented(String),
     /// The request needs a swarm.
-    #[error("This node is not a swarm manager: Bireme does not support swarm mode")]
+    #[error("This node is not a swarm manager. Use \"docker swarm init\" to run services on the cluster")]
     NoSwarm,
+    /// The node's role in the swarm prevents the operation.
+    #[error("{0}")]
+    Unavailable(String),
     /// An operation of the node failed.
     #[error("cannot {attempt}")]
     System {
@@ -51,7 +54,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
     /// Returns a function for `map_err` of a failed operation.
-    pub(crate) fn system<E: Into<Box<dyn std::error::Error + Send + Sync>>>(
+    pub fn system<E: Into<Box<dyn std::error::Error + Send + Sync>>>(
         attempt: impl Into<String>,
     ) -> impl FnOnce(E) -> Self {
         move |cause| Self::System { attempt: attempt.into(), cause: cause.into() }
@@ -69,12 +72,13 @@ impl Error {
     }
 
     /// Refuses an option by name.
-    pub(crate) fn unsupported(option: impl Display) -> Self {
+    pub fn unsupported(option: impl Display) -> Self {
         Self::Invalid(format!("Bireme does not support {option}"))
     }
 
     /// Refuses a value.
-    pub(crate) fn invalid(what: &str, value: &str, expected: &str) -> Self {
+    #[must_use]
+    pub fn invalid(what: &str, value: &str, expected: &str) -> Self {
         Self::Invalid(format!("invalid {what} {value:?}: expected {expected}"))
     }
 
@@ -89,14 +93,14 @@ impl Error {
             Self::Conflict(_) => StatusCode::CONFLICT,
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::NotImplemented(_) => StatusCode::NOT_IMPLEMENTED,
-            Self::NoSwarm => StatusCode::SERVICE_UNAVAILABLE,
+            Self::NoSwarm | Self::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::System { .. } => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
 }
 
 /// Formats an error with its causes, except those that its own message has.
-pub(crate) fn message(error: &dyn std::error::Error) -> String {
+pub fn message(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string);
     causes.fold(error.to_string(), |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") })
 }

@@ -77,12 +77,17 @@ impl Filters {
 
     /// Whether labels satisfy the filters `label` and `label!`.
     pub(crate) fn allows_labels(&self, labels: &Labels) -> bool {
-        let has = |filter: &String| match filter.split_once('=') {
-            Some((key, value)) => labels.get(key).is_some_and(|actual| actual == value),
-            None => labels.contains_key(filter),
-        };
+        let has = |filter: &String| Self::has_label(labels, filter);
         let excluded = self.values("label!");
         self.values("label").iter().all(has) && (excluded.is_empty() || !excluded.iter().all(has))
+    }
+
+    /// Whether labels have `key` or `key=value`.
+    pub(crate) fn has_label(labels: &Labels, filter: &str) -> bool {
+        match filter.split_once('=') {
+            Some((key, value)) => labels.get(key).is_some_and(|actual| actual == value),
+            None => labels.contains_key(filter),
+        }
     }
 
     /// Returns the value of a filter that is true or false.

@@ -4,6 +4,7 @@
 //! so it does not depend on any name, and garbage collection leaves its image alone.
 
 mod remove;
+pub(crate) mod resolver;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

@@ -7,7 +7,7 @@
 //! Reading order: [`model`] has the bodies of requests, [`spec`] validates and translates them without side effects,
 //! `engine` holds the state that `containers`, `networks`, `volumes` and `images` change, and `server` speaks HTTP.
 //!
-//! This crate knows no Kubernetes object.
+//! This crate knows no Kubernetes object. Services and stacks are left to an [`orchestrator`].
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert"))]
 
 pub mod error;
@@ -15,6 +15,7 @@ pub mod model;
 pub mod spec;
 pub mod filters;
 pub mod detach_keys;
+pub mod orchestrator;
 
 mod time;
 mod storage;

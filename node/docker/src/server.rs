@@ -15,6 +15,7 @@ mod images;
 mod registry;
 mod networks;
 mod volumes;
+mod swarm;
 mod system;
 
 use std::convert::Infallible;

@@ -3,8 +3,8 @@
 use std::io;
 
 use bytes::Bytes;
-use futures::TryStreamExt;
 use futures::stream::BoxStream;
+use futures::{FutureExt, TryStreamExt};
 use http::{Method, Request, header};
 use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::body::Frame;
@@ -39,7 +39,8 @@ impl Client {
         let request =
             request.body(body).map_err(|error| CommandError::Usage(format!("cannot build the request: {error}")))?;
         let unreachable = |error: BoxError| CommandError::Unreachable(error_chain(&*error));
-        let response = service.oneshot(request).await.map_err(unreachable)?;
+        // Boxed, because the compiler cannot prove that a future with this service is `Send`.
+        let response = service.oneshot(request).boxed().await.map_err(unreachable)?;
         let status = response.status();
         let bytes = Limited::new(response.into_body(), RESPONSE_MAX).collect().await.map_err(unreachable)?.to_bytes();
         let value: Option<Value> = serde_json::from_slice(&bytes).ok();

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use api::docker_swarm;
 use dns::{ClusterRecords, EndpointRecords, Name, NamedPort, ServiceRecords};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -34,7 +35,12 @@ pub(crate) trait NamedObject: ResourceExt {
 
 impl NamedObject for Service {
     fn statement(&self) -> Option<(ObjectKey, Statement)> {
-        Some(((self.namespace()?, self.name_any()), Statement::Service(service_records(self))))
+        let records = service_records(self);
+        let other_name = self.annotations().get(docker_swarm::DNS_NAME);
+        let other_name =
+            other_name.filter(|name| records.external_name.is_some() && docker_swarm::needs_dns_name(name));
+        let name = other_name.cloned().unwrap_or_else(|| self.name_any());
+        Some(((self.namespace()?, name), Statement::Service(records)))
     }
 }
 

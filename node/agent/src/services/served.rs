@@ -2,11 +2,11 @@
 //! announces.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use api::ip_range::IpRange;
 use api::load_balancer::{self, ANNOUNCED, ANNOUNCED_BY};
-use api::scale_from_zero;
+use api::{docker_swarm, scale_from_zero};
 use k8s_openapi::api::core::v1::{Service, ServicePort as Port, ServiceSpec};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use network::contract::{ExternalPolicy, Protocol, ServicePort};
@@ -91,6 +91,9 @@ impl ServedService {
                 if let Some(number) = node_port(port).filter(|_| has_cluster_ip) {
                     served.ports.push(writer.port(unspecified(is_ipv4), number, AddressKind::External));
                 }
+                if is_published(service) {
+                    served.ports.extend(writer.published(number, is_ipv4));
+                }
             }
         }
         let health = spec.health_check_node_port.and_then(|port| u16::try_from(port).ok()).filter(|port| *port > 0);
@@ -116,6 +119,14 @@ fn announcing_node(service: &Service) -> Option<&str> {
         condition.map(|condition| condition.message.as_str()),
         annotation.map(String::as_str),
     )
+}
+
+/// Whether it has the published ports of a Docker service. Elsewhere the annotation would let anybody who may create a
+/// Service take the ports of the nodes.
+fn is_published(service: &Service) -> bool {
+    let annotation = service.metadata.annotations.as_ref().and_then(|all| all.get(docker_swarm::PUBLISHED));
+    annotation.is_some_and(|value| value == "true")
+        && service.metadata.namespace.as_deref() == Some(docker_swarm::NAMESPACE)
 }
 
 /// The address that means every address of the node.
@@ -164,6 +175,19 @@ impl PortWriter<'_> {
         }
     }
 
+    /// Opens a port on every address of the node. The loopback leads only to pods of this node, because the replies of
+    /// others could not be routed to it.
+    fn published(&self, port: u16, is_ipv4: bool) -> impl Iterator<Item = ServicePort> {
+        let everywhere = self.port(unspecified(is_ipv4), port, AddressKind::External);
+        let endpoints = self.endpoints.on_node();
+        let loopback = (is_ipv4 && !endpoints.is_empty()).then(|| ServicePort {
+            address: Ipv4Addr::LOCALHOST.into(),
+            endpoints,
+            ..everywhere.clone()
+        });
+        std::iter::once(everywhere).chain(loopback)
+    }
+
     /// Node ports accept all sources, as with kube-proxy.
     fn sources(&self, address: IpAddr, kind: AddressKind) -> Vec<IpRange> {
         let ranges = self.sources.iter().filter(|range| range.address.is_ipv4() == address.is_ipv4());
@@ -210,4 +234,14 @@ fn source_ranges(service: &Service, spec: &ServiceSpec) -> Vec<IpRange> {
         ranges.extend(text.into_iter().flat_map(|text| text.split(',')).filter_map(|text| parse_range(text.trim())));
     }
     ranges.into_iter().collect()
+}
+
+#[test]
+fn only_services_of_docker_are_published_on_the_nodes() {
+    let is_published_in = |namespace: &str| {
+        let metadata = serde_json::json!({"namespace": namespace, "annotations": {docker_swarm::PUBLISHED: "true"}});
+        is_published(&Service { metadata: serde_json::from_value(metadata).unwrap(), ..Service::default() })
+    };
+    assert!(is_published_in(docker_swarm::NAMESPACE));
+    assert!(!is_published_in("default"));
 }

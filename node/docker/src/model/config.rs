@@ -120,7 +120,9 @@ impl Config {
 }
 
 impl Healthcheck {
-    fn or(self, other: Self) -> Self {
+    /// Fills the values that are zero with those of another check.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
         let or = |own: u64, other: u64| if own == 0 { other } else { own };
         Self {
             test: if self.test.is_empty() { other.test } else { self.test },

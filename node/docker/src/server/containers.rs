@@ -17,6 +17,10 @@ pub(super) const PRUNE_FILTERS: [&str; 3] = ["label", "label!", "until"];
 
 pub(super) async fn create(engine: &Arc<Engine>, mut request: Request) -> Result<Response> {
     let body = CreateRequest::parse(request.json().await?)?;
+    for network in body.endpoints.keys().chain([&body.host_config.network_mode]) {
+        super::swarm::networks::refuse_for_container(engine, network).await?;
+    }
+
     let container = engine.create(request.text("name"), request.text("platform"), body).await?;
     Ok(response::created(&json!({"Id": container.id, "Warnings": []})))
 }

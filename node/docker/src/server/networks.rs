@@ -1,6 +1,7 @@
 //! Handlers for networks.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use api::ip_range::IpRange;
 use http::StatusCode;
@@ -10,17 +11,18 @@ use super::containers::PRUNE_FILTERS;
 use super::inspect::merged;
 use super::request::Request;
 use super::response::{self, Response};
+use super::swarm::networks as overlay;
 use crate::containers::ContainerRecord;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
-use crate::model::NetworkConnection;
+use crate::model::{NetworkConnection, NetworkSpec};
 use crate::networks::NetworkRecord;
 use crate::spec::networks::subnets;
 use crate::time;
 
 const FILTERS: [&str; 8] = ["dangling", "driver", "id", "label", "label!", "name", "scope", "type"];
 
-pub(super) fn list(engine: &Engine, request: &Request) -> Result<Response> {
+pub(super) async fn list(engine: &Engine, request: &Request) -> Result<Response> {
     let filters = request.filters(&FILTERS)?;
     let (names, ids, dangling) = (filters.patterns("name")?, filters.patterns("id")?, filters.flag("dangling")?);
 
@@ -35,14 +37,16 @@ pub(super) fn list(engine: &Engine, request: &Request) -> Result<Response> {
             && filters.allows("type", if network.is_built_in() { "builtin" } else { "custom" })
             && filters.allows_labels(&network.spec.labels)
     });
-    Ok(response::ok(&networks.iter().map(|network| describe(engine, network)).collect()))
+    let overlays = overlay::list(engine, &filters).await?;
+    Ok(response::ok(&networks.iter().map(|network| describe(engine, network)).chain(overlays).collect()))
 }
 
-pub(super) fn inspect(engine: &Engine, name: &str, request: &Request) -> Result<Response> {
-    let network = engine.find_network(name)?;
-    if !matches!(request.text("scope"), "" | "local") {
-        return Err(Error::NotFound(format!("network {name} not found")));
-    }
+pub(super) async fn inspect(engine: &Engine, name: &str, request: &Request) -> Result<Response> {
+    let network = match (request.text("scope"), engine.find_network(name)) {
+        ("swarm", _) | ("", Err(Error::NotFound(_))) => return Ok(response::ok(&overlay::find(engine, name).await?)),
+        ("" | "local", network) => network?,
+        _ => return Err(Error::NotFound(format!("network {name} not found"))),
+    };
 
     let name = &network.spec.name;
     let is_member = |record: &ContainerRecord| record.state.run.is_some() && record.networks.contains_key(name);
@@ -121,14 +125,27 @@ pub(super) fn describe_endpoint(engine: &Engine, name: Option<&str>, record: &Co
     endpoint
 }
 
-pub(super) async fn create(engine: &Engine, mut request: Request) -> Result<Response> {
-    let network = engine.create_network(request.decode().await?).await?;
+pub(super) async fn create(engine: &Arc<Engine>, mut request: Request) -> Result<Response> {
+    let spec: NetworkSpec = request.decode().await?;
+    if spec.driver == "overlay" {
+        return Ok(response::created(&overlay::create(engine, &spec).await?));
+    }
+    let network = engine.create_network(spec).await?;
     Ok(response::created(&json!({"Id": network.id, "Warning": ""})))
+}
+
+pub(super) async fn remove(engine: &Engine, name: &str) -> Result<Response> {
+    match engine.find_network(name) {
+        Err(Error::NotFound(_)) => overlay::remove(engine, name).await?,
+        network => engine.remove_network(&network?).await?,
+    }
+    Ok(response::no_content())
 }
 
 /// Connects a container, or disconnects it.
 pub(super) async fn change(engine: &Engine, name: &str, connects: bool, mut request: Request) -> Result<Response> {
     let NetworkConnection { container, endpoint_config } = request.decode().await?;
+    overlay::refuse_for_container(engine, name).await?;
     let (network, container) = (engine.find_network(name)?, engine.container(&container)?);
     if connects {
         engine.connect(&network, &container, endpoint_config).await?;
@@ -139,5 +156,8 @@ pub(super) async fn change(engine: &Engine, name: &str, connects: bool, mut requ
 }
 
 pub(super) async fn prune(engine: &Engine, request: &Request) -> Result<Response> {
-    Ok(response::ok(&json!({"NetworksDeleted": engine.prune_networks(&request.filters(&PRUNE_FILTERS)?).await?})))
+    let filters = request.filters(&PRUNE_FILTERS)?;
+    let mut names = engine.prune_networks(&filters).await?;
+    names.extend(overlay::prune(engine, &filters).await?);
+    Ok(response::ok(&json!({"NetworksDeleted": names})))
 }

@@ -36,7 +36,7 @@ fn read_credentials(auth: &Value) -> Result<Option<Credentials>> {
     Ok(config.map_err(Error::system("read the credentials"))?.credentials(&parse_reference("localhost/any")?))
 }
 
-fn credentials(request: &Request) -> Result<Option<Credentials>> {
+pub(super) fn credentials(request: &Request) -> Result<Option<Credentials>> {
     let header = request.head.headers.get("x-registry-auth").and_then(|header| header.to_str().ok());
     read_credentials(&model::parse(&decode_base64(header.unwrap_or_default())?)?)
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::request::Request;
 use super::response::{self, Response};
-use super::{archive, containers, images, inspect, logs, networks, registry, stats, streams, system, volumes};
+use super::{archive, containers, images, inspect, logs, networks, registry, stats, streams, swarm, system, volumes};
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 
@@ -15,7 +15,7 @@ pub(super) async fn route(engine: &Arc<Engine>, request: Request) -> Result<Resp
     let (collection, rest) = path.split_once('/').unwrap_or((&path, ""));
 
     match (method.as_str(), collection, rest) {
-        ("GET" | "HEAD", "_ping", "") => Ok(system::ping()),
+        ("GET" | "HEAD", "_ping", "") => Ok(system::ping(engine)),
         ("GET", "version", "") => Ok(system::version()),
         ("GET", "info", "") => system::info(engine).await,
         ("GET", "events", "") => system::events(engine, &request),
@@ -42,7 +42,9 @@ pub(super) async fn route(engine: &Arc<Engine>, request: Request) -> Result<Resp
         ("GET", "plugins", "") => Ok(response::ok(&json!([]))),
         ("GET", "plugins", _) if rest.ends_with("/json") => Err(Error::NotFound("No such plugin".to_owned())),
         (_, "plugins", _) => Err(Error::NotImplemented("Docker's plugins".to_owned())),
-        (_, "swarm" | "nodes" | "services" | "tasks" | "secrets" | "configs", _) => Err(Error::NoSwarm),
+        (_, "swarm" | "nodes" | "services" | "tasks" | "secrets" | "configs", _) => {
+            Box::pin(swarm::route(engine, collection, rest, request)).await
+        }
         _ => Err(no_route()),
     }
 }
@@ -112,11 +114,11 @@ async fn route_images(engine: &Arc<Engine>, method: &str, path: &str, request: R
 
 async fn route_networks(engine: &Arc<Engine>, method: &str, path: &str, request: Request) -> Result<Response> {
     match (method, path.rsplit_once('/').unwrap_or((path, ""))) {
-        ("GET", ("", "")) => networks::list(engine, &request),
+        ("GET", ("", "")) => networks::list(engine, &request).await,
         ("POST", ("create", "")) => networks::create(engine, request).await,
         ("POST", ("prune", "")) => networks::prune(engine, &request).await,
-        ("GET", _) => networks::inspect(engine, path, &request),
-        ("DELETE", _) => engine.remove_network(&engine.find_network(path)?).await.map(|()| response::no_content()),
+        ("GET", _) => networks::inspect(engine, path, &request).await,
+        ("DELETE", _) => networks::remove(engine, path).await,
         ("POST", (name, action @ ("connect" | "disconnect"))) => {
             networks::change(engine, name, action == "connect", request).await
         }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::inspect::{self, DRIVER, merged};
 use super::request::{API_MINOR_MAX, API_MINOR_MIN, Request};
 use super::response::{self, JSON, Response};
-use super::{images, volumes};
+use super::{images, swarm, volumes};
 use crate::containers::Phase;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
@@ -21,9 +21,9 @@ use crate::{storage, time};
 /// The release of Docker whose API this is. Clients decide by it which features they use.
 const DOCKER_VERSION: &str = "29.5.0";
 
-pub(super) fn ping() -> Response {
+pub(super) fn ping(engine: &Engine) -> Response {
     let mut response = response::whole(StatusCode::OK, "text/plain; charset=utf-8", "OK");
-    response.headers_mut().insert("swarm", HeaderValue::from_static("inactive"));
+    response.headers_mut().insert("swarm", HeaderValue::from_static(swarm::state(engine)));
     response
 }
 
@@ -66,6 +66,8 @@ pub(super) async fn info(engine: &Engine) -> Result<Response> {
     let count = |wanted: &[Phase]| phases.iter().filter(|phase| wanted.contains(phase)).count();
     let is_v2 = Path::new("/sys/fs/cgroup/cgroup.controllers").exists();
 
+    let swarm = swarm::info(engine).await;
+
     let counts = json!({
         "Containers": phases.len(),
         "ContainersRunning": count(&[Phase::Running, Phase::Restarting]),
@@ -103,9 +105,9 @@ pub(super) async fn info(engine: &Engine) -> Result<Response> {
         "CgroupVersion": if is_v2 { "2" } else { "1" },
         "DefaultRuntime": "runc",
         "Runtimes": {"runc": {}, "io.containerd.wasmtime.v1": {}, "io.containerd.spin.v2": {}},
-        "Plugins": {"Volume": ["local"], "Network": ["bridge", "host", "null"], "Log": ["json-file", "local"]},
+        "Plugins": {"Volume": ["local"], "Network": ["bridge", "host", "null", "overlay"], "Log": ["json-file", "local"]},
         "SecurityOptions": ["name=seccomp,profile=builtin", "name=cgroupns"],
-        "Swarm": {"LocalNodeState": "inactive", "NodeID": "", "ControlAvailable": false},
+        "Swarm": swarm,
         "LiveRestoreEnabled": true,
         "ExperimentalBuild": false,
         "Debug": false,
