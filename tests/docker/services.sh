@@ -29,6 +29,7 @@ eventually '^secret and hello 1$' get http://127.0.0.1:8080
 address=$(docker node inspect --format '{{.Status.Addr}}' "$worker")
 eventually '^secret and hello 1$' get "http://$address:8080"
 eventually . inside deployment/shop-web timeout 3 wget -qO- component:8080
+has 'wasm.bireme.dev/concurrency.main' kubectl get deployment shop-component -o yaml
 eventually '^agent$' inside deployment/shop-web timeout 3 wget -qO- tasks.shop_agent
 is 405 inside deployment/shop-main-db id -u
 has "^shop_web\.1\.\w+@$manager +\| up$" docker service logs shop_web

@@ -24,6 +24,7 @@ services:
       placement: { constraints: [node.role == manager] }
   component:
     image: component:1
+    labels: { wasm.bireme.dev/concurrency: 2 }
     networks: [front]
   agent:
     <<: *quick

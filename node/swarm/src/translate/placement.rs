@@ -11,6 +11,8 @@ use crate::record::Node;
 const ARCHITECTURE: &str = "kubernetes.io/arch";
 const HOSTNAME: &str = "kubernetes.io/hostname";
 const OS: &str = "kubernetes.io/os";
+/// Label of a node that runs as root. Others enforce no NetworkPolicy, and so would not isolate networks.
+const RUNS_AS_ROOT: &str = "bireme.dev/sandbox-linux";
 /// The key of a requirement for the name of a node, which is a field rather than a label.
 const NAME: &str = "metadata.name";
 
@@ -75,7 +77,8 @@ fn requirements(context: &Context<'_>) -> Result<Vec<Requirement>> {
     let placement = &context.spec.task_template.placement;
     // A DaemonSet removes its pods from a node that no longer fits, which a pause must not cause.
     let unavailable: &[&str] = if context.spec.mode() == Mode::Global { &["drain"] } else { &["drain", "pause"] };
-    let mut requirements = vec![Requirement::new(AVAILABILITY, unavailable, true)];
+    let mut requirements =
+        vec![Requirement::new(AVAILABILITY, unavailable, true), Requirement::new(RUNS_AS_ROOT, &["true"], false)];
 
     let architectures: Vec<&str> =
         placement.platforms.iter().map(|platform| architecture(&platform.architecture)).collect();

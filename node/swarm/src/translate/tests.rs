@@ -38,7 +38,7 @@ fn inventory() -> Inventory {
     };
     let node = |name: &str, disk: &str, ready: &str| {
         Node::read(json!({
-            "metadata": {"name": name, "labels": {"swarm.node-restriction.kubernetes.io/disk": disk}},
+            "metadata": {"name": name, "labels": {"swarm.node-restriction.kubernetes.io/disk": disk, "bireme.dev/sandbox-linux": "true"}},
             "status": {"conditions": [{"type": "Ready", "status": ready}]},
         }))
     };
