@@ -7,7 +7,7 @@ use tokio::sync::Semaphore;
 
 use crate::authenticator::{Actions, Authenticator};
 use crate::hosts::{ClientConfig, HostError, HostSettings};
-use crate::manifest::PlatformPreference;
+use crate::manifest::{Platform, PlatformPreference};
 use crate::manifest_cache::ManifestCache;
 use crate::reference::Reference;
 use crate::remote_repository::RemoteRepository;
@@ -50,6 +50,8 @@ pub struct Client {
     /// Slots for blobs that are fetched at the same time.
     pub(crate) slots: Arc<Semaphore>,
     pub(crate) preferred: PlatformPreference,
+    /// The platform to choose instead of this machine's.
+    pub(crate) platform: Option<Platform>,
 }
 
 impl Client {
@@ -62,6 +64,7 @@ impl Client {
             manifests: None,
             slots: Arc::new(Semaphore::new(BLOBS_MAX)),
             preferred: PlatformPreference::default(),
+            platform: None,
         }
     }
 
@@ -76,6 +79,20 @@ impl Client {
     #[must_use]
     pub fn preferring(&self, preferred: PlatformPreference) -> Self {
         Self { preferred, ..self.clone() }
+    }
+
+    /// Returns a client that chooses the images of a platform, even if they cannot run on this machine.
+    #[must_use]
+    pub fn for_platform(&self, platform: Platform) -> Self {
+        Self { platform: Some(platform), ..self.clone() }
+    }
+
+    /// Returns an HTTP client for other downloads, with the machine's proxies and CAs and without credentials.
+    ///
+    /// # Errors
+    /// When TLS cannot be set up.
+    pub fn http_client(&self) -> Result<reqwest::Client, HostError> {
+        self.http(None)
     }
 
     /// Returns a repository at its registry.

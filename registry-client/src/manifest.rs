@@ -74,6 +74,15 @@ pub struct Platform {
 }
 
 impl Platform {
+    /// Whether an image of this platform serves where another one is wanted.
+    #[must_use]
+    pub fn satisfies(&self, wanted: &Self) -> bool {
+        let is_wasm = |platform: &Self| platform.os.starts_with("wasi");
+        let has_variant = self.variant == wanted.variant || self.is_baseline() || wanted.is_baseline();
+        (is_wasm(self) && is_wasm(wanted))
+            || (self.os == wanted.os && self.architecture == wanted.architecture && has_variant)
+    }
+
     fn is_host(&self) -> bool {
         self.os == "linux" && self.architecture == host_architecture()
     }
@@ -243,6 +252,16 @@ impl Index {
             [only] if only.platform.is_none() => Some(only),
             _ => None,
         })
+    }
+
+    /// Finds the manifest for a platform, preferably of the same variant.
+    #[must_use]
+    pub fn find(&self, wanted: &Platform) -> Option<&Descriptor> {
+        let suitable = self.manifests.iter().filter_map(|entry| Some((entry, entry.platform.as_ref()?)));
+        let suitable = suitable.filter(|(_, platform)| platform.satisfies(wanted));
+        suitable
+            .min_by_key(|(_, platform)| (platform.variant != wanted.variant, !platform.is_baseline()))
+            .map(|(entry, _)| entry)
     }
 
     /// Lists its platforms, for messages.

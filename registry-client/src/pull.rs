@@ -130,7 +130,8 @@ impl Client {
         credentials: Option<&Credentials>,
     ) -> Result<ResolvedImage, PullError> {
         let source = self.source(reference, credentials)?;
-        let ResolvedManifest { digest, manifest, bytes } = source.resolve(self.preferred).await?;
+        let ResolvedManifest { digest, manifest, bytes } =
+            source.resolve(self.preferred, self.platform.as_ref()).await?;
         Ok(ResolvedImage { digest, manifest, bytes, source })
     }
 

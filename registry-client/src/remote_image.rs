@@ -33,7 +33,7 @@ impl RemoteImage {
     /// # Errors
     /// See [`PullError`].
     pub async fn manifest(&self) -> Result<Manifest, PullError> {
-        self.source.resolve(self.preferred).await.map(|found| found.manifest)
+        self.source.resolve(self.preferred, None).await.map(|found| found.manifest)
     }
 
     /// Reads a blob that the manifest names, of at most [`DOCUMENT_LENGTH_MAX`] bytes.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 use crate::digest::Digest;
-use crate::manifest::{Descriptor, Document, Manifest, PlatformPreference, host_architecture};
+use crate::manifest::{Descriptor, Document, Manifest, Platform, PlatformPreference, host_architecture};
 use crate::manifest_cache::ManifestCache;
 use crate::pull::PullError;
 use crate::reference::Reference;
@@ -52,8 +52,12 @@ impl ImageSource {
         self.reference.to_string()
     }
 
-    /// Finds the manifest for this machine.
-    pub(crate) async fn resolve(&self, preferred: PlatformPreference) -> Result<ResolvedManifest, PullError> {
+    /// Finds the manifest for a platform, or for this machine.
+    pub(crate) async fn resolve(
+        &self,
+        preferred: PlatformPreference,
+        platform: Option<&Platform>,
+    ) -> Result<ResolvedManifest, PullError> {
         let invalid = |why: String| PullError::Manifest { reference: self.name(), why };
         let (mut digest, mut bytes) = self.named_manifest().await?;
         for _ in 0..=INDEXES_MAX {
@@ -63,11 +67,13 @@ impl ImageSource {
                 }
                 Document::Index(index) => {
                     let not_available = || {
-                        let architecture = host_architecture();
+                        let (os, architecture) =
+                            platform.map_or(("linux", host_architecture()), |it| (&it.os, &it.architecture));
                         let available = index.platforms();
-                        invalid(format!("has no image for linux/{architecture}, only for {available}"))
+                        invalid(format!("has no image for {os}/{architecture}, only for {available}"))
                     };
-                    digest = index.choose(preferred).ok_or_else(not_available)?.digest.clone();
+                    let chosen = platform.map_or_else(|| index.choose(preferred), |platform| index.find(platform));
+                    digest = chosen.ok_or_else(not_available)?.digest.clone();
                     bytes = match self.cached(&digest) {
                         Some(bytes) => bytes,
                         None => self.fetch_manifest(digest.as_str(), Some(&digest)).await?.1,

@@ -21,7 +21,7 @@ use crate::digest::Digest;
 use crate::manifest::media;
 
 pub use child::{child_main, unpack};
-pub(crate) use decompress::decompress;
+pub use decompress::decompress;
 pub use extract::{ExtractOptions, extract};
 pub use lower_layers::LowerLayers;
 

@@ -415,6 +415,11 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
         Vec::new()
     }
 
+    /// Whether a reference names an image that was built here and that no registry has.
+    fn is_built(&self, _reference: &str) -> bool {
+        false
+    }
+
     /// Lists all local images.
     async fn list_images(&self) -> Result<Vec<Image>>;
 

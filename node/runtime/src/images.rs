@@ -12,6 +12,7 @@
 //! index, [`pull`] runs all steps. Nothing here trusts a manifest's statements about a Wasm artifact: the bytes are
 //! inspected.
 
+mod building;
 mod built_in;
 mod compiled_code;
 pub mod composition;
@@ -23,6 +24,7 @@ pub mod import;
 mod layer_size;
 mod local;
 mod layers;
+mod leases;
 mod names;
 pub mod remote_kind;
 pub mod pull;
@@ -33,6 +35,9 @@ pub mod store;
 mod garbage;
 mod volume;
 
+pub use building::BUILT_ANNOTATION;
+pub use layers::LayerError;
+pub use leases::Lease;
 pub use local::UNNAMED_REPOSITORY;
 pub use names::ResolvedName;
 pub use store::{ImageContent, ImageStore, StoredImage};

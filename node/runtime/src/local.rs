@@ -218,6 +218,10 @@ impl Runtime for LocalRuntime {
         self.inner.images.protected_images()
     }
 
+    fn is_built(&self, reference: &str) -> bool {
+        self.inner.images.is_built(reference)
+    }
+
     async fn list_images(&self) -> Result<Vec<Image>> {
         Ok(self.inner.images.list().iter().map(|stored| stored.image.clone()).collect())
     }

@@ -17,7 +17,7 @@ use crate::reference::Reference;
 /// An image to write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExportedImage {
-    /// Digest of its manifest.
+    /// Digest of its manifest, or of the index of its platforms.
     pub digest: Digest,
     /// Its name, if it has one.
     pub reference: Option<Reference>,
@@ -34,11 +34,12 @@ pub fn write(images: &[ExportedImage], blobs: &BlobStore, out: impl Write) -> io
     let mut parts = BTreeSet::new();
     for image in images {
         let bytes = read_document(blobs, &image.digest)?;
-        let Document::Manifest(manifest) = Document::parse(&bytes).map_err(io::Error::other)? else {
-            return Err(io::Error::other(format!("{} is an index", image.digest)));
-        };
         parts.extend(referenced_blobs(blobs, &image.digest)?);
-        index.push(layout_entry(image, &manifest, bytes.len()));
+        let Document::Manifest(manifest) = Document::parse(&bytes).map_err(io::Error::other)? else {
+            index.push(layout_entry(image, media::INDEX, bytes.len()));
+            continue;
+        };
+        index.push(layout_entry(image, manifest.media_type.as_deref().unwrap_or(media::MANIFEST), bytes.len()));
         if manifest.config.media_type.contains("image") {
             docker.push(docker_entry(image, &manifest));
         }
@@ -64,8 +65,7 @@ pub fn write(images: &[ExportedImage], blobs: &BlobStore, out: impl Write) -> io
 }
 
 /// Builds an entry of the OCI layout's index.
-fn layout_entry(image: &ExportedImage, manifest: &Manifest, length: usize) -> Value {
-    let media_type = manifest.media_type.as_deref().unwrap_or(media::MANIFEST);
+fn layout_entry(image: &ExportedImage, media_type: &str, length: usize) -> Value {
     let mut entry = json!({"mediaType": media_type, "digest": image.digest, "size": length});
     if let Some(reference) = &image.reference {
         let mut annotations = json!({IMAGE_NAME: reference.to_string()});

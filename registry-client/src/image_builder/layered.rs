@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, BufWriter, Write};
 
 use flate2::write::GzEncoder;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{manifest, put};
@@ -13,6 +14,44 @@ use crate::unpack::decompress;
 
 /// Size of the buffer in front of the compressor, in bytes.
 const BUFFER_SIZE: usize = 1 << 17;
+
+/// A layer as a blob.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PackedLayer {
+    /// The blob.
+    pub blob: Descriptor,
+    /// Digest of its uncompressed content.
+    pub diff_id: Digest,
+}
+
+/// Compresses and stores the tar stream that `write_layer` writes. Also returns the length of that stream. Blocks.
+///
+/// # Errors
+/// When `write_layer` fails, or the disk cannot be written.
+pub fn pack_layer(
+    blobs: &BlobStore,
+    write_layer: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<(PackedLayer, u64)> {
+    let tar = Hashed::new(GzEncoder::new(Hashed::new(Blob(blobs.writer()?)), flate2::Compression::fast()));
+    let mut tar = BufWriter::with_capacity(BUFFER_SIZE, tar);
+    write_layer(&mut tar)?;
+
+    let tar = tar.into_inner().map_err(io::IntoInnerError::into_error)?;
+    let Hashed { inner: Blob(blob), hasher, length: size } = tar.inner.finish()?;
+    let digest = blob.finish(&hasher.finish())?;
+
+    let media_type = media::LAYER_GZIP.to_owned();
+    let blob = Descriptor { media_type, digest, size, platform: None, annotations: Default::default() };
+    Ok((PackedLayer { blob, diff_id: tar.hasher.finish() }, tar.length))
+}
+
+/// Prepares layers for an OCI manifest, which registries refuse if it has Docker's media types in it.
+pub fn use_oci_media_types(layers: &mut [Descriptor]) {
+    for layer in layers.iter_mut().filter(|layer| layer.media_type == media::DOCKER_LAYER_GZIP) {
+        media::LAYER_GZIP.clone_into(&mut layer.media_type);
+    }
+}
 
 /// Adds a layer, whose tar stream `write_layer` writes, to the layers and the config of an image. Returns the digest of
 /// the new manifest. Blocks.
@@ -25,26 +64,13 @@ pub fn append_layer(
     mut config: serde_json::Map<String, Value>,
     write_layer: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<Digest> {
-    let blob = Hashed { inner: Blob(blobs.writer()?), hasher: Hasher::default() };
-    let tar = Hashed { inner: GzEncoder::new(blob, flate2::Compression::fast()), hasher: Hasher::default() };
-    let mut tar = BufWriter::with_capacity(BUFFER_SIZE, tar);
-    write_layer(&mut tar)?;
-
-    let tar = tar.into_inner().map_err(io::IntoInnerError::into_error)?;
-    let Hashed { inner: Blob(blob), hasher } = tar.inner.finish()?;
-    let size = blob.length();
-    let digest = blob.finish(&hasher.finish())?;
-
-    // The new manifest is OCI's, and registries refuse one with Docker's media types in it.
-    for layer in layers.iter_mut().filter(|layer| layer.media_type == media::DOCKER_LAYER_GZIP) {
-        media::LAYER_GZIP.clone_into(&mut layer.media_type);
-    }
-    let media_type = media::LAYER_GZIP.to_owned();
-    layers.push(Descriptor { media_type, digest, size, platform: None, annotations: Default::default() });
+    let (layer, _) = pack_layer(blobs, write_layer)?;
+    layers.push(layer.blob);
+    use_oci_media_types(&mut layers);
 
     let known = config.get("rootfs").and_then(|rootfs| rootfs["diff_ids"].as_array());
     let mut diff_ids = known.cloned().unwrap_or_default();
-    diff_ids.push(tar.hasher.finish().as_str().into());
+    diff_ids.push(layer.diff_id.as_str().into());
     config.insert("rootfs".to_owned(), json!({"type": "layers", "diff_ids": diff_ids}));
     manifest(blobs, put(blobs, media::CONFIG, &serde_json::to_vec(&config)?)?, layers)
 }
@@ -61,12 +87,20 @@ pub fn copy_uncompressed(archive: impl BufRead, out: &mut dyn Write) -> io::Resu
 struct Hashed<W> {
     inner: W,
     hasher: Hasher,
+    length: u64,
+}
+
+impl<W> Hashed<W> {
+    fn new(inner: W) -> Self {
+        Self { inner, hasher: Hasher::default(), length: 0 }
+    }
 }
 
 impl<W: Write> Write for Hashed<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.inner.write(bytes)?;
         self.hasher.update(&bytes[..count]);
+        self.length += count as u64;
         Ok(count)
     }
 

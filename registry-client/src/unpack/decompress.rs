@@ -13,7 +13,10 @@ const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 const ZSTD_SKIPPABLE: [u8; 3] = [0x2a, 0x4d, 0x18];
 
 /// Returns the uncompressed content of a layer.
-pub(crate) fn decompress<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {
+///
+/// # Errors
+/// When the first bytes cannot be read.
+pub fn decompress<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let start = input.fill_buf()?;
     Ok(if start.starts_with(&GZIP) {
         Box::new(flate2::bufread::MultiGzDecoder::new(input))

@@ -55,7 +55,8 @@ impl StepRunner {
         })?;
         let request = ImageRequest { container, reference, parsed, kind };
         let mut pod_credentials = None;
-        if policy != "Always" {
+        // The tag `latest` defaults to this policy, and no registry has an image that was only built here.
+        if policy != "Always" || self.context.runtime.is_built(reference) {
             let local = self.context.runtime.image_status(reference, request.kind).await.map_err(|error| {
                 let message = format!("Failed to inspect image \"{reference}\": {error}");
                 self.image_failure(container, "InspectFailed", "ImageInspectError", message)

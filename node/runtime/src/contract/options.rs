@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use registry_client::Digest;
 use serde::{Deserialize, Serialize};
 
 /// Further options of a Linux container.
@@ -10,6 +11,9 @@ use serde::{Deserialize, Serialize};
 pub struct ContainerOptions {
     /// Directory of a writable layer that the caller owns. It outlives the container, and the next one may reuse it.
     pub writable: Option<PathBuf>,
+    /// Unpacked layers that the caller has leased, the lowest first. They replace the image, which need not exist.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub layers: Option<Vec<Digest>>,
     /// A layer below those of the image.
     pub base_layer: Option<PathBuf>,
     /// `user[:group]`, as names or numbers; it replaces the image's user.

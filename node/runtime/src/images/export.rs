@@ -120,6 +120,9 @@ impl ImageStore {
         let _lock = self.pull_lock.read().await;
         let complete = self.find_complete(name)?;
         self.client.push(&to, credentials, &self.blobs, &complete.digest, progress).await?;
+        if let Err(error) = self.mark_pushed(&to) {
+            tracing::warn!(image = %to, %error, "cannot record that an image was pushed");
+        }
         Ok(to.pinned(&complete.digest))
     }
 }

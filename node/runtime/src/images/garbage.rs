@@ -41,13 +41,14 @@ impl ImageStore {
         self.remove_unreferenced(&self.list())
     }
 
-    /// Removes everything that neither these images nor the built-in registry need. Images keep all blobs that they
-    /// were pulled with, so that they can be exported. The caller has the write lock on `pull_lock`.
+    /// Removes everything that neither these images, leases nor the built-in registry need. Images keep all blobs that
+    /// they were pulled with, so that they can be exported. The caller has the write lock on `pull_lock`.
     pub(super) fn remove_unreferenced(&self, images: &[Arc<StoredImage>]) -> Result<u64, StoreError> {
         let freed_code = self.remove_unused_code(images)?;
         let unindexed = self.unindexed_layers.get().into_iter().flatten().filter_map(|layer| layer.file_name());
         let mut layers: BTreeSet<String> = unindexed.map(|name| name.to_string_lossy().into_owned()).collect();
-        let mut blobs = BTreeSet::new();
+        let mut blobs = BTreeSet::from_iter(self.leases.names());
+        layers.extend(blobs.iter().cloned());
         let registry = self.repositories.pause_writes()?;
         blobs.extend(registry.referenced.iter().map(|digest| digest.hex().to_owned()));
         blobs.extend(self.compositions_of(images).iter().map(|digest| digest.hex().to_owned()));

@@ -222,16 +222,16 @@ impl LayerStore {
 }
 
 /// Names that a layer can have in the store.
-struct LayerNames {
+pub(super) struct LayerNames {
     /// If it is the same on all layers.
     diff_id: Digest,
     /// If it depends on the layers below.
-    in_stack: Digest,
+    pub(super) in_stack: Digest,
 }
 
 impl LayerNames {
     /// Returns the names of the last layer.
-    fn of(diff_ids: &[Digest]) -> Self {
+    pub(super) fn of(diff_ids: &[Digest]) -> Self {
         let stack: Vec<&str> = diff_ids.iter().map(Digest::as_str).collect();
         let in_stack = Digest::of(stack.join(" ").as_bytes());
         Self { diff_id: diff_ids.last().unwrap_or(&in_stack).clone(), in_stack }

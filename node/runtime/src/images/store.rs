@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::code_sharing::{CodeSharing, SharedCode};
 use super::layers::LayerStore;
+use super::leases::Leases;
 use super::local::Origin;
 use super::{damaged_blobs, names, repair};
 use crate::contract::{Image, SandboxKind};
@@ -183,6 +184,7 @@ pub struct ImageStore {
     pub(super) scratch: PathBuf,
     /// Layers of adopted containers whose images the index lacks. They are kept until the next start.
     pub(super) unindexed_layers: OnceLock<Vec<PathBuf>>,
+    pub(super) leases: Arc<Leases>,
     index_file: PathBuf,
     index: Mutex<Index>,
 }
@@ -237,6 +239,7 @@ impl ImageStore {
             compile_limits: wasm::CompileLimits::default(),
             pull_lock: tokio::sync::RwLock::default(),
             unindexed_layers: OnceLock::new(),
+            leases: Arc::default(),
             index: Mutex::new(index),
             index_file,
         })

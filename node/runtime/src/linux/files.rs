@@ -87,6 +87,12 @@ impl ContainerFiles {
         })
     }
 
+    /// Returns a path of the root that is valid as long as this value. Links below it are not confined to the root, so
+    /// this is only for files that cannot change and whose links the caller resolves.
+    pub fn root_path(&self) -> PathBuf {
+        archive::descriptor_path(self.root.fd()).join(".")
+    }
+
     /// Returns the status of a file. A final link is followed only if the path ends in `/` or `/.`.
     ///
     /// # Errors

@@ -43,8 +43,11 @@ pub(super) fn not_found(id: &ContainerId) -> RuntimeError {
 /// Creates a container.
 pub(super) async fn create(inner: &Arc<Inner>, config: ContainerConfig) -> Result<ContainerId> {
     check_path_component("container name", &config.name)?;
-    let image =
-        inner.images.get(&config.image).ok_or_else(|| RuntimeError::NotFound(format!("image {}", config.image)))?;
+    let image = match config.client.as_ref().and_then(|client| client.options.as_ref()?.layers.clone()) {
+        Some(layers) => Some(Arc::new(StoredImage::of_layers(&config.image, layers))),
+        None => inner.images.get(&config.image),
+    };
+    let image = image.ok_or_else(|| RuntimeError::NotFound(format!("image {}", config.image)))?;
     let image = match config.wasm.dependencies.as_slice() {
         [] => image,
         dependencies => inner
