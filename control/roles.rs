@@ -65,7 +65,7 @@ pub(crate) mod registry;
 pub(crate) mod registry_login;
 pub(crate) mod wasm_compiler;
 pub(crate) mod cri;
-mod docker;
+pub(crate) mod docker;
 pub(crate) mod remote_runtime;
 pub(crate) mod cni;
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
+use api::quantity::Quantity;
 use docker::orchestrator::Orchestrator;
 use docker::{Engine, EngineConfig, Listeners};
 use network::Network;
@@ -25,6 +26,8 @@ use super::node_config::{CLUSTER_DOMAIN, cluster_dns};
 
 /// Mode of a socket that a group may use.
 const GROUP_MODE: u32 = 0o660;
+/// Default size of the build cache, in bytes.
+const BUILD_CACHE_SIZE_DEFAULT: u64 = 10 << 30;
 
 /// Section `docker` of the configuration file. Without it and without `--docker`, the API is not served.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +38,8 @@ pub(crate) struct DockerSettings {
     /// Group whose members may use the socket, and thereby act as root.
     group: Option<String>,
     tcp: Option<TcpSettings>,
+    /// Size to which the build cache is reduced after each build, such as `10Gi`.
+    build_cache_size: Option<String>,
 }
 
 /// The API on TCP, which always requires a client certificate.
@@ -61,6 +66,7 @@ impl DockerSettings {
         let is_unreachable = self.group_id()?.is_some() && self.socket.is_none();
         anyhow::ensure!(!is_unreachable, "group: also set socket, because only root can enter the default directory");
         self.tcp.as_ref().map(TcpSettings::tls).transpose().context("tcp")?;
+        self.build_cache_size()?;
         Ok(self)
     }
 
@@ -70,7 +76,13 @@ impl DockerSettings {
     }
 
     fn socket_path(&self, instance: &Instance) -> PathBuf {
-        self.socket.clone().unwrap_or_else(|| instance.run_dir().join("docker.sock"))
+        self.socket.clone().unwrap_or_else(|| default_socket(instance))
+    }
+
+    fn build_cache_size(&self) -> anyhow::Result<u64> {
+        let Some(text) = &self.build_cache_size else { return Ok(BUILD_CACHE_SIZE_DEFAULT) };
+        let bytes = text.parse::<Quantity>().ok().and_then(|quantity| u64::try_from(quantity.bytes()).ok());
+        bytes.with_context(|| format!("buildCacheSize: {text:?} is not a valid size: use a value such as 10Gi"))
     }
 
     fn group_id(&self) -> anyhow::Result<Option<u32>> {
@@ -101,6 +113,11 @@ impl DockerSettings {
         let NodeLaunch { name, instance, .. } = launch;
         let socket = self.socket_path(instance);
         let mut listeners = Listeners { unix: self.open_socket(&socket)?, tls: None };
+        let link = default_socket(instance);
+        if socket != link {
+            std::fs::remove_file(&link).unwrap_or_default();
+            std::os::unix::fs::symlink(&socket, &link).with_context(|| format!("cannot create {}", link.display()))?;
+        }
         if let Some(tcp) = &self.tcp {
             let listener = TcpListener::bind(tcp.listen).await;
             listeners.tls =
@@ -118,10 +135,16 @@ impl DockerSettings {
             pod_ranges: instance.ranges().pods.into_iter().map(Into::into).collect(),
             service_ranges: instance.ranges().services.into_iter().map(Into::into).collect(),
             dns_servers: cluster_dns(instance).map(|dns| dns.servers).unwrap_or_default(),
+            build_cache_size: self.build_cache_size()?,
             wasm_config: agent::wasm_config_from_labels,
         };
         Ok(Engine::open(config, runtime, network).await?.serve(listeners))
     }
+}
+
+/// Returns the socket of an instance's engine, or a link to it, which `bireme build` finds without the configuration.
+pub(crate) fn default_socket(instance: &Instance) -> PathBuf {
+    instance.run_dir().join("docker.sock")
 }
 
 /// Returns the cluster behind swarm mode. Only a control-plane node has it: root there is the cluster's administrator

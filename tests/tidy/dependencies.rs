@@ -9,7 +9,7 @@ use super::check;
 use super::files::root;
 
 /// The packages of the workspace, and those that each may use. Only the binary may use all of them.
-const MAY_USE: [(&str, &[&str]); 27] = [
+const MAY_USE: [(&str, &[&str]); 30] = [
     ("api", &[]),
     ("api-wire", &["api"]),
     ("api-kinds", &["api", "api-wire"]),
@@ -34,8 +34,24 @@ const MAY_USE: [(&str, &[&str]); 27] = [
     ("manager", &["api", "seam", "scheduler", "controllers"]),
     ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "wasm"]),
     ("runtime", &["spin", "wasm", "registry-client", "streams"]),
+    ("builder", &["dockerfile", "registry-client", "runtime"]),
+    ("buildkit", &["builder", "dockerfile"]),
     ("cri", &["runtime", "streams"]),
-    ("docker", &["api", "dns", "network", "registry-client", "runtime", "seam", "streams"]),
+    (
+        "docker",
+        &[
+            "api",
+            "builder",
+            "buildkit",
+            "dns",
+            "dockerfile",
+            "network",
+            "registry-client",
+            "runtime",
+            "seam",
+            "streams",
+        ],
+    ),
     (
         "fuzz",
         &[
@@ -57,8 +73,9 @@ const MAY_USE: [(&str, &[&str]); 27] = [
 /// Packages without side effects, and the libraries that would allow some.
 const PURE: [&str; 6] = ["api", "api-wire", "api-kinds", "scheduler", "controllers", "dockerfile"];
 const SIDE_EFFECTS: [&str; 6] = ["tokio", "hyper", "redb", "openraft", "rand", "socket2"];
-/// External packages, by the start of their names, that only one package of the workspace may use.
-const ONE_USER: [(&str, &str); 4] = [("openraft", "store"), ("redb", "store"), ("wasmtime", "wasm"), ("tonic", "cri")];
+/// External packages, by the start of their names, with the only packages of the workspace that may use them.
+const WRAPPED: [(&str, &[&str]); 4] =
+    [("openraft", &["store"]), ("redb", &["store"]), ("wasmtime", &["wasm"]), ("tonic", &["cri", "buildkit"])];
 
 /// Cargo's metadata of the workspace, for the current platform.
 pub(crate) fn metadata() -> &'static Metadata {
@@ -93,12 +110,13 @@ fn packages_depend_only_on_allowed_packages() {
 }
 
 #[test]
-fn wrapped_libraries_have_one_user() {
+fn wrapped_libraries_are_used_only_by_their_wrappers() {
     let mut findings = Vec::new();
     for package in metadata().workspace_packages() {
         for name in direct_dependencies(package) {
-            let user = ONE_USER.iter().find(|(start, _)| name.starts_with(start)).map(|(_, user)| *user);
-            if let Some(user) = user.filter(|user| package.name != *user) {
+            let users = WRAPPED.iter().find(|(start, _)| name.starts_with(start)).map(|(_, users)| *users);
+            if let Some(user) = users.filter(|users| !users.contains(&package.name.as_str())).map(|it| it.join(" or "))
+            {
                 findings
                     .push(format!("{}: only {user} may use {name}: use the interface of {user}", manifest(package)));
             }

@@ -79,6 +79,11 @@ pub struct BuildRequest {
     pub cache_from: Vec<String>,
     /// `--allow security.insecure`.
     pub allows_privileged: bool,
+    /// `--allow network.host`.
+    pub allows_host_network: bool,
+    /// Whether the classic API's rules apply: every instruction is a task, unused arguments are reported, and
+    /// `cache_from` replaces the node's cache.
+    pub is_classic: bool,
     /// Settings of `RUN`.
     pub run: RunSettings,
 }

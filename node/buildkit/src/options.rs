@@ -9,7 +9,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use builder::contract::{BuildRequest, Built, Context};
+use builder::contract::{BuildRequest, Built};
 
 use crate::error::Error;
 use crate::proto::TypedOptions;
@@ -75,15 +75,12 @@ pub(crate) fn parse(call: &SolveRequest, origin: &Origin) -> Result<ParsedCall, 
         always_pull: options.take("image-resolve-mode").is_some_and(|mode| mode == "pull"),
         cache_from: cache_sources(&mut options, imports, &mut warnings)?,
         allows_privileged: origin.entitlements.iter().any(|name| name == run::SECURITY_INSECURE),
+        allows_host_network: origin.entitlements.iter().any(|name| name == run::NETWORK_HOST),
+        is_classic: false,
         run: run::parse(&mut options, origin.entitlements)?,
     };
     if let Some(hostname) = options.take("hostname") {
         request.arguments.entry("BUILDKIT_SANDBOX_HOSTNAME".to_owned()).or_insert(hostname);
-    }
-    if matches!(request.context, Context::Remote(_)) && request.dockerfile_context.is_none() {
-        // See `Error::RemoteFile`: the client has been told that there is no policy.
-        warnings
-            .push("Bireme does not apply source policies (.rego files) that a remote context may contain".to_owned());
     }
 
     let shared_sessions = options.take_prefixed("local-sessionid:");

@@ -14,6 +14,7 @@ mod restore;
 mod streams;
 mod exec;
 mod files;
+mod build_step;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,6 +24,7 @@ use tokio::sync::watch;
 use crate::engine::{Engine, Objects, by_prefix};
 use crate::error::{Error, Result, blocking};
 use crate::networks::NetworkResources;
+pub(crate) use build_step::{StepExecutor, step_request};
 pub(crate) use control::WaitCondition;
 pub(crate) use exec::Exec;
 pub(crate) use record::{ContainerRecord, Interface, Phase, Run};
@@ -57,6 +59,16 @@ pub(crate) struct HeldResources {
 }
 
 impl Container {
+    fn new(record: ContainerRecord) -> Arc<Self> {
+        Arc::new(Self {
+            id: record.id.clone(),
+            record: watch::Sender::new(record),
+            operation: Arc::default(),
+            saving: tokio::sync::Mutex::default(),
+            held: Mutex::default(),
+        })
+    }
+
     /// Returns a copy of its record.
     pub(crate) fn record(&self) -> ContainerRecord {
         self.read(Clone::clone)
@@ -108,13 +120,7 @@ impl Objects {
     pub(crate) fn insert_container(&mut self, record: ContainerRecord) -> Arc<Container> {
         let id = record.id.clone();
         self.names.insert(record.name.clone(), id.clone());
-        let container = Arc::new(Container {
-            id: id.clone(),
-            record: watch::Sender::new(record),
-            operation: Arc::default(),
-            saving: tokio::sync::Mutex::default(),
-            held: Mutex::default(),
-        });
+        let container = Container::new(record);
         self.containers.insert(id, Arc::clone(&container));
         container
     }

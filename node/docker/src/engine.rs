@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use api::ip_range::IpRange;
 use network::Network;
@@ -14,6 +14,7 @@ use seam::Seam;
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
 
+use crate::builds::Builds;
 use crate::containers::{Container, Exec};
 use crate::error::{Error, Result};
 use crate::events::EventLog;
@@ -52,6 +53,8 @@ pub struct EngineConfig {
     pub orchestrator: Option<Arc<dyn Orchestrator>>,
     /// The cluster's DNS servers.
     pub dns_servers: Vec<IpAddr>,
+    /// Size in bytes to which the build cache is reduced after each build.
+    pub build_cache_size: u64,
     /// Reader of the labels of Wasm containers.
     pub wasm_config: WasmConfigurator,
 }
@@ -65,6 +68,7 @@ pub struct Engine {
     pub(crate) filter: ContainerFilter,
     pub(crate) seam: Seam,
     pub(crate) events: EventLog,
+    pub(crate) builds: OnceLock<Builds>,
     pub(crate) container_files: Collection,
     pub(crate) network_files: Collection,
     pub(crate) volume_files: Collection,
@@ -88,6 +92,8 @@ pub struct Engine {
 pub(crate) struct Objects {
     /// By id.
     pub(crate) containers: BTreeMap<String, Arc<Container>>,
+    /// The containers of `RUN` instructions, by id.
+    pub(crate) build_steps: BTreeMap<String, Arc<Container>>,
     /// Ids of containers by name, including those that are being created.
     pub(crate) names: BTreeMap<String, String>,
     /// By id.
@@ -130,6 +136,7 @@ impl Engine {
             network,
             seam: Seam::real(),
             events: EventLog::new(),
+            builds: OnceLock::new(),
             container_files,
             network_files,
             volume_files,
@@ -144,6 +151,7 @@ impl Engine {
 
         engine.restore(is_first_start_since_boot).await?;
         storage::private_directory(&engine.config.run).map_err(Error::system("create the run directory"))?;
+        engine.open_builder().await?;
         Ok(engine)
     }
 

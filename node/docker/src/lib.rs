@@ -25,6 +25,7 @@ mod containers;
 mod networks;
 mod volumes;
 mod images;
+mod builds;
 
 mod server;
 mod sys;

@@ -12,6 +12,7 @@ mod logs;
 mod stats;
 mod archive;
 mod images;
+mod build;
 mod registry;
 mod networks;
 mod volumes;

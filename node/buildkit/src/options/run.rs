@@ -11,7 +11,7 @@ use super::Options;
 use crate::error::Error;
 
 pub(super) const SECURITY_INSECURE: &str = "security.insecure";
-const NETWORK_HOST: &str = "network.host";
+pub(super) const NETWORK_HOST: &str = "network.host";
 
 /// Resource limits that are numbers, each as its option and its field of Docker's `HostConfig`.
 const NUMERIC_LIMITS: [(&str, &str); 5] = [

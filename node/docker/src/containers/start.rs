@@ -105,7 +105,7 @@ impl Engine {
         Ok(())
     }
 
-    fn sandbox_config(&self, record: &ContainerRecord, id: &SandboxId) -> Result<SandboxConfig> {
+    pub(super) fn sandbox_config(&self, record: &ContainerRecord, id: &SandboxId) -> Result<SandboxConfig> {
         let host = &record.host_config;
         let mut sysctls = spec::sysctls(host)?;
         let host_uts = host.uts_mode == "host";
@@ -139,7 +139,7 @@ impl Engine {
         })
     }
 
-    fn container_config(
+    pub(super) fn container_config(
         &self,
         record: &ContainerRecord,
         sandbox: &SandboxId,

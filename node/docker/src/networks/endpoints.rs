@@ -235,11 +235,8 @@ impl Engine {
     pub(crate) async fn update_rules(&self) -> Result<()> {
         let endpoints = || {
             let objects = self.objects();
-            objects
-                .containers
-                .values()
-                .filter_map(|container| container.read(|record| objects.endpoint(record)))
-                .collect()
+            let containers = objects.containers.values().chain(objects.build_steps.values());
+            containers.filter_map(|container| container.read(|record| objects.endpoint(record))).collect()
         };
         self.filter.set(endpoints).await.map_err(Error::system("load the rules of the containers' networks"))
     }

@@ -10,7 +10,7 @@ use registry_client::image_builder::copy_uncompressed;
 use runtime::images::UNNAMED_REPOSITORY;
 use serde_json::{Map, Value, json};
 
-use super::inspect::DRIVER;
+use super::inspect::{DRIVER, merged};
 use super::request::Request;
 use super::response::{self, JSON, Response, TAR};
 use crate::engine::Engine;
@@ -20,6 +20,8 @@ use crate::model::Config;
 use crate::{spec, time};
 
 const FILTERS: [&str; 7] = ["before", "dangling", "label", "label!", "reference", "since", "until"];
+/// The version of the API since which the config of an image has only the fields that are set.
+const SPARSE_CONFIG_SINCE: u32 = 52;
 
 pub(super) async fn list(engine: &Engine, request: &Request) -> Result<Response> {
     let filters = request.filters(&FILTERS)?;
@@ -73,9 +75,11 @@ fn text<'a>(image: &'a Image, key: &str) -> &'a str {
     image.field(key).as_str().unwrap_or_default()
 }
 
-pub(super) async fn inspect(engine: &Engine, name: &str) -> Result<Response> {
+pub(super) async fn inspect(engine: &Engine, name: &str, request: &Request) -> Result<Response> {
     let image = engine.image(name).await?;
     let config = Some(image.field("config")).filter(|config| config.is_object()).cloned().unwrap_or_else(|| json!({}));
+    let config =
+        if request.api_minor < SPARSE_CONFIG_SINCE { merged(json!(Config::default()), config) } else { config };
     let is_wasm = image.kind() == runtime::contract::SandboxKind::Wasm;
     let or_wasm = |key, default| Some(text(&image, key)).filter(|text| !text.is_empty() || !is_wasm).unwrap_or(default);
 

@@ -21,7 +21,7 @@ use crate::model::{self, AuthConfig};
 use crate::spec;
 
 /// Decodes Base64 of either alphabet, with or without padding.
-fn decode_base64(text: &str) -> Result<Vec<u8>> {
+pub(super) fn decode_base64(text: &str) -> Result<Vec<u8>> {
     let text = text.trim().trim_end_matches('=').replace('-', "+").replace('_', "/");
     STANDARD_NO_PAD.decode(text).map_err(|_| Error::Invalid("the credentials are not in Base64".to_owned()))
 }

@@ -6,7 +6,9 @@ use serde_json::json;
 
 use super::request::Request;
 use super::response::{self, Response};
-use super::{archive, containers, images, inspect, logs, networks, registry, stats, streams, swarm, system, volumes};
+use super::{
+    archive, build, containers, images, inspect, logs, networks, registry, stats, streams, swarm, system, volumes,
+};
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 
@@ -36,9 +38,10 @@ pub(super) async fn route(engine: &Arc<Engine>, request: Request) -> Result<Resp
         ("GET", "volumes", name) => Ok(response::ok(&volumes::describe(engine, &*engine.volume(name)?))),
         ("DELETE", "volumes", name) => volumes::remove(engine, name, &request).await,
 
-        // `docker system prune` asks for this.
-        ("POST", "build", "prune") => Ok(response::ok(&json!({"CachesDeleted": [], "SpaceReclaimed": 0}))),
-        (_, "build" | "grpc" | "session", _) => Err(Error::NotImplemented("building images".to_owned())),
+        ("POST", "build", "") => build::classic(engine, request),
+        ("POST", "build", "prune") => build::prune(engine, &request).await,
+        ("POST", "grpc" | "session", "") => build::upgrade(engine, request),
+
         ("GET", "plugins", "") => Ok(response::ok(&json!([]))),
         ("GET", "plugins", _) if rest.ends_with("/json") => Err(Error::NotFound("No such plugin".to_owned())),
         (_, "plugins", _) => Err(Error::NotImplemented("Docker's plugins".to_owned())),
@@ -103,7 +106,7 @@ async fn route_images(engine: &Arc<Engine>, method: &str, path: &str, request: R
         ("POST", ("", "create")) => registry::pull(engine, &request).await,
         ("POST", ("", "load")) => Ok(images::load(engine, request).await),
         ("POST", ("", "prune")) => images::prune(engine, &request).await,
-        ("GET", (name, "json")) => images::inspect(engine, name).await,
+        ("GET", (name, "json")) => images::inspect(engine, name, &request).await,
         ("GET", (name, "history")) => images::history(engine, name).await,
         ("GET", (name, "get")) => images::save(engine, &[name]).await,
         ("POST", (name, "tag")) => images::tag(engine, name, &request).await,

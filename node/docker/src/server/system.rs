@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::inspect::{self, DRIVER, merged};
 use super::request::{API_MINOR_MAX, API_MINOR_MIN, Request};
 use super::response::{self, JSON, Response};
-use super::{images, swarm, volumes};
+use super::{build, images, swarm, volumes};
 use crate::containers::Phase;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
@@ -198,12 +198,17 @@ pub(super) async fn disk_usage(engine: &Engine, request: &Request) -> Result<Res
         of_volumes.push(DiskUser { description, bytes, is_active: users > 0 });
     }
 
+    let records = if wants("build-cache") { engine.builds()?.builder.cache_records().await } else { Vec::new() };
+    let of_cache =
+        records.iter().map(|it| DiskUser { description: build::describe(it), bytes: it.size, is_active: it.is_in_use });
+
     // API 1.52 has replaced each list by a summary.
-    let mut report = json!({"LayersSize": of_images.iter().map(|image| image.bytes).sum::<u64>(), "BuildCache": []});
+    let mut report = json!({"LayersSize": of_images.iter().map(|image| image.bytes).sum::<u64>()});
     for (list, summary, users) in [
         ("Images", "ImageUsage", of_images),
         ("Containers", "ContainerUsage", of_containers),
         ("Volumes", "VolumeUsage", of_volumes),
+        ("BuildCache", "BuildCacheUsage", of_cache.collect()),
     ] {
         report[list] = users.iter().map(|user| user.description.clone()).collect();
         report[summary] = json!({

@@ -1,0 +1,307 @@
+//! The build cache: layers by the keys of their steps, transferred contexts, and cache mounts.
+//!
+//! ```text
+//! records/<id>.json   a run file, whose modification time is the record's last use
+//! data/<id>/          the files of a context or of a cache mount
+//! ```
+//!
+//! Layers are in the image store, where their records lease them. Records are not synced, because a lost one only costs
+//! a repeated step.
+
+pub(crate) mod remote;
+
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use registry_client::Digest;
+use registry_client::image_builder::PackedLayer;
+use registry_client::keyed_lock::KeyedLocks;
+use runtime::images::{ImageStore, Lease};
+use runtime::runfile;
+use serde::{Deserialize, Serialize};
+
+use crate::contract::{CacheRecord, PruneOptions};
+use crate::error::{Error, Result, blocking};
+use crate::scratch::{self, Scratch};
+
+/// Maximum number of records. Beyond it, the least recently used ones are removed.
+const RECORDS_MAX: usize = 10_000;
+/// Maximum number of characters of a record's description.
+const DESCRIPTION_LENGTH_MAX: usize = 200;
+
+/// The kinds of records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Kind {
+    Layer,
+    Context,
+    Mount,
+}
+
+/// The stored form of a record.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Stored {
+    kind: Kind,
+    description: String,
+    /// Bytes on disk.
+    size: u64,
+    layer: Option<PackedLayer>,
+}
+
+/// A record, which is not removed while a build holds it.
+#[derive(Debug)]
+pub(crate) struct Record {
+    pub(crate) key: Digest,
+    /// The directory of a context or of a cache mount.
+    pub(crate) directory: PathBuf,
+    /// Held while a context is transferred, and by steps that use a cache mount exclusively.
+    pub(crate) lock: Arc<tokio::sync::Mutex<()>>,
+    file: PathBuf,
+    state: Mutex<(Stored, SystemTime)>,
+    _lease: Option<Lease>,
+}
+
+impl Record {
+    pub(crate) fn layer(&self) -> Option<PackedLayer> {
+        self.state().0.layer.clone()
+    }
+
+    pub(crate) fn size(&self) -> u64 {
+        self.state().0.size
+    }
+
+    /// Changes the size, and writes the record.
+    pub(crate) fn save(&self, size: u64) -> io::Result<()> {
+        let mut state = self.state();
+        state.0.size = size;
+        runfile::write(&self.file, &state.0).map_err(io::Error::other)
+    }
+
+    fn touch(&self) {
+        let now = SystemTime::now();
+        self.state().1 = now;
+        // If this fails, the record only seems older after a restart.
+        std::fs::File::open(&self.file).and_then(|file| file.set_modified(now)).unwrap_or_default();
+    }
+
+    fn state(&self) -> MutexGuard<'_, (Stored, SystemTime)> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The cache of a node.
+#[derive(Debug)]
+pub(crate) struct Cache {
+    directory: PathBuf,
+    store: Arc<ImageStore>,
+    records: Mutex<BTreeMap<Digest, Arc<Record>>>,
+    /// Held while the layer of a key is made, so that simultaneous builds run a step once.
+    pub(crate) steps: KeyedLocks<Digest>,
+}
+
+impl Cache {
+    pub(crate) async fn open(directory: &Path, store: Arc<ImageStore>) -> Result<Self> {
+        let cache =
+            Self { directory: directory.to_owned(), store, records: Mutex::default(), steps: KeyedLocks::default() };
+        let path = directory.to_owned();
+
+        for (key, stored, last_used) in blocking("read the build cache", move || load(&path)).await? {
+            let lease = cache.lease(stored.layer.as_ref()).await;
+            let record = cache.new_record(key.clone(), stored, last_used, lease);
+            cache.records().insert(key, record);
+        }
+        Ok(cache)
+    }
+
+    /// Returns the record of a step, if its layer is here.
+    pub(crate) fn find(&self, key: &Digest) -> Option<Arc<Record>> {
+        let record = self.records().get(key).cloned()?;
+        // Garbage collection knows no leases while the builder is off.
+        record.layer().filter(|layer| self.store.blobs().has(&layer.blob.digest))?;
+        record.touch();
+        Some(record)
+    }
+
+    /// Records the layer of a step, which the caller has leased.
+    pub(crate) async fn insert(
+        &self,
+        key: Digest,
+        description: &str,
+        layer: PackedLayer,
+        size: u64,
+    ) -> Result<Arc<Record>> {
+        let lease = self.lease(Some(&layer)).await;
+        let stored = Stored { kind: Kind::Layer, description: shorten(description), size, layer: Some(layer) };
+        let record = self.new_record(key.clone(), stored, SystemTime::now(), lease);
+
+        self.records().insert(key, Arc::clone(&record));
+        record.save(size).map_err(Error::system("write to the build cache"))?;
+        Ok(record)
+    }
+
+    /// Returns the record of a context or of a cache mount. The caller creates its directory, and saves it.
+    pub(crate) fn directory(&self, kind: Kind, name: &str, description: &str) -> Arc<Record> {
+        let key = Digest::of(format!("{kind:?} {name}").as_bytes());
+        let stored = Stored { kind, description: shorten(description), size: 0, layer: None };
+        let created = || self.new_record(key.clone(), stored, SystemTime::now(), None);
+
+        let record = Arc::clone(self.records().entry(key.clone()).or_insert_with(created));
+        record.touch();
+        record
+    }
+
+    /// Describes the records, the least recently used first.
+    pub(crate) fn list(&self) -> Vec<CacheRecord> {
+        describe(&self.records()).into_iter().map(|(_, description)| description).collect()
+    }
+
+    /// Removes records, with the layers that no image has. `trash` is a directory for temporary files. Blocks.
+    pub(crate) fn prune(&self, options: &PruneOptions, trash: &Path) -> io::Result<Vec<CacheRecord>> {
+        let mut records = self.records();
+        let selected = select(describe(&records), options, SystemTime::now());
+        if selected.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        // With the lock held, no build can create the record again before its files are out of the way.
+        let trash = Scratch::create(trash).ok();
+        for record in selected.iter().filter_map(|(key, _)| records.remove(key)).collect::<Vec<_>>() {
+            std::fs::remove_file(&record.file).unwrap_or_default();
+            // A full disk may have no room for the trash.
+            if trash.as_ref().is_none_or(|trash| std::fs::rename(&record.directory, trash.new_path()).is_err()) {
+                scratch::remove_tree(&record.directory)?;
+            }
+        }
+        drop(records);
+
+        trash.as_ref().map_or(Ok(()), |trash| scratch::clear(trash.path()))?;
+        self.store.collect_garbage().map_err(io::Error::other)?;
+        Ok(selected.into_iter().map(|(_, description)| description).collect())
+    }
+
+    async fn lease(&self, layer: Option<&PackedLayer>) -> Option<Lease> {
+        let layer = layer?;
+        Some(self.store.lease(vec![layer.blob.digest.clone(), layer.diff_id.clone()]).await)
+    }
+
+    fn new_record(&self, key: Digest, stored: Stored, last_used: SystemTime, lease: Option<Lease>) -> Arc<Record> {
+        Arc::new(Record {
+            directory: self.directory.join("data").join(key.hex()),
+            file: self.directory.join("records").join(key.hex()).with_extension("json"),
+            key,
+            lock: Arc::default(),
+            state: Mutex::new((stored, last_used)),
+            _lease: lease,
+        })
+    }
+
+    fn records(&self) -> MutexGuard<'_, BTreeMap<Digest, Arc<Record>>> {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn shorten(description: &str) -> String {
+    description.chars().take(DESCRIPTION_LENGTH_MAX).collect()
+}
+
+/// Reads the records, and removes damaged ones and the files that have none.
+fn load(directory: &Path) -> io::Result<Vec<(Digest, Stored, SystemTime)>> {
+    let (records, data) = (directory.join("records"), directory.join("data"));
+    [&records, &data].into_iter().try_for_each(|path| scratch::create_private(path))?;
+
+    let mut loaded = Vec::new();
+    for file in std::fs::read_dir(&records)? {
+        let path = file?.path();
+        let name = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".json")).unwrap_or_default();
+        match (format!("sha256:{name}").parse(), runfile::read(&path)) {
+            (Ok(key), Ok(Some(stored))) => loaded.push((key, stored, path.metadata()?.modified()?)),
+            _ => {
+                tracing::warn!(file = %path.display(), "discarding an unreadable record of the build cache");
+                std::fs::remove_file(&path)?;
+            }
+        }
+    }
+
+    for files in std::fs::read_dir(&data)? {
+        let files = files?;
+        if !records.join(files.file_name()).with_extension("json").exists() {
+            scratch::remove_tree(&files.path())?;
+        }
+    }
+    Ok(loaded)
+}
+
+/// Describes records, the least recently used first. A layer with several keys counts for the last of them.
+fn describe(records: &BTreeMap<Digest, Arc<Record>>) -> Vec<(Digest, CacheRecord)> {
+    let mut sorted: Vec<_> = records.values().map(|record| (record, record.state().clone())).collect();
+    sorted.sort_by_key(|(_, (_, last_used))| *last_used);
+    let layers = sorted.iter().filter_map(|(record, (stored, _))| Some((&stored.layer.as_ref()?.diff_id, &record.key)));
+    let owners: HashMap<&Digest, &Digest> = layers.collect();
+
+    let describe = |(record, (stored, last_used)): &(&Arc<Record>, (Stored, SystemTime))| {
+        let is_counted = stored.layer.as_ref().is_none_or(|layer| owners.get(&layer.diff_id) == Some(&&record.key));
+        let description = CacheRecord {
+            id: record.key.hex().chars().take(25).collect(),
+            kind: match stored.kind {
+                Kind::Layer => "regular",
+                Kind::Context => "source.local",
+                Kind::Mount => "exec.cachemount",
+            },
+            description: stored.description.clone(),
+            size: if is_counted { stored.size } else { 0 },
+            last_used: *last_used,
+            is_in_use: Arc::strong_count(record) > 1,
+        };
+        (record.key.clone(), description)
+    };
+    sorted.iter().map(describe).collect()
+}
+
+/// Chooses the records to remove among all, of which the least recently used is the first.
+fn select<K>(all: Vec<(K, CacheRecord)>, options: &PruneOptions, now: SystemTime) -> Vec<(K, CacheRecord)> {
+    let (mut size, mut count) = (all.iter().map(|(_, record)| record.size).sum::<u64>(), all.len());
+    let allows = |list: &[String], value: &str| list.is_empty() || list.iter().any(|item| item == value);
+
+    let is_selected = |(_, record): &(K, CacheRecord)| {
+        let is_over_limit = options.keep_bytes == 0 || size > options.keep_bytes || count > RECORDS_MAX;
+        let is_old = now.duration_since(record.last_used).unwrap_or_default() >= options.unused_for;
+        let matches = allows(&options.kinds, record.kind) && allows(&options.ids, &record.id);
+
+        let is_selected = is_over_limit && is_old && matches && !record.is_in_use;
+        if is_selected {
+            (size, count) = (size - record.size, count - 1);
+        }
+        is_selected
+    };
+    all.into_iter().filter(is_selected).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn the_least_recently_used_records_go_until_the_cache_fits_and_those_in_use_stay() {
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        let record = |age: u64| {
+            let (id, description) = (age.to_string(), String::new());
+            (
+                age,
+                CacheRecord { id, kind: "regular", description, size: 10, last_used: at(9 - age), is_in_use: age == 4 },
+            )
+        };
+        let removed = |options: PruneOptions| -> Vec<u64> {
+            select([4, 3, 2, 1].map(record).into(), &options, at(9)).into_iter().map(|(age, _)| age).collect()
+        };
+
+        assert_eq!(removed(PruneOptions::default()), [3, 2, 1]);
+        assert_eq!(removed(PruneOptions { keep_bytes: 25, ..PruneOptions::default() }), [3, 2]);
+        assert_eq!(removed(PruneOptions { unused_for: Duration::from_secs(3), ..PruneOptions::default() }), [3]);
+        assert!(removed(PruneOptions { kinds: vec!["source.local".into()], ..PruneOptions::default() }).is_empty());
+    }
+}

@@ -1,0 +1,170 @@
+//! `RUN`: runs a container on the stage, and makes a layer of what it has changed.
+
+mod mounts;
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use dockerfile::plan::{Network, Run};
+use registry_client::Digest;
+use registry_client::image_builder::PackedLayer;
+use runtime::linux::{Change, ChangeKind, ContainerFiles};
+use runtime::local::writable_layers;
+use serde_json::json;
+
+use super::ssh::AgentSocket;
+use super::{LayerFiles, StepRunner, WHITEOUT, check_name};
+use crate::contract::{FileKind, RunSettings};
+use crate::error::{Error, Result, blocking};
+use crate::executor::Process;
+use crate::scratch::Scratch;
+use crate::stage::Files;
+use crate::tree::{self, Directory, Entry, Tree, Verdict};
+use mounts::{BindSources, Mounts};
+
+/// The host name is the same in each build, so that it makes no layer differ. Programs know this one from BuildKit.
+const HOSTNAME: &str = "buildkitsandbox";
+
+impl StepRunner<'_> {
+    pub(super) async fn run_command(&self, run: &Run) -> Result<PackedLayer> {
+        let settings = self.settings(run)?;
+        // The values of secrets are no part of the key, so they cannot be guessed from it.
+        let parameters = json!({
+            "parent": self.parent.id(),
+            "argv": run.argv,
+            "environment": run.environment,
+            "user": run.user,
+            "hostname": self.hostname(),
+            "directory": run.working_directory,
+            "mounts": run.mounts.iter().map(mounts::parameters).collect::<Vec<_>>(),
+            "network": format!("{:?}", settings.network),
+            "privileged": run.is_privileged,
+            "script": run.script.as_deref().map(Digest::of),
+        });
+
+        let origin = self.origin_of_binds(run).await;
+        self.cached(&parameters, origin, self.read_binds(run), |binds| Box::pin(self.execute(run, settings, binds)))
+            .await
+    }
+
+    fn hostname(&self) -> &str {
+        self.build.request.arguments.get("BUILDKIT_SANDBOX_HOSTNAME").map_or(HOSTNAME, String::as_str)
+    }
+
+    /// Returns the settings of the container, after checking that the client allows what the Dockerfile asks for.
+    fn settings(&self, run: &Run) -> Result<RunSettings> {
+        let request = &self.build.request;
+        let refused = |name: &str| Err(Error::Invalid(format!("{name} is not allowed: build with --allow {name}")));
+        if run.is_privileged && !request.allows_privileged {
+            return refused("security.insecure");
+        }
+        if run.network == Some(Network::Host) && !request.allows_host_network && request.run.network != run.network {
+            return refused("network.host");
+        }
+        Ok(RunSettings { network: run.network.or(request.run.network), ..request.run.clone() })
+    }
+
+    async fn execute(&self, run: &Run, settings: RunSettings, binds: BindSources) -> Result<LayerFiles> {
+        let (mut mounts, agents) = self.prepare_mounts(run, binds).await?;
+        let (layers, mount_points) = (self.parent.unpack().await?, self.missing_mount_points(&mounts).await?);
+        let create = |writable: Scratch| writable_layers::create(writable.path()).map(|()| writable);
+        let writable = Scratch::create(&self.build.node.writable_layers()).and_then(create);
+        let writable = writable.map_err(Error::system("create the container's writable layer"))?;
+
+        let process = Process {
+            argv: run.argv.clone(),
+            environment: [run.environment.clone(), run.proxy_environment.clone(), std::mem::take(&mut mounts.secrets)]
+                .concat(),
+            user: run.user.clone(),
+            hostname: self.hostname().to_owned(),
+            working_directory: run.working_directory.clone(),
+            layers,
+            writable: writable.path().to_owned(),
+            mounts: mounts.files.clone(),
+            tmpfs: mounts.tmpfs.clone(),
+            is_privileged: run.is_privileged,
+            settings,
+        };
+        let command = run.argv.join(" ");
+        let code = tokio::select! {
+            code = self.run_container(process, mounts, writable.clone()) => code?,
+            never = AgentSocket::serve_all(&agents) => match never {},
+        };
+        if code != 0 {
+            return Err(Error::Exit { command, code });
+        }
+
+        let (lower, mount_point) = (self.parent.directories().await?, self.build.node.mount_point());
+        blocking("read the changed files", move || changed_files(writable, lower, &mount_point, &mount_points)).await
+    }
+
+    /// Runs the container in a task of its own, which cleans up even if the build is cancelled.
+    async fn run_container(&self, process: Process, mounts: Mounts, writable: Scratch) -> Result<i32> {
+        let (node, task, cancelled) =
+            (Arc::clone(&self.build.node), self.task.share(), self.build.cancelled.child_token());
+        let permit =
+            Arc::clone(&node.containers).acquire_owned().await.map_err(Error::system("wait for other steps"))?;
+        let (layers, attempt) = (self.parent.clone(), format!("run {:?}", process.argv.join(" ")));
+
+        let running = tokio::spawn(async move {
+            let code = node.executor.run(process, &task, cancelled).await;
+            drop((permit, layers, writable));
+            mounts.release().await;
+            code
+        });
+        running.await.unwrap_or_else(|error| Err(error.into())).map_err(Error::system(attempt))
+    }
+
+    /// Lists the files that the runtime will create only to mount something on them.
+    async fn missing_mount_points(&self, mounts: &Mounts) -> Result<BTreeSet<PathBuf>> {
+        let files = mounts.files.iter().map(|mount| mount.container.clone());
+        let targets: Vec<PathBuf> = files.chain(mounts.tmpfs.iter().map(|tmpfs| tmpfs.path.clone())).collect();
+        if targets.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+
+        let parent = self.tree(&Files::Layers(self.parent.clone())).await?;
+        let missing = blocking("find the mount points", move || {
+            let mut missing = BTreeSet::new();
+            for target in targets {
+                for path in tree::resolve(&*parent, &target)?.ancestors() {
+                    missing.extend(parent.entry(path)?.is_none().then(|| path.to_owned()));
+                }
+            }
+            Ok(missing)
+        });
+        missing.await
+    }
+}
+
+/// Compares a container's files with the layers below, the topmost first.
+fn changed_files(
+    writable: Scratch,
+    mut lower: Vec<PathBuf>,
+    mount_point: &Path,
+    mount_points: &BTreeSet<PathBuf>,
+) -> io::Result<LayerFiles> {
+    // An overlay needs a layer, which `FROM scratch` lacks.
+    lower.push(writable.path().join("merged"));
+    let upper = writable.path().join("upper");
+    let before = ContainerFiles::of_layers(&lower, mount_point)?;
+    let after = ContainerFiles::of_layers(&[vec![upper.clone()], lower].concat(), mount_point)?;
+    let changes = after.changes(&before, &upper)?;
+    tree::check_count(changes.len())?;
+
+    let (files, mut entries) = (Directory::mounted(after), Vec::new());
+    for Change { path, kind } in changes {
+        check_name(&path)?;
+        if kind == ChangeKind::Deleted {
+            let name = [OsStr::new(WHITEOUT), path.file_name().unwrap_or_default()].join(OsStr::new(""));
+            entries.push((Entry::new(path.with_file_name(name), FileKind::File, 0o600), Verdict::Keep));
+        } else if let Some(entry) = files.entry(&path)? {
+            let is_mount_point = mount_points.contains(&path) && entry.info.size == 0;
+            entries.push((entry, if is_mount_point { Verdict::Descend } else { Verdict::Keep }));
+        }
+    }
+    Ok(LayerFiles { entries: tree::without_unused_parents(entries), _sources: Box::new((files, writable)) })
+}

@@ -1,0 +1,260 @@
+//! The mounts of `RUN`.
+
+use std::fs::Permissions as Mode;
+use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use dockerfile::pattern::Patterns;
+use dockerfile::plan::{Mount, Permissions, Run, Sharing, Source};
+use registry_client::Digest;
+use registry_client::digest::Hasher;
+use runtime::contract::{self, Tmpfs};
+use serde_json::{Value, json};
+use tokio::sync::OwnedMutexGuard;
+
+use crate::archive;
+use crate::cache::{Kind, Record};
+use crate::error::{Error, Result, blocking};
+use crate::scratch::{self, Scratch};
+use crate::stage::Files;
+use crate::steps::copy::select::{self, Selection};
+use crate::steps::ssh::AgentSocket;
+use crate::steps::{StepRunner, mounted_path};
+use crate::tree::{self, Entry};
+
+/// Maximum size of a secret in bytes, as in BuildKit.
+const SECRET_SIZE_MAX: usize = 500 << 10;
+/// Name of what is mounted, in the directory that is made for it.
+const ROOT: &str = "root";
+
+/// The files of the bind mounts of a step, in their order.
+pub(super) type BindSources = Vec<Vec<Entry>>;
+
+/// The mounts of a container, with everything that must last as long as it runs.
+pub(super) struct Mounts {
+    pub(super) files: Vec<contract::Mount>,
+    pub(super) tmpfs: Vec<Tmpfs>,
+    /// Environment variables.
+    pub(super) secrets: Vec<(String, String)>,
+    caches: Vec<(Arc<Record>, Option<OwnedMutexGuard<()>>)>,
+    on_disk: Scratch,
+    /// Secrets never reach a disk.
+    in_memory: Scratch,
+}
+
+impl Mounts {
+    /// Records how large the cache mounts have become.
+    pub(super) async fn release(self) {
+        let measured = blocking("measure a cache mount", move || {
+            self.caches
+                .iter()
+                .try_for_each(|(record, _)| record.save(runtime::disk::usage_of(&record.directory)?.bytes))
+        });
+        measured.await.unwrap_or_else(|error| tracing::warn!(%error, "the size of the build cache may be wrong"));
+    }
+
+    fn add(&mut self, host: PathBuf, target: &str, read_only: bool) {
+        self.files.push(contract::Mount::new(host, target, read_only));
+    }
+}
+
+/// Returns the part of a mount that belongs to the step's key. That of a bind mount's files is computed separately.
+pub(super) fn parameters(mount: &Mount) -> Value {
+    match mount {
+        Mount::Bind { target, read_only, .. } => json!(["bind", target, read_only]),
+        Mount::Cache { target, id, read_only, .. } => json!(["cache", target, id, read_only]),
+        Mount::Tmpfs { .. } | Mount::Secret { .. } | Mount::Ssh { .. } => format!("{mount:?}").into(),
+    }
+}
+
+fn binds(run: &Run) -> Vec<(&Source, &str)> {
+    run.mounts.iter().filter(|mount| matches!(mount, Mount::Bind { .. })).filter_map(mounted_path).collect()
+}
+
+impl StepRunner<'_> {
+    /// Identifies the files of the bind mounts without reading them, if all are those of stages or images.
+    pub(super) async fn origin_of_binds(&self, run: &Run) -> Option<Value> {
+        let mut origins = Vec::new();
+        for (from, path) in binds(run) {
+            let Files::Layers(snapshot) = self.stages.files(from).await else { return None };
+            origins.push(json!([snapshot.id(), path]));
+        }
+        (!origins.is_empty()).then(|| origins.into())
+    }
+
+    pub(super) async fn read_binds(&self, run: &Run) -> Result<(BindSources, Digest)> {
+        let mut sources = Vec::new();
+        for (from, path) in binds(run) {
+            sources.push(self.mounted_files(from, path).await?);
+        }
+
+        let hashed = blocking("read the files to mount", move || {
+            let mut hasher = Hasher::default();
+            sources.iter().try_for_each(|entries| tree::hash_entries(&mut hasher, entries))?;
+            Ok((sources, hasher.finish()))
+        });
+        hashed.await
+    }
+
+    /// Lists the file or directory at a path, as [`ROOT`] and the files below it.
+    async fn mounted_files(&self, from: &Source, path: &str) -> Result<Vec<Entry>> {
+        let (files, source) = (self.tree(&self.stages.files(from).await).await?, PathBuf::from(path));
+        let found = blocking("find the files to mount", move || {
+            let Some(root) = tree::follow(&*files, &source)? else { return Ok(None) };
+            let below = match select::at(&*files, &source, &Patterns::default(), false)? {
+                Some(Selection::Directory(entries)) => entries,
+                Some(Selection::File { .. }) | None => Vec::new(),
+            };
+            let moved = |entry: Entry| {
+                let path = Path::new(ROOT).join(&entry.info.path);
+                entry.moved_to(path)
+            };
+            Ok(Some([root.moved_to(ROOT)].into_iter().chain(below.into_iter().map(moved)).collect()))
+        });
+        found.await?.ok_or_else(|| Error::Invalid(format!("{path:?}: not found, so it cannot be mounted")))
+    }
+
+    pub(super) async fn prepare_mounts(&self, run: &Run, binds: BindSources) -> Result<(Mounts, Vec<AgentSocket>)> {
+        let directory = |parent: &Path| Scratch::create(parent).map_err(Error::system("create a directory for mounts"));
+        let (on_disk, in_memory) = (directory(&self.build.node.temporary())?, directory(&self.build.node.config.run)?);
+        let mut mounts = Mounts {
+            files: Vec::new(),
+            tmpfs: Vec::new(),
+            secrets: Vec::new(),
+            caches: Vec::new(),
+            on_disk,
+            in_memory,
+        };
+        let (mut binds, mut agents) = (binds.into_iter(), Vec::new());
+
+        // Steps that lock their caches in the same order cannot deadlock.
+        let mut ordered: Vec<&Mount> = run.mounts.iter().collect();
+        ordered.sort_by_key(|mount| if let Mount::Cache { id, .. } = mount { Some(id.clone()) } else { None });
+
+        for mount in ordered {
+            match mount {
+                // A copy, since the container may write and the cache must not change.
+                Mount::Bind { target, read_only, .. } => {
+                    let copy = self.copy_out(binds.next().unwrap_or_default(), &mounts.on_disk).await?;
+                    mounts.add(copy, target, *read_only);
+                }
+                Mount::Cache { .. } => Box::pin(self.mount_cache(mount, &mut mounts)).await?,
+                Mount::Tmpfs { target, size } => {
+                    let options = ["exec".to_owned()].into_iter().chain(size.map(|size| format!("size={size}")));
+                    mounts.tmpfs.push(Tmpfs { path: target.into(), options: options.collect() });
+                }
+                Mount::Secret { .. } => self.mount_secret(mount, &mut mounts).await?,
+                Mount::Ssh { .. } => agents.extend(self.mount_agent(mount, &mut mounts).await?),
+            }
+        }
+
+        if let (Some(script), Some(target)) = (&run.script, run.argv.last()) {
+            let path = mounts.on_disk.new_path();
+            write_file(&path, script, Permissions { uid: 0, gid: 0, mode: 0o755 })
+                .map_err(Error::system("write the script"))?;
+            mounts.add(path, target, true);
+        }
+        Ok((mounts, agents))
+    }
+
+    /// Creates the files of [`Self::mounted_files`] in a new directory, and returns the path of their root.
+    async fn copy_out(&self, entries: Vec<Entry>, parent: &Scratch) -> Result<PathBuf> {
+        let (parent, cancelled) = (parent.clone(), self.build.cancelled.clone());
+        let copied = blocking("copy the files to mount", move || {
+            let directory = parent.new_path();
+            scratch::create_private(&directory)?;
+            archive::extract(&entries, &directory, &cancelled).map(|()| directory.join(ROOT))
+        });
+        copied.await
+    }
+
+    async fn mount_cache(&self, mount: &Mount, mounts: &mut Mounts) -> Result<()> {
+        let Mount::Cache { target, id, sharing, read_only, from, source, permissions } = mount else { return Ok(()) };
+        let name = format!("{id} {permissions:?}");
+        let record =
+            self.build.node.cache.directory(Kind::Mount, &name, &format!("cached mount {target} with id {id:?}"));
+
+        let is_held = mounts.caches.iter().any(|(other, guard)| Arc::ptr_eq(other, &record) && guard.is_some());
+        let guard = match sharing {
+            Sharing::Locked if !is_held => Some(Arc::clone(&record.lock).lock_owned().await),
+            Sharing::Private if !is_held => Arc::clone(&record.lock).try_lock_owned().ok(),
+            Sharing::Shared | Sharing::Locked | Sharing::Private => None,
+        };
+        let is_taken = *sharing == Sharing::Private && !is_held && guard.is_none();
+
+        let mut root = record.directory.join(ROOT);
+        if is_taken || !root.exists() {
+            let first = self.copy_out(self.mounted_files(from, source).await?, &mounts.on_disk).await?;
+            let _creating = self.build.node.cache.steps.lock(&record.key).await;
+            let mut create = || {
+                if *from == Source::Scratch {
+                    set_permissions(&first, *permissions)?;
+                }
+                if is_taken {
+                    root.clone_from(&first);
+                } else if !root.exists() {
+                    record
+                        .save(0)
+                        .and(scratch::create_private(&record.directory))
+                        .and(std::fs::rename(&first, &root))?;
+                }
+                Ok::<_, io::Error>(())
+            };
+            create().map_err(Error::system(format!("create the cache mount {target}")))?;
+        }
+
+        mounts.add(root, target, *read_only);
+        self.build.hold([Arc::clone(&record)]);
+        mounts.caches.push((record, guard));
+        Ok(())
+    }
+
+    async fn mount_secret(&self, mount: &Mount, mounts: &mut Mounts) -> Result<()> {
+        let Mount::Secret { id, target, env, required, permissions } = mount else { return Ok(()) };
+        let secret = match self.build.secret(id).await? {
+            Some(secret) if secret.len() <= SECRET_SIZE_MAX => secret,
+            Some(_) => return Err(Error::Invalid(format!("secret {id} has more than {SECRET_SIZE_MAX} bytes"))),
+            None if *required => {
+                return Err(Error::Invalid(format!("secret {id}: not found: build with --secret id={id}")));
+            }
+            None => return Ok(()),
+        };
+
+        if let Some(target) = target {
+            let path = mounts.in_memory.new_path();
+            write_file(&path, &secret, *permissions).map_err(Error::system(format!("mount the secret {id}")))?;
+            mounts.add(path, target, true);
+        }
+        if let Some(name) = env {
+            let value = String::from_utf8(secret).ok().filter(|value| !value.contains('\0'));
+            let value =
+                value.ok_or_else(|| Error::Invalid(format!("secret {id} is not text, so it cannot be a variable")))?;
+            mounts.secrets.push((name.clone(), value));
+        }
+        Ok(())
+    }
+
+    async fn mount_agent(&self, mount: &Mount, mounts: &mut Mounts) -> Result<Option<AgentSocket>> {
+        let Mount::Ssh { id, target, required, permissions } = mount else { return Ok(None) };
+        let Some(agent) = AgentSocket::open(self.build, id, mounts.in_memory.new_path()).await? else {
+            let missing = Error::Invalid(format!("no SSH key {id:?} forwarded from the client: build with --ssh {id}"));
+            return if *required { Err(missing) } else { Ok(None) };
+        };
+
+        set_permissions(agent.path(), *permissions).map_err(Error::system(format!("mount the SSH agent {id}")))?;
+        mounts.add(agent.path().to_owned(), target, false);
+        Ok(Some(agent))
+    }
+}
+
+fn write_file(path: &Path, content: &[u8], permissions: Permissions) -> io::Result<()> {
+    std::fs::File::create_new(path)?.write_all(content)?;
+    set_permissions(path, permissions)
+}
+
+fn set_permissions(path: &Path, Permissions { uid, gid, mode }: Permissions) -> io::Result<()> {
+    std::os::unix::fs::chown(path, Some(uid), Some(gid))?;
+    std::fs::set_permissions(path, Mode::from_mode(mode))
+}

@@ -1,0 +1,253 @@
+//! Trees of files: contexts, archives and the file systems of stages.
+//!
+//! Paths in a tree are relative to its root. Symbolic links are resolved here, as if the tree were the root directory,
+//! and never by the kernel, so no link leads out of a tree.
+
+mod directory;
+mod listing;
+mod changes;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, Read, Seek};
+use std::path::{Component, Path, PathBuf};
+use std::time::SystemTime;
+
+use dockerfile::pattern::Patterns;
+use registry_client::Digest;
+use registry_client::digest::Hasher;
+use registry_client::unpack::ENTRIES_MAX;
+
+use crate::contract::{FileInfo, FileKind};
+pub(crate) use changes::Changes;
+pub(crate) use directory::Directory;
+pub(crate) use listing::{Listing, checked_path};
+
+/// Maximum number of symbolic links in one path, as in Linux.
+const LINKS_MAX: usize = 40;
+/// Number of bytes that are read from a file at a time.
+pub(crate) const CHUNK_SIZE: usize = 1 << 16;
+/// Nanoseconds in a second.
+pub(crate) const SECOND: i64 = 1_000_000_000;
+
+/// A file of any type. Its kind is never [`FileKind::HardLink`]: such files have the same [`Content`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) info: FileInfo,
+    /// Absent for empty files, and for all but regular ones.
+    pub(crate) content: Option<Content>,
+}
+
+/// The place of a regular file's bytes on the node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Content {
+    pub(crate) path: PathBuf,
+    pub(crate) offset: u64,
+    /// Absent if it has not been computed.
+    pub(crate) digest: Option<Digest>,
+    /// Device and inode, if the file at `path` has several names.
+    pub(crate) inode: Option<(u64, u64)>,
+}
+
+impl Entry {
+    /// Returns a file of root, without content, that was modified now.
+    pub(crate) fn new(path: impl Into<PathBuf>, kind: FileKind, mode: u32) -> Self {
+        let (path, modified) = (path.into(), nanoseconds(SystemTime::now()));
+        Self {
+            info: FileInfo { path, kind, mode, uid: 0, gid: 0, size: 0, modified, xattrs: BTreeMap::new() },
+            content: None,
+        }
+    }
+
+    /// Returns a regular file whose content is a whole file of the node.
+    pub(crate) fn stored(name: impl Into<PathBuf>, mode: u32, path: PathBuf, size: u64, digest: Digest) -> Self {
+        let info = FileInfo { size, ..Self::new(name, FileKind::File, mode).info };
+        Self { info, content: Some(Content { path, offset: 0, digest: Some(digest), inode: None }) }
+    }
+
+    pub(crate) fn is_directory(&self) -> bool {
+        self.info.kind == FileKind::Directory
+    }
+
+    pub(crate) fn moved_to(mut self, path: impl Into<PathBuf>) -> Self {
+        self.info.path = path.into();
+        self
+    }
+
+    pub(crate) fn open(&self) -> io::Result<Box<dyn Read + Send>> {
+        let Some(content) = &self.content else { return Ok(Box::new(io::empty())) };
+        let mut file = File::open(&content.path)?;
+        if content.offset > 0 {
+            file.seek(io::SeekFrom::Start(content.offset))?;
+        }
+        Ok(Box::new(file.take(self.info.size)))
+    }
+
+    /// Returns the digest of its content.
+    pub(crate) fn digest(&self) -> io::Result<Digest> {
+        match self.content.as_ref().and_then(|content| content.digest.clone()) {
+            Some(digest) => Ok(digest),
+            None => copy_and_hash(&mut self.open()?, &mut io::sink()).map(|(digest, _)| digest),
+        }
+    }
+}
+
+/// A tree of files that does not change. The parents of a path that is passed in must not be symbolic links.
+pub(crate) trait Tree: Send + Sync {
+    /// Returns a file without following it, if it exists. The empty path is the root.
+    fn entry(&self, path: &Path) -> io::Result<Option<Entry>>;
+
+    /// Lists the names in a directory, sorted.
+    fn names(&self, directory: &Path) -> io::Result<Vec<OsString>>;
+}
+
+/// The decision of a filter about a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Keep,
+    Skip,
+    /// It is kept only as the parent of something that is kept.
+    Descend,
+}
+
+impl Verdict {
+    pub(crate) fn of_excludes(excludes: &Patterns, path: &Path) -> Self {
+        let path = path.to_string_lossy();
+        match excludes.excludes(&path) {
+            false => Self::Keep,
+            true if excludes.may_include_below(&path) => Self::Descend,
+            true => Self::Skip,
+        }
+    }
+}
+
+/// Returns a path without `..` and symbolic links. Its end need not exist.
+pub(crate) fn resolve(tree: &dyn Tree, path: &Path) -> io::Result<PathBuf> {
+    let reversed = |path: &Path| path.components().rev().map(|part| part.as_os_str().to_owned()).collect::<Vec<_>>();
+    let (mut resolved, mut remaining, mut links) = (PathBuf::new(), reversed(path), 0);
+
+    while let Some(name) = remaining.pop() {
+        match Path::new(&name).components().next() {
+            Some(Component::RootDir) => resolved.clear(),
+            Some(Component::ParentDir) => drop(resolved.pop()),
+            Some(Component::Normal(name)) => {
+                resolved.push(name);
+                if let Some(FileKind::Symlink(target)) = tree.entry(&resolved)?.map(|entry| entry.info.kind) {
+                    resolved.pop();
+                    remaining.extend(reversed(&target));
+                    links += 1;
+                }
+            }
+            Some(Component::CurDir | Component::Prefix(_)) | None => {}
+        }
+        if links > LINKS_MAX {
+            return Err(io::Error::other(format!("{}: too many levels of symbolic links", path.display())));
+        }
+    }
+    Ok(resolved)
+}
+
+/// Returns the file that a path leads to, if it exists.
+pub(crate) fn follow(tree: &dyn Tree, path: &Path) -> io::Result<Option<Entry>> {
+    tree.entry(&resolve(tree, path)?)
+}
+
+/// Reads a regular file of at most `size_max` bytes, if it exists.
+pub(crate) fn read(tree: &dyn Tree, path: &Path, size_max: usize) -> io::Result<Option<Vec<u8>>> {
+    let Some(entry) = follow(tree, path)? else { return Ok(None) };
+    if entry.info.kind != FileKind::File {
+        return Err(io::Error::other(format!("{} is not a regular file", path.display())));
+    }
+    if entry.info.size > size_max as u64 {
+        return Err(io::Error::other(format!("{} has more than {size_max} bytes", path.display())));
+    }
+
+    let mut bytes = Vec::new();
+    entry.open()?.read_to_end(&mut bytes)?;
+    Ok(Some(bytes))
+}
+
+/// Lists the files below a directory, parents first, with paths relative to it. The filter gets these paths.
+pub(crate) fn walk(tree: &dyn Tree, root: &Path, filter: impl Fn(&Path) -> Verdict) -> io::Result<Vec<Entry>> {
+    let mut found = Vec::new();
+    let mut pending: Vec<PathBuf> = tree.names(root)?.into_iter().rev().map(PathBuf::from).collect();
+
+    while let Some(path) = pending.pop() {
+        let verdict = filter(&path);
+        let Some(entry) = (if verdict == Verdict::Skip { None } else { tree.entry(&root.join(&path))? }) else {
+            continue;
+        };
+        if entry.is_directory() {
+            pending.extend(tree.names(&entry.info.path)?.into_iter().rev().map(|name| path.join(name)));
+        }
+        found.push((entry.moved_to(path), verdict));
+        check_count(found.len())?;
+    }
+    Ok(without_unused_parents(found))
+}
+
+/// Applies the verdicts to files in the order of a walk.
+pub(crate) fn without_unused_parents(entries: Vec<(Entry, Verdict)>) -> Vec<Entry> {
+    let mut kept: Vec<Entry> = Vec::with_capacity(entries.len());
+    for (entry, verdict) in entries.into_iter().rev() {
+        let is_parent = || kept.last().is_some_and(|next| next.info.path.starts_with(&entry.info.path));
+        if verdict == Verdict::Keep || (verdict == Verdict::Descend && is_parent()) {
+            kept.push(entry);
+        }
+    }
+    kept.reverse();
+    kept
+}
+
+pub(crate) fn check_count(count: usize) -> io::Result<()> {
+    match count as u64 <= ENTRIES_MAX {
+        true => Ok(()),
+        false => Err(io::Error::other(format!("there are more than {ENTRIES_MAX} files"))),
+    }
+}
+
+/// Adds the names, metadata and content of files to a digest. Times are left out, because a checkout changes them.
+pub(crate) fn hash_entries(hasher: &mut Hasher, entries: &[Entry]) -> io::Result<()> {
+    let mut field = |bytes: &[u8]| {
+        hasher.update(&(bytes.len() as u64).to_le_bytes());
+        hasher.update(bytes);
+    };
+    field(&(entries.len() as u64).to_le_bytes());
+
+    for entry in entries {
+        let FileInfo { path, kind, mode, uid, gid, xattrs, .. } = &entry.info;
+        field(path.as_os_str().as_encoded_bytes());
+        field(format!("{kind:?} {mode} {uid} {gid} {xattrs:?}").as_bytes());
+        if entry.info.size > 0 {
+            field(entry.digest()?.as_str().as_bytes());
+        }
+    }
+    Ok(())
+}
+
+/// Copies a stream, and returns its digest and length.
+pub(crate) fn copy_and_hash(from: &mut dyn Read, to: &mut dyn io::Write) -> io::Result<(Digest, u64)> {
+    let (mut hasher, mut length, mut buffer) = (Hasher::default(), 0, vec![0; CHUNK_SIZE]);
+    loop {
+        let count = from.read(&mut buffer)?;
+        if count == 0 {
+            return Ok((hasher.finish(), length));
+        }
+        hasher.update(&buffer[..count]);
+        to.write_all(&buffer[..count])?;
+        length += count as u64;
+    }
+}
+
+/// Whether an extended attribute belongs into an image. Others describe the machine, such as SELinux labels.
+pub(crate) fn is_portable(attribute: &str) -> bool {
+    attribute == "security.capability" || attribute.starts_with("user.")
+}
+
+pub(crate) fn nanoseconds(time: SystemTime) -> i64 {
+    let elapsed = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(elapsed.as_nanos()).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,80 @@
+//! Files that are added to a tree, which become a layer.
+
+use std::ffi::OsString;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::{Entry, Listing, Tree, resolve};
+use crate::contract::FileKind;
+
+/// A tree with additions. They include the parents of each file, so that their layer does not depend on the tree.
+pub(crate) struct Changes<'a> {
+    base: &'a dyn Tree,
+    added: Listing,
+    /// Owner of the directories that are created because they are missing.
+    owner: (u32, u32),
+}
+
+impl<'a> Changes<'a> {
+    pub(crate) fn new(base: &'a dyn Tree, owner: (u32, u32)) -> Self {
+        Self { base, added: Listing::default(), owner }
+    }
+
+    pub(crate) fn into_entries(self) -> Vec<Entry> {
+        self.added.into_entries()
+    }
+
+    /// Creates a directory like `mkdir -p`, and returns its path without links.
+    pub(crate) fn make_directories(&mut self, path: &Path) -> io::Result<PathBuf> {
+        // This is the common case, since most files follow their directory.
+        if self.added.get(path).is_some_and(Entry::is_directory) {
+            return Ok(path.to_owned());
+        }
+
+        let mut current = PathBuf::new();
+        for name in &resolve(self, path)? {
+            current.push(name);
+            let mut created = Entry::new(&current, FileKind::Directory, 0o755);
+            (created.info.uid, created.info.gid) = self.owner;
+
+            let directory = self.entry(&current)?.unwrap_or(created);
+            if !directory.is_directory() {
+                return Err(io::Error::other(format!("/{} is not a directory", current.display())));
+            }
+            self.added.insert(directory);
+        }
+        Ok(current)
+    }
+
+    /// Adds a file. Directories are merged, also through a link, and any other file replaces what is there.
+    pub(crate) fn add(&mut self, entry: Entry) -> io::Result<()> {
+        let (Some(parent), Some(name)) = (entry.info.path.parent(), entry.info.path.file_name()) else { return Ok(()) };
+        let path = self.make_directories(parent)?.join(name);
+
+        match (entry.is_directory(), self.entry(&path)?.map(|existing| existing.info.kind)) {
+            (true, None | Some(FileKind::Directory)) => self.added.insert(entry.moved_to(path)),
+            (true, Some(_)) => drop(self.make_directories(&path)?),
+            (false, Some(FileKind::Directory)) => {
+                return Err(io::Error::other(format!("a file cannot replace the directory /{}", path.display())));
+            }
+            (false, _) => self.added.insert(entry.moved_to(path)),
+        }
+        Ok(())
+    }
+}
+
+impl Tree for Changes<'_> {
+    fn entry(&self, path: &Path) -> io::Result<Option<Entry>> {
+        if let Some(entry) = self.added.get(path) {
+            return Ok(Some(entry.clone()));
+        }
+        // An added file may have replaced a link of the base, which must not be followed any more.
+        let is_hidden =
+            path.ancestors().skip(1).find_map(|parent| self.added.get(parent)).is_some_and(|it| !it.is_directory());
+        if is_hidden { Ok(None) } else { self.base.entry(path) }
+    }
+
+    fn names(&self, _directory: &Path) -> io::Result<Vec<OsString>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
