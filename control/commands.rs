@@ -16,6 +16,7 @@ pub(crate) mod doctor;
 pub(crate) mod dashboard;
 pub(crate) mod net;
 pub(crate) mod why;
+pub(crate) mod build;
 pub(crate) mod wasm;
 pub(crate) mod plugin;
 pub(crate) mod manual;

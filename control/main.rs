@@ -62,6 +62,7 @@ fn run() -> anyhow::Result<ExitCode> {
         Command::Members(members) => {
             run_client_command(&members.target(), privileges, async |client| cli::members::run(client, &members).await)
         }
+        Command::Build(build) => single_threaded_runtime()?.block_on(commands::build::run(&build, privileges)),
         Command::Down(down) => commands::down::run(&down, privileges),
         Command::Token(token) => run_client_command(&token.target(), privileges, async |client| {
             commands::token::run(client, &token, &seam::Seam::real()).await

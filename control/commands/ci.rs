@@ -1,5 +1,6 @@
 //! `ci`: runs a command with a temporary cluster, as pipelines and tests need it.
 
+mod builds;
 mod images;
 mod readiness;
 mod report;
@@ -23,6 +24,8 @@ use runtime::privileges::Privileges;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::commands::build::Job;
+use crate::roles::docker::default_socket;
 use crate::roles::settings::resolve;
 use crate::roles::up::Cluster;
 use readiness::Readiness;
@@ -41,19 +44,21 @@ pub(crate) async fn run(options: &Ci, privileges: Privileges) -> anyhow::Result<
     let limit = limit.with_context(|| format!("--timeout {}: use a duration such as 5m", options.timeout))?;
     // Mistakes in files are found before anything starts.
     let objects = if options.manifests.is_empty() { Vec::new() } else { cli::manifest::read(&options.manifests)? };
-    let settings =
-        resolve(&Up { docker: options.docker, ..Up::ephemeral(options.config.clone(), options.nodes) }, privileges)?;
+    let builds = options.builds.iter().map(|flag| builds::prepare(flag)).collect::<anyhow::Result<Vec<_>>>()?;
+    let docker = options.docker || !builds.is_empty();
+    let settings = resolve(&Up { docker, ..Up::ephemeral(options.config.clone(), options.nodes) }, privileges)?;
     let progress = Progress::new();
     let (mut report, started) = (Report::default(), Instant::now());
     let mut cluster = Cluster::start(&settings, &progress).await?;
     report.add("cluster", started, None);
     let kubeconfig = cluster.kubeconfig.clone();
     let docker_host = settings.docker.as_ref().map(|docker| docker.host(&cluster.instance));
+    let inputs = Inputs { objects, builds, socket: default_socket(&cluster.instance) };
     let logs = cluster.logs();
     let mut interrupt = signal(SignalKind::interrupt())?;
     let work = async {
         tokio::select! {
-            prepared = prepare(options, objects, &kubeconfig, limit, &progress, &mut report) => prepared?,
+            prepared = prepare(options, inputs, &kubeconfig, limit, &progress, &mut report) => prepared?,
             _ = interrupt.recv() => anyhow::bail!("interrupted"),
         }
         // From here on, the terminal interrupts the command, which may clean up and choose its exit code.
@@ -85,10 +90,17 @@ pub(crate) async fn run(options: &Ci, privileges: Privileges) -> anyhow::Result<
     Ok(ExitCode::from(code))
 }
 
-/// Loads images, applies manifests, and waits until all is ready.
+/// The files that a run has read, and the socket of the engine that builds them.
+struct Inputs {
+    objects: Vec<Value>,
+    builds: Vec<Job>,
+    socket: PathBuf,
+}
+
+/// Loads and builds images, applies manifests, and waits until all is ready.
 async fn prepare(
     options: &Ci,
-    objects: Vec<Value>,
+    Inputs { objects, builds, socket }: Inputs,
     kubeconfig: &Path,
     limit: Duration,
     progress: &Progress,
@@ -101,6 +113,12 @@ async fn prepare(
         let loaded = images::load(&client, image).await;
         report.add(&format!("image {image}"), started, loaded.as_ref().err().map(|error| format!("{error:#}")));
         loaded.with_context(|| format!("cannot load the image {image}"))?;
+    }
+    for (job, flag) in builds.into_iter().zip(&options.builds) {
+        let started = Instant::now();
+        let built = Box::pin(builds::build(&client, job, &socket, options.nodes)).await;
+        report.add(&format!("build {flag}"), started, built.as_ref().err().map(|error| format!("{error:#}")));
+        built.with_context(|| format!("cannot build {flag}"))?;
     }
     if !objects.is_empty() {
         let started = Instant::now();

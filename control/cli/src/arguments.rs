@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 mod wasm_build;
+mod build;
 mod certs;
 mod image;
 mod net;
@@ -25,6 +26,7 @@ mod why;
 #[cfg(test)]
 mod reference;
 
+pub use build::BuildImage;
 pub use certs::{Certs, CertsCommand, Rotate};
 pub use image::{Export, Image, ImageCommand, Import, InspectImage, Login, Ls, PullImage, PushImage, Rm, Tag};
 pub use net::{Net, NetCommand, NetworkKind, NetworkObject, TraceConnection};
@@ -71,8 +73,8 @@ pub enum Command {
     Demo(Demo),
     /// Run a command against a temporary cluster, for CI pipelines and tests
     ///
-    /// Exits with the exit code of the command, or with 125 if an image cannot be loaded, the manifests do not become
-    /// ready, or the command cannot be run.
+    /// Exits with the exit code of the command, or with 125 if an image cannot be loaded or built, the manifests do not
+    /// become ready, or the command cannot be run.
     Ci(Ci),
 
     // Administration.
@@ -121,6 +123,10 @@ pub enum Command {
     Image(Image),
 
     // Development.
+    /// Build an image from a Dockerfile, for the pods and containers of this machine
+    ///
+    /// Needs a cluster that was started with --docker. Prints the ID of the image.
+    Build(BuildImage),
     /// Create, build, inspect, run and push WebAssembly apps, and derive their grants
     Wasm(Wasm),
     /// Create, build, test and push control-plane plugins
@@ -337,6 +343,10 @@ pub struct Ci {
     /// Podman image; can be repeated
     #[arg(short, long = "image", value_name = "IMAGE")]
     pub images: Vec<String>,
+    /// Directory with a Dockerfile to build before the manifests are applied, as `DIR` or `NAME=DIR`; the image is named
+    /// after the directory by default; can be repeated
+    #[arg(short, long = "build", value_name = "DIR")]
+    pub builds: Vec<String>,
     /// Maximum time to wait for the applied objects to become ready
     #[arg(long, value_name = "TIME", default_value = "5m")]
     pub timeout: String,

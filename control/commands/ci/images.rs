@@ -48,7 +48,7 @@ fn has_image(engine: &str, image: &str) -> bool {
     status.is_ok_and(|status| status.success())
 }
 
-async fn import(client: &Client, file: PathBuf, name: Option<String>) -> anyhow::Result<()> {
+pub(super) async fn import(client: &Client, file: PathBuf, name: Option<String>) -> anyhow::Result<()> {
     let command = ImageCommand::Import(Import { file, name });
     let image = Image { node: None, kubeconfig: None, command };
     Ok(cli::image::run(client, &image, &stored_login).await?)
