@@ -15,7 +15,7 @@ use crate::support::{BIREME, repository, tool};
 
 /// Starts a cluster with the API, in a network namespace that the calling thread enters. `more` continues its
 /// configuration, which ends in the section `docker`.
-fn start(more: impl FnOnce(&Path) -> String) -> Cluster {
+pub(crate) fn start(more: impl FnOnce(&Path) -> String) -> Cluster {
     unshare(CloneFlags::CLONE_NEWNET).unwrap();
     Netns::of_thread().run("ip link set lo up");
     Cluster::configured(|folder| format!("docker:\n  socket: {}/docker.sock\n{}", folder.display(), more(folder)))
@@ -30,12 +30,14 @@ pub(crate) fn search_path() -> String {
 
 /// Runs a script after the prelude. Its directory and its client configuration last as long as the cluster.
 #[track_caller]
-fn run(cluster: &mut Cluster, script: &str, variables: &[(&str, &str)]) {
+pub(crate) fn run(cluster: &mut Cluster, script: &str, variables: &[(&str, &str)]) {
     let (scenarios, folder) = (repository("tests/docker"), cluster.folder().join("client"));
     let plugins = folder.join("config/cli-plugins");
     if !plugins.exists() {
         fs::create_dir_all(&plugins).unwrap();
-        std::os::unix::fs::symlink(tool("docker-clients/bin/docker-compose"), plugins.join("docker-compose")).unwrap();
+        for plugin in [tool("docker-clients/bin/docker-compose"), scenarios.join("docker-buildx")] {
+            std::os::unix::fs::symlink(&plugin, plugins.join(plugin.file_name().unwrap())).unwrap();
+        }
     }
 
     // A file, because a process that a failed script leaves would keep a pipe open.

@@ -28,6 +28,7 @@ mod demo;
 mod dense;
 mod dns;
 mod docker;
+mod docker_builds;
 mod docker_services;
 mod doctor;
 mod dual_stack;

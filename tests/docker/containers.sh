@@ -78,7 +78,6 @@ has 'invalid JSON' api /containers/create --data '{"Image":'
 head -c 5000000 /dev/zero > large
 has 'more than' api /containers/create --data-binary @large
 echo FROM box > root/Dockerfile
-refused 'does not support building' docker build root
 has 'too old' api /v1.23/info
 has '"ApiVersion":"1.54"' api /v1.24/version
 

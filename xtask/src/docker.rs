@@ -5,20 +5,20 @@ use anyhow::Context;
 use crate::workspace::Workspace;
 use crate::{process, report, setup};
 
-const CLIENTS: [&str; 2] = ["docker-cli=29.5.2", "docker-compose=5.5.1"];
+const CLIENTS: [&str; 3] = ["docker-cli=29.5.2", "docker-buildx=0.34.1", "docker-compose=5.5.1"];
 
-/// Downloads `docker` and Compose, unless they are there.
+/// Downloads `docker`, buildx and Compose, unless they are there.
 pub(crate) fn fetch_clients(workspace: &Workspace) -> anyhow::Result<()> {
     let prefix = workspace.tools().join("docker-clients");
-    if prefix.join("bin/docker-compose").is_file() {
+    if prefix.join("bin/docker-buildx").is_file() {
         return Ok(());
     }
 
-    report("fetching docker and Compose");
+    report("fetching docker, buildx and Compose");
     let mut install = process::command("micromamba", &workspace.root);
     install.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]).arg(&prefix);
     process::run(install.args(CLIENTS))
-        .context("install micromamba, or put both programs into target/tools/docker-clients/bin")
+        .context("install micromamba, or put the three programs into target/tools/docker-clients/bin")
 }
 
 /// Builds the binary, and runs the tests.

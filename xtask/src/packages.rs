@@ -49,6 +49,20 @@ pub(crate) const MMDEBSTRAP: [Requirement; 2] = [
         is_installed: || Path::new("/usr/share/keyrings/debian-archive-keyring.gpg").exists(),
     },
 ];
+/// Programs that make the sources of the builds in tests.
+pub(crate) const BUILD_SOURCES: [Requirement; 3] = [
+    Requirement { package: "git", purpose: "fetches repositories in builds", is_installed: || is_program("git") },
+    Requirement {
+        package: "bzip2",
+        purpose: "makes archives for tests of builds",
+        is_installed: || is_program("bzip2"),
+    },
+    Requirement {
+        package: "xz-utils",
+        purpose: "makes archives for tests of builds",
+        is_installed: || is_program("xz"),
+    },
+];
 /// Static executable for small Linux images.
 pub(crate) const BUSYBOX: Requirement = Requirement {
     package: "busybox-static",

@@ -1,8 +1,8 @@
 //! Installation of the requirements of each task. It changes nothing if all are installed.
 
 use crate::packages::{
-    self, BUSYBOX, CHROMIUM, CURL, E2FSPROGS, FAKETIME, IPTABLES, MMDEBSTRAP, NFTABLES, OPENSSL, PIP, PROCPS, QEMU,
-    RUNC, SKOPEO, UMOCI,
+    self, BUILD_SOURCES, BUSYBOX, CHROMIUM, CURL, E2FSPROGS, FAKETIME, IPTABLES, MMDEBSTRAP, NFTABLES, OPENSSL, PIP,
+    PROCPS, QEMU, RUNC, SKOPEO, UMOCI,
 };
 use crate::workspace::Workspace;
 use crate::{guests, tools};
@@ -21,7 +21,9 @@ pub(crate) fn for_tests(workspace: &Workspace) -> anyhow::Result<()> {
 /// Installs the Debian packages that the tests need.
 pub(crate) fn packages_for_tests() -> anyhow::Result<()> {
     let programs = [NFTABLES, IPTABLES, BUSYBOX, PIP, QEMU, E2FSPROGS, CHROMIUM, SKOPEO, UMOCI, RUNC, CURL, FAKETIME];
-    packages::install_missing(&[&programs[..], &[OPENSSL, PROCPS], &MMDEBSTRAP, &guests::REQUIREMENTS].concat())
+    packages::install_missing(
+        &[&programs[..], &[OPENSSL, PROCPS], &BUILD_SOURCES, &MMDEBSTRAP, &guests::REQUIREMENTS].concat(),
+    )
 }
 
 /// Downloads the tools of the tests into the target directory. It needs the packages.

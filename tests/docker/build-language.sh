@@ -1,0 +1,116 @@
+# The instructions of a Dockerfile, built by buildx.
+. "$SCENARIOS/build-prelude.sh"
+
+project files
+mkdir -p src/deep/er assets packed/inner
+echo one > src/a.txt; echo two > src/deep/er/b.txt; echo skip > src/c.md; echo key > secret.env; echo tar > packed/inner/file
+ln -s ../src/a.txt assets/link; ln -s /etc/hostname escape
+for format in gz bz2 xz; do tar -C packed -caf "packed.tar.$format" .; done
+printf '*.env\r\n' > .dockerignore
+build -t files --build-arg WHO=arg --label given=yes <<'END'
+# syntax=docker/dockerfile:1
+ARG BASE=box
+FROM $BASE AS maker
+RUN mkdir /out && echo made > /out/made && ln /out/made /out/same && chown guest /out/made
+FROM $BASE AS unused
+RUN exit 1
+FROM $BASE
+ARG WHO TARGETOS
+ENV GREETING="hello $WHO"
+WORKDIR /app
+COPY . all/
+COPY --chown=guest:audio --chmod=640 src/a.txt owned/
+COPY --exclude=**/*.md src/ sources/
+COPY --parents src/./deep/*/b.txt ./
+COPY --link --from=maker /out/ /linked/
+COPY assets/link followed
+ADD packed.tar.gz gz/
+ADD packed.tar.bz2 bz2/
+ADD packed.tar.xz xz/
+COPY <<EOF note
+for $WHO
+EOF
+RUN <<EOF
+echo "$GREETING on $TARGETOS" > greeting
+rm -r /seeded
+EOF
+RUN <<EOF
+#!/bin/awk -f
+BEGIN { print "awk" > "script" }
+EOF
+USER guest
+RUN id -u > /tmp/user
+EXPOSE 80
+HEALTHCHECK --interval=3s CMD true
+CMD ["cat", "greeting"]
+END
+is 'hello arg on linux' docker run --rm files
+is 'one two one for arg awk 405 tar tar tar' inside files 'echo $(cat owned/a.txt deep/er/b.txt followed note script /tmp/user */inner/file)'
+is '405:18 640 405 2' inside files 'echo $(stat -c "%u:%g %a" owned/a.txt; stat -c "%u %h" /linked/same)'
+is 'a.txt deep' inside files 'echo $(ls sources; ls -d all/secret.env /seeded 2>/dev/null)'
+is 'yes map[80/tcp:{}] 3s' field files '.Config.Labels.given}} {{.Config.ExposedPorts}} {{.Config.Healthcheck.Interval'
+
+# A rebuild is cached and gives the same image, whatever the times of the files. A change transfers only its file.
+first=$(field files .Id)
+touch src/a.txt
+cached 15 -t files --build-arg WHO=arg --label given=yes
+is "$first" field files .Id
+echo changed > src/c.md
+has 'transferring context: 8B' docker build --progress plain -f - . <<< $'FROM box\nCOPY . /'
+
+project saved-on-windows
+printf '\xef\xbb\xbf# escape=`\r\nfrom box\r\nrun echo one `\r\n  two > /file\r\nonbuild run echo triggered >> /file\r\n' | build -t parent
+build -t child <<< 'FROM parent'
+is $'one two\ntriggered' inside child 'cat /file'
+
+project mounts
+mkdir extra; echo bound > input; echo named > extra/file; printf hunter2 > "$top/token"
+openssl genrsa -out "$top/key.pem" 2048 2>/dev/null
+flags=(-t mounts --secret "id=token,src=$top/token" --ssh "default=$top/key.pem" --build-context extra=extra --add-host db:10.1.2.3)
+build "${flags[@]}" <<'END'
+FROM box
+RUN --mount=type=cache,target=/var/cache/tool echo run >> /var/cache/tool/runs; cp /var/cache/tool/runs /runs
+RUN --mount=target=/context,rw --mount=from=extra,source=file,target=/file cat /context/input /file > /bound; rm /context/input
+RUN --mount=type=secret,id=token --mount=type=secret,id=token,env=TOKEN [ "$(cat /run/secrets/token)" = "$TOKEN" ] && echo ${#TOKEN} > /length
+RUN --mount=type=ssh --mount=type=tmpfs,target=/memory test -S $SSH_AUTH_SOCK && touch /memory/file && grep db /etc/hosts
+RUN --network=none [ "$(ls /sys/class/net | grep -c eth)" = 0 ]
+END
+is 'run bound named 7' inside mounts 'echo $(cat /runs /bound /length; ls -d /var /run /context /file /memory 2>/dev/null)'
+docker build --no-cache "${flags[@]}" .
+is 2 inside mounts 'wc -l < /runs'
+docker save mounts | tar -xO | gzip -dcf > saved || true
+is 0 sh -c '(cat saved; docker history --no-trunc mounts; grep -rs hunter2 "$ENGINE_DATA/.." --include "*") | grep -ac hunter2 || true'
+
+project remote
+mkdir site repository; echo served > site/file.txt; echo committed > repository/file
+printf 'FROM box\nCOPY file /\n' > repository/Dockerfile
+git -C repository init -q -b main; git -C repository add .; git -C repository -c user.name=a -c user.email=a@b commit -qm first
+busybox httpd -f -p 127.0.0.1:8000 -h site &
+git daemon --export-all --base-path=. --listen=127.0.0.1 &
+trap 'kill $(jobs -p)' EXIT
+eventually served get http://127.0.0.1:8000/file.txt
+eventually HEAD git ls-remote git://127.0.0.1/repository
+build -t remote <<END
+FROM box
+ADD --checksum=sha256:$(sha256sum < site/file.txt | cut -c-64) http://127.0.0.1:8000/file.txt /web/
+ADD git://127.0.0.1/repository#main /git
+END
+is 'served committed Dockerfile file' inside remote 'echo $(cat /web/file.txt /git/file; ls -A /git)'
+is committed inside "$(docker build -q git://127.0.0.1/repository)" 'cat /file'
+is committed inside "$(tar -C repository -cz . | docker build -q -)" 'cat /file'
+touch repository/Dockerfile.rego
+refused 'source policies' sh -c 'tar -C repository -c . | docker build -'
+refused 'digest mismatch' build <<< $'FROM box\nADD --checksum=sha256:'"$(printf %064d 0)"' http://127.0.0.1:8000/file.txt /'
+refused '404' build <<< $'FROM box\nADD http://127.0.0.1:8000/none /'
+
+project failures
+echo outside > "$top/outside"; ln -s ../outside up; ln -s "$top/outside" absolute
+failed=$(build 2>&1 <<< $'FROM box\nRUN echo $((6 * 7)); exit 3' || true)
+for part in '\[2/2\] RUN echo' ' 42$' 'exit code: 3' '^Dockerfile:2' '>>> RUN'; do has "$part" echo "$failed"; done
+for path in ../outside up absolute; do refused 'not found' build <<< $'FROM box\nCOPY '"$path /"; done
+refused 'unknown instruction: RUNN' build <<< $'FROM box\nRUNN true'
+refused 'example.com/frontend' build <<< $'# syntax=example.com/frontend\nFROM box'
+refused 'secret token: not found' build <<< $'FROM box\nRUN --mount=type=secret,id=token,required true'
+refused 'network.host is not allowed' build <<< $'FROM box\nRUN --network=host true'
+refused 'security.insecure is not allowed' build <<< $'FROM box\nRUN --security=insecure true'
+is_clean
