@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use builder::contract::Context;
 use dockerfile::plan::Network;
 
 use super::*;
