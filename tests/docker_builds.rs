@@ -39,7 +39,7 @@ const AFTER_THE_KILL: &str = r#"
 eventually '^0$' sh -c 'pgrep -cf "^sleep 87654" || true'
 is 0 sh -c 'find "$ENGINE_DATA"/build/tmp "$ENGINE_DATA"/build/layers -mindepth 1 | wc -l'
 docker rmi component
-has CACHED docker build --progress plain --platform wasi/wasm -f bake/base.Dockerfile bake
+has CACHED docker build --progress plain -f bake/base.Dockerfile bake
 "#;
 
 #[test]

@@ -4,7 +4,7 @@
 project files
 mkdir -p src/deep/er assets packed/inner
 echo one > src/a.txt; echo two > src/deep/er/b.txt; echo skip > src/c.md; echo key > secret.env; echo tar > packed/inner/file
-ln -s ../src/a.txt assets/link; ln -s /etc/hostname escape
+ln -s ../src/a.txt assets/link; ln -s a//b/ literal
 for format in gz bz2 xz; do tar -C packed -caf "packed.tar.$format" .; done
 printf '*.env\r\n' > .dockerignore
 build -t files --build-arg WHO=arg --label given=yes <<'END'
@@ -47,7 +47,7 @@ END
 is 'hello arg on linux' docker run --rm files
 is 'one two one for arg awk 405 tar tar tar' inside files 'echo $(cat owned/a.txt deep/er/b.txt followed note script /tmp/user */inner/file)'
 is '405:18 640 405 2' inside files 'echo $(stat -c "%u:%g %a" owned/a.txt; stat -c "%u %h" /linked/same)'
-is 'a.txt deep' inside files 'echo $(ls sources; ls -d all/secret.env /seeded 2>/dev/null)'
+is 'a.txt deep a//b/' inside files 'echo $(ls sources; readlink all/literal; ls -d all/secret.env /seeded 2>/dev/null)'
 is 'yes map[80/tcp:{}] 3s' field files '.Config.Labels.given}} {{.Config.ExposedPorts}} {{.Config.Healthcheck.Interval'
 
 # A rebuild is cached and gives the same image, whatever the times of the files. A change transfers only its file.

@@ -75,7 +75,11 @@ fn append(
     archive.append_pax_extensions(attributes.iter().map(|(key, value)| (key.as_str(), value.as_slice())))?;
 
     match (kind, target) {
-        (_, Some(target)) => archive.append_link(&mut header, &info.path, target),
+        // The library normalizes a target that fits into the header.
+        (_, Some(target)) => match header.set_link_name_literal(target.as_os_str().as_encoded_bytes()) {
+            Ok(()) => archive.append_data(&mut header, &info.path, io::empty()),
+            Err(_) => archive.append_link(&mut header, &info.path, target),
+        },
         (EntryType::Directory, _) => archive.append_data(&mut header, info.path.join(""), io::empty()),
         _ => archive.append_data(&mut header, &info.path, Exact { inner: entry.open()?, remaining: info.size }),
     }

@@ -72,7 +72,7 @@ pub(super) async fn receive(
 ) -> Result<Vec<Entry>> {
     let attempt = format!("transfer the {name}");
     let record = key.map(|key| build.node.cache.directory(Kind::Context, key, &format!("local source for {name}")));
-    let _transfer = match &record {
+    let transferring = match &record {
         Some(record) => Some(Arc::clone(&record.lock).lock_owned().await),
         None => None,
     };
@@ -87,12 +87,17 @@ pub(super) async fn receive(
     let received = download(build, transfer, positions).await.map_err(Error::system(&attempt))?;
     task.done(format!("transferring {name}:"), received.values().map(|file| file.size).sum()).await;
 
-    let (scratch, is_whole, shared) = (build.scratch.clone(), filter.paths.is_empty(), record.clone());
-    let entries = blocking(&attempt, move || match &shared {
-        Some(record) => keep(record, index, infos, &received, scratch.path(), is_whole),
-        None => assemble(infos, &index, &received, scratch.path()),
+    // The thread takes the record and its lock, because it continues if the build is cancelled.
+    let (scratch, is_whole) = (build.scratch.clone(), filter.paths.is_empty());
+    let assembled = blocking(&attempt, move || {
+        let entries = match &record {
+            Some(record) => keep(record, index, infos, &received, scratch.path(), is_whole),
+            None => assemble(infos, &index, &received, scratch.path()),
+        };
+        drop(transferring);
+        Ok((entries?, record))
     });
-    let entries = entries.await?;
+    let (entries, record) = assembled.await?;
     build.hold(record);
     Ok(entries)
 }
@@ -238,8 +243,8 @@ fn keep(
     runfile::write(&directory.join(INDEX), &index).map_err(io::Error::other)?;
     record.save(index.files.values().map(|file| file.size).sum())?;
 
-    // The cache, this transfer and its thread hold the record. Any other holder is a build that may read older files.
-    if Arc::strong_count(record) <= 3 {
+    // The cache and this transfer hold the record. Any other holder is a build that may read older files.
+    if Arc::strong_count(record) <= 2 {
         let names = index.files.values().chain(received.values()).map(|file| file.name.as_str());
         remove_others(directory, &names.chain([INDEX]).collect())?;
     }

@@ -44,7 +44,7 @@ pub(super) fn parse(request: &Request) -> Result<BuildRequest> {
 
     let given = |name| Some(request.text(name).to_owned()).filter(|text| !text.is_empty());
     if let Some(platform) = given("platform") {
-        platform.parse::<Platform>().map_err(|error| Error::Invalid(format!("invalid platform: {error}")))?;
+        platform.parse::<Platform>().map_err(|error| Error::Invalid(error.to_string()))?;
     }
     // An argument without a value keeps the Dockerfile's default.
     let arguments = json::<BTreeMap<String, Option<String>>>(request, "buildargs")?.into_iter();
