@@ -14,6 +14,7 @@ mod api;
 mod authorization;
 mod cluster;
 mod dns;
+mod headline;
 mod images;
 mod ingress;
 mod members;
@@ -29,11 +30,12 @@ mod workloads;
 /// The entry point of a benchmark, which gets the arguments after its name.
 type Benchmark = fn(&[String]) -> anyhow::Result<()>;
 
-const BENCHMARKS: [(&str, Benchmark); 15] = [
+const BENCHMARKS: [(&str, Benchmark); 16] = [
     ("api", api::run),
     ("authorization", |options| without_options(options, authorization::run)),
     ("cluster", cluster::run),
     ("dns", |options| without_options(options, dns::run)),
+    ("headline", headline::run),
     ("images", images::run),
     ("ingress", ingress::run),
     ("members", members::run),

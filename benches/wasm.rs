@@ -6,7 +6,7 @@
 
 mod bare_server;
 mod compilation;
-mod dense;
+pub(crate) mod dense;
 mod idle_pods;
 mod neighbour;
 mod requests;

@@ -17,6 +17,8 @@ mod rollout;
 mod scaling;
 mod sizes;
 
+use std::path::Path;
+
 use crate::common::table::{Table, load_average, progress};
 use crate::support;
 use crate::support::control_plane::{ControlPlane, Member};
@@ -40,10 +42,27 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     outcome
 }
 
-fn measure_bireme(tasks: &tokio::runtime::Runtime, sizes: Sizes, table: &mut Table) -> anyhow::Result<()> {
+/// Returns the number of pods that a binary creates and schedules per second, in a run of the default size.
+pub(crate) fn placing_rate(binary: &Path) -> anyhow::Result<f64> {
+    let sizes = Sizes::from_arguments(&[])?;
+    let control_plane = start(binary);
+    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(async {
+        let cluster = Cluster::of_member(&control_plane.members[0]).await?;
+        let nodes = Nodes::join(&cluster.target, sizes.nodes).await?;
+        pods::warm_up(&cluster, &nodes).await?;
+        let (_, took) = placing::place(&cluster, &nodes, sizes.pods).await?;
+        Ok(sizes.pods as f64 / took.as_secs_f64())
+    })
+}
+
+fn start(binary: &Path) -> ControlPlane {
     let mut member = Member::new();
-    member.release = support::first_release();
-    let control_plane = ControlPlane::start(vec![member]);
+    binary.clone_into(&mut member.release);
+    ControlPlane::start(vec![member])
+}
+
+fn measure_bireme(tasks: &tokio::runtime::Runtime, sizes: Sizes, table: &mut Table) -> anyhow::Result<()> {
+    let control_plane = start(&support::first_release());
     let member = &control_plane.members[0];
     tasks.block_on(async {
         let cluster = Cluster::of_member(member).await?;

@@ -21,7 +21,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A directory for the data of clusters. Dropping it removes everything of them from the machine.
 #[derive(Debug)]
-pub(crate) struct ClusterDir(tempfile::TempDir);
+pub(crate) struct ClusterDir {
+    dir: tempfile::TempDir,
+    binary: PathBuf,
+}
 
 /// A running cluster, stopped on drop.
 pub(crate) struct Cluster {
@@ -36,17 +39,23 @@ pub(crate) struct Cluster {
 
 impl ClusterDir {
     pub(crate) fn new() -> anyhow::Result<Self> {
-        Ok(Self(tempfile::Builder::new().prefix("bireme-bench-").tempdir().context("cannot create a directory")?))
+        Self::of(&first_release())
+    }
+
+    /// Creates a directory for the clusters of this binary.
+    pub(crate) fn of(binary: &Path) -> anyhow::Result<Self> {
+        let dir = tempfile::Builder::new().prefix("bireme-bench-").tempdir().context("cannot create a directory")?;
+        Ok(Self { dir, binary: binary.to_owned() })
     }
 
     /// Path of the data directory.
     pub(crate) fn data(&self) -> PathBuf {
-        self.0.path().join("data")
+        self.dir.path().join("data")
     }
 
     /// Path of the administrator's kubeconfig.
     pub(crate) fn kubeconfig(&self) -> PathBuf {
-        self.0.path().join("kubeconfig")
+        self.dir.path().join("kubeconfig")
     }
 
     /// Writes the configuration file of the clusters that are started from now on.
@@ -56,16 +65,16 @@ impl ClusterDir {
     }
 
     fn settings(&self) -> PathBuf {
-        self.0.path().join("settings.yaml")
+        self.dir.path().join("settings.yaml")
     }
 
     /// Runs `bireme up` until its API is ready.
     pub(crate) async fn up(&self) -> anyhow::Result<Cluster> {
-        let (kubeconfig, log) = (self.kubeconfig(), self.0.path().join("up.log"));
+        let (kubeconfig, log) = (self.kubeconfig(), self.dir.path().join("up.log"));
         if kubeconfig.exists() {
             fs::remove_file(&kubeconfig)?;
         }
-        let mut up = Command::new(first_release());
+        let mut up = Command::new(&self.binary);
         up.args(["up", "--listen", "127.0.0.1:0", "--node-name", "node"]);
         up.arg("--data-dir").arg(self.data()).arg("--kubeconfig").arg(&kubeconfig);
         if self.settings().exists() {
@@ -144,7 +153,7 @@ fn stop(process: &mut Child) {
 
 impl Drop for ClusterDir {
     fn drop(&mut self) {
-        match Command::new(first_release()).arg("down").arg("--data-dir").arg(self.data()).output() {
+        match Command::new(&self.binary).arg("down").arg("--data-dir").arg(self.data()).output() {
             Ok(down) if down.status.success() => {}
             Ok(down) => eprintln!("bireme down: {}", String::from_utf8_lossy(&down.stderr)),
             Err(error) => eprintln!("bireme down: {error}"),

@@ -28,7 +28,24 @@ fn pod(name: &str, guest: &str, containers: usize) -> serde_json::Value {
     })
 }
 
-pub(crate) async fn measure(workload: Workload, guest: &str, table: &mut Table) -> anyhow::Result<()> {
+/// Returns the names of the pods for a number of containers.
+pub(crate) fn pod_names(containers: usize) -> Vec<String> {
+    (0..containers.div_ceil(CONTAINERS_PER_POD)).map(|at| format!("dense-{at}")).collect()
+}
+
+/// Starts a number of containers, and returns the time until all are ready.
+pub(crate) async fn start(pods: &mut Pods, guest: &str, count: usize) -> anyhow::Result<Duration> {
+    let sizes = (0..count).step_by(CONTAINERS_PER_POD).map(|first| CONTAINERS_PER_POD.min(count - first));
+    let all: Vec<_> = pod_names(count).iter().zip(sizes).map(|(name, size)| pod(name, guest, size)).collect();
+
+    let started = Instant::now();
+    for batch in all.chunks(BATCH) {
+        pods.create_all(batch, State::Ready).await?;
+    }
+    Ok(started.elapsed())
+}
+
+pub(super) async fn measure(workload: Workload, guest: &str, table: &mut Table) -> anyhow::Result<()> {
     let cluster_dir = ClusterDir::new()?;
     cluster_dir.configure(&format!("node: {{maxPods: {}}}", workload.dense / CONTAINERS_PER_POD + 10))?;
     let cluster = cluster_dir.up().await?;
@@ -37,21 +54,10 @@ pub(crate) async fn measure(workload: Workload, guest: &str, table: &mut Table) 
     pods.delete("first").await?;
     tokio::time::sleep(REST).await;
     let free = available()?;
-    let sizes =
-        (0..workload.dense).step_by(CONTAINERS_PER_POD).map(|first| CONTAINERS_PER_POD.min(workload.dense - first));
-    let all: Vec<_> = sizes.enumerate().map(|(at, size)| pod(&format!("dense-{at}"), guest, size)).collect();
-    let started = Instant::now();
-    for (at, batch) in all.chunks(BATCH).enumerate() {
-        progress(&format!("creating {} dense containers, from {} on", workload.dense, at * BATCH * CONTAINERS_PER_POD));
-        pods.create_all(batch, State::Ready).await?;
-    }
     let count = workload.dense;
-    table.rate(
-        &format!("{count} dense containers, {CONTAINERS_PER_POD} per pod: create → Ready"),
-        count,
-        started.elapsed(),
-        "",
-    );
+    progress(&format!("creating {count} dense containers"));
+    let took = start(&mut pods, guest, count).await?;
+    table.rate(&format!("{count} dense containers, {CONTAINERS_PER_POD} per pod: create → Ready"), count, took, "");
     tokio::time::sleep(REST).await;
     let used_memory = free.saturating_sub(available()?) / u64::try_from(count)?;
     let (workers, total) = memory::wasm_processes(cluster.id())?;

@@ -1,6 +1,6 @@
 //! Pods that clients create, until the last one has a node.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 
@@ -41,6 +41,15 @@ pub(crate) async fn measure_plugin(
     Ok(())
 }
 
+/// Creates pods. Returns the times until all exist, and until all have a node.
+pub(super) async fn place(cluster: &Cluster, nodes: &Nodes, count: usize) -> anyhow::Result<(Duration, Duration)> {
+    nodes.set_starting(Starting::Never);
+    let started = Instant::now();
+    let created = drive(&cluster.target, CLIENTS, count, |at| create_pod(&format!("pod-{at:06}"))).await?;
+    nodes.wait_for("all pods to have a node", |pods| pods.bound == count).await?;
+    Ok((created.took, started.elapsed()))
+}
+
 async fn measure_with(
     sizes: Sizes,
     cluster: &Cluster,
@@ -49,17 +58,13 @@ async fn measure_with(
     table: &mut Table,
 ) -> anyhow::Result<()> {
     progress(&format!("{prefix}placing {} pods", sizes.pods));
-    nodes.set_starting(Starting::Never);
     let before = cluster.expense(nodes).await?;
-    let started = Instant::now();
-    let created = drive(&cluster.target, CLIENTS, sizes.pods, |at| create_pod(&format!("pod-{at:06}"))).await?;
-    nodes.wait_for("all pods to have a node", |pods| pods.bound == sizes.pods).await?;
-    let took = started.elapsed();
+    let (created, took) = place(cluster, nodes, sizes.pods).await?;
     let goal = if prefix.is_empty() { "3,000, and 5 x Kubernetes" } else { "" };
     let label =
         format!("{prefix}{} pods on {} nodes, from the first request until all have a node", sizes.pods, sizes.nodes);
     table.rate(&label, sizes.pods, took, goal);
-    table.rate(&format!("{prefix}- creating them alone"), sizes.pods, created.took, "");
+    table.rate(&format!("{prefix}- creating them alone"), sizes.pods, created, "");
     cluster.add_expense(before, sizes.pods, nodes, table).await?;
     delete_all(cluster, PODS).await?;
     nodes.wait_for("all pods to be deleted", |pods| pods.existing == 0).await

@@ -9,12 +9,13 @@ use super::check;
 use super::files::root;
 
 /// The packages of the workspace, and those that each may use. Only the binary may use all of them.
-const MAY_USE: [(&str, &[&str]); 30] = [
+const MAY_USE: [(&str, &[&str]); 31] = [
     ("api", &[]),
     ("api-wire", &["api"]),
     ("api-kinds", &["api", "api-wire"]),
     ("seam", &[]),
     ("crypto", &[]),
+    ("base2histogram", &[]),
     ("registry-client", &[]),
     ("cli", &["api-wire", "registry-client"]),
     ("backends", &[]),

@@ -15,6 +15,7 @@ mod setup;
 mod demo;
 mod test;
 mod fuzz;
+mod bench;
 mod s3;
 mod sdks;
 mod image;
@@ -36,6 +37,8 @@ usage: cargo xtask <command>
   test-docker      run the integration tests of Docker's Python SDK against the Docker Engine API
   test-sdks        install Spin's SDKs for Python and JavaScript, and run applications built with them on two nodes
   package [binary] make a tarball, a Debian package and a container image in target/package, of a release build or of that binary
+  bench [--against binary] [--rounds count]
+                   measure the headline figures, and mark those that are over 10 % worse than the other binary's
   fuzz [target] [seconds]
                    run libFuzzer on one target or all, a minute each
   setup            install what `demo` and `test` need, and download the tools of the tests
@@ -61,6 +64,7 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         ["test-s3"] => s3::run(&workspace).map(|()| ExitCode::SUCCESS),
         ["test-docker"] => docker::run(&workspace).map(|()| ExitCode::SUCCESS),
         ["test-sdks"] => sdks::run(&workspace).map(|()| ExitCode::SUCCESS),
+        ["bench", options @ ..] => bench::run(&workspace, options).map(|()| ExitCode::SUCCESS),
         ["fuzz", rest @ ..] if rest.len() <= 2 => match rest {
             // A number alone is the time for all targets.
             [seconds] if seconds.bytes().all(|byte| byte.is_ascii_digit()) => {

@@ -64,9 +64,10 @@ fn find(format: &str) -> Option<Check> {
 fn is_hostname(text: &str) -> bool {
     const LABEL_START: &str = r"[a-zA-Z0-9\p{S}\p{L}]";
     static HOSTNAME: LazyLock<Option<Regex>> = LazyLock::new(|| {
-        let inner = r"[a-zA-Z0-9\-\p{S}\p{L}]{0,61}";
-        let label = format!(r"{LABEL_START}(-?{LABEL_START}{{0,62}})?");
-        let domain = format!(r"({LABEL_START}({inner}{LABEL_START})?\.)+[a-zA-Z\p{{L}}]{{2,63}}");
+        // Lengths are checked below. Counted repetitions of these Unicode classes would compile to 8 MB.
+        let inner = r"[a-zA-Z0-9\-\p{S}\p{L}]*";
+        let label = format!(r"{LABEL_START}-?{LABEL_START}*");
+        let domain = format!(r"({LABEL_START}({inner}{LABEL_START})?\.)+[a-zA-Z\p{{L}}]{{2,}}");
         Regex::new(&format!("^({label}|{domain})$")).ok()
     });
     let has_syntax = HOSTNAME.as_ref().is_some_and(|pattern| pattern.is_match(text));
