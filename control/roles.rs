@@ -29,6 +29,7 @@ mod systemd;
 
 // Flags and the configuration file.
 pub(crate) mod settings;
+mod signatures;
 pub(crate) mod network_settings;
 pub(crate) mod host_settings;
 pub(crate) mod node_address;

@@ -6,7 +6,8 @@
 # of their worlds, and prove that such plugins keep working.
 set -eu
 cd "$(dirname "$0")/.."
-[ $# -gt 0 ] || set -- plugin-annotations plugin-cases plugin-effects plugin-scores plugin-c-admission plugin-rust-controller
+[ $# -gt 0 ] || set -- plugin-annotations plugin-cases plugin-details plugin-effects plugin-reads plugin-scores \
+    plugin-c-admission plugin-rust-controller
 [ -n "${BIREME:-}" ] || cargo build --bin bireme
 for name; do
     project=samples/fixtures/$name

@@ -71,7 +71,7 @@ fn a_case_that_fails_says_what_differs() {
     let case = format!("{project}/cases/ratings.yaml");
     let text = std::fs::read_to_string(&case).unwrap();
     for (from, to, message) in [
-        ("fast: 90, slow", "fast: 80, slow", "expected the score 80 for fast, got Some(Ok(90))"),
+        ("fast: 90, slow", "fast: 80, slow", "fast: expected the score 80, got the score 90"),
         ("want:", "wanted:", "wanted"),
     ] {
         std::fs::write(&case, text.replace(from, to)).unwrap();
@@ -103,9 +103,9 @@ fn the_page_leads_to_a_plugin_that_changes_where_pods_go() {
     let script = blocks.collect::<String>().replace("127.0.0.1:5000", &registry);
     let script = script.replace("$PWD/kubeconfig", cluster.kubeconfig().to_str().unwrap());
     let script = script.replace("kubectl wait", &format!("kubectl wait {TIMEOUT}"));
-    // The project's manifest names the registry's usual port as well.
-    let script =
-        script.replace("kubectl apply", &format!("sed -i s/127.0.0.1:5000/{registry}/ plugin.yaml; kubectl apply"));
+    // The project's manifest names the registry's usual port as well, and a busy machine can exceed its default timeout.
+    let edits = format!("s/127.0.0.1:5000/{registry}/; s/^spec:$/spec: # edited\\n  timeoutMilliseconds: 30000/");
+    let script = script.replace("kubectl apply", &format!("sed -i '{edits}' plugin.yaml; kubectl apply"));
 
     let author = Author::new();
     let programs = author.folder("programs");

@@ -33,6 +33,7 @@ impl Node {
             exe: std::env::current_exe()?,
             ephemeral: None,
             registry: registry_client::ClientConfig::default(),
+            signatures: registry_client::signature::SignaturePolicy::default(),
             code_sharing: None,
             compile_limits: runtime::config::CompileLimits::default(),
             open_files: None,

@@ -4,8 +4,11 @@ mod admission_case;
 mod bench;
 mod cloud_case;
 mod controller_case;
+mod difference;
+mod history;
 mod new;
 mod replay;
+mod replay_admission;
 mod scheduling_case;
 mod test;
 
@@ -15,7 +18,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use cli::arguments::{Plugin, PluginCommand};
-use plugins::LocalPlugin;
+use plugins::{FixedObjects, LocalPlugin};
 
 use super::wasm;
 use crate::roles::child::OWN_BINARY;
@@ -41,15 +44,16 @@ fn with_tasks<T>(work: impl AsyncFnOnce(&Path) -> anyhow::Result<T>) -> anyhow::
     tasks.context("cannot start the async runtime")?.block_on(work(code.path()))
 }
 
-/// Loads a component. All its HTTP requests reach `server`.
+/// Loads a component. All its HTTP requests reach `server`, and it may read `objects`.
 async fn load(
     code: &Path,
     component: &Path,
     settings: Vec<(String, String)>,
     server: Option<SocketAddr>,
+    objects: FixedObjects,
 ) -> anyhow::Result<LocalPlugin> {
     let program = PathBuf::from(OWN_BINARY);
-    let loaded = LocalPlugin::load(&program, code, component, settings, server).await;
+    let loaded = LocalPlugin::load(&program, code, component, settings, server, objects).await;
     loaded.map_err(|error| anyhow::anyhow!("cannot load {}: {error}", component.display()))
 }
 

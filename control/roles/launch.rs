@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use std::path::PathBuf;
 
 use registry_client::ClientConfig;
+use registry_client::signature::SignaturePolicy;
 use runtime::config::CodeSharing;
 use seam::EncryptionKeys;
 use serde::{Deserialize, Serialize};
@@ -50,6 +51,7 @@ pub(crate) struct ServerLaunch {
     pub(crate) has_backup_schedule: bool,
     pub(crate) check_wasm_imports: bool,
     pub(crate) registries: ClientConfig,
+    pub(crate) plugin_signatures: SignaturePolicy,
     pub(crate) authentication: AuthenticationConfig,
     pub(crate) audit: Option<AuditConfig>,
     pub(crate) dashboard: DashboardSettings,
@@ -89,6 +91,7 @@ pub(crate) struct NodeLaunch {
     #[serde(default)]
     pub(crate) compile_limits: wasm::CompileLimits,
     pub(crate) registries: ClientConfig,
+    pub(crate) image_signatures: SignaturePolicy,
     pub(crate) registry: Option<RegistrySettings>,
     pub(crate) ingress: agent::IngressSettings,
     pub(crate) cri: Option<CriSettings>,

@@ -200,6 +200,7 @@ impl Containers {
         let pipe = std::io::stdin().as_fd().try_clone_to_owned().context("cannot share the parent's pipe")?;
         let mut config = runtime_config(&launch.instance, launch.ephemeral.then(|| Arc::new(pipe)))?;
         config.registry = launch.registries.clone();
+        config.signatures = launch.image_signatures.clone();
         config.open_files = Some(process_setup::raise_open_files()?);
         config.compile_limits = launch.compile_limits;
         config.code_sharing = launch.code_sharing.clone().map(with_credentials).transpose()?;

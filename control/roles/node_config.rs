@@ -30,6 +30,7 @@ pub(crate) fn runtime_config(
         exe: std::env::current_exe().context("cannot find the running binary")?,
         ephemeral,
         registry: registry_client::ClientConfig::default(),
+        signatures: registry_client::signature::SignaturePolicy::default(),
         code_sharing: None,
         compile_limits: runtime::config::CompileLimits::default(),
         open_files: None,

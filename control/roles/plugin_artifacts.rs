@@ -12,7 +12,8 @@ use base64::engine::general_purpose::STANDARD;
 use plugins::{ArtifactSource, Artifacts, ResolvedArtifact};
 use registry_client::docker_config::{DockerConfig, Keyring};
 use registry_client::manifest::{Descriptor, ImageConfig, Manifest};
-use registry_client::{BlobStore, Client, Credentials, Digest, PullError, Reference};
+use registry_client::signature::SignaturePolicy;
+use registry_client::{BlobStore, Client, Credentials, Digest, Reference};
 use runtime::images::detect::{ManifestKind, detect};
 use serde_json::Value;
 
@@ -24,11 +25,34 @@ const VERSION: &str = "org.opencontainers.image.version";
 pub(crate) struct PulledArtifacts {
     client: Client,
     blobs: Arc<BlobStore>,
+    signatures: SignaturePolicy,
+    /// Directory with a file for each verified manifest, which has the fingerprint of the key that signed it.
+    signers: PathBuf,
 }
 
 impl PulledArtifacts {
-    pub(crate) fn open(client: Client, directory: &Path) -> std::io::Result<Self> {
-        Ok(Self { client, blobs: Arc::new(BlobStore::open(directory)?) })
+    pub(crate) fn open(client: Client, directory: &Path, signatures: SignaturePolicy) -> io::Result<Self> {
+        let blobs = Arc::new(BlobStore::open(&directory.join("artifacts"))?);
+        Ok(Self { client, blobs, signatures, signers: directory.join("signers") })
+    }
+
+    /// Checks the signature of a manifest, if it needs one. The result is kept, so that a restart needs no registry.
+    async fn verify(&self, source: &ArtifactSource, digest: &Digest) -> Result<(), String> {
+        let pinned = &parse(&source.reference)?.pinned(digest);
+        let Some(keys) = self.signatures.required_keys(pinned) else { return Ok(()) };
+        let file = self.signers.join(digest.hex());
+        let signer: Option<Digest> = std::fs::read_to_string(&file).ok().and_then(|signer| signer.parse().ok());
+        if self.signatures.accepts(pinned, signer.as_ref()) {
+            return Ok(());
+        }
+
+        let verify = |credentials: Option<Credentials>| async move {
+            self.client.verify_signature(pinned, credentials.as_ref(), keys).await
+        };
+        let verified = try_each(credentials(pinned, &source.secrets), verify).await?;
+        let written =
+            std::fs::create_dir_all(&self.signers).and_then(|()| std::fs::write(&file, verified.key.as_str()));
+        written.map_err(|error| format!("cannot write {}: {error}", file.display()))
     }
 
     /// The path of a component whose manifest is on disk.
@@ -84,7 +108,7 @@ fn credentials(reference: &Reference, secrets: &[Value]) -> Vec<Option<Credentia
 }
 
 /// Tries credentials until a registry accepts them. The error is that of the last ones.
-async fn try_each<T, F: Future<Output = Result<T, PullError>>>(
+async fn try_each<T, E: std::fmt::Display, F: Future<Output = Result<T, E>>>(
     credentials: Vec<Option<Credentials>>,
     attempt: impl Fn(Option<Credentials>) -> F,
 ) -> Result<T, String> {
@@ -114,6 +138,8 @@ impl Artifacts for PulledArtifacts {
 
     async fn fetch(&self, source: &ArtifactSource, digest: &str) -> Result<PathBuf, String> {
         let digest: Digest = digest.parse().map_err(|_| format!("{digest:?} is not a valid digest"))?;
+        // Here and not in `resolve`, because every member checks what it runs, whatever the status of the Plugin says.
+        self.verify(source, &digest).await?;
         if let Ok(path) = self.find(&digest) {
             return Ok(path);
         }
@@ -127,6 +153,13 @@ impl Artifacts for PulledArtifacts {
 
     fn retain(&self, digests: &BTreeSet<String>) -> io::Result<()> {
         let mut kept: HashSet<Digest> = digests.iter().filter_map(|digest| digest.parse().ok()).collect();
+        for signer in std::fs::read_dir(&self.signers).into_iter().flatten() {
+            let signer = signer?;
+            if !kept.iter().any(|digest| signer.file_name() == digest.hex()) {
+                std::fs::remove_file(signer.path())?;
+            }
+        }
+
         for manifest in kept.clone() {
             let manifest: Manifest = serde_json::from_slice(&self.blobs.read(&manifest)?)?;
             kept.extend(manifest.layers.into_iter().chain([manifest.config]).map(|part| part.digest));
@@ -138,7 +171,8 @@ impl Artifacts for PulledArtifacts {
 #[test]
 fn a_damaged_blob_is_removed() {
     let dir = tempfile::tempdir().unwrap();
-    let artifacts = PulledArtifacts::open(Client::new(registry_client::ClientConfig::default()), dir.path()).unwrap();
+    let client = Client::new(registry_client::ClientConfig::default());
+    let artifacts = PulledArtifacts::open(client, dir.path(), SignaturePolicy::default()).unwrap();
     let digest = artifacts.blobs.put(b"component").unwrap();
     assert_eq!(artifacts.read_intact(&digest).unwrap(), b"component");
 

@@ -168,8 +168,8 @@ fn prepare_backups(launch: &ServerLaunch, seam: &Seam) -> serde_json::Result<ser
 fn open_plugins(launch: &ServerLaunch, seam: &Seam) -> anyhow::Result<Plugins> {
     let directory = PathBuf::from("plugins");
     let client = registry_client::Client::new(launch.registries.clone()).preferring(PlatformPreference::Wasm);
-    let artifacts =
-        PulledArtifacts::open(client, &directory.join("artifacts")).context("cannot use the plugins directory")?;
+    let artifacts = PulledArtifacts::open(client, &directory, launch.plugin_signatures.clone());
+    let artifacts = artifacts.context("cannot use the plugins directory")?;
     let program = PathBuf::from(OWN_BINARY);
     Ok(Plugins::new(PluginConfig { program, directory, artifacts: Arc::new(artifacts) }, seam.clone()))
 }

@@ -29,6 +29,7 @@ use super::member_join;
 use super::network_settings::NetworkSettings;
 use super::registry::RegistrySettings;
 use super::remote_runtime::RemoteRuntimeSettings;
+use super::signatures::{Signatures, SignaturesSection};
 use super::wasm_compiler::WasmCompilerSettings;
 
 /// Required version and kind of the file.
@@ -81,6 +82,8 @@ struct ConfigFile {
     #[serde(default)]
     registries: ClientConfig,
     registry: Option<RegistrySettings>,
+    #[serde(default)]
+    signatures: SignaturesSection,
     /// The proxy for Ingresses.
     #[serde(default)]
     ingress: IngressSettings,
@@ -156,6 +159,8 @@ pub(crate) struct Settings {
     pub(crate) check_wasm_imports: bool,
     /// Connection settings of registries.
     pub(crate) registries: ClientConfig,
+    /// Signatures that images and plugins must have.
+    pub(crate) signatures: Signatures,
     /// Registry of the node.
     pub(crate) registry: Option<RegistrySettings>,
     /// The proxy for Ingresses.
@@ -284,6 +289,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         compile_limits: compile_limits.context("wasmCompiler")?.unwrap_or_default(),
         check_wasm_imports: file.and_then(|file| file.check_wasm_imports).unwrap_or(true),
         registries: registries.resolve(&std::env::current_dir()?)?,
+        signatures: file.map(|file| file.signatures.resolve(file.runtime.is_some())).transpose()?.unwrap_or_default(),
         registry: registry.map(RegistrySettings::resolve).transpose().context("registry")?,
         ingress: ingress(file, privileges)?,
         logging: LogSettings::resolve(file.and_then(|file| file.logging.as_ref()))?,

@@ -27,6 +27,7 @@ mod remote_repository;
 mod request;
 pub mod serve;
 pub mod repositories;
+pub mod signature;
 mod source;
 pub mod unpack;
 

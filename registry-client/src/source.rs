@@ -119,7 +119,12 @@ impl ImageSource {
         }
     }
 
-    async fn fetch_manifest(&self, name: &str, expected: Option<&Digest>) -> Result<(Digest, Vec<u8>), PullError> {
+    /// Fetches a manifest or index of the repository by tag or digest.
+    pub(crate) async fn fetch_manifest(
+        &self,
+        name: &str,
+        expected: Option<&Digest>,
+    ) -> Result<(Digest, Vec<u8>), PullError> {
         let mut last_error = None;
         for (remote, tries) in &self.remotes {
             let error = match with_retries(*tries, || remote.fetch_manifest(name)).await {

@@ -17,6 +17,15 @@ pub const PLURAL: &str = "plugins";
 /// Begins the finalizers of controller plugins; the name of the Plugin follows.
 pub const FINALIZER_PREFIX: &str = "plugin.bireme.dev/";
 
+/// Groups whose objects no plugin reviews, so that a cluster can always be repaired: plugins, access control, and leases.
+pub const EXEMPT_GROUPS: [&str; 3] = [GROUP, "rbac.authorization.k8s.io", "coordination.k8s.io"];
+
+/// Whether the specification of a Plugin object only reports requests that it would refuse.
+#[must_use]
+pub fn is_auditing(spec: &Value) -> bool {
+    spec["admission"]["mode"] == "Audit"
+}
+
 /// A request that admission plugins review.
 #[derive(Clone, Copy, Debug)]
 pub struct ReviewedRequest<'a> {
@@ -85,6 +94,10 @@ pub enum NodeField {
     Requested(String),
     /// The number of pods.
     Pods,
+    /// The taints, as kubectl writes them, separated by spaces.
+    Taints,
+    /// The sorted names of its images, separated by spaces.
+    Images,
 }
 
 impl NodeField {
@@ -106,6 +119,12 @@ pub enum PodField {
     Annotation(String),
     /// Amount of a resource that the pod requests.
     Request(String),
+    /// The kind of its controller.
+    OwnerKind,
+    /// The name of its controller.
+    OwnerName,
+    /// The images of its containers, separated by spaces.
+    Images,
 }
 
 /// A value of a field.

@@ -1,13 +1,15 @@
 //! A case for an admission component: a request, and what becomes of it.
 
-use api::operation::Operation;
+use std::collections::BTreeMap;
+
 use api::plugins::{ReviewAnswer, ReviewedRequest};
 use api::requester::Requester;
-use plugins::LocalPlugin;
+use plugins::{FixedObjects, LocalPlugin, ObjectWrite};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::test::{Settings, difference};
+use super::difference;
+use super::test::Settings;
 
 /// A request, and the wanted answer.
 #[derive(Debug, Deserialize)]
@@ -28,6 +30,9 @@ pub(super) struct Case {
     /// The stored object; absent for a creation.
     #[serde(default)]
     old_object: Value,
+    /// Objects that the component may read, by resource.
+    #[serde(default)]
+    read: BTreeMap<String, Vec<Value>>,
     want: WantedReview,
 }
 
@@ -37,12 +42,15 @@ pub(super) struct Case {
 struct WantedReview {
     /// Part of the message for the user.
     refused: Option<String>,
-    /// Fields of the object after the review.
+    /// All changes to the object, as a merge patch.
     #[serde(default)]
     object: Value,
-    /// Parts of the warnings.
+    /// Parts of all warnings.
     #[serde(default)]
     warnings: Vec<String>,
+    /// Annotations that the audit event must get.
+    #[serde(default)]
+    annotations: BTreeMap<String, String>,
 }
 
 fn default_user() -> String {
@@ -54,6 +62,10 @@ impl Case {
         self.settings.clone().into_iter().collect()
     }
 
+    pub(super) fn readable_objects(&self) -> FixedObjects {
+        FixedObjects(self.read.clone())
+    }
+
     /// Asks the component, and checks its answer.
     pub(super) async fn run(&self, plugin: &LocalPlugin) -> anyhow::Result<()> {
         let answer = self.review(plugin, &self.object).await?;
@@ -61,7 +73,8 @@ impl Case {
         let again = self.review(plugin, &self.object).await?;
         anyhow::ensure!(
             again == answer,
-            "the plugin is not deterministic; it returned different results for the same request: {answer:?}, then {again:?}"
+            "the plugin is not deterministic: it returned different results for the same request\n{}",
+            difference::all_fields(&describe(&again), &describe(&answer)).join("\n")
         );
         if let Some(changed) = answer.changed.as_ref().filter(|_| answer.refusal.is_none()) {
             let second = self.review(plugin, changed).await?;
@@ -75,48 +88,55 @@ impl Case {
     }
 
     async fn review(&self, plugin: &LocalPlugin, object: &Value) -> anyhow::Result<ReviewAnswer> {
-        let shown = if object.is_null() { &self.old_object } else { object };
-        let text = |pointer: &str| shown.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
-        let (group, version) = text("/apiVersion").split_once('/').unwrap_or(("", text("/apiVersion")));
-        let mut requester = Requester::component("");
-        requester.user = self.user.as_str().into();
-        requester.groups = self.groups.iter().map(|group| group.as_str().into()).collect();
-        let request = ReviewedRequest {
-            operation: match (object.is_null(), self.old_object.is_null()) {
-                (true, _) => Operation::Delete,
-                (false, true) => Operation::Create,
-                (false, false) => Operation::Update,
-            },
-            group,
-            version,
-            kind: text("/kind"),
-            subresource: &self.subresource,
-            namespace: text("/metadata/namespace"),
-            name: text("/metadata/name"),
-            requester: &requester,
-            dry_run: false,
-            new: object,
-            old: &self.old_object,
-        };
-        plugin.review(&request).await.map_err(anyhow::Error::msg)
+        let groups: Vec<&str> = self.groups.iter().map(String::as_str).collect();
+        let requester = Requester::new(&self.user, &groups);
+        let write = ObjectWrite { new: object, old: &self.old_object };
+        let request = ReviewedRequest { subresource: &self.subresource, ..write.request(&requester) };
+        plugin.review(&request).await.map_err(|error| anyhow::anyhow!("the plugin failed: {error}"))
     }
 
     fn check(&self, answer: &ReviewAnswer) -> anyhow::Result<()> {
-        match (&self.want.refused, &answer.refusal) {
-            (Some(wanted), Some(refusal)) => {
-                anyhow::ensure!(refusal.contains(wanted), "expected the denial {wanted:?}, got {refusal:?}");
+        let mut problems = match (&self.want.refused, &answer.refusal) {
+            (Some(wanted), Some(refusal)) if refusal.contains(wanted) => Vec::new(),
+            (Some(wanted), Some(refusal)) => vec![format!("expected the denial {wanted:?}, got {refusal:?}")],
+            (Some(wanted), None) => vec![format!("expected the denial {wanted:?}, but the plugin allowed the request")],
+            (None, Some(refusal)) => vec![format!("the plugin denied the request: {refusal:?}")],
+            (None, None) => {
+                let mut wanted = self.object.clone();
+                if !self.want.object.is_null() {
+                    merge_patch(&mut wanted, &self.want.object);
+                }
+                difference::all_fields(answer.changed.as_ref().unwrap_or(&self.object), &wanted)
             }
-            (Some(wanted), None) => anyhow::bail!("expected the denial {wanted:?}, but the plugin allowed the request"),
-            (None, Some(refusal)) => anyhow::bail!("the plugin denied the request: {refusal:?}"),
-            (None, None) => {}
-        }
-        for wanted in &self.want.warnings {
-            let is_given = answer.warnings.iter().any(|warning| warning.contains(wanted));
-            anyhow::ensure!(is_given, "expected the warning {wanted:?}, got {:?}", answer.warnings);
-        }
-        match difference(answer.changed.as_ref().unwrap_or(&self.object), &self.want.object, "") {
-            Some(difference) => anyhow::bail!("{difference}"),
-            None => Ok(()),
+        };
+
+        let (given, wanted) = (&answer.warnings, &self.want.warnings);
+        let missing = wanted.iter().filter(|part| !given.iter().any(|warning| warning.contains(*part)));
+        problems.extend(missing.map(|part| format!("expected the warning {part:?}")));
+        let unexpected = given.iter().filter(|warning| !wanted.iter().any(|part| warning.contains(part)));
+        problems.extend(unexpected.map(|warning| format!("unexpected warning {warning:?}")));
+
+        problems.extend(difference::listed_fields(&describe(answer), &json!({"annotations": self.want.annotations})));
+        difference::ensure_none(&problems)
+    }
+}
+
+/// An answer, with the names of fields that cases have.
+fn describe(answer: &ReviewAnswer) -> Value {
+    let annotations: BTreeMap<String, String> = answer.annotations.iter().cloned().collect();
+    json!({"refused": answer.refusal, "object": answer.changed, "warnings": answer.warnings, "annotations": annotations})
+}
+
+/// Applies a JSON merge patch (RFC 7386).
+fn merge_patch(target: &mut Value, patch: &Value) {
+    let Value::Object(changes) = patch else { return patch.clone_into(target) };
+    let mut fields = target.as_object_mut().map(std::mem::take).unwrap_or_default();
+    for (name, change) in changes {
+        if change.is_null() {
+            fields.remove(name);
+        } else {
+            merge_patch(fields.entry(name).or_insert(Value::Null), change);
         }
     }
+    *target = fields.into();
 }

@@ -11,7 +11,7 @@ use api::operation::Operation;
 use api::plugins::{Column, FieldValue, NodeColumns, NodeField, ReviewedRequest, SchedulingNeeds};
 use api::requester::Requester;
 use cli::arguments::BenchPlugin;
-use plugins::LocalPlugin;
+use plugins::{FixedObjects, LocalPlugin};
 use serde_json::{Value, json};
 
 use super::{load, with_tasks};
@@ -24,7 +24,7 @@ const COPIES: usize = 5;
 pub(super) fn run(options: &BenchPlugin) -> anyhow::Result<ExitCode> {
     let text = with_tasks(async |code| {
         let started = Instant::now();
-        let plugin = load(code, &options.component, options.settings.clone(), None).await?;
+        let plugin = load(code, &options.component, options.settings.clone(), None, FixedObjects::default()).await?;
         let compiled = format!("compile and load:  {:.1} ms\n", started.elapsed().as_secs_f64() * 1000.0);
         let calls = measure_calls(&plugin, options.nodes, DURATION).await?;
         Ok(compiled + &measure_copies(&plugin, options.nodes).await? + &calls)
@@ -135,7 +135,7 @@ async fn evaluations(plugin: &LocalPlugin, count: usize, duration: Duration) -> 
 fn column(field: &NodeField, count: usize) -> Column {
     match field {
         NodeField::Name => Column::Texts((0..count).map(|at| Some(format!("node-{at}"))).collect()),
-        NodeField::Label(_) | NodeField::Annotation(_) => {
+        NodeField::Label(_) | NodeField::Annotation(_) | NodeField::Taints | NodeField::Images => {
             Column::Texts((0..count).map(|at| Some((at % 100).to_string())).collect())
         }
         NodeField::Allocatable(_) | NodeField::Requested(_) | NodeField::Pods => Column::Numbers(vec![1000; count]),

@@ -19,7 +19,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use super::test::{Settings, difference};
+use super::difference;
+use super::test::Settings;
 
 /// A call, what the provider answers, and what is wanted.
 #[derive(Debug, Deserialize)]
@@ -103,25 +104,27 @@ impl Case {
             anyhow::Ok(answer.unwrap_or_else(|error| Err(error.to_string())))
         };
         let answer = ask().await?;
-        let found = match (&answer, self.want.error.as_str()) {
-            (Ok(reply), "") => difference(&describe(reply)?, &self.want.answer, ""),
-            (Ok(reply), wanted) => Some(format!("expected the error {wanted:?}, got {reply:?}")),
-            (Err(error), "") => Some(format!("the plugin failed: {error}")),
-            (Err(error), wanted) => {
-                (!error.contains(wanted)).then(|| format!("expected the error {wanted:?}, got {error:?}"))
-            }
+        let mut problems = match (&answer, self.want.error.as_str()) {
+            (Ok(reply), "") => difference::listed_fields(&describe(reply)?, &self.want.answer),
+            (Ok(reply), wanted) => vec![format!("expected the error {wanted:?}, got {}", describe(reply)?)],
+            (Err(error), "") => vec![format!("the plugin failed: {error}")],
+            (Err(error), wanted) if error.contains(wanted) => Vec::new(),
+            (Err(error), wanted) => vec![format!("expected the error {wanted:?}, got {error:?}")],
         };
-        if let Some(difference) = found {
-            anyhow::bail!("{difference}");
-        }
+
         let requests = provider.requests.lock().unwrap_or_else(PoisonError::into_inner).clone();
         for (request, wanted) in &self.want.requests {
-            let names = || requests.keys().cloned().collect::<Vec<_>>().join(", ");
-            let body = requests.get(request).with_context(|| format!("expected {request}, got {}", names()))?;
-            if let Some(difference) = difference(body, wanted, "") {
-                anyhow::bail!("{request}: {difference}");
-            }
+            let missing = || vec!["was not sent".to_owned()];
+            let lines = requests.get(request).map_or_else(missing, |body| difference::listed_fields(body, wanted));
+            problems.extend(lines.iter().map(|line| format!("{request} {line}")));
         }
+        // A request that the case neither answers nor expects would change something at a real provider.
+        let is_known =
+            |request: &String| self.want.requests.contains_key(request) || self.responses.contains_key(request);
+        let unexpected = requests.keys().filter(|request| !request.starts_with("GET ") && !is_known(request));
+        problems.extend(unexpected.map(|request| format!("{request} is unexpected")));
+        difference::ensure_none(&problems)?;
+
         anyhow::ensure!(
             ask().await? == answer,
             "the plugin is not deterministic: it returned different results for the same input"

@@ -4,7 +4,8 @@ use plugins::LocalPlugin;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::test::{Settings, difference};
+use super::difference;
+use super::test::Settings;
 
 /// An object, and the wanted changes.
 #[derive(Debug, Deserialize)]
@@ -43,24 +44,29 @@ impl Case {
 
     /// Asks the component, and checks its answer.
     pub(super) async fn run(&self, plugin: &LocalPlugin) -> anyhow::Result<()> {
-        let ask = async || plugin.reconcile(&self.object, &self.owned, &self.read).await.map_err(anyhow::Error::msg);
+        let ask = async || {
+            let answer = plugin.reconcile(&self.object, &self.owned, &self.read).await;
+            answer.map_err(|error| anyhow::anyhow!("the plugin failed: {error}"))
+        };
         let answer = ask().await?;
+
+        let mut problems = Vec::new();
         for (what, actual, wanted) in [
             ("applied", &answer.applied, &self.want.applied),
             ("deleted", &answer.deleted, &self.want.deleted),
             ("status", &answer.statuses, &self.want.status),
         ] {
-            anyhow::ensure!(
-                actual.len() == wanted.len(),
-                "{what}: expected {} objects, got {}",
-                wanted.len(),
-                Value::from(actual.clone())
-            );
-            let mut pairs = actual.iter().zip(wanted);
-            if let Some(difference) = pairs.find_map(|(actual, wanted)| difference(actual, wanted, "")) {
-                anyhow::bail!("{what}: {difference}");
+            for at in 0..actual.len().max(wanted.len()) {
+                let lines = match (actual.get(at), wanted.get(at)) {
+                    (Some(actual), Some(wanted)) => difference::listed_fields(actual, wanted),
+                    (Some(actual), None) => vec![format!("is unexpected: {actual}")],
+                    (None, _) => vec!["is missing".to_owned()],
+                };
+                problems.extend(lines.iter().map(|line| format!("{what}[{at}] {line}")));
             }
         }
+        difference::ensure_none(&problems)?;
+
         anyhow::ensure!(
             ask().await? == answer,
             "the plugin is not deterministic: it returned different results for the same input"

@@ -1,42 +1,31 @@
 //! `plugin replay`: asks a scheduler component about pods that were placed before, and prints those that it would place
-//! elsewhere.
+//! elsewhere. [`replay_admission`] does the same for admission components.
 //!
 //! The cluster keeps its events for a while. Its state at a revision of the past, and the events since, give the state at each
 //! binding. That is what the scheduler saw, since it counts the pods that it has placed but not bound yet. The revision at which
 //! it decided would lack them, so no binding records it.
 
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
-use api::json::{items, text};
+use ::wasm::plugins::{World, world_of};
+use anyhow::Context;
+use api::json::items;
 use api::meta::{Key, Revision, Timestamp};
 use api::plugins::SchedulingPlugin;
 use api::record::Record;
 use api::view::{Event, View};
 use cli::arguments::{ReplayPlugin, ReportFormat};
-use cli::client::empty_request;
 use cli::{Client, CommandError, output};
-use futures::AsyncBufReadExt;
-use http::Method;
 use runtime::privileges::Privileges;
 use scheduler::{NodeExplanation, Scheduler};
 use serde_json::{Value, json};
 
-use super::load_object;
+use super::history::{Period, collection_path, revision};
+use super::{load_object, replay_admission};
 use crate::commands::object_view;
 use crate::commands::wasm::kept_dir;
 use crate::commands::why::{RESOURCES, load_optional, load_scheduler_plugins};
-
-/// Code of answers about a revision that is no longer kept.
-const GONE: u16 = 410;
-/// Objects by which the time of a revision is known: each node renews its Lease every ten seconds.
-const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
-/// Leases that are read of each revision.
-const LEASES_MAX: usize = 50;
-/// Time without an event after which a watch has caught up.
-const QUIET: Duration = Duration::from_secs(1);
-/// Longest wait for an event that is known to exist.
-const EVENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A pod that would be placed elsewhere.
 struct Difference {
@@ -66,6 +55,13 @@ pub(crate) async fn run(client: &Client, options: &ReplayPlugin, privileges: Pri
     })?;
     let begin = Timestamp::now().checked_sub(since).unwrap_or(Timestamp::MIN);
     let kept = kept_dir(&options.kept, privileges).map_err(usage)?;
+    if world(&options.component).map_err(usage)? == World::Admission {
+        return replay_admission::run(client, options, begin, &kept.join("compiled")).await;
+    }
+    if options.filename.is_some() {
+        return Err(CommandError::Usage("--filename applies only to admission plugins".to_owned()));
+    }
+
     let name = options.component.file_stem().unwrap_or_default().to_string_lossy();
     let settings: serde_json::Map<String, Value> =
         options.settings.iter().map(|(key, value)| (key.clone(), value.clone().into())).collect();
@@ -94,6 +90,13 @@ pub(crate) async fn run(client: &Client, options: &ReplayPlugin, privileges: Pri
             Ok(output::line(&format!("{report:#}"))?)
         }
     }
+}
+
+/// The world of the component in a file.
+fn world(component: &Path) -> anyhow::Result<World> {
+    let bytes = std::fs::read(component).with_context(|| format!("cannot read {}", component.display()))?;
+    let found = ::wasm::inspect(&bytes).map_err(anyhow::Error::from).and_then(|artifact| Ok(world_of(&artifact)?));
+    found.with_context(|| format!("cannot load {}", component.display()))
 }
 
 fn print_table(count: usize, differences: Vec<Difference>, reached: Option<Timestamp>) -> Result<(), CommandError> {
@@ -130,42 +133,25 @@ struct History {
 
 impl History {
     async fn read(client: &Client, begin: Timestamp) -> Result<Self, CommandError> {
-        let now = get(client, "/api/v1/namespaces?limit=1").await?;
-        let end = revision(&now);
-        let (start, reached) = find_start(client, begin, end).await?;
+        let period = Period::since(client, begin).await?;
         let (mut view, mut events) = (View::new(), Vec::new());
         // These count as they are now.
         load_optional(client, &mut view).await?;
         for (group, plural) in RESOURCES {
             let Some(kind) = api_kinds::find_stored(group, plural) else { continue };
-            let root = if group.is_empty() { "/api" } else { "/apis" };
-            let path = format!("{root}/{}/{plural}?resourceVersion=", kind.api_version());
-            let list = get(client, &format!("{path}{start}&resourceVersionMatch=Exact")).await?;
+            let path = collection_path(group, &kind.version, plural);
+            let list = period.list_at_start(client, &path).await?;
             items(&list, "/items").iter().for_each(|object| object_view::put(&mut view, kind, object));
 
-            // Silence alone does not tell a watch that has caught up from a busy server.
-            let last = get(client, &format!("{path}{end}&resourceVersionMatch=Exact")).await?;
-            let newest = items(&last, "/items").iter().map(revision).max().unwrap_or(start);
-            let patience = |seen: Revision| if seen < newest { EVENT_TIMEOUT } else { QUIET };
-
-            let watch = empty_request(Method::GET, &format!("{path}{start}&watch=true"), "application/json")?;
-            let mut stream = Box::pin(client.stream(watch).await?);
-            let (mut line, mut seen) = (String::new(), start);
-            while let Ok(Ok(1..)) = tokio::time::timeout(patience(seen), stream.read_line(&mut line)).await {
-                let event: Value = serde_json::from_str(&line).unwrap_or_default();
-                line.clear();
-                let object = &event["object"];
-                seen = seen.max(revision(object));
-                let Some(record) = api::header::unstored_record(kind, object) else { continue };
+            let keep = async |event: Value| {
+                let Some(record) = api::header::unstored_record(kind, &event["object"]) else { return };
                 let key = record.key.clone();
-                events.push((revision(object), key, (event["type"] != "DELETED").then_some(record)));
-                if revision(object) >= end {
-                    break;
-                }
-            }
+                events.push((revision(&event["object"]), key, (event["type"] != "DELETED").then_some(record)));
+            };
+            period.follow(client, &path, keep).await?;
         }
         events.sort_by_key(|(revision, _, _)| *revision);
-        Ok(Self { view, events, reached })
+        Ok(Self { view, events, reached: period.reached })
     }
 
     /// Repeats the events, and looks at each pod that gets a node. Returns their number, and those with a better one.
@@ -208,47 +194,4 @@ fn compare(pod: &Key, node: Arc<str>, nodes: &[NodeExplanation]) -> Option<Diffe
         None => Ok(chosen.total()),
     };
     Some(Difference { pod: pod.clone(), node, verdict, better: Arc::clone(&best.node), score: best.total() })
-}
-
-async fn get(client: &Client, path: &str) -> Result<Value, CommandError> {
-    client.json(empty_request(Method::GET, path, "application/json")?).await
-}
-
-/// The revision of a list or object.
-fn revision(object: &Value) -> Revision {
-    Revision(text(object, "/metadata/resourceVersion").parse().unwrap_or_default())
-}
-
-/// Finds the last revision before a time. If the history begins later, returns its first revision with its time.
-async fn find_start(
-    client: &Client,
-    begin: Timestamp,
-    end: Revision,
-) -> Result<(Revision, Option<Timestamp>), CommandError> {
-    let (mut low, mut high) = (Revision::ZERO, end);
-    let (mut is_gone, mut reached) = (false, Timestamp::now());
-    while high.0 - low.0 > 1 {
-        let middle = Revision(low.0 + (high.0 - low.0) / 2);
-        let path = format!("{LEASES}?resourceVersion={middle}&resourceVersionMatch=Exact&limit={LEASES_MAX}");
-        match get(client, &path).await {
-            Err(CommandError::Server { code: GONE, .. }) => (low, is_gone) = (middle, true),
-            Err(error) => return Err(error),
-            Ok(leases) => {
-                let renewals = items(&leases, "/items").iter().filter_map(|one| api::time::at(one, "/spec/renewTime"));
-                match renewals.max() {
-                    Some(time) if time <= begin => (low, is_gone) = (middle, false),
-                    time => {
-                        high = middle;
-                        reached = time.unwrap_or(reached);
-                    }
-                }
-            }
-        }
-    }
-    Ok(match (is_gone, low) {
-        (true, _) => (high, Some(reached)),
-        // The cluster is younger.
-        (false, Revision::ZERO) => (high, None),
-        (false, low) => (low, None),
-    })
 }

@@ -11,6 +11,7 @@ use scheduler::{Explanation, Scheduler};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::difference;
 use super::test::Settings;
 use crate::commands::object_view;
 
@@ -71,16 +72,24 @@ impl Case {
     }
 
     fn check(&self, answers: &Answers) -> anyhow::Result<()> {
-        for (node, wanted) in &self.want.scores {
-            let answer = answers.get(node);
-            anyhow::ensure!(answer == Some(&Ok(*wanted)), "expected the score {wanted} for {node}, got {answer:?}");
+        let named = self.want.scores.keys().chain(self.want.refused.keys());
+        let unknown = named.filter(|node| !answers.contains_key(*node));
+        let mut problems: Vec<String> = unknown.map(|node| format!("{node}: the case has no such node")).collect();
+
+        for (node, answer) in answers {
+            let wanted = match (answer, self.want.scores.get(node), self.want.refused.get(node)) {
+                (_, Some(score), _) if answer.as_ref() != Ok(score) => format!("the score {score}"),
+                (Err(reason), _, Some(part)) if reason.contains(part) => continue,
+                (_, _, Some(part)) => format!("the rejection {part:?}"),
+                (Err(_), _, None) => "no rejection".to_owned(),
+                (Ok(_), _, None) => continue,
+            };
+            problems.push(match answer {
+                Ok(score) => format!("{node}: expected {wanted}, got the score {score}"),
+                Err(reason) => format!("{node}: expected {wanted}, got the rejection: {reason}"),
+            });
         }
-        for (node, wanted) in &self.want.refused {
-            let answer = answers.get(node);
-            let is_refused = matches!(answer, Some(Err(reason)) if reason.contains(wanted));
-            anyhow::ensure!(is_refused, "expected {node} to be rejected with {wanted:?}, got {answer:?}");
-        }
-        Ok(())
+        difference::ensure_none(&problems)
     }
 
     /// Places the pod among some of the nodes.

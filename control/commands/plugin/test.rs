@@ -9,8 +9,9 @@ use ::wasm::plugins::World;
 use anyhow::Context;
 use api_wire::yaml::read_config;
 use cli::arguments::{ReportFormat, TestPlugin};
+use plugins::{FixedObjects, LocalPlugin};
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{admission_case, cloud_case, controller_case, load, scheduling_case, with_tasks};
 use crate::commands::wasm::project_name;
@@ -34,7 +35,8 @@ pub(super) fn run(options: &TestPlugin) -> anyhow::Result<ExitCode> {
         for case in &cases {
             let error = run_case(code, &component, case).await.err().map(|error| format!("{error:#}"));
             if options.output.is_none() {
-                let verdict = error.as_ref().map_or_else(|| "ok".to_owned(), |error| format!("FAILED\n  {error}"));
+                let failed = |error: &String| format!("FAILED\n  {}", error.replace('\n', "\n  "));
+                let verdict = error.as_ref().map_or_else(|| "ok".to_owned(), failed);
                 writeln!(std::io::stdout(), "{} ... {verdict}", case.display()).context("cannot print the result")?;
             }
             results.push(json!({"file": case.to_string_lossy(), "passed": error.is_none(), "error": error}));
@@ -56,7 +58,10 @@ fn cases(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let entries = std::fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut cases: Vec<PathBuf> =
         entries.with_context(|| format!("cannot read the test cases in {}", folder.display()))?;
-    cases.retain(|file| file.extension().is_some_and(|extension| extension == "yaml" || extension == "yml"));
+    cases.retain(|file| {
+        file.extension()
+            .is_some_and(|extension| extension.eq_ignore_ascii_case("yaml") || extension.eq_ignore_ascii_case("yml"))
+    });
     cases.sort();
     anyhow::ensure!(
         !cases.is_empty(),
@@ -72,40 +77,37 @@ async fn run_case(code: &Path, component: &Path, case: &Path) -> anyhow::Result<
     match ::wasm::plugins::world_of(&::wasm::inspect(&bytes)?)? {
         World::Admission => {
             let case: admission_case::Case = parse(&text)?;
-            let plugin = load(code, component, case.settings(), None).await?;
-            case.run(&plugin).await
+            let plugin = load(code, component, case.settings(), None, case.readable_objects()).await?;
+            with_log(case.run(&plugin).await, &plugin)
         }
         World::Cloud => {
             let case: cloud_case::Case = parse(&text)?;
             let provider = case.provider().await?;
-            let plugin = load(code, component, case.settings(), Some(provider.address)).await?;
-            case.run(&plugin, &provider).await
+            let plugin =
+                load(code, component, case.settings(), Some(provider.address), FixedObjects::default()).await?;
+            with_log(case.run(&plugin, &provider).await, &plugin)
         }
         World::Controller => {
             let case: controller_case::Case = parse(&text)?;
-            let plugin = load(code, component, case.settings(), None).await?;
-            case.run(&plugin).await
+            let plugin = load(code, component, case.settings(), None, FixedObjects::default()).await?;
+            with_log(case.run(&plugin).await, &plugin)
         }
         World::Scheduler => {
             let case: scheduling_case::Case = parse(&text)?;
-            let plugin = load(code, component, case.settings(), None).await?;
-            case.run(&plugin)
+            let plugin = load(code, component, case.settings(), None, FixedObjects::default()).await?;
+            with_log(case.run(&plugin), &plugin)
         }
     }
+}
+
+/// Adds the plugin's output and the backtraces of its traps to a failure.
+fn with_log(outcome: anyhow::Result<()>, plugin: &LocalPlugin) -> anyhow::Result<()> {
+    outcome.map_err(|error| match plugin.log().as_slice() {
+        [] => error,
+        lines => anyhow::anyhow!("{error:#}\nlog of the plugin:\n  {}", lines.join("\n  ")),
+    })
 }
 
 fn parse<T: DeserializeOwned>(text: &[u8]) -> anyhow::Result<T> {
     read_config(text).map_err(|error| anyhow::anyhow!("{error}"))
-}
-
-/// The first field that lacks its wanted value.
-pub(super) fn difference(actual: &Value, wanted: &Value, pointer: &str) -> Option<String> {
-    match wanted {
-        Value::Null if pointer.is_empty() => None,
-        Value::Object(fields) => {
-            fields.iter().find_map(|(name, wanted)| difference(&actual[name], wanted, &format!("{pointer}/{name}")))
-        }
-        wanted if wanted == actual => None,
-        wanted => Some(format!("expected {wanted} at {pointer}, got {actual}")),
-    }
 }

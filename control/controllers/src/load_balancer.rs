@@ -51,10 +51,12 @@ pub(crate) fn all(view: &View) -> Vec<Key> {
     pools::key().into_iter().chain(former.map(|service| service.key.clone())).collect()
 }
 
-/// Whether a cloud plugin makes the load balancers.
+/// Whether a cloud plugin makes the load balancers. One that was never loaded must not take the addresses of Services away.
 fn has_provider(view: &View) -> bool {
     let mut plugins = view.list(&Resource::new(plugins::GROUP, plugins::PLURAL), None);
-    plugins.any(|plugin| plugin.to_value().is_ok_and(|plugin| plugin["spec"]["cloud"].is_object()))
+    let is_provider =
+        |plugin: serde_json::Value| plugin["spec"]["cloud"].is_object() && plugin["status"]["digest"].is_string();
+    plugins.any(|plugin| plugin.to_value().is_ok_and(is_provider))
 }
 
 /// Whether a node announces Services without the annotation. Those of the previous release do not.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use crate::error::{PluginError, shorten};
 
 /// Failures in a row after which a plugin is not called for a while.
-const FAILURES_MAX: u32 = 5;
+pub(crate) const FAILURES_MAX: u32 = 5;
 /// Length of that pause.
 const PAUSE: Duration = Duration::from_secs(10);
 

@@ -39,7 +39,7 @@ pub enum PluginError {
     NotScheduler(World),
 }
 
-/// The message without the backtrace of a trap, which goes to the server's log.
+/// The message without the backtrace of a trap, which goes to the logs of the server and the plugin.
 fn first_line(error: &CallError) -> String {
     shorten(error.to_string().lines().next().unwrap_or_default()).to_owned()
 }
@@ -50,6 +50,16 @@ pub(crate) fn shorten(text: &str) -> &str {
     const LENGTH_MAX: usize = 4096;
 
     &text[..text.floor_char_boundary(LENGTH_MAX)]
+}
+
+/// The field of a Plugin's specification that configures a component of this world.
+fn spec_field(world: World) -> &'static str {
+    match world {
+        World::Admission => "admission",
+        World::Cloud => "cloud",
+        World::Controller => "controller",
+        World::Scheduler => "scheduling",
+    }
 }
 
 /// A plugin that cannot be loaded.
@@ -76,7 +86,7 @@ pub enum LoadError {
     #[error("{}", error_chain(.0))]
     World(#[from] WorldError),
     /// The component implements this world, and the Plugin object configures another.
-    #[error("it implements {}, but the Plugin's spec configures a different type of plugin", .0.package())]
+    #[error("it implements {}, but the Plugin's spec configures a different type of plugin: set spec.{} instead", .0.package(), spec_field(*.0))]
     WrongWorld(World),
     /// The component cannot be compiled, or the cache of compiled code cannot be used.
     #[error("{}", error_chain(.0))]

@@ -12,11 +12,13 @@ use serde_json::Value;
 use wasm::plugins::World;
 
 use crate::artifacts::{ArtifactSource, ResolvedArtifact};
+use crate::audit;
 use crate::call_record::CallRecord;
 use crate::cloud::Cloud;
 use crate::controller::Controller;
 use crate::follow::Plugins;
 use crate::loader::{Loaded, PluginLoader};
+use crate::object_source::ClusterObjects;
 use crate::plugin::Plugin;
 use crate::plugin_spec::{FailurePolicy, PluginObject};
 use crate::status::{PluginStatus, StatusWriter, StoredVersion};
@@ -33,7 +35,7 @@ pub(crate) struct Follower {
     plugins: Arc<Plugins>,
     pub(crate) status: StatusWriter,
     pub(crate) loader: PluginLoader,
-    /// Running cloud and controller components by name, with their numbers and terms of leadership.
+    /// Running audits, cloud and controller components by name, with their numbers and terms of leadership.
     leading: HashMap<String, (u64, Epoch, Task)>,
     /// Counts of calls by uid of the Plugin. They outlast versions and the process.
     records: HashMap<String, Arc<CallRecord>>,
@@ -49,7 +51,8 @@ impl Drop for Follower {
 
 impl Follower {
     pub(crate) fn new(plugins: Arc<Plugins>, status: StatusWriter) -> Self {
-        let loader = PluginLoader::new(plugins.config.clone(), Arc::clone(&plugins.output));
+        let objects = Arc::new(ClusterObjects(status.verbs()));
+        let loader = PluginLoader::new(plugins.config.clone(), Arc::clone(&plugins.output), objects);
         Self { plugins, status, loader, leading: HashMap::new(), records: HashMap::new(), failures: HashMap::new() }
     }
 
@@ -129,7 +132,8 @@ impl Follower {
         }
     }
 
-    /// The version for the present specification, and the last good one if the failure policy demands it.
+    /// The version for the present specification, and the last good one. That is recorded with every failure policy, so
+    /// that a switch to `LastGood` helps after a broken version was rolled out.
     fn next_versions(&self, value: &Value, resolved: &ResolvedArtifact) -> Vec<StoredVersion> {
         let stored = PluginStatus::of(value).versions();
         if stored.first().is_some_and(|first| first.is_of(value) && first.digest() == resolved.digest) {
@@ -138,7 +142,6 @@ impl Follower {
         let own = self.current(name_of(value));
         let has_worked = self.status.has_worked(value, own.as_ref().map(|plugin| &*plugin.version));
         let last_good = if has_worked { stored.first() } else { stored.last() };
-        let last_good = last_good.filter(|_| PluginObject::of(value).failure_policy == FailurePolicy::LastGood);
         std::iter::once(StoredVersion::new(value, resolved)).chain(last_good.cloned()).collect()
     }
 
@@ -149,7 +152,7 @@ impl Follower {
         let (first, earlier) = versions.split_first().ok_or("it has no version")?;
         let version = self.loader.load(value, first, view, &running).await.map_err(|error| error.to_string())?;
         let mut last_good = None;
-        if let Some(earlier) = earlier.first() {
+        if let Some(earlier) = earlier.first().filter(|_| version.object.failure_policy == FailurePolicy::LastGood) {
             match self.loader.load(value, earlier, view, &running).await {
                 Ok(loaded) => last_good = Some(loaded),
                 Err(why) => tracing::warn!(plugin = name_of(value), "cannot load the last good version: {why}"),
@@ -167,10 +170,12 @@ impl Follower {
         self.plugins.loaded.send_modify(|loaded| drop(loaded.insert(name_of(value).to_owned(), next)));
     }
 
-    /// Runs a cloud or controller component while this member leads, and ends an earlier version.
+    /// Runs an audit, a cloud or a controller component while this member leads, and ends an earlier version.
     async fn run_on_leader(&mut self, name: &str, epoch: Option<Epoch>) {
-        let plugin =
-            self.current(name).filter(|plugin| matches!(plugin.object().world, World::Cloud | World::Controller));
+        let needs_leader = |object: &PluginObject| {
+            matches!(object.world, World::Cloud | World::Controller) || !object.audited_spec.is_null()
+        };
+        let plugin = self.current(name).filter(|plugin| needs_leader(plugin.object()));
         let wanted = plugin.zip(epoch);
         let is_running = |running: &(u64, Epoch, Task)| {
             wanted.as_ref().is_some_and(|(plugin, epoch)| (running.0, running.1) == (plugin.number, *epoch))
@@ -187,6 +192,8 @@ impl Follower {
         let task = if let Declaration::Controller(resources) = &plugin.version.declaration {
             let controller = Controller::new(Arc::clone(&plugin), resources.clone(), verbs, epoch, seam.clone());
             seam.spawn("controller plugin", controller.run())
+        } else if plugin.object().world == World::Admission {
+            seam.spawn("plugin audit", audit::run(Arc::clone(&plugin), verbs, epoch, seam.clone()))
         } else {
             seam.spawn("cloud plugin", Cloud::new(Arc::clone(&plugin), verbs, epoch, seam.clone()).run())
         };

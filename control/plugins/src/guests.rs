@@ -1,4 +1,4 @@
-//! The plugins in the child process, as the server knows them: their names, and connections to the hosts that they may reach.
+//! The plugins in the child process, as the server knows them: their names, and the hosts and objects they may reach.
 
 use std::collections::HashMap;
 use std::io;
@@ -8,47 +8,54 @@ use std::time::Duration;
 
 use api::meta::Timestamp;
 use tokio::net::TcpStream;
-use wasm::plugins::protocol::PluginSpec;
+use wasm::plugins::protocol::{FoundObjects, ObjectQuery};
 use wasm::plugins::{AllowedHosts, HostPatternError};
 
+use crate::object_source::ObjectSource;
 use crate::output_log::OutputLog;
+use crate::plugin_spec::PluginObject;
 
 /// Longest time for a connection: as long as components wait for one.
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 
 /// The plugins of a process, by their numbers.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Guests {
     by_number: Mutex<HashMap<u64, Guest>>,
     /// The server to which all connections lead, if it is not that of the plugin's choice.
     only_server: Option<SocketAddr>,
     /// The place for what they print.
     output: Arc<OutputLog>,
+    /// The objects that they may be granted.
+    objects: Arc<dyn ObjectSource>,
 }
 
 #[derive(Debug)]
 struct Guest {
     name: String,
     hosts: AllowedHosts,
+    /// Resources whose objects it may read.
+    reads: Vec<String>,
 }
 
 impl Guests {
     /// Plugins that reach the hosts which they are granted.
-    pub(crate) fn with_output(output: Arc<OutputLog>) -> Self {
-        Self { output, ..Self::default() }
+    pub(crate) fn new(output: Arc<OutputLog>, objects: Arc<dyn ObjectSource>) -> Self {
+        Self { by_number: Mutex::default(), only_server: None, output, objects }
     }
 
     /// Plugins that reach this server alone, whatever they ask for.
-    pub(crate) fn with_only_server(only_server: Option<SocketAddr>) -> Self {
-        Self { only_server, ..Self::default() }
+    pub(crate) fn with_only_server(self, only_server: Option<SocketAddr>) -> Self {
+        Self { only_server, ..self }
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<u64, Guest>> {
         self.by_number.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn insert(&self, number: u64, spec: &PluginSpec) -> Result<(), HostPatternError> {
-        let guest = Guest { name: spec.name.clone(), hosts: AllowedHosts::parse(&spec.outgoing_hosts)? };
+    pub(crate) fn insert(&self, number: u64, object: &PluginObject) -> Result<(), HostPatternError> {
+        let hosts = AllowedHosts::parse(&object.outgoing_hosts)?;
+        let guest = Guest { name: object.name.clone(), hosts, reads: object.reads.clone() };
         self.lock().insert(number, guest);
         Ok(())
     }
@@ -64,6 +71,24 @@ impl Guests {
             tracing::info!(target: "plugin", plugin, "{line}");
             self.output.add(&plugin, line, Timestamp::now());
         }
+    }
+
+    /// Adds a failure with its backtrace to what a plugin has printed.
+    pub(crate) fn log_failure(&self, plugin: &str, message: &str) {
+        for line in format!("the call failed: {message}").lines() {
+            self.output.add(plugin, line, Timestamp::now());
+        }
+    }
+
+    /// Reads objects for a plugin, if it is granted their resource.
+    pub(crate) fn read(&self, number: u64, query: &ObjectQuery) -> FoundObjects {
+        if !self.lock().get(&number).is_some_and(|guest| guest.reads.contains(&query.resource)) {
+            return Err(format!(
+                "reading {} is not granted: add it to spec.admission.reads of the Plugin",
+                query.resource
+            ));
+        }
+        self.objects.read(query)
     }
 
     /// Connects for a plugin, if it may reach the host.

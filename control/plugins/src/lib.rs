@@ -6,6 +6,7 @@
 
 mod answers;
 mod artifacts;
+mod audit;
 mod blocking_channel;
 mod call_record;
 mod cloud;
@@ -17,6 +18,8 @@ mod follower;
 mod guests;
 mod loader;
 mod local;
+mod matching;
+mod object_source;
 mod output_log;
 mod plugin;
 mod plugin_spec;
@@ -32,3 +35,5 @@ pub use error::{LoadError, PluginError};
 pub use follow::{Plugins, SchedulingPlugins};
 pub use loader::PluginConfig;
 pub use local::{LocalPlugin, ReconcileAnswer};
+pub use matching::{MatchConstraints, ObjectWrite};
+pub use object_source::FixedObjects;

@@ -11,6 +11,7 @@ use wasm::{Cache, CacheError};
 use crate::artifacts::{ArtifactSource, Artifacts, compile};
 use crate::error::LoadError;
 use crate::guests::Guests;
+use crate::object_source::ObjectSource;
 use crate::output_log::OutputLog;
 use crate::plugin::Plugin;
 use crate::plugin_spec::PluginObject;
@@ -49,12 +50,13 @@ pub(crate) struct PluginLoader {
     /// Digests of the artifacts on the disk, once others were removed.
     kept: Option<BTreeSet<String>>,
     output: Arc<OutputLog>,
+    objects: Arc<dyn ObjectSource>,
 }
 
 impl PluginLoader {
-    /// `output` keeps what the plugins print.
-    pub(crate) fn new(config: PluginConfig, output: Arc<OutputLog>) -> Self {
-        Self { config, process: None, cache: None, kept: None, output }
+    /// `output` keeps what the plugins print, and `objects` has what they may read.
+    pub(crate) fn new(config: PluginConfig, output: Arc<OutputLog>, objects: Arc<dyn ObjectSource>) -> Self {
+        Self { config, process: None, cache: None, kept: None, output, objects }
     }
 
     /// Loads a version of a Plugin object, unless it is among the running ones.
@@ -100,8 +102,8 @@ impl PluginLoader {
         if let Some(process) = &self.process {
             return Ok(Arc::clone(process));
         }
-        let process = PluginProcess::start(&self.config.program, Guests::with_output(Arc::clone(&self.output)));
-        let process = process.map_err(LoadError::StartProcess)?;
+        let guests = Guests::new(Arc::clone(&self.output), Arc::clone(&self.objects));
+        let process = PluginProcess::start(&self.config.program, guests).map_err(LoadError::StartProcess)?;
         Ok(Arc::clone(self.process.insert(Arc::new(process))))
     }
 

@@ -15,6 +15,8 @@ use wasm::plugins::protocol::{Call, CloudCall, CloudReply, Reply};
 use crate::artifacts::compile;
 use crate::error::{LoadError, PluginError};
 use crate::guests::Guests;
+use crate::object_source::FixedObjects;
+use crate::output_log::OutputLog;
 use crate::plugin::Plugin;
 use crate::plugin_spec::{DEFAULT_MEMORY, FailurePolicy, NamespacedName, PluginObject};
 use crate::process::PluginProcess;
@@ -50,6 +52,7 @@ struct LocalHost {
     component: PathBuf,
     cache: Cache,
     process: Arc<PluginProcess>,
+    output: Arc<OutputLog>,
 }
 
 impl LocalHost {
@@ -64,7 +67,7 @@ impl LocalHost {
 
 impl LocalPlugin {
     /// Loads a component with the limits that a cluster sets by default. `program` is our own executable, and `directory`
-    /// keeps compiled code. All its HTTP requests reach `only_server`.
+    /// keeps compiled code. All its HTTP requests reach `only_server`, and it may read `objects`.
     ///
     /// # Errors
     /// If the component cannot be read, compiled or instantiated.
@@ -74,6 +77,7 @@ impl LocalPlugin {
         component: &Path,
         settings: Vec<(String, String)>,
         only_server: Option<SocketAddr>,
+        objects: FixedObjects,
     ) -> Result<Self, LoadError> {
         let outgoing_hosts = only_server.map(|_| "*".to_owned()).into_iter().collect();
         let object = PluginObject {
@@ -92,8 +96,10 @@ impl LocalPlugin {
             secrets: Ok(Vec::new()),
             outgoing_hosts,
             idle_limit: Duration::ZERO,
+            reads: objects.0.keys().cloned().collect(),
+            audited_spec: Value::Null,
         };
-        Self::start(program, directory, component, object, only_server).await
+        Self::start(program, directory, component, object, only_server, objects).await
     }
 
     /// Loads a component with the settings and limits of a Plugin object.
@@ -106,7 +112,7 @@ impl LocalPlugin {
         component: &Path,
         object: &Value,
     ) -> Result<Self, LoadError> {
-        Self::start(program, directory, component, PluginObject::of(object), None).await
+        Self::start(program, directory, component, PluginObject::of(object), None, FixedObjects::default()).await
     }
 
     async fn start(
@@ -115,11 +121,13 @@ impl LocalPlugin {
         component: &Path,
         object: PluginObject,
         only_server: Option<SocketAddr>,
+        objects: FixedObjects,
     ) -> Result<Self, LoadError> {
         let cache = Cache::open(directory)?;
-        let process = PluginProcess::start(program, Guests::with_only_server(only_server));
-        let process = Arc::new(process.map_err(LoadError::StartProcess)?);
-        let host = LocalHost { program: program.to_owned(), component: component.to_owned(), cache, process };
+        let output = Arc::new(OutputLog::default());
+        let guests = Guests::new(Arc::clone(&output), Arc::new(objects)).with_only_server(only_server);
+        let process = Arc::new(PluginProcess::start(program, guests).map_err(LoadError::StartProcess)?);
+        let host = LocalHost { program: program.to_owned(), component: component.to_owned(), cache, process, output };
         Arc::new(host).load(object).await
     }
 
@@ -135,6 +143,13 @@ impl LocalPlugin {
     #[must_use]
     pub fn process_id(&self) -> Option<u32> {
         self.host.process.id()
+    }
+
+    /// The last lines that it has printed, and the backtraces of its traps.
+    #[must_use]
+    pub fn log(&self) -> Vec<String> {
+        let log = self.host.output.read(&self.plugin.object().name).unwrap_or_default();
+        log.lines().filter_map(|line| line.split_once(' ')).map(|(_time, line)| line.to_owned()).collect()
     }
 
     /// Its world.

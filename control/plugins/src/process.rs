@@ -15,13 +15,14 @@ use tokio::io::unix::AsyncFd;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{oneshot, watch};
-use wasm::plugins::protocol::{Call, CallError, FromPlugins, PluginSpec, Reply, ToPlugins};
+use wasm::plugins::protocol::{Call, CallError, FromPlugins, ObjectQuery, Reply, ToPlugins};
 use wasm::plugins::{CHILD_ROLE, FrameError, FrameReader, encode_frame};
 use wasm::worker::shared::StdioChannel;
 
 use crate::blocking_channel::BlockingChannel;
 use crate::error::LoadError;
 use crate::guests::Guests;
+use crate::plugin_spec::PluginObject;
 
 /// Time beyond a call's deadline after which the process counts as hanging.
 pub(crate) const GRACE: Duration = Duration::from_secs(1);
@@ -142,14 +143,14 @@ impl PluginProcess {
     }
 
     /// Loads a plugin.
-    pub(crate) async fn load(self: &Arc<Self>, spec: PluginSpec, code: &File) -> Result<LoadedCode, LoadError> {
+    pub(crate) async fn load(self: &Arc<Self>, object: &PluginObject, code: &File) -> Result<LoadedCode, LoadError> {
         let plugin = NUMBERS.fetch_add(1, Ordering::Relaxed);
-        self.guests.insert(plugin, &spec)?;
+        self.guests.insert(plugin, object)?;
         // Created first, so that the plugin is unloaded again if one of the next steps fails.
         let loaded_code = LoadedCode { number: plugin, process: Arc::clone(self) };
 
         let loaded = self.answers.loaded.expect(plugin);
-        self.sender.send(&ToPlugins::Load { plugin, spec }, Some(code)).await?;
+        self.sender.send(&ToPlugins::Load { plugin, spec: object.loading() }, Some(code)).await?;
         let answer = tokio::time::timeout(LOAD_MAX, loaded).await.map_err(|_| LoadError::Timeout(LOAD_MAX))?;
         answer.map_err(|_| LoadError::ProcessExited)?.map_err(LoadError::Rejected)?;
         Ok(loaded_code)
@@ -192,6 +193,11 @@ impl LoadedCode {
     pub(crate) async fn call(&self, deadline: Duration, call: Call) -> Result<Reply, CallError> {
         self.process.call(self.number, deadline, call).await
     }
+
+    /// Adds a failed call to the log of the plugin with this name.
+    pub(crate) fn log_failure(&self, plugin: &str, error: &CallError) {
+        self.process.guests.log_failure(plugin, &error.to_string());
+    }
 }
 
 impl Drop for LoadedCode {
@@ -207,7 +213,7 @@ impl Drop for LoadedCode {
 /// Reason of calls that were in progress.
 pub(crate) const EXITED: &str = "the plugin process exited";
 
-/// Connects for plugins, whose process stands in no network.
+/// Connects and reads objects for plugins, whose process has neither a network nor access to the cluster.
 #[derive(Clone)]
 struct Connector {
     sender: Arc<MessageSender>,
@@ -226,6 +232,14 @@ impl Connector {
             tracing::debug!(%error, "cannot send a connection to the process of plugins");
         }
     }
+
+    /// Sends the process the objects that a plugin asks for, or the error.
+    async fn read(self, number: u64, plugin: u64, query: ObjectQuery) {
+        let found = self.guests.read(plugin, &query);
+        if let Err(error) = self.sender.send(&ToPlugins::Objects { number, found }, None).await {
+            tracing::debug!(%error, "cannot send objects to the process of plugins");
+        }
+    }
 }
 
 /// Passes messages to those who wait for them.
@@ -237,6 +251,9 @@ async fn receive(socket: OwnedReadHalf, answers: Arc<Answers>, connector: Connec
             Ok(Some(FromPlugins::Answer { number, result })) => answers.calls.answer(number, result),
             Ok(Some(FromPlugins::Connect { number, plugin, host, port })) => {
                 tokio::spawn(connector.clone().connect(number, plugin, host, port));
+            }
+            Ok(Some(FromPlugins::Read { number, plugin, query })) => {
+                tokio::spawn(connector.clone().read(number, plugin, query));
             }
             Ok(None) => break,
             Err(error) => {

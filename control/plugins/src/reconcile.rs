@@ -59,7 +59,7 @@ fn parse_declared(name: &str) -> Result<Resource, String> {
 }
 
 /// Parses `deployments.apps` and the like.
-fn parse_resource(name: &str) -> Result<Resource, String> {
+pub(crate) fn parse_resource(name: &str) -> Result<Resource, String> {
     let (plural, group) = name.split_once('.').unwrap_or((name, ""));
     let is_valid = !plural.is_empty() && !name.contains('/');
     is_valid.then(|| Resource::new(group, plural)).ok_or_else(|| {

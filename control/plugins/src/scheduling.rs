@@ -97,16 +97,18 @@ pub(crate) struct SchedulerComponent {
 impl SchedulerComponent {
     /// The rule of a loaded plugin.
     pub(crate) fn of(plugin: Arc<Plugin>) -> Result<Self, PluginError> {
-        let Declaration::Scheduler(declaration) = &plugin.version.declaration else {
+        let Declaration::Scheduler(declaration, details) = &plugin.version.declaration else {
             return Err(PluginError::NotScheduler(plugin.object().world));
         };
         let declares = |function| declaration.functions.contains(&function);
         let (filters, scores) = (declares(scheduler::Function::Filter), declares(scheduler::Function::Score));
+        let node_fields = declaration.node_fields.iter().cloned().map(to_node_field);
+        let pod_fields = declaration.pod_fields.iter().cloned().map(to_pod_field);
         let needs = SchedulingNeeds {
             orders_pods: declares(scheduler::Function::Order),
             compares_nodes: declaration.compares_nodes,
-            node_fields: declaration.node_fields.iter().cloned().map(to_node_field).collect(),
-            pod_fields: declaration.pod_fields.iter().cloned().map(to_pod_field).collect(),
+            node_fields: node_fields.chain(details.node.iter().copied().map(node_detail_field)).collect(),
+            pod_fields: pod_fields.chain(details.pod.iter().copied().map(pod_detail_field)).collect(),
         };
         Ok(Self { plugin, needs, filters, scores, ranks: Mutex::default() })
     }
@@ -232,6 +234,21 @@ fn to_pod_field(field: scheduler::PodField) -> PodField {
         scheduler::PodField::Label(key) => PodField::Label(key),
         scheduler::PodField::Annotation(key) => PodField::Annotation(key),
         scheduler::PodField::Request(resource) => PodField::Request(resource),
+    }
+}
+
+fn node_detail_field(detail: scheduler::NodeDetail) -> NodeField {
+    match detail {
+        scheduler::NodeDetail::Taints => NodeField::Taints,
+        scheduler::NodeDetail::Images => NodeField::Images,
+    }
+}
+
+fn pod_detail_field(detail: scheduler::PodDetail) -> PodField {
+    match detail {
+        scheduler::PodDetail::OwnerKind => PodField::OwnerKind,
+        scheduler::PodDetail::OwnerName => PodField::OwnerName,
+        scheduler::PodDetail::Images => PodField::Images,
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use api::change::Change;
 use api::json::{entries, integer, items, text};
 use api::meta::{Key, Resource, Uid};
-use api::plugins::{GROUP, PLURAL};
+use api::plugins::{GROUP, PLURAL, is_auditing};
 use api::requester::Requester;
 use api::verbs::Verbs;
 use api::view::View;
@@ -20,8 +20,10 @@ use crate::plugin::Plugin;
 use crate::plugin_spec::PluginObject;
 use crate::version::PluginVersion;
 
-/// Condition of a plugin that is loaded.
+/// Condition of a plugin that is loaded and answers.
 const READY: &str = "Ready";
+/// Reason of that condition while the plugin is loaded, but its calls fail.
+const FAILING: &str = "Failing";
 
 /// An item of `status.versions`: all that a member needs to load a version again after the specification has changed.
 #[derive(Clone, Debug)]
@@ -76,7 +78,7 @@ impl<'a> PluginStatus<'a> {
     pub(crate) fn problem(&self) -> Option<&'a str> {
         let ready = self.ready()?;
         let is_current = ready["observedGeneration"] == self.0["metadata"]["generation"];
-        (is_current && ready["status"] == "False").then(|| text(ready, "/message"))
+        (is_current && ready["status"] == "False" && ready["reason"] != FAILING).then(|| text(ready, "/message"))
     }
 
     fn ready(&self) -> Option<&'a Value> {
@@ -125,9 +127,12 @@ impl StatusWriter {
     pub(crate) async fn write_readiness(&self, object: &Value, readiness: &Readiness) {
         let known = PluginStatus::of(object);
         let generation = &object["metadata"]["generation"];
-        let (value, reason, message) = match readiness {
-            Ok(_) => ("True", "Loaded", ""),
-            Err(why) => ("False", "NotLoaded", why.as_str()),
+        let (value, reason, mut message) = match readiness {
+            Ok(_) if object["status"]["failingGeneration"] == *generation => {
+                ("False", FAILING, format!("its calls are failing: {}", text(object, "/status/lastError")))
+            }
+            Ok(_) => ("True", "Loaded", String::new()),
+            Err(why) => ("False", "NotLoaded", why.clone()),
         };
         let changed_at = match known.ready().filter(|ready| ready["status"] == value) {
             Some(ready) => ready["lastTransitionTime"].clone(),
@@ -136,7 +141,10 @@ impl StatusWriter {
         let condition = json!({"type": READY, "status": value, "reason": reason, "message": message,
             "lastTransitionTime": changed_at, "observedGeneration": generation});
         let mut status = json!({"conditions": [condition], "world": PluginObject::of(object).world.package()});
-        let mut message = message.to_owned();
+        if !is_auditing(&object["spec"]) {
+            // Null removes the result of an earlier audit.
+            status["audit"] = Value::Null;
+        }
         if let Ok(versions) = readiness
             && let Some(first) = versions.first()
         {
@@ -145,7 +153,9 @@ impl StatusWriter {
             status["version"] = version.into();
             status["versions"] = versions.iter().map(|version| version.0.clone()).collect();
             status["observedGeneration"] = generation.clone();
-            message = format!("Loaded {version} ({})", first.digest());
+            if reason != FAILING {
+                message = format!("Loaded {version} ({})", first.digest());
+            }
         }
         if entries(&status, "").any(|(field, value)| object["status"][field] != *value) {
             self.write(object, Some(status), Some((reason, message))).await;
@@ -191,6 +201,10 @@ impl StatusWriter {
         let error = (own.errors > written.errors).then(|| plugin.record.last_failure());
         if let Some(error) = &error {
             status["lastError"] = error.as_str().into();
+        }
+        // The member that has called the plugin last decides, so a report of a former member does not linger.
+        if let Some(is_failing) = plugin.version.is_failing() {
+            status["failingGeneration"] = json!(is_failing.then_some(generation));
         }
         self.write(&object, Some(status), error.map(|error| ("Failed", error))).await;
     }

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use tracing::{Instrument, Span};
 use wasm::Digest;
-use wasm::plugins::protocol::{Call, CallError, Reply};
+use wasm::plugins::protocol::{Call, CallError, Details, Reply};
 use wasm::plugins::{World, scheduler};
 
 use crate::artifacts::CompiledComponent;
 use crate::blocking_channel::BlockingChannel;
+use crate::call_record::FAILURES_MAX;
 use crate::error::{LoadError, PluginError};
 use crate::plugin_spec::PluginObject;
 use crate::process::{LoadedCode, PluginProcess};
@@ -27,7 +28,7 @@ pub(crate) enum Declaration {
     /// Its world has no such function.
     Absent,
     Controller(Resources),
-    Scheduler(scheduler::Declaration),
+    Scheduler(scheduler::Declaration, Details),
 }
 
 /// A component that was loaded with one specification.
@@ -44,6 +45,8 @@ pub(crate) struct PluginVersion {
     channel: Option<Mutex<BlockingChannel>>,
     calls: AtomicU64,
     failures: AtomicU64,
+    /// Failures since the last success.
+    recent_failures: AtomicU64,
 }
 
 impl PluginVersion {
@@ -54,21 +57,35 @@ impl PluginVersion {
         digest: String,
         compiled: CompiledComponent,
     ) -> Result<Self, LoadError> {
-        let code = process.load(object.loading(), &compiled.code).await?;
+        let code = process.load(&object, &compiled.code).await?;
         let declaration = declare(&code, &object).await.map_err(LoadError::Declare)?;
         let channel = match object.world {
             World::Scheduler => Some(Mutex::new(process.open_channel().await?)),
             World::Admission | World::Cloud | World::Controller => None,
         };
 
-        let (calls, failures) = (AtomicU64::new(0), AtomicU64::new(0));
-        Ok(Self { object, digest, component: compiled.digest, declaration, code, channel, calls, failures })
+        let [calls, failures, recent_failures] = [0; 3].map(AtomicU64::new);
+        Ok(Self {
+            object,
+            digest,
+            component: compiled.digest,
+            declaration,
+            code,
+            channel,
+            calls,
+            failures,
+            recent_failures,
+        })
     }
 
     /// Calls a function.
     pub(crate) async fn call(&self, call: Call) -> Result<Reply, PluginError> {
-        let reply =
-            async { self.code.call(self.object.timeout, call).await.map_err(|error| log_failure(&self.object, error)) };
+        let reply = async {
+            self.code
+                .call(self.object.timeout, call)
+                .await
+                .map_err(|error| log_failure(&self.code, &self.object, error))
+        };
         reply.instrument(self.span()).await
     }
 
@@ -77,7 +94,9 @@ impl PluginVersion {
         let _span = self.span().entered();
         let channel = self.channel.as_ref().ok_or(PluginError::NotScheduler(self.object.world))?;
         let mut channel = channel.lock().unwrap_or_else(PoisonError::into_inner);
-        channel.call(self.code.number, self.object.timeout, call).map_err(|error| log_failure(&self.object, error))
+        channel
+            .call(self.code.number, self.object.timeout, call)
+            .map_err(|error| log_failure(&self.code, &self.object, error))
     }
 
     /// The span of one call.
@@ -93,6 +112,17 @@ impl PluginVersion {
     pub(crate) fn count(&self, has_failed: bool) {
         self.calls.fetch_add(1, Ordering::Relaxed);
         self.failures.fetch_add(has_failed.into(), Ordering::Relaxed);
+        if has_failed {
+            self.recent_failures.fetch_add(1, Ordering::Relaxed);
+        } else {
+            self.recent_failures.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether all its calls have failed, or the last [`FAILURES_MAX`]; `None` before its first call.
+    pub(crate) fn is_failing(&self) -> Option<bool> {
+        let calls = self.calls.load(Ordering::Relaxed);
+        (calls > 0).then(|| self.recent_failures.load(Ordering::Relaxed) >= calls.min(FAILURES_MAX.into()))
     }
 
     /// Whether it works on this member; `None` before its first call.
@@ -107,17 +137,18 @@ async fn declare(code: &LoadedCode, object: &PluginObject) -> Result<Declaration
         return Ok(Declaration::Absent);
     }
     let reply = code.call(object.timeout.max(DECLARE_MAX), Call::Declare).await;
-    match reply.map_err(|error| log_failure(object, error))? {
+    match reply.map_err(|error| log_failure(code, object, error))? {
         Reply::Resources(declaration) => {
             Resources::of(&declaration).map(Declaration::Controller).map_err(PluginError::InvalidReply)
         }
-        Reply::Declaration(declaration) => Ok(Declaration::Scheduler(declaration)),
+        Reply::Declaration(declaration, details) => Ok(Declaration::Scheduler(declaration, details)),
         _ => Err(PluginError::UnexpectedReply),
     }
 }
 
 /// Logs a failed call with the backtrace of its trap, which the message of the returned error leaves out.
-fn log_failure(object: &PluginObject, error: CallError) -> PluginError {
+fn log_failure(code: &LoadedCode, object: &PluginObject, error: CallError) -> PluginError {
     tracing::warn!(plugin = object.name, %error, "plugin failed");
+    code.log_failure(&object.name, &error);
     error.into()
 }

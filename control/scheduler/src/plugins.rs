@@ -143,6 +143,9 @@ fn pod_values(needs: &PodNeeds, fields: &[PodField]) -> Vec<FieldValue> {
         PodField::Namespace => text(Some(&needs.namespace)),
         PodField::Label(key) => text(needs.label(key)),
         PodField::Annotation(key) => text(find(&needs.annotations, key)),
+        PodField::OwnerKind => text(needs.controller.as_ref().map(|(kind, _)| &**kind)),
+        PodField::OwnerName => text(needs.controller.as_ref().map(|(_, name)| &**name)),
+        PodField::Images => text(join(&needs.images).as_deref()),
         PodField::Request(resource) => {
             FieldValue::Number(amount(needs.requests, resource).unwrap_or_else(|| number(needs.extended.get(resource))))
         }
@@ -165,6 +168,25 @@ fn column(field: &NodeField, nodes: &[&Node]) -> Column {
             numbers(&|node| amount(node.used, resource).unwrap_or_else(|| number(node.extended.get(resource))))
         }
         NodeField::Pods => numbers(&|node| i64::try_from(node.pods.len()).unwrap_or(i64::MAX)),
+        NodeField::Taints => texts(&|node| join(&node.traits.taints.iter().map(format_taint).collect::<Vec<_>>())),
+        NodeField::Images => texts(&|node| {
+            let mut names: Vec<String> = node.traits.images.keys().cloned().collect();
+            names.sort_unstable();
+            join(&names)
+        }),
+    }
+}
+
+/// A list as one value; `None` if it is empty.
+fn join(items: &[String]) -> Option<String> {
+    (!items.is_empty()).then(|| items.join(" "))
+}
+
+/// A taint as kubectl writes it.
+fn format_taint(taint: &Value) -> String {
+    match ["/key", "/value", "/effect"].map(|field| api::json::text(taint, field)) {
+        [key, "", effect] => format!("{key}:{effect}"),
+        [key, value, effect] => format!("{key}={value}:{effect}"),
     }
 }
 

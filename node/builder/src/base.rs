@@ -91,7 +91,11 @@ async fn pull_foreign(
     task: &Task,
 ) -> Result<Option<Image>> {
     let failed = || Error::system(format!("pull the image {reference}"));
-    let image = store.client().for_platform(platform.clone()).resolve(reference, credentials).await.map_err(failed())?;
+    let verified = store.verify_signature(reference, credentials).await;
+    let verified = verified.map_err(Error::system(format!("verify the image {reference}")))?;
+    let source = verified.map_or_else(|| reference.clone(), |verified| reference.pinned(&verified.digest));
+
+    let image = store.client().for_platform(platform.clone()).resolve(&source, credentials).await.map_err(failed())?;
     let _lease = store.lease(image.parts().iter().map(|part| part.digest.clone()).collect()).await;
 
     let fetched = task.track("downloading", |progress| async {

@@ -28,6 +28,8 @@ pub struct LocalConfig {
     pub ephemeral: Option<Arc<OwnedFd>>,
     /// Client configuration for registries.
     pub registry: registry_client::ClientConfig,
+    /// Signatures that images must have.
+    pub signatures: registry_client::signature::SignaturePolicy,
     /// Sharing of compiled code with other nodes, if enabled.
     pub code_sharing: Option<CodeSharing>,
     /// Limits for compiling Wasm artifacts.

@@ -30,6 +30,7 @@ pub mod remote_kind;
 pub mod pull;
 pub mod code_sharing;
 mod repair;
+mod signatures;
 pub mod spin_artifact;
 pub mod store;
 mod garbage;

@@ -107,7 +107,8 @@ impl LocalRuntime {
         let sharing = config.code_sharing;
         let images = ImageStore::open(&images_dir, &code_dir, &config.exe, config.registry, privileges, sharing)
             .map_err(|error| system_error("open the image store", io::Error::other(error_chain(&error))))?
-            .with_compile_limits(config.compile_limits);
+            .with_compile_limits(config.compile_limits)
+            .requiring_signatures(config.signatures);
         let cgroup = layout.shims_cgroup();
         let LocalConfig { exe, ephemeral, open_files, .. } = config;
         let zygote_config = zygote::ZygoteConfig { exe, privileges, cgroup, open_files, ephemeral };
@@ -188,7 +189,10 @@ impl Runtime for LocalRuntime {
     }
 
     async fn image_status(&self, reference: &str, kind: Option<SandboxKind>) -> Result<Option<Image>> {
-        Ok(self.inner.images.find_intact(reference, kind).await.map(|stored| stored.image.clone()))
+        let images = &self.inner.images;
+        // An image that lacks a required signature counts as absent, so that the caller pulls it, which verifies it.
+        let found = images.find_intact(reference, kind).await.filter(|stored| images.is_trusted(reference, stored));
+        Ok(found.map(|stored| stored.image.clone()))
     }
 
     async fn image_files(&self, image: &str) -> Result<ImageFiles> {

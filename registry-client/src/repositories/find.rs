@@ -1,6 +1,8 @@
 //! Finds images of this registry without a request over the network.
 
 use super::{RepositoryError, RepositoryStore};
+use crate::digest::Digest;
+use crate::local::read_document;
 use crate::manifest::PlatformPreference;
 use crate::pull::{PullError, PulledImage};
 use crate::reference::Reference;
@@ -19,8 +21,18 @@ impl RepositoryStore {
         reference: &Reference,
         preferred: PlatformPreference,
     ) -> Option<Result<PulledImage, PullError>> {
-        let is_ours = self.hosts.get()?.iter().any(|host| host == reference.registry());
-        is_ours.then(|| self.resolve_image(reference, preferred))
+        self.serves(reference).then(|| self.resolve_image(reference, preferred))
+    }
+
+    /// Whether a reference names this registry.
+    #[must_use]
+    pub fn serves(&self, reference: &Reference) -> bool {
+        self.hosts.get().is_some_and(|hosts| hosts.iter().any(|host| host == reference.registry()))
+    }
+
+    /// Reads a small blob, such as a signature.
+    pub(crate) fn read_small_blob(&self, digest: &Digest) -> std::io::Result<Vec<u8>> {
+        read_document(&self.blobs, digest)
     }
 
     fn resolve_image(&self, reference: &Reference, preferred: PlatformPreference) -> Result<PulledImage, PullError> {

@@ -7,5 +7,11 @@ spec:
   settings: {label: team}
   admission:
     matchConstraints:
+      # Namespaces opt in: kubectl label namespace NAME javascript-admission=enabled
+      namespaceSelector:
+        matchLabels: {javascript-admission: enabled}
+      # The control plane creates this ConfigMap in every namespace, and pods cannot start without it.
+      excludeResourceRules:
+      - {apiGroups: [""], apiVersions: ["*"], resources: [configmaps], resourceNames: [kube-root-ca.crt], operations: ["*"]}
       resourceRules:
       - {apiGroups: [""], apiVersions: ["*"], resources: [configmaps], operations: [CREATE, UPDATE]}

@@ -27,7 +27,7 @@ pub enum PluginCommand {
     Bench(BenchPlugin),
     /// Push a plugin to an OCI registry
     Push(Push),
-    /// Replay recent scheduling decisions with a scheduler plugin, without installing it
+    /// Replay recent scheduling decisions or API writes with a scheduler or admission plugin, without installing it
     Replay(ReplayPlugin),
 }
 
@@ -87,15 +87,18 @@ pub struct BenchPlugin {
 /// Options of `plugin replay`.
 #[derive(Clone, Debug, Args)]
 pub struct ReplayPlugin {
-    /// Component file (.wasm) of the scheduler plugin
+    /// Component file (.wasm) of the scheduler or admission plugin
     pub component: PathBuf,
-    /// Replay the pods scheduled within this period, as far back as the cluster's history goes
+    /// Manifest of an admission Plugin, which selects the writes [default: `plugin.yaml` next to the component]
+    #[arg(short, long, value_name = "FILE")]
+    pub filename: Option<PathBuf>,
+    /// Replay this period, as far back as the cluster's history goes
     #[arg(long, value_name = "TIME", default_value = "1h")]
     pub since: String,
     /// Setting to pass to the plugin; can be repeated
     #[arg(long = "setting", value_name = "KEY=VALUE", value_parser = super::wasm::variable)]
     pub settings: Vec<(String, String)>,
-    /// Weight that the plugin's scores are multiplied by
+    /// Weight that a scheduler plugin's scores are multiplied by
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub weight: u8,
     /// Name of the installed Plugin that this one would replace [default: the file name without its extension]

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::test_support::{NOW, at, lines, put, put_plugin, time, view};
+use crate::test_support::{NOW, at, lines, put, put_custom, put_plugin, time, view};
 
 fn config(pools: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "data": pools,
@@ -222,6 +222,10 @@ fn a_cloud_plugin_takes_over() {
     let mut cluster = Cluster::new(vec![pools, service("a", json!({})), node("n", "True")]);
     assert_eq!(cluster.settle(), ["a 192.0.2.2 n"]);
     put_plugin(&mut cluster.view, "provider", json!({"cloud": {}}));
+    assert_eq!(cluster.settle(), ["a 192.0.2.2 n"], "the plugin was never loaded");
+
+    let loaded = json!({"metadata": {"name": "provider"}, "spec": {"cloud": {}}, "status": {"digest": "sha256:0"}});
+    put_custom(&mut cluster.view, plugins::GROUP, plugins::PLURAL, &loaded);
     assert_eq!(cluster.settle(), ["a  -"]);
 }
 

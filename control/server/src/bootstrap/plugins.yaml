@@ -16,6 +16,7 @@ spec:
     - {name: Calls, type: integer, jsonPath: .status.calls}
     - {name: Errors, type: integer, jsonPath: .status.errors}
     - {name: Latency, type: string, jsonPath: .status.latency}
+    - {name: Violations, type: integer, jsonPath: .status.audit.refused, priority: 1}
     - {name: Reason, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].message', priority: 1}
     - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
     schema:
@@ -100,6 +101,19 @@ spec:
                 type: object
                 required: [matchConstraints]
                 properties:
+                  mode:
+                    description: >-
+                      Enforce, the default, applies the plugin's result. Audit neither rejects nor mutates requests: it returns
+                      warnings instead, and lists the existing objects that the plugin would reject in status.audit.
+                    type: string
+                    enum: [Enforce, Audit]
+                  reads:
+                    description: >-
+                      Resources whose objects the plugin may read in all namespaces, such as namespaces or
+                      ingresses.networking.k8s.io.
+                    type: array
+                    maxItems: 64
+                    items: {type: string, pattern: '^[a-z0-9][a-z0-9.-]*$'}
                   matchConstraints:
                     description: Rules and selectors, as in a ValidatingAdmissionPolicy.
                     type: object

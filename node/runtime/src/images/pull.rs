@@ -8,6 +8,7 @@ use std::sync::Arc;
 use futures::{StreamExt, TryStreamExt};
 use registry_client::manifest::{Descriptor, ImageConfig, Manifest, PlatformPreference, ProcessConfig};
 use registry_client::progress::Meter;
+use registry_client::signature::SignatureError;
 use registry_client::{Credentials, Digest, PullError, PulledImage, Reference, ResolvedImage};
 use tokio::sync::mpsc;
 
@@ -33,6 +34,9 @@ pub enum ImageError {
     /// The registry, the network or the disk failed.
     #[error(transparent)]
     Pull(#[from] PullError),
+    /// The image lacks a required signature.
+    #[error(transparent)]
+    Signature(#[from] SignatureError),
     /// The kind of image is not supported.
     #[error("{reference}: {refusal}")]
     Refused {
@@ -166,12 +170,33 @@ impl ImageStore {
         if reference == crate::contract::STORE_IMAGE {
             return self.prepare_built_in(&parsed, reference, kind).await;
         }
+
+        let verified = Box::pin(self.verify_signature(&parsed, credentials)).await?;
+        // The tag may have moved since the signature was verified.
+        let source = verified.as_ref().map_or_else(|| parsed.clone(), |verified| parsed.pinned(&verified.digest));
+        let stored = self.pull_from(&source, reference, kind, credentials, progress).await?;
+        if let Some(verified) = verified {
+            self.record_signer(&stored, verified.key)?;
+        }
+        Ok(stored)
+    }
+
+    /// Pulls the image that `source` names, and records it under `reference`. The caller holds `pull_lock`.
+    async fn pull_from(
+        self: &Arc<Self>,
+        source: &Reference,
+        reference: &str,
+        kind: Option<SandboxKind>,
+        credentials: Option<&Credentials>,
+        progress: Option<mpsc::Sender<registry_client::Progress>>,
+    ) -> Result<Arc<StoredImage>, ImageError> {
+        let parsed: Reference = reference.parse()?;
         let preferred =
             if kind == Some(SandboxKind::Wasm) { PlatformPreference::Wasm } else { PlatformPreference::Linux };
-        if let Some(pulled) = self.repositories.find_image(&parsed, preferred) {
+        if let Some(pulled) = self.repositories.find_image(source, preferred) {
             return self.prepare_stored(&parsed, reference, kind, &pulled?, Origin::Registry).await;
         }
-        let resolved = self.client.preferring(preferred).resolve(&parsed, credentials).await?;
+        let resolved = self.client.preferring(preferred).resolve(source, credentials).await?;
         let id = image_id(&parsed, &resolved.digest);
         if let Some(existing) = self.find_runnable(&id).await {
             let image = Image { reference: reference.to_owned(), ..existing.image.clone() };

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use registry_client::manifest::{Document, ImageConfig, ProcessConfig};
 use registry_client::repositories::RepositoryError;
+use registry_client::signature::SignaturePolicy;
 use registry_client::{BlobStore, Client, ClientConfig, Digest, Reference, RepositoryStore};
 use serde::{Deserialize, Serialize};
 
@@ -133,6 +134,9 @@ pub(super) struct Index {
     /// release wrote the index.
     #[serde(default)]
     pub(super) local_references: Option<BTreeSet<String>>,
+    /// Fingerprints of the keys whose signatures were verified, by [`Image::id`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) signers: BTreeMap<String, Digest>,
 }
 
 impl Index {
@@ -176,6 +180,7 @@ pub struct ImageStore {
     pub(super) cache: Arc<wasm::Cache>,
     pub(super) shared: Option<SharedCode>,
     pub(super) compile_limits: wasm::CompileLimits,
+    pub(super) signatures: SignaturePolicy,
     /// Read lock for pulls and exports, write lock for garbage collection.
     pub(super) pull_lock: tokio::sync::RwLock<()>,
     /// Repositories of the built-in registry, whether it is served or not.
@@ -237,6 +242,7 @@ impl ImageStore {
             cache,
             shared,
             compile_limits: wasm::CompileLimits::default(),
+            signatures: SignaturePolicy::default(),
             pull_lock: tokio::sync::RwLock::default(),
             unindexed_layers: OnceLock::new(),
             leases: Arc::default(),

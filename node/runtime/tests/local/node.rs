@@ -71,6 +71,7 @@ impl Node {
             exe: std::env::current_exe().unwrap(),
             ephemeral,
             registry: ClientConfig::default(),
+            signatures: registry_client::signature::SignaturePolicy::default(),
             code_sharing: None,
             compile_limits: runtime::config::CompileLimits::default(),
             open_files: None,

@@ -17,6 +17,7 @@ pub mod controller {
 
 /// Types of `bireme:scheduler`.
 pub mod scheduler {
+    pub use super::scheduler_world::bireme::scheduler::details::{NodeDetail, PodDetail};
     pub use super::scheduler_world::bireme::scheduler::types::{
         Column, Declaration, Function, NodeField, Nodes, PodField, Refusal, Value,
     };
@@ -27,7 +28,7 @@ pub(super) mod admission_world {
     wasmtime::component::bindgen!({
         path: "../../wit/admission",
         world: "bireme:admission/admission",
-        imports: { default: trappable },
+        imports: { default: trappable, "bireme:admission/cluster": async | trappable },
         exports: { default: async },
         with: { "bireme:admission/objects.object": crate::plugins::objects::KeptObject },
         additional_derives: [PartialEq, serde::Serialize, serde::Deserialize],

@@ -57,7 +57,11 @@ impl Instance {
                 })
             }
             (Guest::Cloud(guest), Call::Cloud(call)) => Reply::Cloud(cloud_call::run(guest, store, call).await?),
-            (Guest::Scheduler(guest), Call::Declare) => Reply::Declaration(guest.call_declare(&mut *store).await?),
+            (Guest::Scheduler(guest), Call::Declare) => {
+                let declaration = guest.call_declare(&mut *store).await?;
+                let details = store.data().plugin.as_ref().map(|plugin| plugin.details.clone());
+                Reply::Declaration(declaration, details.unwrap_or_default())
+            }
             (Guest::Scheduler(guest), Call::Filter { pod, nodes }) => {
                 Reply::Refusals(guest.call_filter(&mut *store, &pod, &nodes).await?)
             }

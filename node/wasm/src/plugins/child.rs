@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use wasmtime::Engine;
 use wasmtime::component::Linker;
 
+use super::cluster::{ClusterReader, PendingQueries};
 use super::confine::confine;
 use super::frames::{FrameError, FrameReader, encode_frame};
 use super::loaded::{LoadedPlugin, linker};
@@ -93,6 +94,7 @@ impl PluginTable {
         let (receiver, sender) = UnixStream::from_std(channel)?.into_split();
         let sender = Arc::new(tokio::sync::Mutex::new(sender));
         let connections = RequestedConnections::new(&sender);
+        let queries = PendingQueries::new(&sender);
         let mut reader = FrameReader::default();
         while let Some(message) = reader.next::<ToPlugins>(receiver.as_ref()).await? {
             match message {
@@ -100,7 +102,8 @@ impl PluginTable {
                     let code = reader.take_descriptor().ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
                     let output = self.output.for_guest(plugin);
                     let network = ServerNetwork { connections: Arc::clone(&connections), plugin };
-                    let loaded = LoadedPlugin::load(&self.linker, spec, File::from(code), output, network);
+                    let cluster = ClusterReader { queries: Arc::clone(&queries), plugin };
+                    let loaded = LoadedPlugin::load(&self.linker, spec, File::from(code), output, network, cluster);
                     let result = loaded.map_err(|error| format!("{error:#}")).map(|loaded| {
                         self.lock().insert(plugin, Arc::new(loaded));
                     });
@@ -125,6 +128,7 @@ impl PluginTable {
                     let socket = || reader.take_descriptor().ok_or_else(|| io::ErrorKind::NotFound.into());
                     connections.complete(number, error.map_or_else(socket, |error| Err(io::Error::other(error))));
                 }
+                ToPlugins::Objects { number, found } => queries.complete(number, found),
                 ToPlugins::Channel => {
                     let channel = reader.take_descriptor().ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
                     let table = Arc::clone(&self);

@@ -12,10 +12,11 @@ use wasmtime::component::{HasSelf, Linker};
 use wasmtime::{Engine, Store};
 use wasmtime_wasi::{HostMonotonicClock, HostWallClock, WasiCtxBuilder};
 
-use super::World;
 use super::bindings::{admission_world, cloud_world, controller_world, scheduler_world};
-use super::protocol::{CallError, PluginSpec};
+use super::cluster::ClusterReader;
+use super::protocol::{CallError, Details, PluginSpec};
 use super::server_network::ServerNetwork;
+use super::{PluginState, World};
 use crate::inspect::{BinaryFormat, EntryPoint};
 use crate::sys;
 use crate::worker::{ComponentState, Output, StoreFactory, WorkerExit, WorkerSpec, component_linker};
@@ -32,6 +33,7 @@ pub(super) fn linker(engine: &Engine) -> wasmtime::Result<Linker<ComponentState>
     fn own(state: &mut ComponentState) -> &mut ComponentState {
         state
     }
+    admission_world::bireme::admission::cluster::add_to_linker::<_, HasSelf<ComponentState>>(&mut linker, own)?;
     admission_world::bireme::admission::objects::add_to_linker::<_, HasSelf<ComponentState>>(&mut linker, own)?;
     admission_world::bireme::admission::settings::add_to_linker::<_, HasSelf<ComponentState>>(&mut linker, own)?;
     cloud_world::bireme::cloud::http::add_to_linker::<_, HasSelf<ComponentState>>(&mut linker, own)?;
@@ -39,6 +41,7 @@ pub(super) fn linker(engine: &Engine) -> wasmtime::Result<Linker<ComponentState>
     controller_world::bireme::controller::http::add_to_linker::<_, HasSelf<ComponentState>>(&mut linker, own)?;
     controller_world::bireme::controller::objects::add_to_linker::<_, HasSelf<ComponentState>>(&mut linker, own)?;
     controller_world::bireme::controller::settings::add_to_linker::<_, HasSelf<ComponentState>>(&mut linker, own)?;
+    scheduler_world::bireme::scheduler::details::add_to_linker::<_, HasSelf<ComponentState>>(&mut linker, own)?;
     scheduler_world::bireme::scheduler::settings::add_to_linker::<_, HasSelf<ComponentState>>(&mut linker, own)?;
     Ok(linker)
 }
@@ -74,6 +77,7 @@ pub(super) struct LoadedPlugin {
     settings: Arc<[(String, String)]>,
     output: Output,
     network: Arc<ServerNetwork>,
+    cluster: ClusterReader,
     idle: Mutex<Vec<Instance>>,
     permits: Semaphore,
 }
@@ -85,6 +89,7 @@ impl LoadedPlugin {
         code: File,
         output: Output,
         network: ServerNetwork,
+        cluster: ClusterReader,
     ) -> wasmtime::Result<Self> {
         let engine = linker.engine().clone();
         let linked = linker.instantiate_pre(&sys::load_component(&engine, code)?)?;
@@ -101,7 +106,7 @@ impl LoadedPlugin {
         let settings = spec.settings.iter().cloned().chain(secrets).collect();
         let network = Arc::new(network);
         let (idle, permits) = (Mutex::default(), Semaphore::new(INSTANCES_MAX));
-        Ok(Self { engine, code, spec, settings, output, network, idle, permits })
+        Ok(Self { engine, code, spec, settings, output, network, cluster, idle, permits })
     }
 
     /// Bytes of memory that an instance may use.
@@ -139,6 +144,8 @@ impl LoadedPlugin {
         let store = stores.component_store_with(&self.engine, |context| repeatable(context, &clock));
         let mut store = store.map_err(|error| CallError::NotCallable(format!("{error:#}")))?;
         store.data_mut().settings = Arc::clone(&self.settings);
+        let state = PluginState { cluster: self.cluster.clone(), details: Details::default() };
+        store.data_mut().plugin = Some(Box::new(state));
         let guest = match &self.code {
             LinkedWorld::Admission(code) => code.instantiate_async(&mut store).await.map(Guest::Admission),
             LinkedWorld::Cloud(code) => code.instantiate_async(&mut store).await.map(Guest::Cloud),

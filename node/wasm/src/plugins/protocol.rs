@@ -8,7 +8,7 @@ use super::World;
 use super::admission::{Effect, Request};
 use super::cloud::{Endpoint, Instance, LoadBalancer, Node, Pool};
 use super::controller;
-use super::scheduler::{Declaration, Nodes, Refusal, Value};
+use super::scheduler::{Declaration, NodeDetail, Nodes, PodDetail, Refusal, Value};
 use crate::secret::Secret;
 
 /// Everything that a plugin is granted.
@@ -63,6 +63,13 @@ pub enum ToPlugins {
         /// Error message.
         error: Option<String>,
     },
+    /// Answers [`FromPlugins::Read`].
+    Objects {
+        /// Number of the query.
+        number: u64,
+        /// Result.
+        found: FoundObjects,
+    },
 }
 
 /// Message from the process.
@@ -93,6 +100,38 @@ pub enum FromPlugins {
         /// TCP port.
         port: u16,
     },
+    /// Asks for objects of the cluster.
+    Read {
+        /// Number of the query, which the process chooses.
+        number: u64,
+        /// Number of the plugin, whose grants count.
+        plugin: u64,
+        /// The wanted objects.
+        query: ObjectQuery,
+    },
+}
+
+/// Objects that an admission component wants to read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectQuery {
+    /// Resource, such as `deployments.apps`.
+    pub resource: String,
+    /// Namespace; empty for a cluster-scoped object, and for a list of all namespaces.
+    pub namespace: String,
+    /// Name of one object; `None` for a list.
+    pub name: Option<String>,
+}
+
+/// Objects as JSON, or the reason why the plugin does not get them.
+pub type FoundObjects = Result<Vec<String>, String>;
+
+/// Further fields that a scheduler component reads, after those of its declaration.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Details {
+    /// Fields of nodes.
+    pub node: Vec<NodeDetail>,
+    /// Fields of pods.
+    pub pod: Vec<PodDetail>,
 }
 
 /// A function of a plugin, with its arguments.
@@ -149,7 +188,7 @@ pub enum Reply {
     /// Of [`Call::Review`].
     Effects(Vec<Effect>),
     /// Of [`Call::Declare`], by a scheduler component.
-    Declaration(Declaration),
+    Declaration(Declaration, Details),
     /// Of [`Call::Declare`], by a controller component.
     Resources(controller::Declaration),
     /// Of [`Call::Reconcile`].

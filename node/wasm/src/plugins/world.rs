@@ -35,8 +35,8 @@ impl World {
     /// The newest version that this release provides. Components of an older one with the same major number work.
     fn version(self) -> (u32, u32) {
         match self {
-            Self::Admission | Self::Cloud | Self::Scheduler => (1, 0),
-            Self::Controller => (1, 1),
+            Self::Cloud => (1, 0),
+            Self::Admission | Self::Controller | Self::Scheduler => (1, 1),
         }
     }
 
@@ -163,12 +163,12 @@ mod tests {
             (
                 &["bireme:admission/types@1.9.0"],
                 &["review"],
-                "it was built for bireme:admission@1.9.0, and this release provides 1.0: upgrade the cluster first",
+                "it was built for bireme:admission@1.9.0, and this release provides 1.1: upgrade the cluster first",
             ),
             (
                 &["bireme:admission/types@2.0.0"],
                 &["review"],
-                "it was built for bireme:admission@2.0.0, and this release provides 1.0: upgrade the cluster first",
+                "it was built for bireme:admission@2.0.0, and this release provides 1.1: upgrade the cluster first",
             ),
             (
                 &[types, "wasi:keyvalue/store@0.2.0-draft"],

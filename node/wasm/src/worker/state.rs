@@ -36,6 +36,8 @@ pub(crate) struct ComponentState {
     pub(crate) table: ResourceTable,
     /// Settings of a plugin; a container has none.
     pub(crate) settings: Arc<[(String, String)]>,
+    /// Further state of a plugin; a container has none.
+    pub(crate) plugin: Option<Box<crate::plugins::PluginState>>,
     pub(super) outgoing: OutgoingHttp,
     pub(super) sockets: SocketPermissions,
     pub(super) redirected: RedirectedPeers,
@@ -219,6 +221,7 @@ impl StoreFactory {
         let state = ComponentState {
             wasi: context.build(),
             settings: Arc::default(),
+            plugin: None,
             sockets: self.network.clone(),
             redirected,
             http: WasiHttpCtx::new(),

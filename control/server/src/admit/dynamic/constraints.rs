@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::admission_rule::{Rule, RuleTarget};
 use api::kind::Kind;
 use api::meta::Resource;
 use api::selector::LabelSelector;
@@ -9,23 +10,6 @@ use api::status::Status;
 use serde_json::Value;
 
 use super::attributes::Attributes;
-
-/// Matches everything in a list of a rule.
-const ANY: &str = "*";
-
-/// A rule: resources and operations.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Rule {
-    operations: Vec<String>,
-    groups: Vec<String>,
-    versions: Vec<String>,
-    /// `pods`, `pods/*`, `*/scale` and the like.
-    resources: Vec<String>,
-    /// Names of objects; empty for all. Only policies have them.
-    names: Vec<String>,
-    /// `Namespaced`, `Cluster` or `*`.
-    scope: String,
-}
 
 /// The constraints of a webhook, a policy or a binding.
 #[derive(Clone, Debug)]
@@ -40,58 +24,18 @@ pub(super) struct Constraints {
     objects: Result<LabelSelector, String>,
 }
 
-impl Rule {
-    fn of(rule: &Value) -> Self {
-        let list = |field: &str| -> Vec<String> {
-            let items = rule[field].as_array().into_iter().flatten();
-            items.filter_map(Value::as_str).map(str::to_owned).collect()
-        };
-        Self {
-            operations: list("operations"),
-            groups: list("apiGroups"),
-            versions: list("apiVersions"),
-            resources: list("resources"),
-            names: list("resourceNames"),
-            scope: rule["scope"].as_str().unwrap_or(ANY).to_owned(),
-        }
-    }
-
-    /// Whether the rule matches the request, if its resource were that of `kind`.
-    fn matches(&self, attributes: &Attributes<'_>, kind: &Kind, object: &Value) -> bool {
-        let has = |list: &[String], value: &str| list.iter().any(|item| item == ANY || item == value);
-        let is_in_namespace = !attributes.is_namespace() && !attributes.namespace(object).is_empty();
-        let in_scope = match self.scope.as_str() {
-            "Namespaced" => is_in_namespace,
-            "Cluster" => !is_in_namespace,
-            _ => true,
-        };
-        in_scope
-            && has(&self.operations, attributes.review.operation.name())
-            && has(&self.groups, &kind.group)
-            && has(&self.versions, &kind.version)
-            && self.resources.iter().any(|resource| matches_resource(resource, &kind.plural, attributes.subresource))
-            && (self.names.is_empty() || self.names.iter().any(|name| name == attributes.name(object)))
-    }
-}
-
-/// Whether `pods/status` or the like matches a resource and subresource.
-fn matches_resource(pattern: &str, plural: &str, subresource: &str) -> bool {
-    let (resource, part) = pattern.split_once('/').unwrap_or((pattern, ""));
-    (resource == ANY || resource == plural) && (part == ANY || part == subresource)
-}
-
 impl Constraints {
     /// The constraints of a webhook.
     pub(super) fn of_webhook(webhook: &Value) -> Self {
-        Self { rules: Some(rules(&webhook["rules"])), ..Self::of_selectors(webhook) }
+        Self { rules: Some(Rule::all_of(&webhook["rules"])), ..Self::of_selectors(webhook) }
     }
 
     /// The constraints of a policy or binding. Without rules they match every resource.
     pub(super) fn of_policy(constraints: &Value) -> Self {
-        let included = rules(&constraints["resourceRules"]);
+        let included = Rule::all_of(&constraints["resourceRules"]);
         Self {
             rules: (!included.is_empty()).then_some(included),
-            excluded: rules(&constraints["excludeResourceRules"]),
+            excluded: Rule::all_of(&constraints["excludeResourceRules"]),
             ..Self::of_selectors(constraints)
         }
     }
@@ -128,7 +72,7 @@ impl Constraints {
     fn find_kind(&self, rules: &[Rule], attributes: &Attributes<'_>, object: &Value) -> Option<Arc<Kind>> {
         let review = attributes.review;
         let requested = review.request.kind;
-        if rules.iter().any(|rule| rule.matches(attributes, requested, object)) {
+        if rules.iter().any(|rule| rule.matches(&target(attributes, requested, object))) {
             return Some(Arc::clone(requested));
         }
         if !self.equivalent || rules.is_empty() {
@@ -136,7 +80,9 @@ impl Constraints {
         }
         let versions = review.core.kinds.versions(review.view, requested);
         // Earlier rules come first.
-        rules.iter().find_map(|rule| versions.iter().find(|kind| rule.matches(attributes, kind, object)).cloned())
+        let first_match =
+            |rule: &Rule| versions.iter().find(|kind| rule.matches(&target(attributes, kind, object))).cloned();
+        rules.iter().find_map(first_match)
     }
 
     fn selects_object(&self, attributes: &Attributes<'_>, object: &Value) -> Result<bool, Status> {
@@ -157,27 +103,15 @@ impl Constraints {
     }
 }
 
-fn rules(list: &Value) -> Vec<Rule> {
-    list.as_array().into_iter().flatten().map(Rule::of).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_resource_pattern_may_have_wildcards() {
-        let check = |pattern: &str, plural: &str, subresource: &str, expected: bool| {
-            assert_eq!(matches_resource(pattern, plural, subresource), expected, "{pattern} {plural}/{subresource}");
-        };
-        check("pods", "pods", "", true);
-        check("pods", "pods", "status", false);
-        check("*", "pods", "", true);
-        check("*", "pods", "status", false);
-        check("pods/*", "pods", "status", true);
-        check("pods/*", "pods", "", true);
-        check("*/scale", "deployments", "scale", true);
-        check("*/scale", "deployments", "", false);
-        check("*/*", "pods", "exec", true);
+/// The request as rules see it, if its resource were that of `kind`.
+fn target<'a>(attributes: &'a Attributes<'_>, kind: &'a Kind, object: &'a Value) -> RuleTarget<'a> {
+    RuleTarget {
+        operation: attributes.review.operation,
+        group: &kind.group,
+        version: Some(&*kind.version),
+        plural: &kind.plural,
+        subresource: attributes.subresource,
+        is_namespaced: !attributes.is_namespace() && !attributes.namespace(object).is_empty(),
+        name: attributes.name(object),
     }
 }

@@ -1,6 +1,6 @@
 //! Plugins that review writes: components that run beside the server, and that Plugin objects configure.
 
-use api::plugins::{GROUP, ReviewAnswer, ReviewedRequest};
+use api::plugins::{EXEMPT_GROUPS, ReviewAnswer, ReviewedRequest, is_auditing};
 use api::status::Status;
 use serde_json::Value;
 
@@ -11,8 +11,8 @@ use crate::{request_notes, system_fields};
 /// Key of the audit annotation about a plugin that did not work.
 const FAILED_OPEN: &str = "failed-open.admission.bireme.dev/";
 
-/// Groups whose objects no plugin reviews, so that a cluster can always be repaired: access control, and leases.
-const EXEMPT_GROUPS: [&str; 3] = [GROUP, "rbac.authorization.k8s.io", "coordination.k8s.io"];
+/// Key of the audit annotation about a request that a plugin in audit mode would deny.
+const WOULD_DENY: &str = "would-deny.admission.bireme.dev/";
 
 /// A plugin that reviews writes.
 #[derive(Debug)]
@@ -23,6 +23,8 @@ pub(super) struct ReviewingPlugin {
     constraints: Constraints,
     /// Whether a request passes if the plugin fails.
     fails_open: bool,
+    /// Whether it neither refuses nor changes a request, and only reports what it would refuse.
+    is_auditing: bool,
 }
 
 impl ReviewingPlugin {
@@ -33,7 +35,8 @@ impl ReviewingPlugin {
             name: system_fields::meta_text(object, "name").to_owned(),
             order: spec["order"].as_i64().unwrap_or_default(),
             constraints: Constraints::of_policy(&admission["matchConstraints"]),
-            fails_open: spec["failurePolicy"] == "Ignore",
+            fails_open: spec["failurePolicy"] == "Ignore" || is_auditing(spec),
+            is_auditing: is_auditing(spec),
         };
         spec.get("admission").map(read).into_iter().collect()
     }
@@ -78,6 +81,13 @@ pub(super) async fn review(attributes: &Attributes<'_>, object: &mut Value) -> R
         request_notes::warn(warnings);
         for (key, value) in annotations {
             request_notes::annotate(format!("{}/{key}", plugin.name), value);
+        }
+        if plugin.is_auditing {
+            if let Some(why) = refusal {
+                request_notes::warn([format!("plugin \"{}\" would deny the request: {why}", plugin.name)]);
+                request_notes::annotate(format!("{WOULD_DENY}{}", plugin.name), why);
+            }
+            continue;
         }
         if let Some(why) = refusal {
             let message = format!("plugin \"{}\" denied the request: {why}", plugin.name);

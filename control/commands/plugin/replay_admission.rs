@@ -1,0 +1,254 @@
+//! `plugin replay` for an admission component: asks it about recent writes, and prints those that it would not have
+//! admitted unchanged.
+//!
+//! The history has objects and not requests, so the user is unknown, and namespaces and other objects count as they are now.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
+
+use anyhow::Context;
+use api::json::{entries, items, text};
+use api::meta::{Resource, Timestamp};
+use api::requester::Requester;
+use cli::arguments::{ReplayPlugin, ReportFormat};
+use cli::{Client, CommandError, output};
+use futures::{StreamExt, TryStreamExt};
+use plugins::{FixedObjects, LocalPlugin, MatchConstraints, ObjectWrite};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::history::{Period, collection_path, get, revision};
+use super::{difference, load};
+
+/// The user of the replayed requests.
+const USER: &str = "system:bireme:replay";
+/// Maximum number of resources whose histories are read at the same time.
+const WATCHES_MAX: usize = 16;
+
+/// A resource of the cluster in its storage version.
+struct Collection {
+    resource: Resource,
+    api_version: String,
+    kind: String,
+    path: String,
+}
+
+/// A write that the plugin would not have admitted unchanged.
+#[derive(Serialize)]
+struct Finding {
+    revision: u64,
+    operation: &'static str,
+    kind: String,
+    namespace: String,
+    name: String,
+    /// `refused`, `mutated` or `failed`.
+    result: &'static str,
+    message: String,
+}
+
+/// Everything that is needed to review the writes of a period.
+struct Replay<'a> {
+    client: &'a Client,
+    period: Period,
+    plugin: LocalPlugin,
+    constraints: MatchConstraints,
+    /// Labels by namespace.
+    labels: HashMap<String, Value>,
+}
+
+/// Replays the writes since `begin`. `code` keeps compiled code.
+pub(super) async fn run(
+    client: &Client,
+    options: &ReplayPlugin,
+    begin: Timestamp,
+    code: &Path,
+) -> Result<(), CommandError> {
+    let usage = |error: anyhow::Error| CommandError::Usage(format!("{error:#}"));
+    let manifest = options.filename.clone().unwrap_or_else(|| options.component.with_file_name("plugin.yaml"));
+    let spec = read_spec(&manifest).map_err(usage)?;
+    let constraints = MatchConstraints::of(&spec).map_err(|error| CommandError::Usage(error.to_string()))?;
+    let mut settings: BTreeMap<String, String> =
+        entries(&spec, "/settings").map(|(key, value)| (key.to_owned(), text(value, "").to_owned())).collect();
+    settings.extend(options.settings.iter().cloned());
+
+    let collections = collections(client).await?;
+    let objects = granted_objects(client, &spec, &collections).await?;
+    let plugin = load(code, &options.component, settings.into_iter().collect(), None, objects).await.map_err(usage)?;
+    let namespaces = get(client, "/api/v1/namespaces").await?;
+    let labels_of = |one: &Value| (text(one, "/metadata/name").to_owned(), one["metadata"]["labels"].clone());
+    let labels = items(&namespaces, "/items").iter().map(labels_of).collect();
+    let replay = Replay { client, period: Period::since(client, begin).await?, plugin, constraints, labels };
+
+    let covered = collections.iter().filter(|collection| replay.constraints.covers(&collection.resource));
+    let replays = futures::stream::iter(covered).map(|collection| replay.collection(collection));
+    let results: Vec<(usize, Vec<Finding>)> = replays.buffer_unordered(WATCHES_MAX).try_collect().await?;
+    let reviewed = results.iter().map(|(count, _)| count).sum();
+    let mut findings: Vec<Finding> = results.into_iter().flat_map(|(_, findings)| findings).collect();
+    findings.sort_by_key(|finding| finding.revision);
+
+    let begins = replay.period.reached.map(api::time::format);
+    match options.output {
+        None => print_table(reviewed, &findings, begins),
+        Some(ReportFormat::Json) => {
+            let report = json!({"reviewed": reviewed, "differences": findings, "historyBegins": begins});
+            Ok(output::line(&format!("{report:#}"))?)
+        }
+    }
+}
+
+/// Reads the specification of the admission Plugin in a manifest.
+fn read_spec(manifest: &Path) -> anyhow::Result<Value> {
+    let file = manifest.display();
+    let bytes = std::fs::read(manifest).with_context(|| {
+        format!("cannot read {file}, which selects the writes: name the Plugin's manifest with --filename")
+    })?;
+    let documents = api_wire::yaml::read_documents(&bytes).with_context(|| format!("cannot parse {file}"))?;
+    let mut specs = documents.iter().map(|document| &document.value["spec"]);
+    let spec = specs.find(|spec| spec["admission"].is_object());
+    spec.cloned().with_context(|| format!("{file} has no Plugin with spec.admission"))
+}
+
+/// Lists the built-in and the custom resources.
+async fn collections(client: &Client) -> Result<Vec<Collection>, CommandError> {
+    let collection = |group: &str, version: &str, plural: &str, kind: &str| Collection {
+        resource: Resource::new(group, plural),
+        api_version: format!("{group}/{version}").trim_start_matches('/').to_owned(),
+        kind: kind.to_owned(),
+        path: collection_path(group, version, plural),
+    };
+    let stored = api_kinds::all().iter().filter(|kind| {
+        api_kinds::find_stored(&kind.group, &kind.plural).is_some_and(|stored| stored.version == kind.version)
+    });
+    let mut all: Vec<Collection> =
+        stored.map(|kind| collection(&kind.group, &kind.version, &kind.plural, &kind.kind)).collect();
+
+    let definitions = get(client, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions").await?;
+    for spec in items(&definitions, "/items").iter().map(|definition| &definition["spec"]) {
+        let served = items(spec, "/versions").iter().filter(|version| version["served"] == true);
+        let Some(version) = served.max_by_key(|version| version["storage"] == true) else { continue };
+        let (plural, kind) = (text(spec, "/names/plural"), text(spec, "/names/kind"));
+        all.push(collection(text(spec, "/group"), text(version, "/name"), plural, kind));
+    }
+    Ok(all)
+}
+
+/// Lists the objects that a specification lets the plugin read.
+async fn granted_objects(
+    client: &Client,
+    spec: &Value,
+    collections: &[Collection],
+) -> Result<FixedObjects, CommandError> {
+    let mut objects = FixedObjects::default();
+    for name in items(spec, "/admission/reads").iter().filter_map(Value::as_str) {
+        let (plural, group) = name.split_once('.').unwrap_or((name, ""));
+        let found = collections.iter().find(|collection| collection.resource == Resource::new(group, plural));
+        let collection = found.ok_or_else(|| CommandError::Usage(format!("the cluster has no resource {name}")))?;
+        objects.0.insert(name.to_owned(), collection.objects(&get(client, &collection.path).await?).collect());
+    }
+    Ok(objects)
+}
+
+impl Collection {
+    /// The items of a list, with the type that lists leave out.
+    fn objects<'a>(&'a self, list: &'a Value) -> impl Iterator<Item = Value> + 'a {
+        items(list, "/items").iter().cloned().map(|mut object| {
+            object["apiVersion"] = self.api_version.as_str().into();
+            object["kind"] = self.kind.as_str().into();
+            object
+        })
+    }
+}
+
+impl Replay<'_> {
+    /// Reviews the writes to one resource. Returns their number, and the findings.
+    async fn collection(&self, collection: &Collection) -> Result<(usize, Vec<Finding>), CommandError> {
+        let uid = |object: &Value| text(object, "/metadata/uid").to_owned();
+        let list = match self.period.list_at_start(self.client, &collection.path).await {
+            // Some resources, such as TokenReviews, have no stored objects.
+            Err(CommandError::Server { code: 404 | 405, .. }) => return Ok((0, Vec::new())),
+            list => list?,
+        };
+        let mut stored: HashMap<String, Value> =
+            collection.objects(&list).map(|object| (uid(&object), object)).collect();
+
+        let (mut reviewed, mut findings) = (0, Vec::new());
+        let review = async |event: Value| {
+            let object = &event["object"];
+            let old = stored.remove(&uid(object)).unwrap_or_default();
+            let write = match text(&event, "/type") {
+                "ADDED" | "MODIFIED" => {
+                    stored.insert(uid(object), object.clone());
+                    ObjectWrite { new: object, old: &old }
+                }
+                "DELETED" => ObjectWrite { new: &Value::Null, old: object },
+                _ => return,
+            };
+
+            let labels = self.labels.get(text(object, "/metadata/namespace")).unwrap_or(&Value::Null);
+            if !changes_only_status(write) && self.constraints.matches(&collection.resource, write, labels) {
+                reviewed += 1;
+                findings.extend(self.review(write).await);
+            }
+        };
+        self.period.follow(self.client, &collection.path, review).await?;
+        Ok((reviewed, findings))
+    }
+
+    async fn review(&self, write: ObjectWrite<'_>) -> Option<Finding> {
+        let requester = Requester::new(USER, &[]);
+        let request = write.request(&requester);
+        let (result, message) = match self.plugin.review(&request).await.map(|answer| (answer.refusal, answer.changed))
+        {
+            Err(error) => ("failed", error.to_string()),
+            Ok((Some(refusal), _)) => ("refused", refusal),
+            Ok((None, Some(changed))) if changed != *write.new => {
+                ("mutated", difference::pointers(&changed, write.new).join(", "))
+            }
+            Ok((None, _)) => return None,
+        };
+        Some(Finding {
+            revision: revision(write.object()).0,
+            operation: request.operation.name(),
+            kind: request.kind.to_owned(),
+            namespace: request.namespace.to_owned(),
+            name: request.name.to_owned(),
+            result,
+            message,
+        })
+    }
+}
+
+/// Whether an update went to the subresource `status`, which rules for the object itself do not select.
+fn changes_only_status(write: ObjectWrite<'_>) -> bool {
+    let is_bookkeeping = |pointer: &String| {
+        ["/status", "/metadata/resourceVersion", "/metadata/managedFields"]
+            .iter()
+            .any(|field| pointer.starts_with(field))
+    };
+    write.new.is_object()
+        && write.old.is_object()
+        && difference::pointers(write.new, write.old).iter().all(is_bookkeeping)
+}
+
+fn print_table(reviewed: usize, findings: &[Finding], begins: Option<String>) -> Result<(), CommandError> {
+    if !findings.is_empty() {
+        let titles = ["OPERATION", "KIND", "NAMESPACE", "NAME", "RESULT", "MESSAGE"].map(str::to_owned).to_vec();
+        let row = |one: &Finding| {
+            let cells: [&str; 6] = [one.operation, &one.kind, &one.namespace, &one.name, one.result, &one.message];
+            cells.map(|cell| cell.replace(char::is_control, " ")).to_vec()
+        };
+        let rows: Vec<Vec<String>> = std::iter::once(titles).chain(findings.iter().map(row)).collect();
+        output::table(&rows).iter().try_for_each(|line| output::line(line))?;
+        output::line("")?;
+    }
+
+    let [refused, mutated, failed] =
+        ["refused", "mutated", "failed"].map(|result| findings.iter().filter(|one| one.result == result).count());
+    output::line(&format!(
+        "{reviewed} writes matched in this period: {refused} refused, {mutated} mutated, {failed} failed."
+    ))?;
+    if let Some(begins) = begins {
+        output::line(&format!("The cluster's history only goes back to {begins}."))?;
+    }
+    Ok(())
+}

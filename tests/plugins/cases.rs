@@ -1,0 +1,86 @@
+//! The verdicts and reports of `plugin test`, with committed components.
+
+use crate::support::repository;
+use crate::support::wasm_tool::WasmTool;
+
+/// Runs cases with a fixture, and checks that the report of each one begins with its expected text. Returns the output.
+#[track_caller]
+fn check(fixture: &str, cases: &[(String, &str)]) -> String {
+    let project = tempfile::tempdir().unwrap();
+    std::fs::create_dir(project.path().join("cases")).unwrap();
+    for (number, (case, _)) in cases.iter().enumerate() {
+        std::fs::write(project.path().join(format!("cases/{number}.YAML")), case).unwrap();
+    }
+
+    let component = repository(&format!("samples/fixtures/{fixture}.wasm"));
+    let arguments = ["test", project.path().to_str().unwrap(), "--component", component.to_str().unwrap()];
+    let output = WasmTool::new().command_of("plugin", &arguments).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    for (number, (case, report)) in cases.iter().enumerate() {
+        assert!(
+            text.contains(&format!("/{number}.YAML ... {report}")),
+            "{case}\nwant {report:?} in\n{text}\n{output:?}"
+        );
+    }
+    assert_eq!(output.status.success(), cases.iter().all(|(_, report)| *report == "ok"), "{text}");
+    text
+}
+
+/// A case about the creation of a ConfigMap.
+fn creation(name: &str, rest: &str) -> String {
+    let metadata = format!("{{name: {name}, namespace: shop, labels: {{team: a}}}}");
+    format!("object: {{apiVersion: v1, kind: ConfigMap, metadata: {metadata}}}\n{rest}")
+}
+
+#[test]
+fn every_change_and_warning_must_be_expected() {
+    let case = |want: &str| creation("a", &format!("settings: {{pointer: /data/key, json: '\"x\"'}}\nwant: {want}"));
+    let unexpected =
+        "FAILED\n  /data: expected no value, got {\"key\":\"x\"}\n  unexpected warning \"a plugin has changed it\"\n";
+    let cases = [
+        (case("{}"), unexpected),
+        (case("{object: {data: {key: z}}, warnings: [changed]}"), "FAILED\n  /data/key: expected \"z\", got \"x\"\n"),
+        (case("{object: {data: {key: x}}, warnings: [changed]}"), "ok"),
+    ];
+    check("plugin-effects", &cases);
+}
+
+#[test]
+fn a_trap_is_shown_with_its_backtrace() {
+    let text = check("plugin-cases", &[(creation("trap", "want: {}"), "FAILED\n  the plugin failed: it trapped: ")]);
+    assert!(text.contains("backtrace") && text.contains("admission_review"), "{text}");
+}
+
+#[test]
+fn a_case_provides_the_objects_that_a_plugin_reads() {
+    let namespaces = "namespaces: [{metadata: {name: other}}, {metadata: {name: shop, labels: {team: red}}}]";
+    let maps = "configmaps: [{metadata: {name: a, namespace: shop}}, {metadata: {name: b, namespace: other}}]";
+    let cases = [
+        (creation("a", &format!("read: {{{namespaces}, {maps}}}\nwant: {{refused: team red has 1 ConfigMaps}}")), "ok"),
+        (creation("a", &format!("read: {{{namespaces}}}\nwant: {{refused: reading configmaps is not granted}}")), "ok"),
+    ];
+    check("plugin-reads", &cases);
+}
+
+#[test]
+fn a_scheduler_plugin_sees_taints_owners_and_images() {
+    let cluster = "
+nodes:
+  bare: {}
+  full:
+    spec: {taints: [{key: gpu, value: a100, effect: NoSchedule}, {key: spot, effect: PreferNoSchedule}]}
+    status: {images: [{names: ['web:1'], sizeBytes: 1}, {names: ['db:2'], sizeBytes: 1}]}
+pod:
+  metadata: {ownerReferences: [{apiVersion: batch/v1, kind: Job, name: report, uid: u, controller: true}]}
+  spec: {tolerations: [{operator: Exists}], containers: [{name: a, image: 'web:1'}, {name: b, image: proxy}]}
+";
+    let bare = "bare: 'bare|||Job|report|web:1 proxy:latest|'";
+    let full = "full: 'full|gpu=a100:NoSchedule spot:PreferNoSchedule|db:2 web:1|Job|'";
+    let case = |refused: &str| format!("{cluster}want: {{refused: {{{refused}}}}}");
+    let cases = [
+        (case(&format!("{bare}, {full}")), "ok"),
+        (case(full), "FAILED\n  bare: expected no rejection, got the rejection: bare|"),
+        (case(&format!("{bare}, {full}, typo: x")), "FAILED\n  typo: the case has no such node\n"),
+    ];
+    check("plugin-details", &cases);
+}

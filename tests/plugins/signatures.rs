@@ -1,0 +1,122 @@
+//! Required signatures of plugins and images.
+
+use api::json::{entries, items, text};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use registry_client::manifest::media;
+use registry_client::signature::{PublicKey, SignatureError};
+use registry_client::{Client, ClientConfig, Digest, Reference};
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
+use serde_json::{Value, json};
+
+use super::{apply, reviews_config_maps, wait_for_output};
+use crate::support::cluster::Cluster;
+use crate::support::images::{self, Images};
+use crate::support::{BIREME, repository};
+
+/// Attaches a signature of `signed` to the manifest `subject`, in the format of cosign 2.
+fn sign(images: &Images, name: &str, key: &rcgen::KeyPair, subject: &Digest, signed: &Digest) {
+    let random = SystemRandom::new();
+    let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &key.serialize_der(), &random).unwrap();
+    let claims = json!({"type": "cosign container image signature", "image": {"docker-manifest-digest": signed}});
+    let payload = json!({"critical": claims}).to_string();
+    let signature = STANDARD.encode(key.sign(&random, payload.as_bytes()).unwrap());
+
+    let put = |content: &str| images.blobs.put(content.as_bytes()).unwrap();
+    let layer = json!({
+        "mediaType": "application/vnd.dev.cosign.simplesigning.v1+json", "digest": put(&payload), "size": payload.len(),
+        "annotations": {"dev.cosignproject.cosign/signature": signature},
+    });
+    let config = json!({"mediaType": media::CONFIG, "digest": put("{}"), "size": 2});
+    let manifest = json!({"schemaVersion": 2, "mediaType": media::MANIFEST, "config": config, "layers": [layer]});
+    images.publish_as(name, &format!("sha256-{}.sig", subject.hex()), &put(&manifest.to_string()));
+}
+
+#[test]
+fn only_what_a_trusted_key_has_signed_is_run() {
+    let images = Images::serve();
+    let [trusted, foreign] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
+    let cluster = Cluster::configured(|folder| {
+        let file = folder.join("cosign.pub");
+        std::fs::write(&file, trusted.public_key_pem()).unwrap();
+        let rules = json!({"*": {"keyFiles": [file]}});
+        format!("signatures: {}\n", json!({"images": rules, "plugins": rules}))
+    });
+    let kubectl = cluster.kubectl();
+    let publish = |fixture: &str| {
+        let digest = images::guest(&images.blobs, fixture);
+        sign(&images, &format!("foreign/{fixture}"), &foreign, &digest, &digest);
+        sign(&images, &format!("copied/{fixture}"), &trusted, &digest, &Digest::of(b"another image"));
+        sign(&images, &format!("signed/{fixture}"), &trusted, &digest, &digest);
+        ["unsigned", "foreign", "copied", "signed"].map(|kind| images.publish(&format!("{kind}/{fixture}"), &digest))
+    };
+    let run = |name: &str, image: &str, policy: &str, wanted: &str| {
+        let (image, policy) = (format!("--image={image}"), format!("--image-pull-policy={policy}"));
+        kubectl.ok(&["run", name, &image, &policy, "--restart=Never"]);
+        wait_for_output(&kubectl, &["describe", "pod", name], wanted);
+    };
+    wait_for_output(&kubectl, &["get", "serviceaccounts"], "default");
+
+    let [untrusted @ .., signed] = publish("hello-cli");
+    for (number, image) in untrusted.iter().enumerate() {
+        run(&format!("untrusted-{number}"), image, "IfNotPresent", "no trusted key has signed");
+    }
+    run("signed", &signed, "IfNotPresent", "Succeeded");
+    // The node remembers the signature.
+    run("present", &signed, "Never", "Succeeded");
+
+    let mut import = std::process::Command::new(BIREME);
+    import.args(["image", "import", "--name", "imported:1"]).arg(repository("samples/fixtures/hello-cli.wasm"));
+    let imported = import.env("KUBECONFIG", cluster.kubeconfig()).output().unwrap();
+    assert!(imported.status.success(), "{imported:?}");
+    run("imported", "imported:1", "Never", "ErrImageNeverPull");
+
+    let [untrusted @ .., signed] = publish("plugin-admission");
+    for artifact in untrusted {
+        let outcome = apply(&kubectl, "labels", &reviews_config_maps(&artifact));
+        assert!(
+            outcome.starts_with("False ") && outcome.contains("no trusted key has signed"),
+            "{artifact}: {outcome}"
+        );
+    }
+    assert_eq!(apply(&kubectl, "labels", &reviews_config_maps(&signed)), "True ");
+}
+
+/// `cosign.json` has what cosign 3.0.4 pushed for `sign`, `sign --new-bundle-format=false` and `attest`.
+#[test]
+fn the_signatures_of_the_real_cosign_are_verified() {
+    let recorded: Value = serde_json::from_str(include_str!("cosign.json")).unwrap();
+    let trusted = PublicKey::from_pem(text(&recorded, "/key")).unwrap();
+    let foreign = PublicKey::from_pem(&rcgen::KeyPair::generate().unwrap().public_key_pem()).unwrap();
+    let (images, tasks) = (Images::serve(), tokio::runtime::Runtime::new().unwrap());
+    let put = |content: &Value| images.blobs.put(content.as_str().unwrap().as_bytes()).unwrap();
+    // Another test may have installed it.
+    drop(crypto::provider().install_default());
+    let client = Client::new(ClientConfig::default());
+
+    for (name, repository) in entries(&recorded, "/repositories") {
+        for blob in items(repository, "/blobs") {
+            put(blob);
+        }
+        let (image, signature) = (put(&repository["image"]), put(&repository["signature"]));
+        let reference: Reference = images.publish(name, &image).parse().unwrap();
+        // Bundles are published as for a registry without the referrers API.
+        let size = text(repository, "/signature").len();
+        let entry = json!({"mediaType": media::MANIFEST, "digest": signature, "size": size});
+        let index = json!({"schemaVersion": 2, "mediaType": media::INDEX, "manifests": [entry]});
+        match name {
+            "legacy" => images.publish_as(name, &format!("sha256-{}.sig", image.hex()), &signature),
+            _ => images.publish_as(name, &format!("sha256-{}", image.hex()), &put(&index.to_string().into())),
+        };
+
+        let verify = |keys: &[PublicKey]| match tasks.block_on(client.verify_signature(&reference, None, keys)) {
+            Ok(verified) => Some((verified.digest, verified.key)),
+            Err(SignatureError::Unsigned { .. }) => None,
+            Err(error) => panic!("{name}: {error}"),
+        };
+        let expected = (name != "attested").then(|| (image, trusted.fingerprint()));
+        assert_eq!(verify(&[foreign.clone(), trusted.clone()]), expected, "{name}");
+        assert_eq!(verify(std::slice::from_ref(&foreign)), None, "{name}");
+    }
+}
