@@ -236,7 +236,7 @@ fn a_missing_toolchain_is_named_with_its_install_command() {
     for (language, install) in [
         ("rust", "rustup"),
         ("c", "apt-get install clang lld wasi-libc"),
-        ("go", "see https://go.dev/dl"),
+        ("go", "Go is missing: see https://go.dev/dl"),
         ("python", "pip install componentize-py=="),
         ("javascript", "apt-get install nodejs npm"),
     ] {
@@ -244,6 +244,8 @@ fn a_missing_toolchain_is_named_with_its_install_command() {
         let project = project.to_str().unwrap();
         let output = tool.ok(&["new", "--language", language, project]);
         assert!(output.contains(install), "{output}");
+        let is_comment = |line: &str| line.starts_with("  # ");
+        assert!(output.lines().filter(|line| line.contains("https://")).all(is_comment), "not a command: {output}");
         let (code, output) = tool.fails(&["build", project]);
         assert_eq!(code, Some(1));
         assert!(output.contains(" is missing: ") && output.contains(install), "{output}");

@@ -1,6 +1,6 @@
 //! The runtime's CRI socket, as `crictl` uses it. The client is generated from CRI's own proto file.
 
-mod client;
+pub(crate) mod client;
 
 use crate::support;
 use std::fs;

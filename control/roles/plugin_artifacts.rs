@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use api::error_chain;
 use api::json::text;
 use async_trait::async_trait;
 use base64::Engine;
@@ -42,7 +43,7 @@ impl PulledArtifacts {
         let Some(keys) = self.signatures.required_keys(pinned) else { return Ok(()) };
         let file = self.signers.join(digest.hex());
         let signer: Option<Digest> = std::fs::read_to_string(&file).ok().and_then(|signer| signer.parse().ok());
-        if self.signatures.accepts(pinned, signer.as_ref()) {
+        if self.signatures.accepts(pinned, &signer.into_iter().collect()) {
             return Ok(());
         }
 
@@ -108,13 +109,13 @@ fn credentials(reference: &Reference, secrets: &[Value]) -> Vec<Option<Credentia
 }
 
 /// Tries credentials until a registry accepts them. The error is that of the last ones.
-async fn try_each<T, E: std::fmt::Display, F: Future<Output = Result<T, E>>>(
+async fn try_each<T, E: std::error::Error, F: Future<Output = Result<T, E>>>(
     credentials: Vec<Option<Credentials>>,
     attempt: impl Fn(Option<Credentials>) -> F,
 ) -> Result<T, String> {
     let mut result = Err("there are no credentials to try".to_owned());
     for credentials in credentials {
-        result = attempt(credentials).await.map_err(|error| error.to_string());
+        result = attempt(credentials).await.map_err(|error| error_chain(&error));
         if result.is_ok() {
             break;
         }

@@ -469,6 +469,14 @@ mod tests {
         check("logging: {maxSize: big}", "logging: maxSize: \"big\" is not a valid size");
         check("ingress: {httpPort: 0}", "expected a nonzero u16");
         check("runtime: {endpoint: /run/x.sock}", "use a value such as unix:///run/containerd/containerd.sock");
+        let key = dir.path().join("cosign.pub");
+        std::fs::write(&key, rcgen::KeyPair::generate().unwrap().public_key_pem()).unwrap();
+        let signatures = format!("signatures: {{images: {{'*': {{keyFiles: [{}]}}}}}}", key.display());
+        check(
+            &format!("{signatures}\nruntime: {{endpoint: 'unix:///run/x.sock'}}"),
+            "cannot be enforced with `runtime`",
+        );
+        check("signatures: {image: {}}", "unknown field `image`");
         check("authentication: {anonymus: {}}", "unknown field `anonymus`");
         let issuer = "issuer: {url: http://a, audiences: [b]}, claimMappings: {username: {claim: sub, prefix: x}}";
         check(

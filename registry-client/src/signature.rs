@@ -44,8 +44,8 @@ pub enum SignatureError {
         digest: Digest,
     },
     /// The image or its signatures cannot be read from the registry.
-    #[error("a signature is required, but cannot be verified: {0}")]
-    Unavailable(PullError),
+    #[error("a signature is required, but cannot be verified")]
+    Unavailable(#[source] PullError),
 }
 
 impl Client {

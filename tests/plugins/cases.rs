@@ -84,3 +84,18 @@ pod:
     ];
     check("plugin-details", &cases);
 }
+
+/// The other tests of plugins run these four components too, so they must never be rebuilt.
+#[test]
+fn components_of_the_released_worlds_pass_the_cases_of_their_templates() {
+    for world in ["admission", "cloud", "controller", "scheduler"] {
+        let component = repository(&format!("samples/fixtures/plugin-{world}.wasm"));
+        let imports = wasm::inspect(&std::fs::read(&component).unwrap()).unwrap().imports;
+        assert!(imports.contains(&format!("bireme:{world}/settings@1.0.0")), "{imports:?}");
+
+        let project = repository(&format!("samples/rust/{world}"));
+        let arguments = ["test", project.to_str().unwrap(), "--component", component.to_str().unwrap()];
+        let report = WasmTool::new().plugin(&arguments);
+        assert!(report.ends_with(" passed, 0 failed\n"), "{report}");
+    }
+}

@@ -39,6 +39,19 @@ fn a_plugin_reads_only_the_resources_that_it_is_granted() {
         let refused = kubectl.run(&["create", "configmap", "second", "-n", "shop"]).expect_failure(1);
         assert!(refused.contains(message), "{refused}");
     }
+
+    // A revocation reaches the version that keeps running because the new one cannot be loaded.
+    spec["admission"]["reads"] = json!([]);
+    spec["artifact"] = format!("{}/absent:1", images.address()).into();
+    assert!(apply(&kubectl, "reads", &spec).starts_with("False "));
+    let refused = kubectl.run(&["create", "configmap", "second", "-n", "shop"]).expect_failure(1);
+    assert!(refused.contains("reading namespaces is not granted"), "{refused}");
+
+    for entry in ["*", "pods/log", "Pods", ""] {
+        let patch = json!({"spec": {"admission": {"reads": [entry]}}}).to_string();
+        let refused = kubectl.run(&["patch", "plugin", "reads", "--type=merge", "-p", &patch]).expect_failure(1);
+        assert!(refused.contains("spec.admission.reads[0]"), "{refused}");
+    }
 }
 
 #[test]
@@ -87,6 +100,15 @@ fn a_replay_and_an_audit_report_what_a_plugin_would_refuse() {
     assert_eq!(apply(&kubectl, "labels", &spec), "True ");
     kubectl.run(&["create", "configmap", "refused", "-n", "shop"]).expect_failure(1);
     assert!(!kubectl.ok(&["get", "plugin", "labels", "-o", "yaml"]).contains("violations"));
+
+    // A stored object on which the plugin traps is reported, and does not count against the plugin.
+    kubectl.create("{apiVersion: v1, kind: ConfigMap, metadata: {name: trap, namespace: shop, labels: {team: a}}}");
+    let mut spec = reviews_teams(&images.guest("plugin-cases"));
+    spec["admission"]["mode"] = "Audit".into();
+    spec["admission"]["matchConstraints"]["resourceRules"][0]["resourceNames"] = json!(["trap"]);
+    assert_eq!(apply(&kubectl, "traps", &spec), "True ");
+    let error = "jsonpath={.status.audit['failed','lastError']}";
+    wait_for_output(&kubectl, &["get", "plugin", "traps", "-o", error], "1 ConfigMap shop/trap: it trapped");
 }
 
 #[test]

@@ -3,7 +3,8 @@
 use api::json::{entries, items, text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use registry_client::manifest::media;
+use registry_client::image_builder::{ImageFile, linux_image};
+use registry_client::manifest::{ProcessConfig, host_architecture, media};
 use registry_client::signature::{PublicKey, SignatureError};
 use registry_client::{Client, ClientConfig, Digest, Reference};
 use ring::rand::SystemRandom;
@@ -11,6 +12,8 @@ use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
 
 use super::{apply, reviews_config_maps, wait_for_output};
+use crate::cri;
+use crate::docker;
 use crate::support::cluster::Cluster;
 use crate::support::images::{self, Images};
 use crate::support::{BIREME, repository};
@@ -31,6 +34,80 @@ fn sign(images: &Images, name: &str, key: &rcgen::KeyPair, subject: &Digest, sig
     let config = json!({"mediaType": media::CONFIG, "digest": put("{}"), "size": 2});
     let manifest = json!({"schemaVersion": 2, "mediaType": media::MANIFEST, "config": config, "layers": [layer]});
     images.publish_as(name, &format!("sha256-{}.sig", subject.hex()), &put(&manifest.to_string()));
+}
+
+/// Publishes an index with one manifest for this machine. Returns its reference and digest.
+fn publish_index(images: &Images, name: &str, manifest: &Digest) -> (String, Digest) {
+    let size = images.blobs.read(manifest).unwrap().len();
+    let platform = json!({"os": "linux", "architecture": host_architecture()});
+    let entry = json!({"mediaType": media::MANIFEST, "digest": manifest, "size": size, "platform": platform});
+    let index = json!({"schemaVersion": 2, "mediaType": media::INDEX, "manifests": [entry]});
+    let digest = images.blobs.put(index.to_string().as_bytes()).unwrap();
+    (images.publish(name, &digest), digest)
+}
+
+/// Publishes an image of busybox that prints its name, and returns its digest.
+fn publish_echo(images: &Images, name: &str) -> Digest {
+    let shell = ImageFile { path: "bin/sh".into(), mode: 0o755, content: std::fs::read(images::BUSYBOX).unwrap() };
+    let cmd = Some(vec!["/bin/sh".into(), "-c".into(), format!("echo {name}")]);
+    let digest = linux_image(&images.blobs, &[shell], ProcessConfig { cmd, ..ProcessConfig::default() }).unwrap();
+    images.publish(name, &digest);
+    digest
+}
+
+/// Restarts a cluster with other settings in place of those that an earlier call has added.
+fn reconfigure(cluster: &mut Cluster, settings: &str) {
+    const MARK: &str = "# added\n";
+    cluster.stop();
+    let file = cluster.folder().join("up.yaml");
+    let text = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, format!("{}{MARK}{settings}", text.split(MARK).next().unwrap())).unwrap();
+    cluster.restart();
+}
+
+const AFTER_KEY_ROTATION: &str = r#"
+refused 'a signature is required' docker run --rm "$R/signed:1"
+is open/app docker start --attach open
+"#;
+
+#[test]
+fn signatures_are_required_on_every_path_to_a_container() {
+    let mut cluster = docker::start(|folder| format!("cri: {{listen: {}/cri.sock}}\n", folder.display()));
+    let (images, key) = (Images::serve(), rcgen::KeyPair::generate().unwrap());
+    let [early, _, _, signed, mirrored, in_signed_index, in_unsigned_index] =
+        ["early", "unsigned", "open/app", "signed", "mirrored", "signed-index", "unsigned-index"]
+            .map(|name| publish_echo(&images, name));
+    let (_, index) = publish_index(&images, "signed-index", &in_signed_index);
+    publish_index(&images, "unsigned-index", &in_unsigned_index);
+    for (name, digest) in
+        [("signed", signed), ("mirrored", mirrored), ("signed-index", index), ("unsigned-index", in_unsigned_index)]
+    {
+        sign(&images, name, &key, &digest, &digest);
+    }
+
+    let (registry, key_file) = (images.address(), cluster.folder().join("cosign.pub"));
+    let variables = [("R", registry.as_str()), ("EARLY", early.as_str())];
+    docker::run(&mut cluster, "docker create --name early $R/early:1", &variables);
+
+    let rules = json!({"*": {"keyFiles": [key_file]}, format!("{registry}/open"): {"allowUnsigned": true}});
+    // Nothing listens on port 1 in the test's network namespace.
+    let mirrors = json!({"127.0.0.1:1": {"mirrors": [format!("http://{registry}")]}});
+    let settings = format!("signatures: {{images: {rules}}}\nregistries: {mirrors}\n");
+    std::fs::write(&key_file, key.public_key_pem()).unwrap();
+    reconfigure(&mut cluster, &settings);
+    docker::run(&mut cluster, ". $SCENARIOS/signatures.sh", &variables);
+
+    let mut client = cri::client::Client::connect(&cluster.folder().join("cri.sock"));
+    let pull = json!({"image": {"image": format!("{registry}/unsigned:1")}});
+    client.expect_failure("ImageService/PullImage", pull, "UNKNOWN", "no trusted key has signed");
+    let pod = client.run_pod(&json!({"metadata": {"name": "p", "namespace": "n", "uid": "u"}, "linux": {}}));
+    let create = json!({"pod_sandbox_id": pod, "config": {"metadata": {"name": "c"}, "image": {"image": early}}});
+    client.expect_failure("RuntimeService/CreateContainer", create, "UNKNOWN", "a signature is required");
+    client.remove_pod(&pod);
+
+    std::fs::write(&key_file, rcgen::KeyPair::generate().unwrap().public_key_pem()).unwrap();
+    reconfigure(&mut cluster, &settings);
+    docker::run(&mut cluster, AFTER_KEY_ROTATION, &variables);
 }
 
 #[test]
@@ -67,13 +144,16 @@ fn only_what_a_trusted_key_has_signed_is_run() {
     run("present", &signed, "Never", "Succeeded");
 
     let mut import = std::process::Command::new(BIREME);
-    import.args(["image", "import", "--name", "imported:1"]).arg(repository("samples/fixtures/hello-cli.wasm"));
+    import.args(["image", "import", "--name", "imported:1"]).arg(repository("samples/fixtures/hello-module.wasm"));
     let imported = import.env("KUBECONFIG", cluster.kubeconfig()).output().unwrap();
     assert!(imported.status.success(), "{imported:?}");
     run("imported", "imported:1", "Never", "ErrImageNeverPull");
 
     let [untrusted @ .., signed] = publish("plugin-admission");
-    for artifact in untrusted {
+    // The status of a Plugin names a manifest, so a signature of the index alone does not count.
+    let (indexed, index) = publish_index(&images, "indexed", &images::guest(&images.blobs, "plugin-admission"));
+    sign(&images, "indexed", &trusted, &index, &index);
+    for artifact in untrusted.into_iter().chain([indexed]) {
         let outcome = apply(&kubectl, "labels", &reviews_config_maps(&artifact));
         assert!(
             outcome.starts_with("False ") && outcome.contains("no trusted key has signed"),
@@ -113,7 +193,7 @@ fn the_signatures_of_the_real_cosign_are_verified() {
         let verify = |keys: &[PublicKey]| match tasks.block_on(client.verify_signature(&reference, None, keys)) {
             Ok(verified) => Some((verified.digest, verified.key)),
             Err(SignatureError::Unsigned { .. }) => None,
-            Err(error) => panic!("{name}: {error}"),
+            Err(error) => panic!("{name}: {error:?}"),
         };
         let expected = (name != "attested").then(|| (image, trusted.fingerprint()));
         assert_eq!(verify(&[foreign.clone(), trusted.clone()]), expected, "{name}");

@@ -35,7 +35,7 @@ fn next_steps(world: PluginKind, name: &str) -> String {
         ),
         PluginKind::Cloud => {
             "It stays inactive until you create its Secret (see README.md). From then on it takes over all\n\
-                              LoadBalancer Services, so do that only in a test cluster.\n"
+             LoadBalancer Services, so do that only in a test cluster.\n"
                 .to_owned()
         }
         PluginKind::Controller => format!(

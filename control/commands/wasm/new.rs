@@ -64,11 +64,12 @@ pub(crate) fn create(dir: &Path, language: Language, kind: SampleKind) -> anyhow
     }
 
     let missing = build::toolchain(language, dir).err();
-    let install = missing.map_or_else(String::new, |missing| match language {
-        // Go has no install command, only a download page.
-        Language::Go => format!("  # {missing}\n"),
-        _ => format!("  {}\n", missing.install),
-    });
+    let install = match missing {
+        None => String::new(),
+        // A download page is not a command.
+        Some(missing) if missing.install.contains("https://") => format!("  # {missing}\n"),
+        Some(missing) => format!("  {}\n", missing.install),
+    };
     Ok(NewProject { name, install })
 }
 

@@ -10,6 +10,7 @@ use wasm::plugins::protocol::{Call, Reply};
 use crate::error::PluginError;
 use crate::follow::Plugins;
 use crate::plugin::Plugin;
+use crate::version::PluginVersion;
 use crate::{effects, validity};
 
 #[async_trait]
@@ -25,17 +26,30 @@ impl AdmissionPlugins for Plugins {
 
 /// Asks an admission component about a request.
 pub(crate) async fn review(plugin: &Plugin, request: &ReviewedRequest<'_>) -> Result<ReviewAnswer, PluginError> {
+    plugin.call(&to_call(request), |reply| to_answer(request, reply)).await
+}
+
+/// Asks one version about a request that no client has made. The call is not counted, so it affects neither the plugin's
+/// readiness nor the handling of real requests.
+pub(crate) async fn review_uncounted(
+    version: &PluginVersion,
+    request: &ReviewedRequest<'_>,
+) -> Result<ReviewAnswer, PluginError> {
+    to_answer(request, version.call(to_call(request)).await?)
+}
+
+fn to_call(request: &ReviewedRequest<'_>) -> Call {
     let json = |object: &Value| (!object.is_null()).then(|| object.to_string());
-    let call = Call::Review { request: to_request(request), new: json(request.new), old: json(request.old) };
-    let accept = |reply: Reply| {
-        let Reply::Effects(effects) = reply else { return Err(PluginError::UnexpectedReply) };
-        let answer = effects::apply(effects, request.new).map_err(PluginError::InvalidReply)?;
-        if let (Some(changed), None) = (&answer.changed, &answer.refusal) {
-            validity::check(request, changed).map_err(PluginError::InvalidReply)?;
-        }
-        Ok(answer)
-    };
-    plugin.call(&call, accept).await
+    Call::Review { request: to_request(request), new: json(request.new), old: json(request.old) }
+}
+
+fn to_answer(request: &ReviewedRequest<'_>, reply: Reply) -> Result<ReviewAnswer, PluginError> {
+    let Reply::Effects(effects) = reply else { return Err(PluginError::UnexpectedReply) };
+    let answer = effects::apply(effects, request.new).map_err(PluginError::InvalidReply)?;
+    if let (Some(changed), None) = (&answer.changed, &answer.refusal) {
+        validity::check(request, changed).map_err(PluginError::InvalidReply)?;
+    }
+    Ok(answer)
 }
 
 fn to_request(request: &ReviewedRequest<'_>) -> admission::Request {

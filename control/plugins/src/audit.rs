@@ -15,6 +15,7 @@ use seam::Seam;
 use serde_json::{Value, json};
 
 use crate::answers;
+use crate::error::PluginError;
 use crate::matching::{MatchConstraints, ObjectWrite};
 use crate::plugin::Plugin;
 
@@ -24,6 +25,8 @@ const INTERVAL: Duration = Duration::from_secs(60);
 const VIOLATIONS_MAX: usize = 100;
 /// Maximum length of each one's message, in bytes.
 const MESSAGE_MAX: usize = 512;
+/// Failed calls after which an audit stops, because each one logs a backtrace or waits for its timeout.
+const FAILURES_MAX: u64 = 100;
 /// The user of an audit's requests.
 const USER: &str = "system:bireme:audit";
 
@@ -34,6 +37,7 @@ struct Report {
     refused: u64,
     failed: u64,
     violations: Vec<Value>,
+    last_error: Option<String>,
 }
 
 impl Report {
@@ -45,6 +49,13 @@ impl Report {
             self.violations
                 .push(json!({"group": group, "kind": kind, "namespace": namespace, "name": name, "message": message}));
         }
+    }
+
+    fn add_failure(&mut self, request: &ReviewedRequest<'_>, error: &PluginError) {
+        let ReviewedRequest { kind, namespace, name, .. } = request;
+        let path = format!("{namespace}/{name}");
+        self.failed += 1;
+        self.last_error = Some(format!("{kind} {}: {error}", path.trim_start_matches('/')));
     }
 }
 
@@ -58,10 +69,12 @@ pub(crate) async fn run(plugin: Arc<Plugin>, verbs: Arc<dyn Verbs>, epoch: Epoch
     let Ok(key) = Key::new(&Resource::new(GROUP, PLURAL), "", &object.name) else { return };
 
     loop {
-        let Report { reviewed, refused, failed, violations } = audit(&plugin, &constraints, &verbs.view()).await;
+        let Report { reviewed, refused, failed, violations, last_error } =
+            audit(&plugin, &constraints, &verbs.view()).await;
         let audit = json!({
             "observedGeneration": object.generation, "time": api::time::format(seam.now()),
             "reviewed": reviewed, "refused": refused, "failed": failed, "violations": violations,
+            "lastError": last_error, "complete": failed < FAILURES_MAX,
         });
 
         let patch = json!({"status": {"audit": audit}});
@@ -74,7 +87,8 @@ pub(crate) async fn run(plugin: Arc<Plugin>, verbs: Arc<dyn Verbs>, epoch: Epoch
     }
 }
 
-/// Reviews all objects of a view that the constraints select.
+/// Reviews all objects of a view that the constraints select. It makes one call at a time, which leaves the plugin's
+/// other instances to real requests.
 async fn audit(plugin: &Plugin, constraints: &MatchConstraints, view: &View) -> Report {
     let requester = Requester::new(USER, &[]);
     let mut report = Report::default();
@@ -97,10 +111,13 @@ async fn audit(plugin: &Plugin, constraints: &MatchConstraints, view: &View) -> 
 
             let request = ReviewedRequest { dry_run: true, ..write.request(&requester) };
             report.reviewed += 1;
-            match answers::review(plugin, &request).await.map(|answer| answer.refusal) {
+            match answers::review_uncounted(&plugin.version, &request).await.map(|answer| answer.refusal) {
                 Ok(Some(message)) => report.add_refusal(&request, &message),
                 Ok(None) => {}
-                Err(_) => report.failed += 1,
+                Err(error) => report.add_failure(&request, &error),
+            }
+            if report.failed == FAILURES_MAX {
+                return report;
             }
         }
     }

@@ -34,8 +34,6 @@ pub(crate) struct Guests {
 struct Guest {
     name: String,
     hosts: AllowedHosts,
-    /// Resources whose objects it may read.
-    reads: Vec<String>,
 }
 
 impl Guests {
@@ -55,7 +53,7 @@ impl Guests {
 
     pub(crate) fn insert(&self, number: u64, object: &PluginObject) -> Result<(), HostPatternError> {
         let hosts = AllowedHosts::parse(&object.outgoing_hosts)?;
-        let guest = Guest { name: object.name.clone(), hosts, reads: object.reads.clone() };
+        let guest = Guest { name: object.name.clone(), hosts };
         self.lock().insert(number, guest);
         Ok(())
     }
@@ -82,13 +80,8 @@ impl Guests {
 
     /// Reads objects for a plugin, if it is granted their resource.
     pub(crate) fn read(&self, number: u64, query: &ObjectQuery) -> FoundObjects {
-        if !self.lock().get(&number).is_some_and(|guest| guest.reads.contains(&query.resource)) {
-            return Err(format!(
-                "reading {} is not granted: add it to spec.admission.reads of the Plugin",
-                query.resource
-            ));
-        }
-        self.objects.read(query)
+        let name = self.lock().get(&number).map(|guest| guest.name.clone()).ok_or("the plugin was unloaded")?;
+        self.objects.read(&name, query)
     }
 
     /// Connects for a plugin, if it may reach the host.

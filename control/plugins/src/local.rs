@@ -96,7 +96,6 @@ impl LocalPlugin {
             secrets: Ok(Vec::new()),
             outgoing_hosts,
             idle_limit: Duration::ZERO,
-            reads: objects.0.keys().cloned().collect(),
             audited_spec: Value::Null,
         };
         Self::start(program, directory, component, object, only_server, objects).await

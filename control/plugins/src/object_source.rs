@@ -4,9 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use api::json::text;
+use api::custom_definition;
+use api::json::{items, text};
+use api::meta::Resource;
+use api::plugins::{GROUP, PLURAL};
 use api::record::Record;
 use api::verbs::Verbs;
+use api::view::View;
 use serde_json::Value;
 use wasm::plugins::protocol::{FoundObjects, ObjectQuery};
 
@@ -17,9 +21,10 @@ const OBJECTS_MAX: usize = 5000;
 /// Maximum size of one answer, in bytes.
 const BYTES_MAX: usize = 16 << 20;
 
-/// Answers queries. The caller has checked the plugin's grants.
+/// Answers the queries of plugins.
 pub(crate) trait ObjectSource: Send + Sync + Debug {
-    fn read(&self, query: &ObjectQuery) -> FoundObjects;
+    /// Returns the objects, if the plugin with this name is granted their resource.
+    fn read(&self, plugin: &str, query: &ObjectQuery) -> FoundObjects;
 }
 
 /// The current objects of the cluster.
@@ -27,8 +32,16 @@ pub(crate) trait ObjectSource: Send + Sync + Debug {
 pub(crate) struct ClusterObjects(pub(crate) Arc<dyn Verbs>);
 
 impl ObjectSource for ClusterObjects {
-    fn read(&self, query: &ObjectQuery) -> FoundObjects {
-        let (resource, view) = (parse_resource(&query.resource)?, self.0.view());
+    fn read(&self, plugin: &str, query: &ObjectQuery) -> FoundObjects {
+        let view = self.0.view();
+        // The current specification decides, so that a revocation also reaches an earlier version that still runs.
+        let plugin = view.find(GROUP, PLURAL, "", plugin).and_then(|record| record.to_value().ok()).unwrap_or_default();
+        if !items(&plugin, "/spec/admission/reads").iter().any(|granted| *granted == *query.resource) {
+            let name = &query.resource;
+            return Err(format!("reading {name} is not granted: add it to spec.admission.reads of the Plugin"));
+        }
+
+        let resource = find_resource(&view, &query.resource)?;
         let json = |record: &Arc<Record>| String::from_utf8_lossy(&record.to_bytes()).into_owned();
         let namespace = query.namespace.as_str();
         match &query.name {
@@ -38,12 +51,28 @@ impl ObjectSource for ClusterObjects {
     }
 }
 
-/// Objects by the name of their resource, for a component that runs without a cluster.
+/// Looks a resource up by name. An unknown one is an error, because an empty list would let a policy pass everything.
+fn find_resource(view: &View, name: &str) -> Result<Resource, String> {
+    let resource = parse_resource(name)?;
+    let is_known = api_kinds::find_stored(&resource.group, &resource.plural).is_some()
+        || view.find(custom_definition::GROUP, custom_definition::PLURAL, "", name).is_some();
+    let unknown = || format!("the cluster has no resource {name}: use its plural and group, as in deployments.apps");
+    is_known.then_some(resource).ok_or_else(unknown)
+}
+
+/// Objects by the name of their resource, for a component that runs without a cluster. It is granted exactly these.
 #[derive(Clone, Debug, Default)]
 pub struct FixedObjects(pub BTreeMap<String, Vec<Value>>);
 
 impl ObjectSource for FixedObjects {
-    fn read(&self, query: &ObjectQuery) -> FoundObjects {
+    fn read(&self, _: &str, query: &ObjectQuery) -> FoundObjects {
+        let objects = self.0.get(&query.resource).ok_or_else(|| {
+            format!(
+                "reading {} is not granted: add it to spec.admission.reads, and to `read` in test cases",
+                query.resource
+            )
+        })?;
+
         let is_wanted = |object: &&Value| {
             let is_in_namespace = text(object, "/metadata/namespace") == query.namespace;
             match &query.name {
@@ -51,7 +80,7 @@ impl ObjectSource for FixedObjects {
                 None => is_in_namespace || query.namespace.is_empty(),
             }
         };
-        limited(self.0.get(&query.resource).into_iter().flatten().filter(is_wanted).map(Value::to_string))
+        limited(objects.iter().filter(is_wanted).map(Value::to_string))
     }
 }
 
@@ -73,4 +102,10 @@ fn a_list_that_is_too_long_is_an_error() {
     let objects = |count, length| limited(std::iter::repeat_n("x".repeat(length), count)).map(|found| found.len());
     assert_eq!(objects(OBJECTS_MAX, 1), Ok(OBJECTS_MAX));
     assert!(objects(OBJECTS_MAX + 1, 1).is_err() && objects(3, BYTES_MAX / 2).is_err());
+}
+
+#[test]
+fn a_mistyped_resource_is_an_error() {
+    let names = ["namespaces", "ingresses.networking.k8s.io", "namespace", "ingresses", "widgets.example.com"];
+    assert_eq!(names.map(|name| find_resource(&View::default(), name).is_ok()), [true, true, false, false, false]);
 }

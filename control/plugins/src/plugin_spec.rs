@@ -54,8 +54,6 @@ pub(crate) struct PluginObject {
     pub(crate) outgoing_hosts: Vec<String>,
     /// Time after which a cloud component removes a machine without pods.
     pub(crate) idle_limit: Duration,
-    /// Resources whose objects an admission component may read.
-    pub(crate) reads: Vec<String>,
     /// The whole specification if the plugin is in audit mode; null otherwise.
     pub(crate) audited_spec: Value,
 }
@@ -92,9 +90,6 @@ impl PluginObject {
         let spec = &object["spec"];
         let milliseconds = u64::try_from(integer(spec, "/timeoutMilliseconds")).unwrap_or_default().max(1);
         let memory = Quantity::from_value(&spec["memory"]).ok().and_then(|memory| u64::try_from(memory.bytes()).ok());
-        let strings = |list: &str| -> Vec<String> {
-            items(spec, list).iter().filter_map(Value::as_str).map(str::to_owned).collect()
-        };
         Self {
             name: text(object, "/metadata/name").to_owned(),
             uid: text(object, "/metadata/uid").to_owned(),
@@ -120,8 +115,10 @@ impl PluginObject {
             pull_secrets: items(spec, "/imagePullSecrets").iter().map(NamespacedName::of).collect(),
             weight: integer(spec, "/scheduling/weight"),
             secrets: Ok(Vec::new()),
-            outgoing_hosts: strings("/outgoingHosts"),
-            reads: strings("/admission/reads"),
+            outgoing_hosts: items(spec, "/outgoingHosts")
+                .iter()
+                .filter_map(|host| Some(host.as_str()?.to_owned()))
+                .collect(),
             audited_spec: if is_auditing(spec) { spec.clone() } else { Value::Null },
             idle_limit: Duration::from_secs(u64::try_from(integer(spec, "/cloud/idleSeconds")).unwrap_or_default()),
         }

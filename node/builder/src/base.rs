@@ -63,6 +63,7 @@ async fn find_or_pull(build: &Build, request: &ImageRequest, reference: &Referen
     let is_native = request.platform == host_platform();
     if !build.request.always_pull
         && let Ok(local) = store.find_complete(&request.reference)
+        && store.check_signature(&local.image).is_ok()
         && let Some(image) = lease_image(store, &local.manifest).await?
         && (is_native || image.platform().satisfies(&wanted))
     {
@@ -91,9 +92,8 @@ async fn pull_foreign(
     task: &Task,
 ) -> Result<Option<Image>> {
     let failed = || Error::system(format!("pull the image {reference}"));
-    let verified = store.verify_signature(reference, credentials).await;
-    let verified = verified.map_err(Error::system(format!("verify the image {reference}")))?;
-    let source = verified.map_or_else(|| reference.clone(), |verified| reference.pinned(&verified.digest));
+    let source = store.verified_reference(reference, credentials).await;
+    let source = source.map_err(Error::system(format!("verify the image {reference}")))?;
 
     let image = store.client().for_platform(platform.clone()).resolve(&source, credentials).await.map_err(failed())?;
     let _lease = store.lease(image.parts().iter().map(|part| part.digest.clone()).collect()).await;

@@ -240,6 +240,7 @@ impl Engine {
         if kind.is_some_and(|kind| kind != image.kind()) {
             return Err(Error::NotFound(format!("No such image: {name} is here, but not for the platform wasi/wasm")));
         }
+        store.check_signature(&image.stored).map_err(|error| Error::Forbidden(error.to_string()))?;
 
         let stored = Arc::clone(&image.stored);
         blocking(move || store.keep(&stored).map_err(Error::system("keep the container's image"))).await?;

@@ -41,4 +41,5 @@ pub use layers::LayerError;
 pub use leases::Lease;
 pub use local::UNNAMED_REPOSITORY;
 pub use names::ResolvedName;
+pub use signatures::UnverifiedImage;
 pub use store::{ImageContent, ImageStore, StoredImage};

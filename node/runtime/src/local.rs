@@ -191,7 +191,7 @@ impl Runtime for LocalRuntime {
     async fn image_status(&self, reference: &str, kind: Option<SandboxKind>) -> Result<Option<Image>> {
         let images = &self.inner.images;
         // An image that lacks a required signature counts as absent, so that the caller pulls it, which verifies it.
-        let found = images.find_intact(reference, kind).await.filter(|stored| images.is_trusted(reference, stored));
+        let found = images.find_intact(reference, kind).await.filter(|stored| images.check_signature(stored).is_ok());
         Ok(found.map(|stored| stored.image.clone()))
     }
 

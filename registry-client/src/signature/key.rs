@@ -23,7 +23,8 @@ impl PublicKey {
     /// Parses a PEM file with one key; `None` if it contains anything else.
     #[must_use]
     pub fn from_pem(pem: &str) -> Option<Self> {
-        let body = pem.trim().strip_prefix("-----BEGIN PUBLIC KEY-----")?.strip_suffix("-----END PUBLIC KEY-----")?;
+        let pem = pem.trim_start_matches('\u{feff}').trim();
+        let body = pem.strip_prefix("-----BEGIN PUBLIC KEY-----")?.strip_suffix("-----END PUBLIC KEY-----")?;
         let der = STANDARD.decode(body.split_whitespace().collect::<String>()).ok()?;
         let point = der.strip_prefix(P256_HEADER).filter(|point| point.len() == POINT_LENGTH)?;
         Some(Self { point: point.to_vec() })

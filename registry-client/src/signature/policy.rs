@@ -1,6 +1,6 @@
 //! Which keys must have signed the images of which repositories.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -95,10 +95,10 @@ impl SignaturePolicy {
         (!keys.is_empty()).then_some(keys.as_slice())
     }
 
-    /// Whether an image may be used that was verified earlier with the key of this fingerprint, or never.
+    /// Whether an image may be used whose signatures by the keys with these fingerprints were verified earlier.
     #[must_use]
-    pub fn accepts(&self, reference: &Reference, signer: Option<&Digest>) -> bool {
-        self.required_keys(reference).is_none_or(|keys| keys.iter().any(|key| Some(&key.fingerprint()) == signer))
+    pub fn accepts(&self, reference: &Reference, signers: &BTreeSet<Digest>) -> bool {
+        self.required_keys(reference).is_none_or(|keys| keys.iter().any(|key| signers.contains(&key.fingerprint())))
     }
 }
 
@@ -134,7 +134,9 @@ mod tests {
 
     fn key_file(folder: &tempfile::TempDir) -> PathBuf {
         let path = folder.path().join("cosign.pub");
-        std::fs::write(&path, rcgen::KeyPair::generate().unwrap().public_key_pem()).unwrap();
+        // As editors on Windows save it.
+        let pem = rcgen::KeyPair::generate().unwrap().public_key_pem().replace('\n', "\r\n");
+        std::fs::write(&path, format!("\u{feff}{pem}")).unwrap();
         path
     }
 
@@ -158,7 +160,10 @@ mod tests {
         let (policy, reference) = (load(json!({"*": signed})).unwrap(), "app".parse().unwrap());
         let trusted = policy.required_keys(&reference).unwrap()[0].fingerprint();
         let signers = [Some(trusted), Some(Digest::of(b"a key that was removed")), None];
-        assert_eq!(signers.map(|signer| policy.accepts(&reference, signer.as_ref())), [true, false, false]);
+        assert_eq!(
+            signers.map(|signer| policy.accepts(&reference, &signer.into_iter().collect())),
+            [true, false, false]
+        );
     }
 
     #[test]

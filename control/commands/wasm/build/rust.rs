@@ -46,7 +46,7 @@ impl RustToolchain {
         }
         Err(MissingTool {
             what: "Rust's standard library for wasm32-wasip2",
-            install: "rustup target add wasm32-wasip2 (or, on Debian: apt-get install rustc-web rust-web-src wasi-libc lld)",
+            install: "rustup target add wasm32-wasip2   # or, on Debian: apt-get install rustc-web rust-web-src wasi-libc lld",
         })
     }
 }

@@ -56,11 +56,15 @@ impl ImportedCache {
     async fn add(&mut self, build: &Build, name: &str) -> Result<usize> {
         let store = &build.node.store;
         let (manifest, origin, _lease) = match store.find_complete(name) {
-            Ok(image) => (image.manifest, None, None),
-            Err(_) => {
+            Ok(local) if store.check_signature(&local.image).is_ok() => (local.manifest, None, None),
+            _ => {
                 let reference = parse_reference(name)?;
                 let credentials = build.credentials(&reference).await?;
-                let image = store.client().resolve(&reference, credentials.as_ref()).await;
+                // Later steps run the cached layers, as they run those of a base image.
+                let source = store.verified_reference(&reference, credentials.as_ref()).await;
+                let source = source.map_err(Error::system("verify it"))?;
+
+                let image = store.client().resolve(&source, credentials.as_ref()).await;
                 let image = image.map_err(Error::system("read its manifest"))?;
                 let lease = fetch(build, &image, &image.manifest.config, &Meter::new(0, None)).await?;
                 (image.manifest.clone(), Some(Arc::new(image)), Some(lease))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use registry_client::image_builder::wasm_artifact;
 use registry_client::manifest::PlatformPreference;
-use registry_client::{PulledImage, Reference};
+use registry_client::{Digest, PulledImage, Reference};
 
 use super::local::Origin;
 use super::pull::ImageError;
@@ -17,6 +17,11 @@ const PLACEHOLDER: &[u8] = b"\0asm\x01\0\0\0\
     \x03\x02\x01\0\
     \x07\x0a\x01\x06_start\0\0\
     \x0a\x04\x01\x02\0\x0b";
+
+/// Whether an image contains nothing but that module, which is part of this binary.
+pub(super) fn is_built_in(stored: &StoredImage) -> bool {
+    stored.content.layers().is_empty() && stored.content.binaries() == [Digest::of(PLACEHOLDER)]
+}
 
 impl ImageStore {
     /// Creates and records the image. The caller holds `pull_lock`.

@@ -82,6 +82,7 @@ impl ImageStore {
     pub fn keep(&self, image: &StoredImage) -> io::Result<Arc<StoredImage>> {
         let digest = names::digest(&image.image.id).ok_or(io::ErrorKind::InvalidData)?;
         let reference = unnamed_reference(&digest).map_err(io::Error::other)?;
+        self.record_kept(image).map_err(io::Error::other)?;
         match self.get(&reference.to_string()) {
             Some(kept) => Ok(kept),
             None => self.tag(image, &reference).map_err(io::Error::other),

@@ -146,7 +146,10 @@ impl ImageError {
     pub fn reason(&self) -> &'static str {
         match self {
             ImageError::Name(_) => "InvalidImageName",
-            ImageError::Pull(PullError::Unreachable { .. }) => "RegistryUnavailable",
+            ImageError::Pull(PullError::Unreachable { .. })
+            | ImageError::Signature(SignatureError::Unavailable(PullError::Unreachable { .. })) => {
+                "RegistryUnavailable"
+            }
             _ => "ErrImagePull",
         }
     }
@@ -171,12 +174,12 @@ impl ImageStore {
             return self.prepare_built_in(&parsed, reference, kind).await;
         }
 
-        let verified = Box::pin(self.verify_signature(&parsed, credentials)).await?;
+        let verified = self.verify_signature(&parsed, credentials).await?;
         // The tag may have moved since the signature was verified.
         let source = verified.as_ref().map_or_else(|| parsed.clone(), |verified| parsed.pinned(&verified.digest));
         let stored = self.pull_from(&source, reference, kind, credentials, progress).await?;
         if let Some(verified) = verified {
-            self.record_signer(&stored, verified.key)?;
+            self.record_signer(&stored, &verified.key)?;
         }
         Ok(stored)
     }

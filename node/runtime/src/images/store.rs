@@ -134,9 +134,9 @@ pub(super) struct Index {
     /// release wrote the index.
     #[serde(default)]
     pub(super) local_references: Option<BTreeSet<String>>,
-    /// Fingerprints of the keys whose signatures were verified, by [`Image::id`].
+    /// Verified signatures, by the digest of the manifest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) signers: BTreeMap<String, Digest>,
+    pub(super) provenance: BTreeMap<String, super::signatures::Provenance>,
 }
 
 impl Index {

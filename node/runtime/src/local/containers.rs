@@ -44,10 +44,10 @@ pub(super) fn not_found(id: &ContainerId) -> RuntimeError {
 pub(super) async fn create(inner: &Arc<Inner>, config: ContainerConfig) -> Result<ContainerId> {
     check_path_component("container name", &config.name)?;
     let image = match config.client.as_ref().and_then(|client| client.options.as_ref()?.layers.clone()) {
-        Some(layers) => Some(Arc::new(StoredImage::of_layers(&config.image, layers))),
-        None => inner.images.get(&config.image),
+        // A build step, whose base image the builder has checked.
+        Some(layers) => Arc::new(StoredImage::of_layers(&config.image, layers)),
+        None => find_trusted_image(inner, &config)?,
     };
-    let image = image.ok_or_else(|| RuntimeError::NotFound(format!("image {}", config.image)))?;
     let image = match config.wasm.dependencies.as_slice() {
         [] => image,
         dependencies => inner
@@ -69,6 +69,20 @@ pub(super) async fn create(inner: &Arc<Inner>, config: ContainerConfig) -> Resul
         return Err(error);
     }
     Ok(id)
+}
+
+/// Returns the image of a container, if it and its dependencies have the signatures that they need. Pods and the clients
+/// of CRI and the Docker API all pass here.
+fn find_trusted_image(inner: &Inner, config: &ContainerConfig) -> Result<Arc<StoredImage>> {
+    let image = inner.images.get(&config.image);
+    let image = image.ok_or_else(|| RuntimeError::NotFound(format!("image {}", config.image)))?;
+
+    let dependencies = config.wasm.dependencies.iter().filter_map(|id| inner.images.get(id));
+    for part in dependencies.chain([Arc::clone(&image)]) {
+        let checked = inner.images.check_signature(&part);
+        checked.map_err(|error| RuntimeError::Start { reason: "CreateContainerError", message: error.to_string() })?;
+    }
+    Ok(image)
 }
 
 /// Assigns a container of a dense pod to a shared worker, creates the container's files, and records it.
