@@ -7,8 +7,7 @@ mod sys;
 
 use std::process::ExitCode;
 
-use clap::Parser;
-use cli::arguments::{Arguments, Command, Plugin, PluginCommand};
+use cli::arguments::{Arguments, Command, KubeContext, Plugin, PluginCommand};
 use runtime::privileges::Privileges;
 
 use roles::process_setup::single_threaded_runtime;
@@ -45,7 +44,7 @@ fn run() -> anyhow::Result<ExitCode> {
         _ => {}
     }
     let privileges = Privileges::detect();
-    let outcome = match Arguments::parse().command {
+    let outcome = match Arguments::from_command_line().command {
         Command::Ci(ci) => return single_threaded_runtime()?.block_on(commands::ci::run(&ci, privileges)),
         Command::Upgrade(upgrade) => {
             return single_threaded_runtime()?.block_on(commands::upgrade::run(&upgrade, privileges));
@@ -75,7 +74,7 @@ fn run() -> anyhow::Result<ExitCode> {
         Command::Recover(recover) => commands::recover::run(&recover, privileges),
         Command::Demo(demo) => single_threaded_runtime()?.block_on(commands::demo::run(&demo, privileges)),
         Command::Get(get) => {
-            run_client_command(&get.target, privileges, async |client| cli::get::run(client, &get).await)
+            run_in_context(&get.target, &get.context, privileges, async |client| cli::get::run(client, &get).await)
         }
         Command::Dashboard(options) => run_client_command(&options.target, privileges, async |client| {
             commands::dashboard::run(client, &options).await
@@ -86,16 +85,16 @@ fn run() -> anyhow::Result<ExitCode> {
         Command::Image(image) => run_client_command(&image.target(), privileges, async |client| {
             cli::image::run(client, &image, &commands::wasm::stored_login).await
         }),
-        Command::Apply(apply) => {
-            run_client_command(&apply.target, privileges, async |client| cli::apply::run(client, &apply).await)
-        }
-        Command::Delete(delete) => {
-            run_client_command(&delete.target, privileges, async |client| cli::delete::run(client, &delete).await)
-        }
-        Command::Logs(logs) => {
-            run_client_command(&logs.target, privileges, async |client| cli::logs::run(client, &logs).await)
-        }
-        Command::Why(why) => run_client_command(&why.target, privileges, async |client| {
+        Command::Apply(apply) => run_in_context(&apply.target, &apply.context, privileges, async |client| {
+            cli::apply::run(client, &apply).await
+        }),
+        Command::Delete(delete) => run_in_context(&delete.target, &delete.context, privileges, async |client| {
+            cli::delete::run(client, &delete).await
+        }),
+        Command::Logs(logs) => run_in_context(&logs.log.target, &logs.context, privileges, async |client| {
+            cli::logs::print(client, &logs).await
+        }),
+        Command::Why(why) => run_in_context(&why.target, &why.context, privileges, async |client| {
             commands::why::run(client, &why, privileges).await
         }),
     };
@@ -127,9 +126,19 @@ fn run_client_command<T: Default>(
     privileges: Privileges,
     command: impl AsyncFnOnce(&cli::Client) -> Result<T, cli::CommandError>,
 ) -> anyhow::Result<T> {
+    run_in_context(target, &KubeContext::default(), privileges, command)
+}
+
+/// Runs a command that is a client of the API, in a context of the kubeconfig.
+fn run_in_context<T: Default>(
+    target: &cli::arguments::Target,
+    context: &KubeContext,
+    privileges: Privileges,
+    command: impl AsyncFnOnce(&cli::Client) -> Result<T, cli::CommandError>,
+) -> anyhow::Result<T> {
     let local = roles::settings::default_data_dir(privileges).ok().map(|dir| dir.join("kubeconfig"));
     let outcome = single_threaded_runtime()?.block_on(async {
-        let client = cli::Client::connect(target, local.as_deref()).await?;
+        let client = cli::Client::connect_in(target, context, local.as_deref()).await?;
         command(&client).await
     });
     match outcome {

@@ -40,9 +40,10 @@ fn root_on_this_machine_can_run_a_cluster() {
     let output = doctor(None, &["--listen", "127.0.0.1:0", "-o", "json"]);
     let report = json(&output);
     assert_eq!((output.status.code(), &report["canRun"]), (Some(0), &Value::Bool(true)), "{report:#}");
-    for name in ["privileges", "overlayfs", "nftables", "pod network", "seccomp", "WebAssembly", "port"] {
+    for name in ["privileges", "overlayfs", "nftables", "seccomp", "WebAssembly", "port"] {
         assert_eq!(state(&report, name), "ok", "{name}: {report:#}");
     }
+    assert!(["ok", "unchecked"].contains(&state(&report, "pod network")), "{report:#}");
 }
 
 #[test]
@@ -52,6 +53,7 @@ fn the_report_for_an_ordinary_user_lists_the_limits_without_root() {
     assert_eq!(output.status.code(), Some(0), "{text}");
     assert!(text.contains("limited   not root"), "{text}");
     assert!(text.contains("impact: only Wasm containers run"), "{text}");
+    assert!(text.contains("only root can read the rules; not used without root"), "{text}");
     assert!(text.contains("fix:    run as root: sudo bireme up"), "{text}");
     assert!(text.ends_with("A cluster can run on this machine, with the limitations above.\n"), "{text}");
 }
@@ -91,5 +93,20 @@ fn a_firewall_that_drops_packets_of_pods_is_found() {
         let report = json(&output);
         assert_eq!(state(&report, "firewall"), "limited", "{report:#}");
         assert!(report.to_string().contains(&format!("{chain} drops connections between pods")), "{report:#}");
+    }
+}
+
+#[test]
+fn the_port_of_the_running_cluster_is_fine_but_that_of_another_program_is_not() {
+    let fixture = crate::support::fixture::fixture();
+    let kubeconfig = std::fs::read_to_string(fixture.cluster.kubeconfig()).unwrap();
+    let own = kubeconfig.split("https://").nth(1).unwrap().split(['"', '\'', '\n']).next().unwrap();
+    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+
+    for (address, expected) in [(own.to_owned(), "ok"), (other.local_addr().unwrap().to_string(), "missing")] {
+        let mut command = Command::new(BIREME);
+        command.args(["doctor", "-o", "json", "--listen", &address, "--data-dir"]).arg(fixture.cluster.data());
+        let report = json(&command.output().unwrap());
+        assert_eq!(state(&report, "port"), expected, "{report:#}");
     }
 }

@@ -18,6 +18,7 @@ mod ci_nodes;
 mod clients;
 mod cloud;
 mod cluster;
+mod commands;
 mod compiled_code;
 mod conformance;
 mod cri;

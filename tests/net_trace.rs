@@ -1,5 +1,7 @@
 //! `bireme net trace`: why a pod reaches a Service, or not.
 
+mod random;
+
 use std::process::Command;
 
 use serde_json::Value;
@@ -62,7 +64,13 @@ fn a_trace_says_why_a_pod_reaches_a_service_or_not() {
     kubectl.ok(&["wait", "--for=condition=Ready", "pod/a", "pod/b", TIMEOUT]);
     kubectl.ok(&["wait", "--for=jsonpath={.status.phase}=Running", "pod/slow", TIMEOUT]);
 
-    check(&kubectl, &["pod/a", "svc/b"], true, "The connection succeeds.");
+    check(&kubectl, &["pod/a", "svc/b"], true, "No check found an obstacle.");
+    kubectl.create(&crate::support::objects::service("unmapped", "selector: {app: b}, ports: [{port: 80}]"));
+    let doubt = "pod b does not declare port 80/TCP, only 8080/TCP";
+    let traced = wait::poll(LIMIT, || {
+        Some(trace(&kubectl, &["pod/a", "svc/unmapped"])).filter(|(_, text)| text.contains(doubt))
+    });
+    assert_eq!(traced.unwrap().0, Some(3));
     check(&kubectl, &["pod/a", "pod/b", "8080"], true, "of pod b on node node");
     check(&kubectl, &["traced/a", "svc/kube-dns.kube-system", "53/udp"], true, "kube-dns.kube-system");
     check(&kubectl, &["pod/a", "svc/b", "8080"], false, "the Service b has no port 8080; it has port 80/TCP");

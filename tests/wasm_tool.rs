@@ -140,16 +140,30 @@ fn inspect_shows_the_entry_and_the_imports() {
 }
 
 #[test]
+fn a_mistyped_file_name_is_a_missing_file() {
+    let (tool, present) = (WasmTool::new().with("https_proxy", "http://127.0.0.1:1"), path("hello-module.wasm"));
+    for arguments in [&["run", "hc.wsam"][..], &["inspect", "helo"], &["run", "--import", "a/b.wasm", &present]] {
+        let (_, output) = tool.fails(arguments);
+        assert!(output.contains("no such file or directory") && !output.contains("docker.io"), "{output}");
+    }
+}
+
+#[test]
 fn a_server_runs_until_sigterm() {
     let tool = WasmTool::new();
     let mut server = tool.serve(&path("http-cases.wasm"));
     let response = support::http::get("127.0.0.1", server.port, "/fine");
     assert!(response.starts_with("HTTP/1.1 200") && response.contains("/fine"), "{response}");
+    support::http::get("127.0.0.1", server.port, "/call?127.0.0.1:1");
+    let (_, second) = tool.fails(&["run", "--port", &server.port.to_string(), &path("http-cases.wasm")]);
+    assert!(second.contains("choose another port with --port"), "{second}");
+
     kill(Pid::from_raw(i32::try_from(server.process.id()).unwrap()), Signal::SIGTERM).unwrap();
     let mut output = String::new();
     server.process.stderr.take().unwrap().read_to_string(&mut output).unwrap();
     assert_eq!(server.process.wait().unwrap().code(), Some(0), "{output}");
-    assert!(output.contains(&format!("serving on port {}", server.port)), "{output}");
+    assert!(output.contains(&format!("serving on port {0}: http://127.0.0.1:{0}/", server.port)), "{output}");
+    assert!(output.contains("127.0.0.1:1 denied: grant it with the option --allow-http"), "{output}");
 }
 
 #[test]

@@ -251,13 +251,10 @@ async fn explain(cluster: &Cluster, progress: &Progress) {
 
 fn get(resource: &str, wide: bool, target: &Target) -> Get {
     Get {
-        resource: resource.into(),
-        names: Vec::new(),
-        all_namespaces: false,
-        selector: None,
-        output: wide.then_some(cli::arguments::OutputFormat::Wide),
-        watch: false,
+        resource: Some(resource.into()),
+        output: wide.then_some(cli::arguments::GetFormat::Wide),
         target: target.clone(),
+        ..Get::default()
     }
 }
 

@@ -5,6 +5,7 @@
 mod checks;
 mod facts;
 mod firewall;
+mod port;
 mod report;
 mod sysctls;
 

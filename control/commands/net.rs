@@ -2,11 +2,9 @@
 
 use std::process::ExitCode;
 
-use agent::{TraceCheck, TracePort, TraceTarget, TracedObjects, trace};
+use agent::{TraceCheck, TracePort, TraceState, TraceTarget, TracedObjects, trace};
 use cli::arguments::{Net, NetCommand, NetworkKind, NetworkObject, TraceConnection};
-use cli::client::empty_request;
-use cli::{Client, CommandError, output};
-use http::Method;
+use cli::{Client, CommandError, output, workload};
 use network::contract::Protocol;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -14,32 +12,60 @@ use serde_json::{Value, json};
 use crate::roles::node_config::CLUSTER_DOMAIN;
 
 const TITLES: [&str; 3] = ["CHECK", "STATE", "FOUND"];
+/// Exit code for a connection that nothing blocks, but that leads to a port that looks wrong.
+const DOUBTFUL: u8 = 3;
+/// Namespace in which policies expect the DNS server.
+const DNS_NAMESPACE: &str = "kube-system";
+/// Names of the kinds that can stand for one of their pods.
+const WORKLOADS: &str = "deploy deployment deployments sts statefulset statefulsets ds daemonset daemonsets rs replicaset \
+    replicasets job jobs";
 
-/// Runs the command. The exit code of `trace` says whether the connection succeeds.
+/// Runs the command. The exit code of `trace` says whether something blocks the connection.
 pub(crate) async fn run(client: &Client, net: &Net) -> Result<ExitCode, CommandError> {
     let NetCommand::Trace(options) = &net.command;
     let port = options.port.as_deref().map(parse_port).transpose()?;
     let checks = trace(&read_objects(client, options).await?, port.as_ref());
-    let succeeds = checks.iter().all(|check| check.is_fine);
+    let worst = checks.iter().map(|check| check.state).max().unwrap_or(TraceState::Unchecked);
+    let (succeeds, code) = match worst {
+        TraceState::Passes | TraceState::Unchecked => (Some(true), ExitCode::SUCCESS),
+        TraceState::Doubtful => (None, ExitCode::from(DOUBTFUL)),
+        TraceState::FailsPartly | TraceState::Fails => (Some(false), ExitCode::FAILURE),
+    };
+
     match options.output {
         Some(_) => output::line(&format!("{:#}", json(&checks, succeeds)))?,
-        None => print(&checks, succeeds)?,
+        None => print(&checks, worst)?,
     }
-    Ok(if succeeds { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(code)
 }
 
 fn state(check: &TraceCheck) -> &'static str {
-    if check.is_fine { "ok" } else { "fails" }
+    match check.state {
+        TraceState::Passes => "ok",
+        TraceState::Unchecked => "unchecked",
+        TraceState::Doubtful => "doubtful",
+        TraceState::FailsPartly | TraceState::Fails => "fails",
+    }
 }
 
-fn print(checks: &[TraceCheck], succeeds: bool) -> std::io::Result<()> {
+fn print(checks: &[TraceCheck], worst: TraceState) -> std::io::Result<()> {
     let row = |check: &TraceCheck| vec![check.name.to_owned(), state(check).to_owned(), check.found.clone()];
     let rows: Vec<_> = std::iter::once(TITLES.map(str::to_owned).to_vec()).chain(checks.iter().map(row)).collect();
     output::table(&rows).iter().try_for_each(|line| output::line(line))?;
-    output::line(if succeeds { "\nThe connection succeeds." } else { "\nThe connection fails." })
+
+    let only_name_fails = checks.iter().all(|check| check.state < TraceState::FailsPartly || check.name == "name");
+    output::line(match worst {
+        TraceState::Passes | TraceState::Unchecked => {
+            "\nNo check found an obstacle. No packet was sent, and firewalls and Wasm grants were not checked."
+        }
+        TraceState::Doubtful => "\nNo check found an obstacle, but the port looks wrong. No packet was sent.",
+        TraceState::FailsPartly => "\nThe connection fails for some of the endpoints.",
+        TraceState::Fails if only_name_fails => "\nThe connection fails if it uses the name, which cannot be resolved.",
+        TraceState::Fails => "\nThe connection fails.",
+    })
 }
 
-fn json(checks: &[TraceCheck], succeeds: bool) -> Value {
+fn json(checks: &[TraceCheck], succeeds: Option<bool>) -> Value {
     let checks = checks.iter().map(|check| json!({"name": check.name, "state": state(check), "found": check.found}));
     json!({"succeeds": succeeds, "checks": checks.collect::<Vec<_>>()})
 }
@@ -58,7 +84,7 @@ fn parse_port(text: &str) -> Result<TracePort, CommandError> {
 }
 
 async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, CommandError> {
-    let object = client.json(empty_request(Method::GET, path, "application/json")?).await?;
+    let object = client.get(path).await?;
     serde_json::from_value(object).map_err(|error| CommandError::Unreachable(format!("cannot parse {path}: {error}")))
 }
 
@@ -77,7 +103,7 @@ fn if_allowed<T>(result: Result<T, CommandError>) -> Result<Option<T>, CommandEr
 }
 
 async fn read_objects(client: &Client, options: &TraceConnection) -> Result<TracedObjects, CommandError> {
-    let TraceConnection { from, to, .. } = options;
+    let (from, to) = (&resolve_workload(client, &options.from).await?, &resolve_workload(client, &options.to).await?);
     if from.kind == Some(NetworkKind::Service) {
         return Err(CommandError::Usage("the source must be a pod: pass pod/NAME as the first argument".to_owned()));
     }
@@ -108,16 +134,29 @@ async fn read_objects(client: &Client, options: &TraceConnection) -> Result<Trac
     let mut names = vec![own, other];
     names.dedup();
     let (mut namespaces, mut policies) = (Vec::new(), Vec::new());
-    for name in names {
+    for name in &names {
         policies.extend(list(client, &format!("/apis/networking.k8s.io/v1/namespaces/{name}/networkpolicies")).await?);
-        let known = if_allowed(get(client, &format!("/api/v1/namespaces/{name}")).await)?;
-        let labels = json!({"kubernetes.io/metadata.name": name});
-        let unknown = || serde_json::from_value(json!({"metadata": {"name": name, "labels": labels}}));
-        // An object with these fields is always valid.
-        namespaces.push(known.unwrap_or_else(|| unknown().unwrap_or_default()));
+    }
+    for name in names.iter().map(String::as_str).chain([DNS_NAMESPACE]) {
+        namespaces.extend(if_allowed(get(client, &format!("/api/v1/namespaces/{name}")).await)?);
     }
     let domain = CLUSTER_DOMAIN.to_owned();
     Ok(TracedObjects { client: pod, aliases, target, slices, pods, nodes, namespaces, policies, domain })
+}
+
+/// Replaces a workload, such as `deploy/web`, with one of its pods.
+async fn resolve_workload(client: &Client, object: &NetworkObject) -> Result<NetworkObject, CommandError> {
+    let is_workload =
+        |prefix: &&String| object.kind.is_none() && WORKLOADS.split_whitespace().any(|kind| kind == *prefix);
+    let Some(prefix) = object.namespace.as_ref().filter(is_workload) else { return Ok(object.clone()) };
+    match workload::one_pod(client, &format!("{prefix}/{}", object.name)).await {
+        Ok(pod) => {
+            let name = api::json::text(&pod, "/metadata/name").to_owned();
+            Ok(NetworkObject { kind: Some(NetworkKind::Pod), namespace: None, name })
+        }
+        // `jobs/web` can also mean the pod `web` in the namespace `jobs`.
+        Err(error) => client.get(&format!("/api/v1/namespaces/{prefix}")).await.map(|_| object.clone()).or(Err(error)),
+    }
 }
 
 /// Reads the object to which the connection goes. Without a kind, it is a Service if there is one of the name.

@@ -18,6 +18,7 @@ use std::process::ExitCode;
 pub(crate) use artifact::{kept_dir, pull, stored_login};
 pub(crate) use build::run as build;
 use cli::arguments::{Wasm, WasmCommand};
+pub(crate) use grants::fetch_report as fetch_access_report;
 pub(crate) use new::{NewProject, create as create_project, name as project_name};
 pub(crate) use push::run as push;
 use runtime::privileges::Privileges;

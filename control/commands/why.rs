@@ -1,197 +1,234 @@
-//! `why`: explains on which nodes a pod can run, and which suits it best, by the rules and plugins of the scheduler.
+//! `why`: explains why a pod or workload is not ready, and how a pod is scheduled.
+//!
+//! This module reads the evidence from the cluster. `pod_problems` and `workload_problems` judge it, and are pure.
 
+mod placement;
+mod pod_problems;
+mod problem;
 mod scheduler_plugins;
+mod workload_problems;
 
+pub(crate) use placement::{RESOURCES, load_optional};
 pub(crate) use scheduler_plugins::load as load_scheduler_plugins;
 
+use std::time::Duration;
+
 use api::json::{items, text};
-use api::meta::Key;
-use api::view::View;
-use cli::arguments::Why;
-use cli::client::empty_request;
-use cli::{Client, CommandError, output};
+use cli::arguments::{Logs, Target, Why};
+use cli::client::json_request;
+use cli::{Client, CommandError, output, workload};
+use futures::AsyncReadExt;
 use http::Method;
 use runtime::privileges::Privileges;
-use scheduler::{Explanation, NodeExplanation, PROFILES, Scheduler};
 use serde_json::{Value, json};
+use wasm::AccessReport;
 
-use super::object_view;
-use super::wasm::kept_dir;
+use self::placement::Placement;
+use self::pod_problems::{ContainerRun, PodEvidence};
+use self::problem::{Cause, Problem};
+use super::wasm::fetch_access_report;
 
-/// Resources on which the placement of pods depends, as group and plural. Those of a pod's namespace come last.
-pub(crate) const RESOURCES: [(&str, &str); 11] = [
-    ("", "nodes"),
-    ("", "pods"),
-    ("", "namespaces"),
-    ("", "persistentvolumes"),
-    ("storage.k8s.io", "storageclasses"),
-    ("node.k8s.io", "runtimeclasses"),
-    ("", "persistentvolumeclaims"),
-    ("", "services"),
-    ("", "replicationcontrollers"),
-    ("apps", "replicasets"),
-    ("apps", "statefulsets"),
-];
-/// Number of the first [`RESOURCES`], of which all objects count.
-const CLUSTER_WIDE: usize = 6;
-/// Further ones, which few pods depend on, so that users may lack the right to read them.
-const OPTIONAL_RESOURCES: [(&str, &str); 5] = [
-    ("storage.k8s.io", "csidrivers"),
-    ("storage.k8s.io", "csinodes"),
-    ("storage.k8s.io", "csistoragecapacities"),
-    ("storage.k8s.io", "volumeattachments"),
-    ("", "persistentvolumeclaims"),
-];
-/// Beginning of reasons that kube-scheduler words for several nodes.
-const SEVERAL_NODES: &str = "node(s) ";
+/// Maximum number of pods of a workload that are explained.
+const PODS_MAX: usize = 3;
+/// Limits for reading the end of a container's log.
+const LOG_LINES_MAX: u64 = 10;
+const LOG_BYTES_MAX: u64 = 64 << 10;
+/// Maximum time to wait for a response of a node.
+const NODE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The ConfigMap that the cluster creates in every namespace, and that almost every pod mounts.
+const ROOT_CA: &str = "kube-root-ca.crt";
+
+/// An explanation, for people and for programs.
+struct Report {
+    lines: Vec<String>,
+    json: Value,
+}
 
 /// Runs the command.
 pub(crate) async fn run(client: &Client, options: &Why, privileges: Privileges) -> Result<(), CommandError> {
-    let name = options.pod.split_once('/').map_or(options.pod.as_str(), |(_, name)| name);
-    let path = format!("/api/v1/namespaces/{}/pods/{name}", client.namespace);
-    let pod = client.json(empty_request(Method::GET, &path, "application/json")?).await?;
-    let mut view = View::new();
-    for (index, (group, plural)) in RESOURCES.into_iter().enumerate() {
-        let namespace = (index >= CLUSTER_WIDE).then_some(client.namespace.as_str());
-        load(client, &mut view, group, plural, namespace).await?;
-    }
-    load_optional(client, &mut view).await?;
-    let has_profile = has_profile(&view, text(&pod, "/spec/schedulerName"));
-    let key = Key::parse(&format!("/pods/{}/{name}", client.namespace))
-        .map_err(|error| CommandError::Usage(error.to_string()))?;
-    let kept = kept_dir(&options.kept, privileges).map_err(|error| CommandError::Usage(format!("{error:#}")))?;
-    let plugins = scheduler_plugins::load(client, &kept).await;
-    // The scheduler blocks while a plugin answers.
-    let explain = move || Scheduler::with_plugins(&view, plugins).explain(&view, &key);
-    let explanation = tokio::task::spawn_blocking(explain).await;
-    let explanation =
-        explanation.map_err(|error| CommandError::Usage(format!("cannot explain {}: {error}", options.pod)))?;
+    let object = workload::read(client, &options.object).await?;
+    let report = if object["kind"] == "Pod" {
+        explain_pod(client, &object, options, privileges).await?
+    } else {
+        explain_workload(client, &object, options, privileges).await?
+    };
+
     if options.output.is_some() {
-        let report = to_json(&pod, explanation.as_ref());
-        return Ok(output::line(&format!("{report:#}"))?);
+        return Ok(output::line(&format!("{:#}", report.json))?);
     }
-    output::line(&summary(&pod, has_profile, explanation.as_ref()))?;
-    let tables = explanation.iter().flat_map(|explanation| [refused(explanation), accepted(explanation)]);
-    for rows in tables.filter(|rows| rows.len() > 1) {
-        output::line("")?;
-        output::table(&rows).iter().try_for_each(|line| output::line(line))?;
-    }
-    Ok(())
+    Ok(report.lines.iter().try_for_each(|line| output::line(line))?)
 }
 
-/// Adds the profiles and the [`OPTIONAL_RESOURCES`] to a view, as far as the user may read them.
-pub(crate) async fn load_optional(client: &Client, view: &mut View) -> Result<(), CommandError> {
-    let optional = OPTIONAL_RESOURCES.map(|(group, plural)| (group, plural, None));
-    for (group, plural, namespace) in optional.into_iter().chain([("", "configmaps", Some(PROFILES.0))]) {
-        match load(client, view, group, plural, namespace).await {
-            Err(CommandError::Server { code: 403, .. }) => {}
-            loaded => loaded?,
-        }
-    }
-    Ok(())
-}
-
-/// Whether pods with this `schedulerName` are placed by our scheduler.
-fn has_profile(view: &View, name: &str) -> bool {
-    let profiles = view.find("", "configmaps", PROFILES.0, PROFILES.1).and_then(|record| record.to_value().ok());
-    ["", "default-scheduler"].contains(&name) || profiles.is_some_and(|profiles| profiles["data"].get(name).is_some())
-}
-
-/// Adds all objects of a resource to a view.
-async fn load(
+async fn explain_pod(
     client: &Client,
-    view: &mut View,
-    group: &str,
-    plural: &str,
-    namespace: Option<&str>,
-) -> Result<(), CommandError> {
-    let Some(kind) = api_kinds::find_stored(group, plural) else { return Ok(()) };
-    let root = if group.is_empty() { "/api" } else { "/apis" };
-    let namespace = namespace.map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
-    let path = format!("{root}/{}{namespace}/{plural}", kind.api_version());
-    let list = client.json(empty_request(Method::GET, &path, "application/json")?).await?;
-    for object in items(&list, "/items") {
-        object_view::put(view, kind, object);
+    pod: &Value,
+    options: &Why,
+    privileges: Privileges,
+) -> Result<Report, CommandError> {
+    let evidence = gather(client, pod).await?;
+    let mut problems = pod_problems::find(&evidence);
+    if text(pod, "/status/phase") == "Pending" && mounts_root_ca(pod) {
+        problems.extend(root_ca_refusal(client).await);
     }
-    Ok(())
-}
 
-/// The state of the pod, in a sentence.
-fn summary(pod: &Value, has_profile: bool, explanation: Option<&Explanation>) -> String {
-    let name = format!("pod/{}", text(pod, "/metadata/name"));
-    let gates: Vec<&str> = items(pod, "/spec/schedulingGates").iter().map(|gate| text(gate, "/name")).collect();
-    let scheduler = text(pod, "/spec/schedulerName");
-    let node = text(pod, "/spec/nodeName");
-    let Some(explanation) = explanation else { return format!("{name} has finished, so it needs no node.") };
-    if !node.is_empty() {
-        return format!("{name} is assigned to node {node}. If it were scheduled now:");
-    }
-    if !gates.is_empty() {
-        return format!("{name} will not be scheduled until its scheduling gates are removed: {}.", gates.join(", "));
-    }
-    if !has_profile {
-        return format!(
-            "{name} is waiting for another scheduler, {scheduler}. The default scheduler would rank the nodes as follows:"
-        );
-    }
-    if let Some(obstacle) = &explanation.obstacle {
-        return format!("{name} cannot be scheduled: {obstacle}.");
-    }
-    let fitting = explanation.nodes.iter().filter(|node| node.refused_by.is_none()).count();
-    match (fitting, text(pod, "/status/nominatedNodeName")) {
-        (0, "") => format!("{name} cannot be scheduled: 0 of {} nodes fit.", explanation.nodes.len()),
-        (0, nominated) => format!("{name} will be scheduled on {nominated} once the preempted pods have terminated."),
-        (count, _) => format!("{name} is not scheduled yet, but {count} of {} nodes fit.", explanation.nodes.len()),
-    }
-}
-
-/// Rows of the nodes that are refused.
-fn refused(explanation: &Explanation) -> Vec<Vec<String>> {
-    let row = |node: &NodeExplanation| {
-        let reasons: Vec<&str> =
-            node.reasons.iter().map(|reason| reason.strip_prefix(SEVERAL_NODES).unwrap_or(reason)).collect();
-        Some(vec![node.node.to_string(), node.refused_by.as_ref()?.to_string(), reasons.join(", ")])
+    // Scores are of no interest while a pod fails on its node.
+    let is_unscheduled = text(pod, "/spec/nodeName").is_empty();
+    let placement = if is_unscheduled || problems.is_empty() || options.output.is_some() {
+        if_allowed(Placement::compute(client, pod, &options.kept, privileges).await)?
+    } else {
+        None
     };
-    let titles = ["NODE", "REFUSED BY", "REASON"].map(str::to_owned).to_vec();
-    std::iter::once(titles).chain(explanation.nodes.iter().filter_map(row)).collect()
+
+    let mut lines =
+        placement.as_ref().map_or_else(|| vec![pod_problems::summary(pod)], |placement| placement.lines(pod));
+    lines.extend(problems.iter().flat_map(Problem::lines));
+    let mut json = placement::to_json(pod, placement.as_ref());
+    json["ready"] = workload::is_ready(pod).into();
+    json["problems"] = problems.iter().map(Problem::to_json).collect();
+    Ok(Report { lines, json })
 }
 
-/// Rows of the nodes that fit, the best first.
-fn accepted(explanation: &Explanation) -> Vec<Vec<String>> {
-    let mut nodes: Vec<&NodeExplanation> = explanation.nodes.iter().filter(|node| node.refused_by.is_none()).collect();
-    nodes.sort_by_key(|node| std::cmp::Reverse(node.total()));
-    let rules = nodes.first().into_iter().flat_map(|node| &node.scores);
-    let rules =
-        rules.map(
-            |score| {
-                if score.weight == 1 { score.rule.to_string() } else { format!("{}×{}", score.weight, score.rule) }
-            },
-        );
-    let titles = ["NODE", "SCORE"].map(str::to_owned).into_iter().chain(rules).collect();
-    let row = |node: &&NodeExplanation| {
-        let scores = node.scores.iter().map(|score| score.score.to_string());
-        [node.node.to_string(), node.total().to_string()].into_iter().chain(scores).collect()
+async fn explain_workload(
+    client: &Client,
+    object: &Value,
+    options: &Why,
+    privileges: Privileges,
+) -> Result<Report, CommandError> {
+    let newest_job = if object["kind"] == "CronJob" { newest_job(client, object).await? } else { None };
+    let mut problems = workload_problems::find(object, &warnings(client, object).await?);
+    let pods = match &newest_job {
+        Some(job) => {
+            problems.extend(workload_problems::find(job, &warnings(client, job).await?));
+            workload::pods(client, job).await?
+        }
+        None if object["kind"] == "CronJob" => Vec::new(),
+        None => workload::pods(client, object).await?,
     };
-    std::iter::once(titles).chain(nodes.iter().map(row)).collect()
+
+    let mut lines = vec![workload_problems::summary(object, &pods)];
+    lines.extend(problems.iter().flat_map(Problem::lines));
+    let is_unready = |pod: &&Value| !workload::is_ready(pod) && text(pod, "/status/phase") != "Succeeded";
+    let unready: Vec<&Value> = pods.iter().filter(is_unready).collect();
+    let mut reports = Vec::new();
+    for pod in unready.iter().take(PODS_MAX) {
+        let report = explain_pod(client, pod, options, privileges).await?;
+        lines.push(String::new());
+        lines.extend(report.lines);
+        reports.push(report.json);
+    }
+    if unready.len() > PODS_MAX {
+        lines.push(format!("\nOnly {PODS_MAX} of the {} pods that are not ready are shown.", unready.len()));
+    }
+
+    let json = json!({
+        "object": workload::display(object), "namespace": client.namespace, "summary": lines.first(),
+        "problems": problems.iter().map(Problem::to_json).collect::<Vec<_>>(), "pods": reports,
+    });
+    Ok(Report { lines, json })
 }
 
-fn to_json(pod: &Value, explanation: Option<&Explanation>) -> Value {
-    let node = |node: &NodeExplanation| {
-        let scores =
-            node.scores.iter().map(|one| json!({"rule": &*one.rule, "score": one.score, "weight": one.weight}));
-        let is_accepted = node.refused_by.is_none();
-        json!({
-            "name": &*node.node, "refusedBy": node.refused_by.as_deref(), "reasons": node.reasons,
-            "score": is_accepted.then(|| node.total()), "scores": scores.collect::<Vec<_>>(),
-        })
+async fn newest_job(client: &Client, cron_job: &Value) -> Result<Option<Value>, CommandError> {
+    let jobs = client.get(&format!("/apis/batch/v1/namespaces/{}/jobs", client.namespace)).await?;
+    let is_owned = |job: &&Value| {
+        items(job, "/metadata/ownerReferences").iter().any(|owner| owner["uid"] == cron_job["metadata"]["uid"])
     };
-    let nodes = explanation.into_iter().flat_map(|explanation| &explanation.nodes).map(node);
-    json!({
-        "pod": text(pod, "/metadata/name"),
-        "namespace": text(pod, "/metadata/namespace"),
-        "node": pod["spec"]["nodeName"],
-        "nominatedNode": pod["status"]["nominatedNodeName"],
-        "obstacle": explanation.and_then(|explanation| explanation.obstacle.as_deref()),
-        "nodes": nodes.collect::<Vec<_>>(),
+    let newest =
+        items(&jobs, "/items").iter().filter(is_owned).max_by_key(|job| text(job, "/metadata/creationTimestamp"));
+    // The items of a list have no kind.
+    Ok(newest
+        .map(|job| json!({"kind": "Job", "metadata": job["metadata"], "spec": job["spec"], "status": job["status"]})))
+}
+
+/// Reads the events, the node and the logs of a pod, as far as the user may.
+async fn gather<'a>(client: &Client, pod: &'a Value) -> Result<PodEvidence<'a>, CommandError> {
+    let node = match text(pod, "/spec/nodeName") {
+        "" => None,
+        name => match client.get(&format!("/api/v1/nodes/{name}")).await {
+            Err(error) if error.is_not_found() => Some(Value::Null),
+            node => if_allowed(node)?,
+        },
+    };
+
+    let has_run =
+        |status: &&Value| !status["state"]["waiting"].is_object() || status["lastState"]["terminated"].is_object();
+    let runs = pod_problems::container_statuses(pod).filter(has_run).map(|status| latest_run(client, pod, status));
+    let runs = futures::future::join_all(runs).await;
+    Ok(PodEvidence { pod, node, warnings: warnings(client, pod).await?, runs })
+}
+
+/// Asks the node about the latest run of a container. Parts stay empty if the user may not, or the node does not respond.
+async fn latest_run<'a>(client: &Client, pod: &Value, status: &'a Value) -> ContainerRun<'a> {
+    let (container, is_waiting) = (text(status, "/name"), status["state"]["waiting"].is_object());
+    let path = format!("/api/v1/namespaces/{}/pods/{}", client.namespace, text(pod, "/metadata/name"));
+    let mut run = ContainerRun { container, ..ContainerRun::default() };
+
+    let read = async {
+        run.log = log_tail(client, pod, container, is_waiting).await.unwrap_or_default();
+        if let Ok(AccessReport::Record(accesses)) = fetch_access_report(client, &path, container).await {
+            run.accesses = accesses;
+        }
+    };
+    tokio::time::timeout(NODE_TIMEOUT, read).await.unwrap_or_default();
+    run
+}
+
+/// Reads the end of a container's log.
+async fn log_tail(client: &Client, pod: &Value, container: &str, previous: bool) -> Option<String> {
+    let options = Logs {
+        pod: text(pod, "/metadata/name").to_owned(),
+        container: Some(container.to_owned()),
+        follow: false,
+        previous,
+        tail: Some(LOG_LINES_MAX),
+        since: None,
+        timestamps: false,
+        target: Target::default(),
+    };
+    let mut log = Vec::new();
+    let stream = Box::pin(cli::logs::open(client, &options).await.ok()?);
+    stream.take(LOG_BYTES_MAX).read_to_end(&mut log).await.ok()?;
+    Some(String::from_utf8_lossy(&log).into_owned())
+}
+
+/// Lists the warning events of an object, the newest first.
+async fn warnings(client: &Client, object: &Value) -> Result<Vec<Value>, CommandError> {
+    let selector = format!("type%3DWarning,involvedObject.uid%3D{}", text(object, "/metadata/uid"));
+    let url = format!("/api/v1/namespaces/{}/events?fieldSelector={selector}", client.namespace);
+    let list = if_allowed(client.get(&url).await)?.unwrap_or_default();
+
+    let mut events = items(&list, "/items").to_vec();
+    let fields = ["/series/lastObservedTime", "/lastTimestamp", "/eventTime"];
+    events.sort_by_key(|event| std::cmp::Reverse(fields.into_iter().find_map(|field| api::time::at(event, field))));
+    Ok(events)
+}
+
+fn mounts_root_ca(pod: &Value) -> bool {
+    let mut sources = items(pod, "/spec/volumes").iter().flat_map(|volume| items(volume, "/projected/sources"));
+    sources.any(|source| source["configMap"]["name"] == ROOT_CA)
+}
+
+/// Asks in a dry run whether admission refuses a missing [`ROOT_CA`] ConfigMap. Its controller only logs that.
+async fn root_ca_refusal(client: &Client) -> Option<Problem> {
+    let config_maps = format!("/api/v1/namespaces/{}/configmaps", client.namespace);
+    client.get(&format!("{config_maps}/{ROOT_CA}")).await.err().filter(CommandError::is_not_found)?;
+
+    let path = format!("{config_maps}?dryRun=All");
+    let config_map =
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": ROOT_CA}, "data": {"ca.crt": ""}});
+    let error = client.json(json_request(Method::POST, &path, "application/json", &config_map).ok()?).await.err()?;
+    let CommandError::Server { message, .. } = error else { return None };
+    problem::is_refusal(&message).then(|| {
+        Problem::new(
+            Cause::Admission,
+            format!("the ConfigMap {ROOT_CA} is missing, and a dry run to create it was refused: {message}"),
+        )
     })
+}
+
+/// Turns a lack of permission into `None`.
+fn if_allowed<T>(result: Result<T, CommandError>) -> Result<Option<T>, CommandError> {
+    match result {
+        Err(CommandError::Server { code: 403, .. }) => Ok(None),
+        other => other.map(Some),
+    }
 }

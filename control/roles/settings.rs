@@ -378,8 +378,12 @@ pub(crate) fn read_keys(path: Option<&Path>) -> anyhow::Result<EncryptionKeys> {
 
 fn read(path: &Path) -> anyhow::Result<ConfigFile> {
     let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let file: ConfigFile = api_wire::yaml::read_config(&text)
-        .with_context(|| format!("{} is not a valid configuration", path.display()))?;
+    let is_empty = api_wire::yaml::read_documents(&text).is_ok_and(|documents| documents.is_empty());
+    anyhow::ensure!(!is_empty, "{} is empty: it needs apiVersion: {API_VERSION} and kind: {KIND}", path.display());
+    let file: ConfigFile = api_wire::yaml::read_config(&text).with_context(|| {
+        let hint = cli::manifest::no_break_space_hint(&text).map(|hint| format!(" ({hint})")).unwrap_or_default();
+        format!("{} is not a valid configuration{hint}", path.display())
+    })?;
     anyhow::ensure!(
         file.api_version == API_VERSION && file.kind == KIND,
         "{} is {} {}: expected apiVersion {API_VERSION} and kind {KIND}",

@@ -16,7 +16,7 @@ const MAY_USE: [(&str, &[&str]); 30] = [
     ("seam", &[]),
     ("crypto", &[]),
     ("registry-client", &[]),
-    ("cli", &["api-wire", "registry-client"]),
+    ("cli", &["api", "api-kinds", "api-wire", "registry-client"]),
     ("backends", &[]),
     ("spin", &[]),
     ("wasm", &["backends", "crypto", "spin"]),

@@ -1,26 +1,49 @@
 //! `apply`: changes objects to what files say. Fields that a file no longer has are removed, and fields that others set
 //! stay.
 
-use http::Method;
-use serde_json::{Map, Value, json};
+mod three_way;
 
-use crate::arguments::Apply;
-use crate::client::{Client, CommandError, Result, empty_request, json_request};
-use crate::resource::{Discovery, Resource};
+use std::path::Path;
+use std::time::Duration;
+
+use api::json::text;
+use api::schema::Schema;
+use futures::{FutureExt, TryFutureExt};
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::arguments::{Apply, DryRun};
+use crate::client::{Client, CommandError, Result, SendOnce, json_request};
+use crate::resource::{Discovery, ObjectRef, check_name};
 use crate::{manifest, output};
 
 /// Annotation with the previous manifest. It is kubectl's, so both commands can be used in turn.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const JSON: &str = "application/json";
 const MERGE: &str = "application/merge-patch+json";
+const STRATEGIC: &str = "application/strategic-merge-patch+json";
+/// Maximum number of attempts to create an object, and the pause between them.
+const ATTEMPTS_MAX: usize = 30;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs the command. It tries every object, and prints each result.
 ///
 /// # Errors
 /// When an object fails. If several fail, the error holds their number.
 pub async fn run(client: &Client, apply: &Apply) -> Result<()> {
-    let objects = manifest::read(&apply.filename)?;
-    apply_objects(client, objects).await
+    if let Some(directory) = &apply.kustomize {
+        return Err(needs_kustomize(directory));
+    }
+    let objects = manifest::read(&manifest::expand(&apply.filename, apply.recursive)?)?;
+    if objects.iter().any(|object| text(object, "/apiVersion").starts_with("kustomize.config.k8s.io/")) {
+        return Err(needs_kustomize(Path::new("DIR")));
+    }
+    apply_all(client, objects, apply.dry_run).await
+}
+
+fn needs_kustomize(directory: &Path) -> CommandError {
+    let directory = directory.display();
+    CommandError::Usage(format!("bireme apply does not build kustomizations: run `kubectl apply -k {directory}`"))
 }
 
 /// Applies objects.
@@ -28,155 +51,150 @@ pub async fn run(client: &Client, apply: &Apply) -> Result<()> {
 /// # Errors
 /// Same as [`run`].
 pub async fn apply_objects(client: &Client, objects: Vec<Value>) -> Result<()> {
+    apply_all(client, objects, DryRun::None).await
+}
+
+async fn apply_all(client: &Client, objects: Vec<Value>, dry_run: DryRun) -> Result<()> {
     let discovery = Discovery::load(client).await?;
     let total = objects.len();
     let mut failures = Vec::new();
     for object in objects {
-        match apply_object(client, &discovery, object).await {
+        match apply_object(client, &discovery, object, dry_run).await {
             Ok(line) => output::line(&line)?,
             Err(error) => failures.push(error),
         }
     }
-    match failures.len() {
-        0 => Ok(()),
-        1 => Err(failures.remove(0)),
-        failed => {
-            let progress = crate::progress::Progress::new();
-            failures.iter().for_each(|error| progress.print_line(&error.to_string()));
-            Err(CommandError::PartialFailure(failed, total))
-        }
-    }
+    CommandError::summarize(failures, total)
 }
 
-async fn apply_object(client: &Client, discovery: &Discovery, mut object: Value) -> Result<String> {
-    let text = |field: &str| object.get(field).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let resource = discovery.of_kind(&text("apiVersion"), &text("kind"))?;
-    let name = name_of(&object)?;
-    let namespace =
-        object.pointer("/metadata/namespace").and_then(Value::as_str).unwrap_or(&client.namespace).to_owned();
-    if resource.namespaced {
-        object["metadata"]["namespace"] = json!(namespace);
+async fn apply_object(client: &Client, discovery: &Discovery, mut manifest: Value, dry_run: DryRun) -> Result<String> {
+    let object = discovery.of_manifest(client, &manifest).await?;
+    let name = object.resource.display(&object.name);
+    if object.resource.namespaced {
+        manifest["metadata"]["namespace"] = json!(object.namespace);
     }
-    let manifest = object.to_string();
-    object["metadata"]["annotations"][LAST_APPLIED] = json!(manifest);
-    let outcome = create_or_patch(client, resource, &namespace, &name, &object).await?;
-    Ok(format!("{} {outcome}", resource.display(&name)))
+    // A manifest that was exported from a cluster has the annotation too.
+    match &mut manifest["metadata"]["annotations"] {
+        Value::Object(annotations) => drop(annotations.remove(LAST_APPLIED)),
+        absent @ Value::Null => *absent = json!({}),
+        _ => return Err(CommandError::Usage(format!("{name}: metadata.annotations must be a map of strings"))),
+    }
+
+    let outcome = ObjectApply { client, object: &object, manifest, dry_run }.run().await?;
+    Ok(format!("{name} {outcome}{}", dry_run.suffix()))
 }
 
 /// Returns the name of an object in a manifest.
 ///
 /// # Errors
-/// When it has none.
+/// When it has none, or one that cannot be part of a URL.
 pub fn name_of(object: &Value) -> Result<String> {
     let name = object.pointer("/metadata/name").and_then(Value::as_str);
-    name.map(str::to_owned).ok_or_else(|| CommandError::Usage("an object has no metadata.name".into()))
+    let name = name.ok_or_else(|| CommandError::Usage("an object has no metadata.name".into()))?;
+    check_name(name).map(str::to_owned)
 }
 
-async fn create_or_patch(
-    client: &Client,
-    resource: &Resource,
-    namespace: &str,
-    name: &str,
-    object: &Value,
-) -> Result<&'static str> {
-    let path = resource.path(Some(namespace), Some(name));
-    let query = "fieldManager=bireme&fieldValidation=Strict";
-    match client.json(empty_request(Method::GET, &path, JSON)?).await {
-        Ok(live) => {
-            let previous = live
-                .pointer("/metadata/annotations")
-                .and_then(|annotations| annotations.get(LAST_APPLIED))
-                .and_then(Value::as_str);
-            let previous = previous.and_then(|text| serde_json::from_str(text).ok()).unwrap_or(Value::Null);
-            let patch = merge_patch(&previous, object, &live);
-            if patch.as_object().is_some_and(Map::is_empty) {
-                return Ok("unchanged");
+/// The application of one manifest.
+struct ObjectApply<'a> {
+    client: &'a Client,
+    object: &'a ObjectRef,
+    manifest: Value,
+    dry_run: DryRun,
+}
+
+impl ObjectApply<'_> {
+    /// Creates or patches the object, and returns kubectl's word for the outcome.
+    async fn run(&self) -> Result<&'static str> {
+        let mut attempts = 0;
+        loop {
+            match self.client.get(&self.object.path()).await {
+                Ok(live) if attempts > 0 && last_applied(&live) == self.manifest => return Ok("created"),
+                Ok(live) => return self.patch(&live).or_else(|error| self.clarify(error).map(Err)).await,
+                Err(error) if error.is_not_found() => {}
+                Err(error) => return Err(error),
             }
-            client.json(json_request(Method::PATCH, &format!("{path}?{query}"), MERGE, &patch)?).await?;
-            Ok("configured")
-        }
-        Err(error) if error.is_not_found() => {
-            let path = resource.path(Some(namespace), None);
-            client.json(json_request(Method::POST, &format!("{path}?{query}"), JSON, object)?).await?;
-            Ok("created")
-        }
-        Err(error) => Err(error),
-    }
-}
 
-/// Returns a merge patch that sets in `live` all fields of `wanted`, and removes those that only `previous` had. Lists
-/// are replaced as a whole. A list that differs only by defaults in its items is left alone.
-fn merge_patch(previous: &Value, wanted: &Value, live: &Value) -> Value {
-    let (Some(wanted), Some(live)) = (wanted.as_object(), live.as_object()) else { return wanted.clone() };
-    let mut patch = Map::new();
-    for (name, value) in wanted {
-        let previous_value = previous.get(name).unwrap_or(&Value::Null);
-        let live_value = live.get(name);
-        match live_value {
-            Some(live_value) if value.is_object() && live_value.is_object() => {
-                let inner_patch = merge_patch(previous_value, value, live_value);
-                if inner_patch.as_object().is_some_and(|inner_patch| !inner_patch.is_empty()) {
-                    patch.insert(name.clone(), inner_patch);
+            // A request that timed out may still have created the object, so look before sending it again.
+            attempts += 1;
+            match self.create().await {
+                Err(error) if may_exist_after(&error) && attempts < ATTEMPTS_MAX => {
+                    tokio::time::sleep(RETRY_PAUSE).await;
                 }
-            }
-            Some(live_value)
-                if covers(live_value, value)
-                    && (previous_value == value || !value.is_array() || previous_value.is_null()) => {}
-            _ => {
-                patch.insert(name.clone(), value.clone());
+                created => return created.map(|()| "created"),
             }
         }
     }
-    for name in previous.as_object().into_iter().flat_map(Map::keys) {
-        if !wanted.contains_key(name) && live.contains_key(name) {
-            patch.insert(name.clone(), Value::Null);
+
+    async fn create(&self) -> Result<()> {
+        if self.dry_run == DryRun::Client {
+            return Ok(());
+        }
+        let path = self.object.resource.path(Some(&self.object.namespace), None);
+        let mut request = json_request(Method::POST, &self.url(&path), JSON, &self.annotated(&Value::Null))?;
+        request.extensions_mut().insert(SendOnce);
+        self.client.json_with_warnings(request).await.map(drop)
+    }
+
+    async fn patch(&self, live: &Value) -> Result<&'static str> {
+        let resource = &self.object.resource;
+        let ty = Schema::find_kind(&resource.group, &resource.version, &resource.kind);
+        let patch = three_way::patch(&last_applied(live), &self.annotated(live), live, ty);
+        if patch.is_empty() {
+            return Ok("unchanged");
+        }
+        if self.dry_run == DryRun::Client {
+            return Ok("configured");
+        }
+
+        let content_type = if ty.is_some() { STRATEGIC } else { MERGE };
+        let request = json_request(Method::PATCH, &self.url(&self.object.path()), content_type, &Value::Object(patch))?;
+        let patched = self.client.json_with_warnings(request).await?;
+        // A patch changes nothing if it only removes defaults, which the server sets again.
+        Ok(if patched == *live { "unchanged" } else { "configured" })
+    }
+
+    /// Returns the manifest with a copy of itself in the annotation. An equal copy in `live` keeps its formatting.
+    fn annotated(&self, live: &Value) -> Value {
+        let mut object = self.manifest.clone();
+        object["metadata"]["annotations"][LAST_APPLIED] = if last_applied(live) == self.manifest {
+            live["metadata"]["annotations"][LAST_APPLIED].clone()
+        } else {
+            json!(format!("{}\n", self.manifest))
+        };
+        object
+    }
+
+    fn url(&self, path: &str) -> String {
+        let dry_run = if self.dry_run == DryRun::Server { "&dryRun=All" } else { "" };
+        format!("{path}?fieldManager=bireme&fieldValidation=Strict{dry_run}")
+    }
+
+    /// Replaces the error for a malformed patch, which quotes all of it, with that of a creation, which names the field.
+    async fn clarify(&self, error: CommandError) -> CommandError {
+        if !matches!(&error, CommandError::Server { message, .. } if message.contains("patch: Invalid value: ")) {
+            return error;
+        }
+        let rehearsal = ObjectApply { manifest: self.manifest.clone(), dry_run: DryRun::Server, ..*self };
+        match rehearsal.create().await {
+            Err(CommandError::Server { reason, message, code: code @ 400 }) => {
+                let name = self.object.resource.display(&self.object.name);
+                CommandError::Server { reason, message: format!("{name} is invalid: {message}"), code }
+            }
+            _ => error,
         }
     }
-    Value::Object(patch)
 }
 
-/// Whether `live` has all fields of `wanted`, with the same values.
-fn covers(live: &Value, wanted: &Value) -> bool {
-    match (live, wanted) {
-        (Value::Object(live), Value::Object(wanted)) => {
-            wanted.iter().all(|(name, value)| live.get(name).is_some_and(|live| covers(live, value)))
-        }
-        (Value::Array(live), Value::Array(wanted)) => {
-            live.len() == wanted.len() && live.iter().zip(wanted).all(|(live, wanted)| covers(live, wanted))
-        }
-        _ => live == wanted,
-    }
+/// Returns the previous manifest of an object, or null.
+fn last_applied(live: &Value) -> Value {
+    let annotation = live["metadata"]["annotations"][LAST_APPLIED].as_str();
+    annotation.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+}
+
+/// Whether the object may exist although the request to create it failed.
+fn may_exist_after(error: &CommandError) -> bool {
+    matches!(error, CommandError::Server { reason, code, .. } if reason == "AlreadyExists" || [503, 504].contains(code))
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn check(previous: &Value, wanted: &Value, live: &Value, patch: &Value) {
-        assert_eq!(merge_patch(previous, wanted, live), *patch);
-    }
-
-    #[test]
-    fn new_fields_are_set_and_dropped_fields_are_removed() {
-        check(
-            &json!({"data": {"a": "1", "b": "2"}}),
-            &json!({"data": {"a": "3"}}),
-            &json!({"data": {"a": "1", "b": "2", "others": "x"}, "status": {}}),
-            &json!({"data": {"a": "3", "b": null}}),
-        );
-    }
-
-    #[test]
-    fn defaults_of_the_server_cause_no_patch() {
-        let manifest = json!({"spec": {"containers": [{"name": "c", "image": "i"}]}});
-        let live = json!({"spec": {"containers": [{"name": "c", "image": "i", "imagePullPolicy": "Always"}], "dnsPolicy": "x"}});
-        check(&manifest, &manifest, &live, &json!({}));
-    }
-
-    #[test]
-    fn a_field_dropped_from_an_item_replaces_the_list() {
-        let previous = json!({"spec": {"containers": [{"name": "c", "image": "i", "tty": true}]}});
-        let wanted = json!({"spec": {"containers": [{"name": "c", "image": "i"}]}});
-        check(&previous, &wanted, &previous, &wanted);
-    }
-}
+mod tests;

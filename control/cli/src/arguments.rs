@@ -15,6 +15,7 @@ mod wasm_build;
 mod build;
 mod certs;
 mod image;
+mod kubectl;
 mod net;
 mod plugin;
 mod recover;
@@ -32,7 +33,9 @@ pub use image::{Export, Image, ImageCommand, Import, InspectImage, Login, Ls, Pu
 pub use net::{Net, NetCommand, NetworkKind, NetworkObject, TraceConnection};
 pub use plugin::{BenchPlugin, NewPlugin, Plugin, PluginCommand, PluginKind, ReplayPlugin, TestPlugin};
 pub use recover::{Recover, RecoverCommand};
-pub use resources::{Apply, Delete, Get, Logs, OutputFormat};
+pub use resources::{
+    Apply, Cascade, Delete, DryRun, Get, GetFormat, KubeContext, Logs, OutputFormat, PrintLogs, Selection,
+};
 pub use token::{RmToken, Token, TokenCommand, Tokens};
 pub use user::{AddUser, RemoveUser, User, UserCommand, Users};
 pub use wasm::{Inspect, KeptArtifacts, Push, Run, ShowGrants, Volume, Wasm, WasmCommand};
@@ -114,10 +117,10 @@ pub enum Command {
     /// Delete resources by name or from files
     Delete(Delete),
     /// Print the logs of a container or plugin
-    Logs(Logs),
+    Logs(PrintLogs),
     /// Troubleshoot connections between pods and Services
     Net(Net),
-    /// Explain how a pod is scheduled, or why it cannot be scheduled
+    /// Explain why a pod or workload is not ready, or how a pod is scheduled
     Why(Why),
     /// Manage the container images on the cluster's nodes
     Image(Image),
@@ -141,7 +144,7 @@ pub enum Command {
 }
 
 /// Cluster and namespace of a command.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct Target {
     /// Path to the kubeconfig [default: `$KUBECONFIG`, then the local cluster's kubeconfig, then `~/.kube/config`]
     #[arg(long, value_name = "FILE")]

@@ -4,17 +4,21 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use http::{Method, Request, header};
+use http_body_util::BodyExt;
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use registry_client::ProxySettings;
 use serde_json::Value;
 
-use crate::arguments::Target;
+use crate::arguments::{KubeContext, Target};
+use crate::progress::Progress;
 
 mod connector;
 mod kubeconfig;
+mod retry;
 mod upload;
 
 pub use connector::{ServerStream, connect};
+pub(crate) use retry::SendOnce;
 pub use upload::BodyStream;
 
 /// Name in the certificate of every API server, whatever its address is.
@@ -68,6 +72,27 @@ impl CommandError {
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Server { code: 404, .. })
     }
+
+    /// Converts a Status. `code` applies if it has none.
+    pub(crate) fn from_status(code: u16, status: &Value) -> Self {
+        let code = status["code"].as_u64().and_then(|code| code.try_into().ok()).unwrap_or(code);
+        let reason = status["reason"].as_str().map_or_else(|| code.to_string(), str::to_owned);
+        Self::Server { reason, message: status["message"].as_str().unwrap_or_default().to_owned(), code }
+    }
+
+    /// Returns the result of a command that tried `total` objects. Several failures are printed, and then counted.
+    pub(crate) fn summarize(mut failures: Vec<Self>, total: usize) -> Result<()> {
+        // Once the output is closed, nobody reads about the rest.
+        let closed = failures.iter().position(|error| matches!(error, Self::Output(_)));
+        match failures.len() {
+            0 => Ok(()),
+            failed if failed == 1 || closed.is_some() => Err(failures.swap_remove(closed.unwrap_or(0))),
+            failed => {
+                failures.iter().for_each(|error| Progress::new().print_line(&error.to_string()));
+                Err(Self::PartialFailure(failed, total))
+            }
+        }
+    }
 }
 
 impl From<kube::Error> for CommandError {
@@ -107,7 +132,22 @@ impl Client {
     /// # Errors
     /// When there is no kubeconfig, or it cannot be used.
     pub async fn connect(target: &Target, local: Option<&Path>) -> Result<Self> {
-        let kubeconfig::FoundKubeconfig { config: kubeconfig, paths, only_path } = kubeconfig::find(target, local)?;
+        Self::connect_in(target, &KubeContext::default(), local).await
+    }
+
+    /// Connects like [`Client::connect`], to the cluster of a context.
+    ///
+    /// # Errors
+    /// Also when the context does not exist.
+    pub async fn connect_in(target: &Target, context: &KubeContext, local: Option<&Path>) -> Result<Self> {
+        let kubeconfig::FoundKubeconfig { config: mut kubeconfig, paths, only_path } = kubeconfig::find(target, local)?;
+        if let Some(name) = &context.context {
+            if !kubeconfig.contexts.iter().any(|context| context.name == *name) {
+                return Err(CommandError::Kubeconfig(paths, format!("context \"{name}\" does not exist")));
+            }
+            kubeconfig.current_context = Some(name.clone());
+        }
+
         let unusable =
             |cause: &dyn std::error::Error| CommandError::Kubeconfig(paths.clone(), upload::error_chain(cause));
         let config = configure(kubeconfig).await.map_err(|error| unusable(&error))?;
@@ -193,6 +233,35 @@ impl Client {
     /// When the server cannot be reached or returns an error.
     pub async fn json(&self, request: Request<Vec<u8>>) -> Result<Value> {
         Ok(self.kube.request(request).await?)
+    }
+
+    /// Reads an object or a list.
+    ///
+    /// # Errors
+    /// Same as [`Client::json`].
+    pub async fn get(&self, path: &str) -> Result<Value> {
+        self.json(empty_request(Method::GET, path, "application/json")?).await
+    }
+
+    /// Sends a request like [`Client::json`], and prints the server's warnings to standard error.
+    pub(crate) async fn json_with_warnings(&self, request: Request<Vec<u8>>) -> Result<Value> {
+        let (head, body) = self.forward(request.map(Bytes::from)).await?.into_parts();
+        for warning in head.headers.get_all(header::WARNING) {
+            // The form is `299 - "TEXT"` (RFC 7234).
+            let warning = String::from_utf8_lossy(warning.as_bytes());
+            let quoted = warning.splitn(3, ' ').last().unwrap_or_default();
+            let text: String = serde_json::from_str(quoted).unwrap_or_else(|_| quoted.to_owned());
+            Progress::new().print_line(&format!("Warning: {text}"));
+        }
+
+        let body = body.collect().await?.to_bytes();
+        match serde_json::from_slice::<Value>(&body) {
+            Ok(value) if head.status.is_success() => Ok(value),
+            parsed => {
+                let status = parsed.unwrap_or_else(|_| serde_json::json!({"message": String::from_utf8_lossy(&body)}));
+                Err(CommandError::from_status(head.status.as_u16(), &status))
+            }
+        }
     }
 
     /// Sends a request as it is, with the credentials of the kubeconfig, and returns the response whatever its status is.

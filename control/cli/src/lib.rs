@@ -8,6 +8,8 @@ pub mod progress;
 pub mod output;
 pub mod client;
 pub mod resource;
+mod selection;
+pub mod workload;
 pub mod manifest;
 pub mod get;
 pub mod image;

@@ -10,6 +10,7 @@ use crate::client::{CommandError, Result};
 
 /// Largest manifest that is read, in bytes. The API takes objects of up to 3 MiB, and a file may have many.
 const SIZE_MAX: u64 = 256 << 20;
+const NO_BREAK_SPACE: char = '\u{a0}';
 
 /// Reads all objects of the files, in order. The files of a folder are read in alphabetical order.
 ///
@@ -33,6 +34,51 @@ pub fn read(paths: &[PathBuf]) -> Result<Vec<Value>> {
     Ok(objects)
 }
 
+/// Adds all subdirectories to the directories among `paths`, if `recursive` is set. Links are not followed.
+pub(crate) fn expand(paths: &[PathBuf], recursive: bool) -> Result<Vec<PathBuf>> {
+    let mut expanded = Vec::new();
+    let mut pending: Vec<PathBuf> = paths.iter().rev().cloned().collect();
+    while let Some(path) = pending.pop() {
+        if path.starts_with("http://") || path.starts_with("https://") {
+            let url = path.display();
+            return Err(CommandError::Usage(format!(
+                "cannot read URLs: use kubectl, or pipe `curl {url}` into `-f -`"
+            )));
+        }
+        if recursive && path.is_dir() {
+            let entries = std::fs::read_dir(&path).and_then(Iterator::collect::<std::io::Result<Vec<_>>>);
+            let entries = entries.map_err(|error| CommandError::File(path.clone(), error))?;
+            let directories = entries.iter().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+            let mut directories: Vec<PathBuf> = directories.map(std::fs::DirEntry::path).collect();
+            directories.sort();
+            pending.extend(directories.into_iter().rev());
+        }
+        expanded.push(path);
+    }
+    Ok(expanded)
+}
+
+/// Returns a hint for the error message of a YAML text that has a no-break space where its syntax needs a space. Such
+/// spaces come from web pages, and look like ordinary ones.
+#[must_use]
+pub fn no_break_space_hint(text: &[u8]) -> Option<String> {
+    let is_suspect =
+        |line: &str| line.trim_start_matches([' ', '-']).starts_with(NO_BREAK_SPACE) || line.contains(":\u{a0}");
+    let index = String::from_utf8_lossy(text).lines().position(is_suspect)?;
+    Some(format!("line {} has a no-break space (U+00A0): replace it with an ordinary space", index + 1))
+}
+
+/// Whether a key begins with a no-break space, which was meant as indentation.
+fn has_indented_key(value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => {
+            fields.iter().any(|(key, value)| key.starts_with(NO_BREAK_SPACE) || has_indented_key(value))
+        }
+        Value::Array(items) => items.iter().any(has_indented_key),
+        _ => false,
+    }
+}
+
 fn read_text(source: impl Read, path: &Path) -> Result<Vec<u8>> {
     let mut text = Vec::new();
     let read = source.take(SIZE_MAX + 1).read_to_end(&mut text);
@@ -52,7 +98,9 @@ fn files(path: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(path).map_err(failed)? {
         let file = entry.map_err(failed)?.path();
-        if matches!(file.extension().and_then(|extension| extension.to_str()), Some("yaml" | "yml" | "json")) {
+        if matches!(file.extension().and_then(|extension| extension.to_str()), Some("yaml" | "yml" | "json"))
+            && !file.is_dir()
+        {
             files.push(file);
         }
     }
@@ -65,11 +113,16 @@ fn files(path: &Path) -> Result<Vec<PathBuf>> {
 /// # Errors
 /// When a document is malformed or not an object.
 pub fn parse(text: &[u8], origin: &str) -> Result<Vec<Value>> {
-    let documents =
-        yaml::read_documents(text).map_err(|error| CommandError::Usage(format!("error parsing {origin}: {error}")))?;
+    let hint = || no_break_space_hint(text).map(|hint| format!("; {hint}")).unwrap_or_default();
+    let documents = yaml::read_documents(text)
+        .map_err(|error| CommandError::Usage(format!("error parsing {origin}: {error}{}", hint())))?;
     let mut objects = Vec::new();
     for yaml::Document { value, line, .. } in documents {
-        let invalid = |cause: &str| CommandError::Usage(format!("error validating {origin}: line {line}: {cause}"));
+        let invalid =
+            |cause: &str| CommandError::Usage(format!("error validating {origin}: line {line}: {cause}{}", hint()));
+        if has_indented_key(&value) {
+            return Err(invalid("a key begins with a no-break space"));
+        }
         if !value.is_object() {
             return Err(invalid("a document must be an object with apiVersion and kind"));
         }
@@ -118,6 +171,17 @@ mod tests {
         assert_eq!(kinds(r#"{"apiVersion":"v1","kind":"A"}{"apiVersion":"v2","kind":"B"}"#), ["v1/A", "v2/B"]);
         assert_eq!(kinds("apiVersion: v1\nkind: PodList\nitems: [{metadata: {name: a}}]\n"), ["v1/Pod"]);
         assert_eq!(kinds("apiVersion: v1\nkind: List\nitems: []\n"), [""; 0]);
+    }
+
+    #[test]
+    fn a_no_break_space_is_named() {
+        for (text, line) in
+            [("apiVersion: v1\nkind: A\nmetadata:\n\u{a0} name: a\n", 4), ("apiVersion: v1\nkind:\u{a0}A\n", 2)]
+        {
+            let error = parse(text.as_bytes(), "f.yaml").unwrap_err().to_string();
+            assert!(error.contains(&format!("line {line} has a no-break space (U+00A0)")), "{error}");
+        }
+        assert_eq!(kinds("apiVersion: v1\nkind: A\ntext: |\n  \u{a0}kept\n"), ["v1/A"]);
     }
 
     #[test]

@@ -1,12 +1,14 @@
 //! Finds resources by all their names: plural, singular, short name or kind, with or without the group.
 
-use http::Method;
+use api::json::text;
 use serde::Deserialize;
+use serde_json::Value;
 
-use crate::client::{Client, CommandError, Result, empty_request};
+use crate::apply::name_of;
+use crate::client::{Client, CommandError, Result};
 
 /// A resource that the server serves.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resource {
     /// API group; empty for core.
     pub group: String,
@@ -63,6 +65,29 @@ impl Resource {
     }
 }
 
+/// The address of an object.
+#[derive(Clone, Debug)]
+pub(crate) struct ObjectRef {
+    pub(crate) resource: Resource,
+    /// Ignored if the resource has no namespaces.
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+}
+
+impl ObjectRef {
+    pub(crate) fn path(&self) -> String {
+        self.resource.path(Some(&self.namespace), Some(&self.name))
+    }
+}
+
+/// Refuses a name that would address something else in a URL, such as the whole collection.
+pub(crate) fn check_name(name: &str) -> Result<&str> {
+    if ["", ".", ".."].contains(&name) || name.contains(['/', '%', '?', '#']) {
+        return Err(CommandError::Usage(format!("invalid resource name {name:?}")));
+    }
+    Ok(name)
+}
+
 #[derive(Deserialize)]
 struct GroupList {
     groups: Vec<Group>,
@@ -109,35 +134,53 @@ impl Discovery {
     /// # Errors
     /// When it cannot be reached.
     pub async fn load(client: &Client) -> Result<Self> {
-        let groups: GroupList = parse(client.json(empty_request(Method::GET, "/apis", JSON)?).await?)?;
+        let groups: GroupList = parse(client.get("/apis").await?)?;
         let mut versions = vec![String::from("v1")];
         versions.extend(groups.groups.into_iter().map(|group| group.preferred_version.group_version));
         let mut resources = Vec::new();
         for group_version in versions {
-            let (group, version) = group_version.split_once('/').unwrap_or(("", &group_version));
-            let path = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
-            let list: ResourceList = parse(client.json(empty_request(Method::GET, &path, JSON)?).await?)?;
-            resources.extend(list.resources.into_iter().filter(|resource| !resource.name.contains('/')).map(
-                |resource| {
-                    let singular = if resource.singular_name.is_empty() {
-                        resource.kind.to_lowercase()
-                    } else {
-                        resource.singular_name
-                    };
-                    Resource {
-                        group: group.to_owned(),
-                        version: version.to_owned(),
-                        plural: resource.name,
-                        singular,
-                        kind: resource.kind,
-                        short: resource.short_names,
-                        namespaced: resource.namespaced,
-                        categories: resource.categories,
-                    }
-                },
-            ));
+            resources.extend(Self::load_version(client, &group_version).await?.0);
         }
         Ok(Self(resources))
+    }
+
+    async fn load_version(client: &Client, group_version: &str) -> Result<Self> {
+        let (group, version) = group_version.split_once('/').unwrap_or(("", group_version));
+        let path = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
+        let list: ResourceList = parse(client.get(&path).await?)?;
+        let convert = |resource: ApiResource| Resource {
+            group: group.to_owned(),
+            version: version.to_owned(),
+            plural: resource.name,
+            singular: if resource.singular_name.is_empty() {
+                resource.kind.to_lowercase()
+            } else {
+                resource.singular_name
+            },
+            kind: resource.kind,
+            short: resource.short_names,
+            namespaced: resource.namespaced,
+            categories: resource.categories,
+        };
+        Ok(Self(list.resources.into_iter().filter(|resource| !resource.name.contains('/')).map(convert).collect()))
+    }
+
+    /// Returns the address of the object that a manifest describes.
+    pub(crate) async fn of_manifest(&self, client: &Client, manifest: &Value) -> Result<ObjectRef> {
+        let (api_version, kind) = (text(manifest, "/apiVersion"), text(manifest, "/kind"));
+        let resource = match self.of_kind(api_version, kind) {
+            Ok(resource) => resource.clone(),
+            // The version may not be the preferred one, or an earlier manifest may have defined the kind.
+            Err(unknown) => {
+                Self::load_version(client, api_version).await.or(Err(unknown))?.of_kind(api_version, kind)?.clone()
+            }
+        };
+        let namespace = Some(text(manifest, "/metadata/namespace")).filter(|namespace| !namespace.is_empty());
+        Ok(ObjectRef {
+            resource,
+            namespace: namespace.unwrap_or(&client.namespace).to_owned(),
+            name: name_of(manifest)?,
+        })
     }
 
     /// Finds the resources with a name, or those of a category.
@@ -170,9 +213,7 @@ impl Discovery {
     }
 }
 
-const JSON: &str = "application/json";
-
-fn parse<T: serde::de::DeserializeOwned>(value: serde_json::Value) -> Result<T> {
+fn parse<T: serde::de::DeserializeOwned>(value: Value) -> Result<T> {
     serde_json::from_value(value)
         .map_err(|error| CommandError::Unreachable(format!("cannot parse the response to discovery: {error}")))
 }
@@ -196,10 +237,12 @@ pub fn targets<'a>(
                     "\"{target}\" has no resource: use either RESOURCE/NAME for each object, or RESOURCE and names"
                 ))
             })?;
+            check_name(name)?;
             targets.extend(discovery.find(resource)?.into_iter().map(|resource| (resource, Some(name.to_owned()))));
         }
         return Ok(targets);
     }
+    names.iter().try_for_each(|name| check_name(name).map(drop))?;
     let mut targets = Vec::new();
     for resource in resource.split(',') {
         for resource in discovery.find(resource)? {

@@ -30,6 +30,10 @@ const EARLIEST_TIME: Duration = Duration::from_secs(1_767_225_600);
 const INOTIFY_WANTED: u64 = 128;
 const FILES_WANTED: u64 = 8192;
 const PIDS_WANTED: u64 = 16_384;
+/// Finding for a kernel module of which nothing is known.
+const NO_MODULE_LIST: &str = "not loaded, and /lib/modules does not list the modules of this kernel";
+/// Name of the only check that depends on a setting instead of the machine.
+pub(super) const PORT: &str = "port";
 
 /// Result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +51,8 @@ pub(super) struct Finding {
 pub(super) enum Outcome {
     /// Nothing is missing.
     Fine,
+    /// The state of the machine could not be determined.
+    Unchecked,
     /// A cluster runs, but something does not work.
     Limited(Shortcoming),
     /// A cluster cannot run with these settings.
@@ -87,7 +93,7 @@ const CHECKS: &[Check] = &[
     ("disk room", disk_room),
     ("memory", memory),
     ("time", time),
-    ("port", port),
+    (PORT, port),
     ("inotify", inotify),
     ("open files", open_files),
     ("processes", processes),
@@ -120,9 +126,13 @@ fn for_linux(facts: &Facts, found: String, outcome: Outcome) -> (String, Outcome
     }
 }
 
-/// Returns `Fine` if the number is large enough or unknown, or else `otherwise`.
+/// Returns `otherwise` if the number is too small.
 fn at_least(number: Option<u64>, wanted: u64, otherwise: Outcome) -> Outcome {
-    if number.is_none_or(|number| number >= wanted) { Outcome::Fine } else { otherwise }
+    match number {
+        None => Outcome::Unchecked,
+        Some(number) if number >= wanted => Outcome::Fine,
+        Some(_) => otherwise,
+    }
 }
 
 fn format_number(number: Option<u64>) -> String {
@@ -140,7 +150,7 @@ fn privileges(facts: &Facts) -> (String, Outcome) {
 }
 
 fn kernel(facts: &Facts) -> (String, Outcome) {
-    let Some((major, minor)) = facts.kernel else { return ("unknown".to_owned(), Outcome::Fine) };
+    let Some((major, minor)) = facts.kernel else { return ("unknown".to_owned(), Outcome::Unchecked) };
     let outcome = if (major, minor) < KERNEL_NEEDED {
         missing("containers cannot start because required system calls are missing", "boot Linux 5.12 or newer")
     } else if (major, minor) < KERNEL_FOR_USERS {
@@ -178,12 +188,15 @@ fn cgroups(facts: &Facts) -> (String, Outcome) {
 }
 
 fn overlay(facts: &Facts) -> (String, Outcome) {
-    if facts.overlay && facts.is_in_container {
+    let Some(is_supported) = facts.overlay else {
+        return for_linux(facts, NO_MODULE_LIST.to_owned(), Outcome::Unchecked);
+    };
+    if is_supported && facts.is_in_container {
         let outcome =
             limited("the writable layers of containers are stored in memory", "use a volume for the data directory");
         return for_linux(facts, format!("available, but {} is on an overlay", facts.directory.display()), outcome);
     }
-    if facts.overlay {
+    if is_supported {
         return ("available".to_owned(), Outcome::Fine);
     }
     let outcome = missing("Linux containers cannot start because image layers cannot be mounted", "modprobe overlay");
@@ -198,7 +211,8 @@ fn user_namespaces(facts: &Facts) -> (String, Outcome) {
 
 fn nftables(facts: &Facts) -> (String, Outcome) {
     match &facts.nft {
-        Ok(()) => ("nft works".to_owned(), Outcome::Fine),
+        Ok(()) if facts.privileges == Privileges::Root => ("nft works".to_owned(), Outcome::Fine),
+        Ok(()) => for_linux(facts, "nft is installed".to_owned(), Outcome::Fine),
         Err(why) => {
             let cost = "Service IPs do not work, and pods cannot reach other networks";
             for_linux(facts, why.clone(), missing(cost, "apt-get install nftables; modprobe nf_tables"))
@@ -207,18 +221,21 @@ fn nftables(facts: &Facts) -> (String, Outcome) {
 }
 
 fn pod_network(facts: &Facts) -> (String, Outcome) {
-    if facts.missing_modules.is_empty() {
+    let Some(missing_modules) = &facts.missing_modules else {
+        return for_linux(facts, format!("veth or bridge is {NO_MODULE_LIST}"), Outcome::Unchecked);
+    };
+    if missing_modules.is_empty() {
         return ("veth and bridge".to_owned(), Outcome::Fine);
     }
     let outcome =
         missing("pod networking does not work", "modprobe -a veth bridge, or install the kernel modules package");
-    for_linux(facts, format!("no {}", facts.missing_modules.join(", no ")), outcome)
+    for_linux(facts, format!("no {}", missing_modules.join(", no ")), outcome)
 }
 
 fn forwarding(facts: &Facts) -> (String, Outcome) {
     let cost = "pods cannot reach each other or other machines";
     let (found, outcome) = match too_low(&facts.forwarding) {
-        None if facts.forwarding.is_empty() => ("unknown", Outcome::Fine),
+        None if facts.forwarding.is_empty() => ("unknown", Outcome::Unchecked),
         None => ("on", Outcome::Fine),
         Some(state) if !state.is_writable => ("off, and read-only here", Outcome::Missing(raise(cost, state))),
         Some(state) if facts.has_running_node => {
@@ -256,9 +273,9 @@ fn raise(cost: &'static str, state: &SysctlState) -> Shortcoming {
 
 fn firewall(facts: &Facts) -> (String, Outcome) {
     let (chains, has_cluster) = match &facts.firewall {
-        Err(why) => return (format!("unknown: {why}"), Outcome::Fine),
+        Err(why) => return for_linux(facts, format!("unknown: {why}"), Outcome::Unchecked),
         Ok((chains, _)) if chains.is_empty() => {
-            return for_linux(facts, "allows pod traffic".to_owned(), Outcome::Fine);
+            return ("found no rule that drops pod traffic".to_owned(), Outcome::Fine);
         }
         Ok((chains, has_cluster)) => (chains, *has_cluster),
     };
@@ -326,7 +343,7 @@ fn disk_room(facts: &Facts) -> (String, Outcome) {
 
 fn memory(facts: &Facts) -> (String, Outcome) {
     let outcome = match facts.available_memory {
-        Some(free) if free < MEMORY_NEEDED => {
+        Some(free) if free < MEMORY_NEEDED && !facts.is_own_port => {
             missing("there is not enough memory to run a cluster", "stop other programs, or add memory")
         }
         free => at_least(
@@ -356,10 +373,12 @@ fn time(facts: &Facts) -> (String, Outcome) {
 fn port(facts: &Facts) -> (String, Outcome) {
     match &facts.port {
         Ok(()) => (format!("{} is free", facts.listen), Outcome::Fine),
+        Err(_) if facts.is_own_port => (format!("{} is in use by this cluster", facts.listen), Outcome::Fine),
         Err(why) => {
             let outcome = missing(
-                "the API server cannot listen on this address",
-                "stop the process that uses the port, or choose another port with --listen 127.0.0.1:0",
+                "a new API server cannot listen on this address",
+                "if your cluster has the port, run sudo bireme doctor with its --data-dir; otherwise stop the process \
+                 that uses the port, or choose another port with --listen 127.0.0.1:0",
             );
             (format!("{}: {why}", facts.listen), outcome)
         }
@@ -391,12 +410,12 @@ fn virtualization(_: &Facts) -> (String, Outcome) {
 
 fn deleted_clusters(facts: &Facts) -> (String, Outcome) {
     match &facts.leftovers {
-        Ok(found) if found.is_empty() => for_linux(facts, "no leftovers".to_owned(), Outcome::Fine),
+        Ok(found) if found.is_empty() => ("no leftovers".to_owned(), Outcome::Fine),
         Ok(found) => {
             let cost = "pods of deleted clusters may still be running and using memory and network resources";
             (found.join("; "), limited(cost, "bireme down --leftovers"))
         }
-        Err(why) => (format!("unknown: {why}"), Outcome::Fine),
+        Err(why) => for_linux(facts, format!("unknown: {why}"), Outcome::Unchecked),
     }
 }
 

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use network::firewall::BlockingChain;
 use runtime::privileges::Privileges;
 
-use super::firewall;
 use super::sysctls::{self, SysctlState};
+use super::{firewall, port};
 use crate::roles::leftovers;
 
 /// Number of measured writes; their median counts.
@@ -26,7 +26,7 @@ pub(super) struct Facts {
     /// Major and minor version.
     pub(super) kernel: Option<(u32, u32)>,
     pub(super) user_namespaces: Option<u64>,
-    pub(super) overlay: bool,
+    pub(super) overlay: Option<bool>,
     /// Whether the data directory is on an overlay.
     pub(super) is_in_container: bool,
     /// Controllers of cgroup v2 and of v1.
@@ -34,7 +34,7 @@ pub(super) struct Facts {
     /// Whether `nft` works with the kernel, or why not.
     pub(super) nft: Result<(), String>,
     /// Kernel modules that are not loaded, not built in, and not installed.
-    pub(super) missing_modules: Vec<&'static str>,
+    pub(super) missing_modules: Option<Vec<&'static str>>,
     pub(super) seccomp: bool,
     pub(super) app_armor: bool,
     /// Data directory, or its first parent that exists.
@@ -46,6 +46,8 @@ pub(super) struct Facts {
     pub(super) since_1970: Duration,
     pub(super) listen: SocketAddr,
     pub(super) port: Result<(), String>,
+    /// Whether the cluster of the data directory listens on that port.
+    pub(super) is_own_port: bool,
     pub(super) inotify_instances: Option<u64>,
     pub(super) open_files: Option<u64>,
     pub(super) pids: Option<u64>,
@@ -74,11 +76,11 @@ impl Facts {
             privileges,
             kernel: fs::read_to_string("/proc/sys/kernel/osrelease").ok().and_then(|text| version(&text)),
             user_namespaces: number("/proc/sys/user/max_user_namespaces"),
-            overlay: listed("/proc/filesystems", "overlay") || modules.has("overlay"),
+            overlay: if listed("/proc/filesystems", "overlay") { Some(true) } else { modules.has("overlay") },
             is_in_container: runtime::local::writable_layers::are_in_memory(&directory).unwrap_or_default(),
             controllers: controllers(),
             nft: nft(privileges),
-            missing_modules: ["veth", "bridge"].into_iter().filter(|name| !modules.has(name)).collect(),
+            missing_modules: modules.missing(&["veth", "bridge"]),
             seccomp: Path::new("/proc/sys/kernel/seccomp/actions_avail").exists(),
             app_armor: fs::read_to_string("/sys/module/apparmor/parameters/enabled")
                 .is_ok_and(|text| text.starts_with('Y')),
@@ -90,6 +92,7 @@ impl Facts {
             since_1970: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
             listen,
             port: TcpListener::bind(listen).map(drop).map_err(|error| error.to_string()),
+            is_own_port: port::is_own(data, listen.port()),
             inotify_instances: number("/proc/sys/fs/inotify/max_user_instances"),
             open_files: nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE)
                 .ok()
@@ -108,7 +111,7 @@ impl Facts {
 
 fn leftovers(privileges: Privileges, data: &Path) -> Result<Vec<String>, String> {
     if privileges == Privileges::None {
-        return Ok(Vec::new());
+        return Err("only root can see them".to_owned());
     }
     let found = leftovers::find(data).map_err(|error| format!("{error:#}"))?;
     Ok(found.iter().map(ToString::to_string).collect())
@@ -178,10 +181,18 @@ impl Modules {
     }
 
     /// Whether a module is loaded, built in or installed. A machine without lists has everything built in, or runs
-    /// under the kernel of another system. There nothing can be said, so every module counts as available.
-    fn has(&self, name: &str) -> bool {
-        let file = format!("/{name}.ko");
-        Path::new("/sys/module").join(name).exists() || self.lists.as_ref().is_none_or(|text| text.contains(&file))
+    /// under the kernel of another system, so only the loaded modules are known there.
+    fn has(&self, name: &str) -> Option<bool> {
+        if Path::new("/sys/module").join(name).exists() {
+            return Some(true);
+        }
+        Some(self.lists.as_ref()?.contains(&format!("/{name}.ko")))
+    }
+
+    /// Returns those of some modules that the kernel lacks.
+    fn missing(&self, names: &[&'static str]) -> Option<Vec<&'static str>> {
+        let states = names.iter().map(|name| Some((*name, self.has(name)?))).collect::<Option<Vec<_>>>()?;
+        Some(states.into_iter().filter(|(_, is_present)| !is_present).map(|(name, _)| name).collect())
     }
 }
 

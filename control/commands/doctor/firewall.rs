@@ -16,9 +16,7 @@ const FUTURE_INTERFACES: &str = "bireme";
 /// Finds the chains that drop packets of the pods of the cluster in a data directory, or of one that is made there later.
 /// Only root can see them. The second value is whether there is a cluster, so that its interfaces are known.
 pub(super) fn find(privileges: Privileges, data: &Path) -> anyhow::Result<(Vec<BlockingChain>, bool)> {
-    if privileges == Privileges::None {
-        return Ok((Vec::new(), false));
-    }
+    anyhow::ensure!(privileges == Privileges::Root, "only root can read the rules");
     let file = instance::file(data);
     let instance = match fs::read(&file) {
         Ok(bytes) => {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::checks::{Finding, Outcome};
+use super::checks::{Finding, Outcome, PORT};
 
 const TITLES: [&str; 3] = ["CHECK", "STATE", "FOUND"];
 
@@ -10,6 +10,7 @@ const TITLES: [&str; 3] = ["CHECK", "STATE", "FOUND"];
 fn state(outcome: &Outcome) -> (&'static str, Option<(&str, &str)>) {
     match outcome {
         Outcome::Fine => ("ok", None),
+        Outcome::Unchecked => ("unchecked", None),
         Outcome::Limited(problem) => ("limited", Some((problem.cost, &*problem.remedy))),
         Outcome::Missing(problem) => ("missing", Some((problem.cost, &*problem.remedy))),
     }
@@ -36,11 +37,17 @@ pub(super) fn table(findings: &[Finding]) -> String {
 }
 
 fn conclusion(findings: &[Finding]) -> &'static str {
-    let limited = findings.iter().any(|finding| finding.outcome != Outcome::Fine);
-    match (findings.iter().all(|finding| finding.outcome.can_run()), limited) {
-        (true, false) => "All checks passed.",
-        (true, true) => "A cluster can run on this machine, with the limitations above.",
-        (false, _) => "A cluster cannot run on this machine until the checks marked as missing are fixed.",
+    let any = |test: fn(&Finding) -> bool| findings.iter().any(test);
+    if any(|finding| !finding.outcome.can_run() && finding.name != PORT) {
+        "A cluster cannot run on this machine until the checks marked as missing are fixed."
+    } else if any(|finding| !finding.outcome.can_run()) {
+        "A new cluster cannot use this port. No other check found an obstacle."
+    } else if any(|finding| finding.outcome == Outcome::Unchecked) {
+        "No check found an obstacle, but those marked as unchecked could not be made."
+    } else if any(|finding| finding.outcome != Outcome::Fine) {
+        "A cluster can run on this machine, with the limitations above."
+    } else {
+        "All checks passed."
     }
 }
 

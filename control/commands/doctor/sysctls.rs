@@ -39,10 +39,16 @@ pub(super) fn conntrack() -> Vec<SysctlState> {
     sysctls::conntrack().into_iter().filter_map(SysctlState::read).collect()
 }
 
-/// Whether a node runs in a data directory. Trying its lock instead could make a node fail that starts at that moment.
+/// Whether a node runs in a data directory.
 pub(super) fn has_running_node(data: &Path) -> bool {
+    data.join("node").is_dir() && lock_holder(data).is_some()
+}
+
+/// Returns the ID of the process that runs in a data directory. Trying its lock instead could make a cluster fail that
+/// starts at that moment.
+pub(super) fn lock_holder(data: &Path) -> Option<String> {
     let file = instance::lock_file(data);
-    let (Ok(holder), Ok(metadata)) = (fs::read_to_string(&file), fs::metadata(&file)) else { return false };
+    let (holder, metadata) = (fs::read_to_string(&file).ok()?, fs::metadata(&file).ok()?);
     let inode = format!(":{}", metadata.ino());
 
     // The fifth and sixth fields are the process and `MAJOR:MINOR:INODE` (proc_locks(5)).
@@ -50,5 +56,5 @@ pub(super) fn has_running_node(data: &Path) -> bool {
         let mut fields = line.split_whitespace().skip(4);
         fields.next() == Some(holder.trim()) && fields.next().is_some_and(|file| file.ends_with(&inode))
     };
-    data.join("node").is_dir() && fs::read_to_string("/proc/locks").is_ok_and(|locks| locks.lines().any(is_held))
+    fs::read_to_string("/proc/locks").ok()?.lines().any(is_held).then(|| holder.trim().to_owned())
 }

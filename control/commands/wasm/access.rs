@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Context;
 use backends::default_store::Location;
 use cli::arguments::Run;
-use wasm::{AccessKind, BackendSettings, Digest, Grants};
+use wasm::{AccessKind, BackendSettings, Digest, GrantSource, Grants};
 
 /// Number of hexadecimal digits that tell apart the stores of programs with the same name.
 const SUFFIX_LENGTH: usize = 12;
@@ -36,6 +36,7 @@ pub(super) fn grants(options: &Run) -> anyhow::Result<Grants> {
         publish: options.publish.clone(),
         subscriptions: options.subscriptions.clone(),
         explicit: given.into_iter().filter_map(|(kind, is_given)| is_given.then_some(kind)).collect(),
+        source: GrantSource::Options,
     })
 }
 

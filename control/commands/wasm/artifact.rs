@@ -52,15 +52,31 @@ pub(super) fn find(name_or_reference: &str, dir: &Path) -> anyhow::Result<Artifa
             path.file_name().map_or_else(|| name_or_reference.to_owned(), |name| name.to_string_lossy().into_owned());
         return Ok(Artifact { bytes: read(path)?, path: path.to_owned(), name, spin: None });
     }
+    anyhow::ensure!(
+        !is_file_name(name_or_reference),
+        "{name_or_reference}: no such file or directory; to pull an artifact, give its registry or tag, as in NAME:latest"
+    );
+
     let reference: Reference = name_or_reference
         .parse()
         .with_context(|| format!("{name_or_reference:?} is neither an existing file nor a valid OCI reference"))?;
-    let manifest = crate::roles::process_setup::single_threaded_runtime()?.block_on(pull_blobs(&reference, dir))?;
+    let pulled = crate::roles::process_setup::single_threaded_runtime()?.block_on(pull_blobs(&reference, dir));
+    let manifest =
+        pulled.with_context(|| format!("no file is named {name_or_reference}, so it was taken as a reference"))?;
     if detect(&manifest, &ImageConfig::default()) == Ok(ManifestKind::Spin) {
         return SpinApp::open(&manifest, dir);
     }
     let path = binary_path(&reference, &manifest, dir)?;
     Ok(Artifact { bytes: read(&path)?, path, name: reference.repository().to_owned(), spin: None })
+}
+
+/// Whether an argument is meant as a file. Only a tag, a registry or the form `OWNER/NAME` makes it a reference.
+fn is_file_name(text: &str) -> bool {
+    let (first, last) = (text.split('/').next().unwrap_or(text), text.rsplit('/').next().unwrap_or(text));
+    let has_registry = text.contains('/') && (first.contains(['.', ':']) || first == "localhost");
+    let has_tag = last.contains([':', '@']);
+    let has_owner = text.contains('/') && !last.contains('.') && !Path::new(first).is_dir();
+    text.starts_with(['/', '.', '~']) || !(has_registry || has_tag || has_owner)
 }
 
 /// Satisfies the imports of an artifact with others. The result is kept in `dir`.
@@ -133,4 +149,21 @@ pub(crate) fn stored_login(reference: &str) -> Result<cli::image::Credentials, c
     let Ok(reference) = reference.parse::<Reference>() else { return Ok(None) };
     let credentials = credentials(&reference).map_err(|error| usage_error(format!("{error:#}")))?;
     Ok(credentials.map(|credentials| (credentials.username, credentials.password)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_file_name;
+
+    #[test]
+    fn file_names_are_not_taken_for_references() {
+        for file in ["app", "hc.wsam", "./app", "../app", "/tmp/app", "build/app.wasm", "spin.tml", "control/absent"] {
+            assert!(is_file_name(file), "{file}");
+        }
+        for reference in
+            ["app:latest", "team/app", "app.wasm:v1.2", "example.com/app.wasm", "localhost/a.b", "host:5000/a.b"]
+        {
+            assert!(!is_file_name(reference), "{reference}");
+        }
+    }
 }

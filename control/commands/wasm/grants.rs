@@ -72,7 +72,12 @@ fn has_run(statuses: &Value, container: &str) -> bool {
     states.into_iter().any(Value::is_object)
 }
 
-async fn fetch_report(client: &Client, pod_path: &str, container: &str) -> Result<AccessReport, CommandError> {
+/// Reads what a container used or was denied.
+pub(crate) async fn fetch_report(
+    client: &Client,
+    pod_path: &str,
+    container: &str,
+) -> Result<AccessReport, CommandError> {
     // Earlier releases send the log instead. One byte of it cannot pass for a report.
     let path = format!("{pod_path}/log?container={container}&wasmAccesses=true&limitBytes=1");
     let mut body = Vec::new();

@@ -50,11 +50,14 @@ pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitC
     let exit = wasm::worker::run(&preloaded, spec, code, None, || {
         if let Some(port) = serves {
             // If standard error is closed, the message is lost.
-            writeln!(std::io::stderr(), "serving on port {port}").unwrap_or_default();
+            writeln!(std::io::stderr(), "serving on port {port}: http://127.0.0.1:{port}/").unwrap_or_default();
         }
     });
     if !exit.message.is_empty() {
         writeln!(std::io::stderr(), "error: {}", exit.message).unwrap_or_default();
+        if serves.is_some() && exit.message.contains("Address already in use") {
+            writeln!(std::io::stderr(), "choose another port with --port").unwrap_or_default();
+        }
     }
     Ok(ExitCode::from(u8::try_from(exit.code).unwrap_or(1)))
 }

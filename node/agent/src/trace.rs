@@ -3,6 +3,7 @@
 //! Pure. It computes from the objects of the API the same rules that nodes load, by the same functions.
 
 mod aliases;
+mod listeners;
 mod pods;
 mod policies;
 mod service;
@@ -37,9 +38,9 @@ pub struct TracedObjects {
     pub pods: Vec<Pod>,
     /// Nodes, as far as the user may read them.
     pub nodes: Vec<Node>,
-    /// The namespaces of client and target.
+    /// The namespaces of client, target and DNS server, as far as the user may read them.
     pub namespaces: Vec<Namespace>,
-    /// Policies of these namespaces.
+    /// Policies of the namespaces of client and target.
     pub policies: Vec<NetworkPolicy>,
     /// Domain of the cluster.
     pub domain: String,
@@ -63,13 +64,28 @@ pub struct TracePort {
     pub protocol: Option<Protocol>,
 }
 
+/// The result of a check, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TraceState {
+    /// The connection gets past it.
+    Passes,
+    /// The objects do not tell.
+    Unchecked,
+    /// The objects do not tell, but suggest a mistake.
+    Doubtful,
+    /// Connections to some of the endpoints do not get past it.
+    FailsPartly,
+    /// The connection does not get past it.
+    Fails,
+}
+
 /// One check that the connection must pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceCheck {
     /// Name of the check.
     pub name: &'static str,
     /// Whether the connection gets past it.
-    pub is_fine: bool,
+    pub state: TraceState,
     /// The rule or object that applies, or the cause of the failure.
     pub found: String,
 }
@@ -81,7 +97,7 @@ struct Destination<'a> {
     endpoints: Vec<(SocketAddr, Option<&'a Pod>)>,
 }
 
-/// Follows a connection. It succeeds if all checks are fine. Without a port, the first one of the target is meant.
+/// Follows a connection. The worst state of its checks is the result. Without a port, the first one of the target is meant.
 #[must_use]
 pub fn trace(objects: &TracedObjects, port: Option<&TracePort>) -> Vec<TraceCheck> {
     let mut checks = vec![client_check(objects)];
@@ -97,16 +113,36 @@ pub fn trace(objects: &TracedObjects, port: Option<&TracePort>) -> Vec<TraceChec
     };
 
     // Policies match addresses, so they cannot be checked for a client that has none. The first check says so.
-    if let Some(destination) = destination.filter(|_| !pods::addresses(&objects.client).is_empty()) {
-        checks.extend(policies.check(&destination));
+    match destination.filter(|_| !pods::addresses(&objects.client).is_empty()) {
+        Some(destination) => {
+            checks.extend(policies.check(&destination));
+            checks.push(listeners::check(&destination));
+        }
+        None if checks.iter().all(|check| check.state < TraceState::FailsPartly) => {
+            checks.push(unchecked("policies", "the address of the target is not known yet".to_owned()));
+        }
+        None => {}
     }
     checks
 }
 
 fn check(name: &'static str, outcome: Result<String, String>) -> TraceCheck {
-    let is_fine = outcome.is_ok();
+    let state = if outcome.is_ok() { TraceState::Passes } else { TraceState::Fails };
     let (Ok(found) | Err(found)) = outcome;
-    TraceCheck { name, is_fine, found }
+    TraceCheck { name, state, found }
+}
+
+fn unchecked(name: &'static str, found: String) -> TraceCheck {
+    TraceCheck { name, state: TraceState::Unchecked, found }
+}
+
+/// Returns the state of a check that fails for `failed` of `total` endpoints.
+fn state_of_endpoints(failed: usize, total: usize) -> TraceState {
+    match failed {
+        0 => TraceState::Passes,
+        _ if failed < total => TraceState::FailsPartly,
+        _ => TraceState::Fails,
+    }
 }
 
 fn client_check(objects: &TracedObjects) -> TraceCheck {
@@ -125,15 +161,19 @@ fn name_check(objects: &TracedObjects, service: &Service, policies: &PolicyTrace
     let short = if namespace == pod::namespace(&objects.client) { name.clone() } else { format!("{name}.{namespace}") };
     let names = format!("{short}, in full {name}.{namespace}.svc.{}", objects.domain);
 
-    let outcome = if objects.client.spec.as_ref().is_some_and(|spec| !asks_cluster_dns(spec)) {
-        Err(format!("{names}: the pod cannot resolve it, because its dnsPolicy does not use the cluster DNS"))
-    } else {
-        match policies.dns_problem() {
-            Some(problem) => Err(format!("{names}: the pod cannot look it up, because {problem}")),
-            None => Ok(names),
-        }
-    };
-    check("name", outcome)
+    let spec = objects.client.spec.as_ref();
+    if spec.is_some_and(|spec| spec.dns_policy.as_deref() == Some("None")) {
+        return unchecked("name", format!("{names}: the pod has its own name servers"));
+    }
+    if spec.is_some_and(|spec| !asks_cluster_dns(spec)) {
+        let problem = "the pod cannot resolve it, because its dnsPolicy does not use the cluster DNS";
+        return check("name", Err(format!("{names}: {problem}")));
+    }
+    match policies.dns_problem() {
+        Err(missing) => unchecked("name", format!("{names}: {missing}")),
+        Ok(Some(problem)) => check("name", Err(format!("{names}: the pod cannot look it up, because {problem}"))),
+        Ok(None) => check("name", Ok(names)),
+    }
 }
 
 fn join(addresses: &[IpAddr]) -> String {

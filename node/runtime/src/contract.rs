@@ -37,7 +37,7 @@ pub use streams::{Duplex, Session, StreamOptions, TerminalSize};
 pub use usage::{ContainerUsage, DeviceIo, DiskUsage, IoCounts, PodUsage, Usage};
 pub use wasm::default_store;
 pub use wasm::{
-    AccessKind, BackendSettings, Grants, HttpRequestMetrics, LATENCY_BOUNDS, Reuse, ReuseError, Secret,
+    AccessKind, BackendSettings, GrantSource, Grants, HttpRequestMetrics, LATENCY_BOUNDS, Reuse, ReuseError, Secret,
     ServiceEndpoints, ServiceNames, WasmMetrics,
 };
 pub use wasm::{AccessRecord, AccessReport};

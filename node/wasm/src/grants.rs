@@ -35,6 +35,40 @@ pub struct Grants {
     /// Kinds of access that the pod grants explicitly, even if with an empty list. For these kinds a Spin application
     /// gets only what both its artifact and the pod grant; for the others, what its artifact grants.
     pub explicit: Vec<AccessKind>,
+    /// Origin of these grants, which messages about a missing one name.
+    #[serde(skip_serializing_if = "GrantSource::is_unknown")]
+    pub source: GrantSource,
+}
+
+/// The place in which a user writes grants.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GrantSource {
+    /// The annotations of a pod, for a container whose name is not known.
+    #[default]
+    Unknown,
+    /// The annotations of a pod, for the container with this name.
+    Annotations(String),
+    /// The labels of a Docker container.
+    Labels,
+    /// The options of `bireme wasm run`.
+    Options,
+}
+
+impl GrantSource {
+    fn is_unknown(&self) -> bool {
+        *self == Self::Unknown
+    }
+
+    /// Names the setting that grants a kind of access, for a message.
+    pub(crate) fn setting(&self, kind: AccessKind) -> String {
+        match self {
+            Self::Unknown => format!("the pod annotation {}<container>", kind.annotation()),
+            Self::Annotations(container) => format!("the pod annotation {}{container}", kind.annotation()),
+            Self::Labels => format!("the label {}", kind.annotation().trim_end_matches('.')),
+            Self::Options => format!("the option {}", kind.option()),
+        }
+    }
 }
 
 /// Kind of access that needs a grant.
@@ -72,6 +106,20 @@ impl AccessKind {
             Self::Database => "wasm.bireme.dev/databases.",
             Self::Blobs => "wasm.bireme.dev/blobs.",
             Self::Publish => "wasm.bireme.dev/publish.",
+        }
+    }
+
+    /// Returns the option of `bireme wasm run` that grants it.
+    fn option(self) -> &'static str {
+        match self {
+            Self::Host => "--allow-http",
+            Self::Socket => "--allow-socket",
+            Self::Config => "--config",
+            Self::Secret => "--secret",
+            Self::KeyValue => "--allow-key-value",
+            Self::Database => "--allow-database",
+            Self::Blobs => "--allow-blobs",
+            Self::Publish => "--allow-publish",
         }
     }
 

@@ -19,17 +19,17 @@ pub struct Net {
 pub enum NetCommand {
     /// Show the Service, endpoints and NetworkPolicies that apply to a connection from a pod
     ///
-    /// No packets are sent: the result is predicted from the cluster's API objects. Exits with 0 if the connection is
-    /// expected to succeed.
+    /// No packets are sent: the result is predicted from the cluster's API objects. Exits with 0 if nothing in
+    /// them blocks the connection, with 1 if something does, and with 3 if it leads to a port that looks wrong.
     Trace(TraceConnection),
 }
 
 /// Options of `net trace`.
 #[derive(Clone, Debug, Args)]
 pub struct TraceConnection {
-    /// Source pod: `pod/NAME` or `NAMESPACE/NAME`
+    /// Source pod: `pod/NAME`, `NAMESPACE/NAME`, or a workload such as `deployment/NAME`
     pub from: NetworkObject,
-    /// Destination Service or pod: `svc/NAME`, `svc/NAME.NAMESPACE`, `pod/NAME` or `NAMESPACE/NAME`
+    /// Destination Service or pod: `svc/NAME`, `svc/NAME.NAMESPACE`, `pod/NAME`, `NAMESPACE/NAME`, or a workload
     pub to: NetworkObject,
     /// Port number or name, such as `80`, `http` or `53/udp` [default: the first port]
     pub port: Option<String>,

@@ -2,13 +2,13 @@
 
 use clap::Args;
 
-use super::{KeptArtifacts, ReportFormat, Target};
+use super::{KeptArtifacts, KubeContext, ReportFormat, Target};
 
 /// Options of `why`.
 #[derive(Clone, Debug, Args)]
 pub struct Why {
-    /// Pod as `NAME` or `pod/NAME`
-    pub pod: String,
+    /// Pod as `NAME` or `pod/NAME`, or a workload or Service, such as `deployment/NAME`
+    pub object: String,
     /// Output format [default: table]
     #[arg(short, long, value_enum)]
     pub output: Option<ReportFormat>,
@@ -18,4 +18,7 @@ pub struct Why {
     /// Cluster
     #[command(flatten)]
     pub target: Target,
+    /// Context
+    #[command(flatten)]
+    pub context: KubeContext,
 }

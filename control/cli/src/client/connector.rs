@@ -16,6 +16,8 @@ use tower::retry::RetryLayer;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceBuilder, ServiceExt};
 
+use super::retry::Retries;
+
 /// A connection to an API server before any TLS with it. The connection to its proxy may use TLS.
 pub type ServerStream = TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>;
 
@@ -43,7 +45,7 @@ pub(super) fn choose_proxy(config: &mut Config, named: bool, environment: &Proxy
 pub(super) fn api_client(config: &Config) -> Result<kube::Client, kube::Error> {
     let service = ServiceBuilder::new()
         .layer(config.base_uri_layer())
-        .option_layer(config.default_retry.then(|| RetryLayer::new(RetryPolicy::server_retry())))
+        .option_layer(config.default_retry.then(|| RetryLayer::new(Retries(RetryPolicy::server_retry()))))
         .option_layer(config.auth_layer()?)
         .layer(config.extra_headers_layer()?)
         .map_err(BoxError::from)

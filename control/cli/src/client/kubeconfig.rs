@@ -120,7 +120,8 @@ fn remove_nulls(value: &mut Value) {
 }
 
 fn cause_of(error: &KubeconfigError) -> String {
-    super::upload::error_chain(error)
+    // Further lines quote the file, which may hold credentials.
+    super::upload::error_chain(error).lines().next().unwrap_or_default().to_owned()
 }
 
 /// Whether the cluster of the current context has a proxy of its own.
@@ -168,6 +169,15 @@ mod tests {
         assert_eq!(found.current_context.as_deref(), Some("two"));
         assert!(read(vec![missing.clone()], false).unwrap_err().to_string().contains("cannot read"));
         assert!(matches!(read(vec![missing], true), Err(CommandError::File(..))));
+    }
+
+    #[test]
+    fn a_syntax_error_does_not_quote_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("config");
+        std::fs::write(&path, "users:\n- name: u\n  user:\n    token: hunter2\n   a: [\n").unwrap();
+        let error = read(vec![path], true).unwrap_err().to_string();
+        assert!(error.contains("line") && !error.contains("hunter2"), "{error}");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{Nodes, print_line};
 use crate::arguments::{InspectImage, Ls, OutputFormat, Rm};
 use crate::client::Result;
-use crate::get::{percent_encode, print};
+use crate::get::{self, percent_encode};
 use crate::output;
 
 /// Digits of a shortened digest, which are enough to distinguish images.
@@ -140,6 +140,14 @@ pub(super) async fn rm(nodes: &Nodes<'_>, options: &Rm) -> Result<()> {
             .await?;
     }
     Ok(())
+}
+
+/// Prints one image, or a list of any other number, as YAML or JSON.
+fn print(images: Vec<Value>, yaml: bool) -> Result<()> {
+    match <[Value; 1]>::try_from(images) {
+        Ok([image]) => get::print(&image, yaml),
+        Err(images) => get::print(&serde_json::json!({"apiVersion": "v1", "kind": "List", "items": images}), yaml),
+    }
 }
 
 #[cfg(test)]

@@ -13,11 +13,11 @@ fn machine() -> Facts {
         privileges: Privileges::Root,
         kernel: Some((6, 12)),
         user_namespaces: Some(60_000),
-        overlay: true,
+        overlay: Some(true),
         is_in_container: false,
         controllers: [words(&["cpu", "memory", "pids"]), Vec::new()],
         nft: Ok(()),
-        missing_modules: Vec::new(),
+        missing_modules: Some(Vec::new()),
         seccomp: true,
         app_armor: true,
         directory: "/var/lib".into(),
@@ -26,6 +26,7 @@ fn machine() -> Facts {
         since_1970: EARLIEST_TIME,
         listen: ([127, 0, 0, 1], 6443).into(),
         port: Ok(()),
+        is_own_port: false,
         inotify_instances: Some(1024),
         open_files: Some(1 << 20),
         pids: Some(1 << 22),
@@ -66,10 +67,10 @@ fn each_missing_fact_limits_or_prevents_a_cluster() {
     check(|facts| facts.kernel = Some((5, 15)), &["kernel"], &[]);
     check(|facts| facts.controllers.swap(0, 1), &["cgroups"], &[]);
     check(|facts| facts.controllers = [Vec::new(), Vec::new()], &[], &["cgroups"]);
-    check(|facts| facts.overlay = false, &[], &["overlayfs"]);
+    check(|facts| facts.overlay = Some(false), &[], &["overlayfs"]);
     check(|facts| facts.is_in_container = true, &["overlayfs"], &[]);
     check(|facts| facts.nft = Err("nft is not installed".to_owned()), &[], &["nftables"]);
-    check(|facts| facts.missing_modules = vec!["veth"], &[], &["pod network"]);
+    check(|facts| facts.missing_modules = Some(vec!["veth"]), &[], &["pod network"]);
     check(|facts| facts.user_namespaces = Some(0), &["user namespaces"], &[]);
     check(|facts| facts.app_armor = false, &["AppArmor"], &[]);
     check(|facts| facts.wasm = Err("no address space".to_owned()), &[], &["WebAssembly"]);
@@ -84,20 +85,38 @@ fn each_missing_fact_limits_or_prevents_a_cluster() {
 }
 
 #[test]
-fn unknown_facts_are_no_problem() {
-    let clear = |facts: &mut Facts| {
-        (facts.kernel, facts.user_namespaces, facts.free_disk, facts.available_memory) = (None, None, None, None);
-        (facts.inotify_instances, facts.open_files, facts.pids) = (None, None, None);
-        (facts.forwarding, facts.conntrack) = (Vec::new(), Vec::new());
-    };
-    check(clear, &[], &[]);
+fn unknown_facts_neither_pass_nor_fail() {
+    let changes: [fn(&mut Facts); 8] = [
+        |facts| facts.kernel = None,
+        |facts| facts.overlay = None,
+        |facts| facts.missing_modules = None,
+        |facts| facts.free_disk = None,
+        |facts| facts.pids = None,
+        |facts| facts.forwarding.clear(),
+        |facts| facts.firewall = Err("no nft".to_owned()),
+        |facts| facts.leftovers = Err("no access".to_owned()),
+    ];
+    for change in changes {
+        let mut facts = machine();
+        change(&mut facts);
+        let table = report::table(&all(&facts));
+        assert_eq!(table.matches("   unchecked   ").count(), 1, "{table}");
+        assert!(table.ends_with("those marked as unchecked could not be made.\n"), "{table}");
+    }
+}
+
+#[test]
+fn a_port_in_use_does_not_condemn_the_machine() {
+    let taken = Facts { port: Err("Address already in use".to_owned()), ..machine() };
+    assert!(report::table(&all(&taken)).contains("A new cluster cannot use this port. No other check"));
+    assert!(report::table(&all(&Facts { is_own_port: true, ..taken })).ends_with("All checks passed.\n"));
 }
 
 #[test]
 fn without_root_only_the_needs_of_wasm_count() {
     let bare = |facts: &mut Facts| {
         facts.privileges = Privileges::None;
-        facts.overlay = false;
+        facts.overlay = Some(false);
         facts.controllers = [Vec::new(), Vec::new()];
         facts.nft = Err("nft is not installed".to_owned());
         facts.app_armor = false;
@@ -122,7 +141,7 @@ fn a_firewall_that_drops_packets_of_pods_is_named_with_its_remedy() {
 
 #[test]
 fn the_table_shows_the_cost_and_remedy_of_a_problem() {
-    let facts = Facts { overlay: false, ..machine() };
+    let facts = Facts { overlay: Some(false), ..machine() };
     let findings: Vec<Finding> =
         all(&facts).into_iter().filter(|finding| ["kernel", "overlayfs"].contains(&finding.name)).collect();
     expect_test::expect![[r#"

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
-use runtime::contract::{AccessKind, BackendSettings, Grants, ReuseError, ServiceNames, WasmConfig};
+use runtime::contract::{AccessKind, BackendSettings, GrantSource, Grants, ReuseError, ServiceNames, WasmConfig};
 
 use super::{ConfigError, FetchedObjects, NodeFacts, grant_annotations};
 use crate::pod;
@@ -42,6 +42,7 @@ pub(super) fn config(
     let mut config = self_contained_config(annotation, &ports.collect::<Vec<_>>())
         .map_err(|(prefix, why)| ConfigError::Annotation { name: format!("{prefix}{}", container.name), why })?;
 
+    config.grants.source = GrantSource::Annotations(container.name.clone());
     config.grants.config = grant_annotations::config(pod, container, objects)?;
     config.grants.secrets = grant_annotations::secrets(pod, container, objects)?;
     config.backends.runtime_config = grant_annotations::runtime_config(pod, container, objects)?;
@@ -66,8 +67,10 @@ pub fn wasm_config_from_labels(labels: &BTreeMap<String, String>, ports: &[u16])
     }
 
     let label = |prefix: &str| labels.get(prefix.trim_end_matches('.')).map(|value| value.trim());
-    self_contained_config(label, ports)
-        .map_err(|(prefix, why)| format!("label {}: {why}", prefix.trim_end_matches('.')))
+    let mut config = self_contained_config(label, ports)
+        .map_err(|(prefix, why)| format!("label {}: {why}", prefix.trim_end_matches('.')))?;
+    config.grants.source = GrantSource::Labels;
+    Ok(config)
 }
 
 /// The settings that name no other object. An error has the prefix of the invalid annotation, and the reason.
@@ -96,6 +99,7 @@ fn self_contained_config<'a>(
         publish: granted(AccessKind::Publish),
         subscriptions: split_list(annotation(SUBSCRIPTIONS)),
         explicit: explicit.collect(),
+        source: GrantSource::Unknown,
     };
     Ok(WasmConfig {
         port: ports.first().copied(),
@@ -136,6 +140,7 @@ mod tests {
             "{sockets}"
         );
         assert_eq!(config.grants.listen_ports, [80, 53]);
+        assert_eq!(config.grants.source, GrantSource::Annotations("c".to_owned()));
     }
 
     #[test]

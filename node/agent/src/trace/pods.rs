@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod};
 use network::contract::Protocol;
 
-use super::{Destination, TraceCheck, TracePort, TracedObjects, check};
+use super::{Destination, TraceCheck, TracePort, TraceState, TracedObjects, check};
 use crate::{pod, services};
 
 /// The addresses of a pod, the primary one first.
@@ -127,7 +127,8 @@ pub(super) fn follow<'a>(
     let Some((number, protocol)) = chosen else {
         let missing =
             port.map_or_else(|| "a port: specify the port number".to_owned(), |port| format!("a port {}", port.port));
-        checks.push(check("pod", Err(format!("pod {name} does not declare {missing}"))));
+        let found = format!("pod {name} does not declare {missing}");
+        checks.push(TraceCheck { name: "pod", state: TraceState::Doubtful, found });
         return None;
     };
     let own = addresses(&objects.client);

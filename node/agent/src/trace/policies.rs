@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use api::policy_objects::PolicyUpdate;
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use network::contract::Protocol;
 use serde_json::json;
 
-use super::{Destination, TraceCheck, TracedObjects, check, pods, shortened};
+use super::{Destination, TraceCheck, TracedObjects, check, pods, shortened, state_of_endpoints, unchecked};
+use crate::cluster_dns::DNS_SERVICE;
 use crate::pod;
 use crate::policies::LocalPod;
 use crate::policies::connection::{Connection, Decision};
@@ -21,6 +23,7 @@ const DNS_PORT: u16 = 53;
 
 /// The policies that may apply to connections of a pod.
 pub(super) struct PolicyTrace<'a> {
+    traced: &'a TracedObjects,
     client: &'a Pod,
     objects: PolicyObjects,
     /// Addresses of the client's node among its pods.
@@ -41,19 +44,48 @@ impl<'a> PolicyTrace<'a> {
             let (namespace, name) = (text(&policy.metadata.namespace), text(&policy.metadata.name));
             objects.apply(PolicyUpdate::Policy { namespace, name, spec: json!(policy.spec) }, "");
         }
-        Self { client: &traced.client, objects, node: pods::node_addresses(traced) }
+        Self { traced, client: &traced.client, objects, node: pods::node_addresses(traced) }
     }
 
     /// Returns the reason for which the client cannot ask the DNS server of its node.
-    pub(super) fn dns_problem(&self) -> Option<String> {
-        let server = SocketAddr::new(*self.node.first()?, DNS_PORT);
-        let has_address = !pods::addresses(self.client).is_empty();
-        has_address.then(|| self.decide(Direction::Egress, server, None, Protocol::Udp).err())?
+    ///
+    /// # Errors
+    /// When an object that decides about it is not known.
+    pub(super) fn dns_problem(&self) -> Result<Option<String>, String> {
+        if self.traced.policies.is_empty() || pods::addresses(self.client).is_empty() {
+            return Ok(None);
+        }
+        self.check_labels_known(DNS_SERVICE.0)?;
+        let server = self.node.first().ok_or("cannot read the address of the node's DNS server")?;
+        Ok(self.decide(Direction::Egress, SocketAddr::new(*server, DNS_PORT), None, Protocol::Udp).err())
+    }
+
+    /// Fails if a policy may select a namespace by labels that the user is not allowed to read.
+    fn check_labels_known(&self, namespace: &str) -> Result<(), String> {
+        let is_known = self.traced.namespaces.iter().any(|known| known.metadata.name.as_deref() == Some(namespace));
+        let selects_namespaces = |policy: &NetworkPolicy| {
+            let Some(spec) = &policy.spec else { return false };
+            let sources = spec.ingress.iter().flatten().flat_map(|rule| rule.from.iter().flatten());
+            let targets = spec.egress.iter().flatten().flat_map(|rule| rule.to.iter().flatten());
+            sources.chain(targets).any(|peer| peer.namespace_selector.is_some())
+        };
+        if !is_known && self.traced.policies.iter().any(selects_namespaces) {
+            return Err(format!(
+                "policies select namespaces, and you may not read the labels of namespace {namespace}"
+            ));
+        }
+        Ok(())
     }
 
     /// Checks what the client may open, and what the endpoints accept.
     pub(super) fn check(&self, destination: &Destination<'a>) -> [TraceCheck; 2] {
         [("egress", Direction::Egress), ("ingress", Direction::Ingress)].map(|(name, direction)| {
+            let endpoint = destination.endpoints.iter().find_map(|(_, endpoint)| *endpoint);
+            let peer = if direction == Direction::Egress { endpoint } else { Some(self.client) };
+            if let Some(Err(missing)) = peer.map(|peer| self.check_labels_known(pod::namespace(peer))) {
+                return unchecked(name, missing);
+            }
+
             // Pods of a Deployment have the same policies.
             let mut outcomes: Vec<(Result<String, String>, Vec<String>)> = Vec::new();
             for (address, endpoint) in &destination.endpoints {
@@ -67,13 +99,13 @@ impl<'a> PolicyTrace<'a> {
             if let [(outcome, _)] = outcomes.as_slice() {
                 return check(name, outcome.clone());
             }
-            let is_fine = outcomes.iter().all(|(outcome, _)| outcome.is_ok());
+            let failed = outcomes.iter().filter(|(outcome, _)| outcome.is_err()).count();
             let text = |(outcome, targets): &(Result<String, String>, Vec<String>)| {
                 let (Ok(text) | Err(text)) = outcome;
                 format!("{}: {text}", shortened(targets))
             };
             let found = outcomes.iter().map(text).collect::<Vec<_>>().join("; ");
-            TraceCheck { name, is_fine, found }
+            TraceCheck { name, state: state_of_endpoints(failed, outcomes.len()), found }
         })
     }
 

@@ -10,7 +10,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use network::contract::Protocol;
 use serde_json::json;
 
-use super::{Destination, TraceCheck, TracePort, TracedObjects, check, pods, shortened};
+use super::{
+    Destination, TraceCheck, TracePort, TraceState, TracedObjects, check, pods, shortened, state_of_endpoints,
+};
 use crate::cluster_dns::DNS_SERVICE;
 use crate::node_watch::ZONE;
 use crate::pod;
@@ -66,8 +68,15 @@ pub(super) fn follow<'a>(
         None => address.to_string(),
     };
     let all: Vec<String> = endpoints.iter().map(text).collect();
-    let outcome = if problems.is_empty() { Ok(shortened(&all)) } else { Err(shortened(&problems)) };
-    checks.push(check("endpoints", outcome));
+    let found = shortened(if problems.is_empty() { &all } else { &problems });
+    checks.push(TraceCheck { name: "endpoints", state: state_of_endpoints(problems.len(), all.len()), found });
+
+    if let Some((other, _)) =
+        endpoints.iter().find(|(address, _)| is_headless && i32::from(address.port()) != port.port)
+    {
+        let found = format!("a headless Service does not map ports: connect to {}, not {}", other.port(), port.port);
+        checks.push(TraceCheck { name: "port", state: TraceState::Doubtful, found });
+    }
     Some(Destination { protocol, endpoints })
 }
 

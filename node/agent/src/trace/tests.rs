@@ -35,7 +35,9 @@ fn objects() -> TracedObjects {
             "endpoints": [{"addresses": ["10.1.1.2"], "nodeName": "n2", "conditions": {"ready": true}}]}))],
         pods: vec![pod("b", "n2", "10.1.1.2")],
         nodes: vec![node("n1", "10.1.0.0/24"), node("n2", "10.1.1.0/24")],
-        namespaces: vec![parse(json!({"metadata": {"name": "shop"}}))],
+        namespaces: ["shop", "kube-system"]
+            .map(|name| parse(json!({"metadata": {"name": name, "labels": {"is": name}}})))
+            .into(),
         policies: Vec::new(),
         domain: "cluster.local".to_owned(),
     }
@@ -59,8 +61,9 @@ fn check_after(change: impl FnOnce(&mut TracedObjects), port: Option<&str>, expe
     change(&mut objects);
     let port = port.map(|port| TracePort { port: port.to_owned(), protocol: None });
     let checks = trace(&objects, port.as_ref());
-    let fails = checks.iter().any(|check| !check.is_fine);
-    let shown = checks.iter().filter(|check| !fails || !check.is_fine);
+    let is_failure = |check: &TraceCheck| check.state >= TraceState::FailsPartly;
+    let fails = checks.iter().any(is_failure);
+    let shown = checks.iter().filter(|check| !fails || is_failure(check));
     expected.assert_eq(&shown.map(|check| format!("{}: {}\n", check.name, check.found)).collect::<String>());
 }
 
@@ -76,6 +79,7 @@ fn a_connection_leads_to_a_pod_that_accepts_it() {
         endpoints: 10.1.1.2:8080 of pod b on node n2
         egress: no policy restricts the client's egress
         ingress: no policy restricts the endpoint's ingress
+        listener: pod b declares port 8080, but no readiness probe shows that it listens there
     "#]],
     );
     let from_a = json!({"podSelector": {"matchLabels": {"app": "b"}}, "policyTypes": ["Ingress"],
@@ -90,6 +94,7 @@ fn a_connection_leads_to_a_pod_that_accepts_it() {
         endpoints: 10.1.1.2:8080 of pod b on node n2
         egress: no policy restricts the client's egress
         ingress: allowed by NetworkPolicy shop/p
+        listener: pod b declares port 8080, but no readiness probe shows that it listens there
     "#]],
     );
     let to_pod = |objects: &mut TracedObjects| objects.target = TraceTarget::Pod(Box::new(pod("b", "n2", "10.1.1.2")));
@@ -101,6 +106,7 @@ fn a_connection_leads_to_a_pod_that_accepts_it() {
         pod: 10.1.1.2:9000 of pod b on node n2
         egress: no policy restricts the client's egress
         ingress: no policy restricts the endpoint's ingress
+        listener: pod b does not declare port 9000/TCP, only 8080/TCP: check the port, and the targetPort of a Service
     "#]],
     );
     let on_demand = |objects: &mut TracedObjects| {
@@ -115,6 +121,7 @@ fn a_connection_leads_to_a_pod_that_accepts_it() {
         name: b, in full b.shop.svc.cluster.local
         service: 10.96.0.7:80, port http (80/TCP)
         endpoints: none yet: the connection starts a pod, and waits for it
+        policies: the address of the target is not known yet
     "#]],
     );
 }
@@ -200,6 +207,35 @@ fn pods_and_nodes_that_cannot_communicate_are_named() {
         endpoints: pod b is on node n2, which is not ready: Kubelet stopped posting node status.
     "#]],
     );
+}
+
+/// Returns the state of one check.
+fn state(objects: &TracedObjects, name: &str) -> TraceState {
+    trace(objects, None).into_iter().find(|check| check.name == name).unwrap().state
+}
+
+#[test]
+fn dns_is_allowed_by_its_labels_and_unchecked_if_they_cannot_be_read() {
+    let dns = json!({"namespaceSelector": {"matchLabels": {"is": "kube-system"}},
+        "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}});
+    let mut objects = objects();
+    objects.policies = vec![policy(json!({"podSelector": {}, "policyTypes": ["Egress"], "egress": [{"to": [dns]}]}))];
+    assert_eq!((state(&objects, "name"), state(&objects, "egress")), (TraceState::Passes, TraceState::Fails));
+
+    assert_eq!(state(&TracedObjects { nodes: Vec::new(), ..objects.clone() }, "name"), TraceState::Unchecked);
+    objects.namespaces.clear();
+    assert_eq!((state(&objects, "name"), state(&objects, "egress")), (TraceState::Unchecked, TraceState::Unchecked));
+}
+
+#[test]
+fn only_a_readiness_probe_shows_that_a_program_listens() {
+    let mut objects = objects();
+    assert_eq!(state(&objects, "listener"), TraceState::Unchecked);
+    objects.pods[0].spec.as_mut().unwrap().containers[0].readiness_probe =
+        parse(json!({"tcpSocket": {"port": "http"}}));
+    assert_eq!(state(&objects, "listener"), TraceState::Passes);
+    objects.slices[0].ports.as_mut().unwrap()[0].port = Some(80);
+    assert_eq!(state(&objects, "listener"), TraceState::Doubtful);
 }
 
 #[test]

@@ -3,18 +3,24 @@
 use std::sync::{Mutex, PoisonError};
 
 use crate::access_record::AccessRecord;
-use crate::grants::AccessKind;
+use crate::grants::{AccessKind, GrantSource};
 use crate::worker::Output;
 
 /// The hosts, stores and secrets that a container used or was denied.
 pub(crate) struct AccessLog {
     record: Mutex<AccessRecord>,
     output: Output,
+    source: GrantSource,
 }
 
 impl AccessLog {
-    pub(crate) fn new(output: &Output) -> Self {
-        Self { record: Mutex::default(), output: output.clone() }
+    pub(crate) fn new(output: &Output, source: &GrantSource) -> Self {
+        Self { record: Mutex::default(), output: output.clone(), source: source.clone() }
+    }
+
+    /// Names the setting with which the user can grant a kind of access.
+    pub(crate) fn setting(&self, kind: AccessKind) -> String {
+        self.source.setting(kind)
     }
 
     /// Records an access, and returns whether it is the first of its name and outcome.
@@ -34,7 +40,7 @@ impl AccessLog {
             return Ok(());
         }
 
-        let denied = AccessDenied { kind, name: name.to_owned() };
+        let denied = AccessDenied { kind, name: name.to_owned(), setting: self.setting(kind) };
         if is_first {
             self.output.write_message(&denied.to_string());
         }
@@ -44,8 +50,9 @@ impl AccessLog {
 
 /// An access without a grant.
 #[derive(Debug, thiserror::Error)]
-#[error("access to the {} {name:?} denied: grant it with the pod annotation {}<container>", kind.noun(), kind.annotation())]
+#[error("access to the {} {name:?} denied: grant it with {setting}", kind.noun())]
 pub(crate) struct AccessDenied {
     kind: AccessKind,
     name: String,
+    setting: String,
 }

@@ -53,7 +53,7 @@ impl RemoteNetwork for ServerNetwork {
         })
     }
 
-    fn remedy(&self) -> &'static str {
-        "add it to spec.outgoingHosts of the Plugin"
+    fn remedy(&self) -> Option<&'static str> {
+        Some("add it to spec.outgoingHosts of the Plugin")
     }
 }

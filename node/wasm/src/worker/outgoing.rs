@@ -40,14 +40,11 @@ pub(crate) trait RemoteNetwork: Send + Sync {
     /// Connects to a name or address.
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<TcpStream>>;
 
-    /// The remedy if a host is denied.
-    fn remedy(&self) -> &'static str {
-        POD_REMEDY
+    /// The remedy if a host is denied, unless it is that of a container.
+    fn remedy(&self) -> Option<&'static str> {
+        None
     }
 }
-
-/// The remedy for a pod if a host is denied.
-const POD_REMEDY: &str = "grant it with the pod annotation wasm.bireme.dev/outgoing-hosts.<container>";
 
 /// Reads the CAs of this machine, before the process loses its files.
 pub(crate) fn prepare_tls() {
@@ -118,7 +115,9 @@ impl Shared {
     fn deny(&self, host: &str) {
         if self.access.record(AccessKind::Host, host, false) {
             let network = &self.egress.network;
-            let remedy = network.remote.as_ref().map_or(POD_REMEDY, |remote| remote.remedy());
+            let of_container = || format!("grant it with {}", self.access.setting(AccessKind::Host));
+            let remedy =
+                network.remote.as_ref().and_then(|remote| remote.remedy()).map_or_else(of_container, str::to_owned);
             network.output.write_message(&format!("outgoing HTTP to {host} denied: {remedy}"));
         }
     }

@@ -124,7 +124,8 @@ impl StoreFactory {
     ) -> Result<Self, WorkerExit> {
         let egress = Egress::new(spec, output, network);
         let backends = host::open_backends(&spec.backends, Arc::clone(&egress.network) as Arc<dyn backends::Network>)?;
-        let host = HostContext::new(spec, output, backends, Arc::new(AccessLog::new(output)))?;
+        let access = Arc::new(AccessLog::new(output, &spec.grants.source));
+        let host = HostContext::new(spec, output, backends, access)?;
 
         Ok(Self {
             args: spec.args.clone(),

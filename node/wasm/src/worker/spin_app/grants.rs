@@ -44,11 +44,10 @@ impl ComponentGrants {
         };
         if self.access.record(kind, label, false) {
             self.output.write_message(&format!(
-                "component {}: access to the {} {label:?} denied: add it to {field} in spin.toml, and to the annotation \
-                 {}<container> if the pod has it",
+                "component {}: access to the {} {label:?} denied: add it to {field} in spin.toml, and to {} if that is set",
                 self.id,
                 kind.noun(),
-                kind.annotation()
+                self.access.setting(kind)
             ));
         }
     }

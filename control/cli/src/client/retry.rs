@@ -1,0 +1,35 @@
+//! Retries of requests that the server could not handle.
+
+use http::{Request, Response, StatusCode};
+use kube::client::Body;
+use kube::client::retry::RetryPolicy;
+use tower::BoxError;
+use tower::retry::Policy;
+
+/// Extension of a request that must not be repeated if the server may have executed it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SendOnce;
+
+/// The retries of kube, with the exception for [`SendOnce`].
+#[derive(Clone)]
+pub(super) struct Retries(pub(super) RetryPolicy);
+
+impl<B> Policy<Request<Body>, Response<B>, BoxError> for Retries {
+    type Future = tokio::time::Sleep;
+
+    fn retry(
+        &mut self,
+        request: &mut Request<Body>,
+        result: &mut Result<Response<B>, BoxError>,
+    ) -> Option<Self::Future> {
+        let was_refused = result.as_ref().is_ok_and(|response| response.status() == StatusCode::TOO_MANY_REQUESTS);
+        if request.extensions().get::<SendOnce>().is_some() && !was_refused {
+            return None;
+        }
+        self.0.retry(request, result)
+    }
+
+    fn clone_request(&mut self, request: &Request<Body>) -> Option<Request<Body>> {
+        Policy::<_, Response<B>, BoxError>::clone_request(&mut self.0, request)
+    }
+}

@@ -1,0 +1,94 @@
+//! A finding of `why`, and its presentation.
+
+use serde_json::{Value, json};
+
+/// Phrases by which the server names a webhook, plugin, policy or quota that stops a request.
+const REFUSALS: [&str; 5] =
+    ["denied the request", "denied request", "failed calling", "violates PodSecurity", "quota: "];
+
+/// Category of a problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    Scheduling,
+    Node,
+    Image,
+    Config,
+    Volume,
+    Starting,
+    Crash,
+    Probe,
+    Grant,
+    Admission,
+    Controller,
+    Stopped,
+}
+
+impl Cause {
+    fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    fn advice(self) -> Option<&'static str> {
+        match self {
+            Self::Image => {
+                Some("Check the image's name and tag, its pull secret, and that the node reaches the registry.")
+            }
+            Self::Config => Some("Create the missing object, or correct the pod's specification."),
+            Self::Volume => Some("Create the ConfigMap, Secret or PVC of the volume, or correct its name."),
+            Self::Probe => Some("Check the probe's port, path or command, and give a slow program a startup probe."),
+            Self::Admission => {
+                Some("Change the object to satisfy this rule, or ask an administrator to change the rule.")
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Something that keeps a pod or workload from working.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Problem {
+    pub(super) cause: Cause,
+    pub(super) message: String,
+    /// The last lines that a failed container printed.
+    pub(super) log: Vec<String>,
+}
+
+impl Problem {
+    pub(super) fn new(cause: Cause, message: impl Into<String>) -> Self {
+        Self { cause, message: message.into(), log: Vec::new() }
+    }
+
+    /// Formats a paragraph that begins with an empty line.
+    pub(super) fn lines(&self) -> Vec<String> {
+        // Containers choose these texts, and must not control the terminal.
+        let printable =
+            |text: &str| text.replace(|letter: char| letter.is_control() && !"\n\t".contains(letter), "\u{fffd}");
+        let message = printable(self.message.trim_end()).replace('\n', "\n  ");
+
+        let mut lines = vec![String::new(), format!("{}: {message}", self.cause.name())];
+        lines.extend(self.log.iter().map(|line| format!("  | {}", printable(line))));
+        lines.extend(self.cause.advice().map(|advice| format!("  {advice}")));
+        lines
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        json!({"cause": self.cause.name(), "message": self.message, "log": self.log})
+    }
+}
+
+/// Whether an error message of the server comes from admission control.
+pub(super) fn is_refusal(message: &str) -> bool {
+    REFUSALS.iter().any(|phrase| message.contains(phrase))
+}
+
+/// Joins the `reason` and `message` of a condition, state or event.
+pub(super) fn reason_and_message(object: &Value) -> String {
+    let parts = ["reason", "message"].into_iter().filter_map(|field| object[field].as_str());
+    parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ")
+}
+
+/// Returns a condition of an object's status.
+pub(super) fn condition<'a>(object: &'a Value, name: &str) -> &'a Value {
+    let found = api::json::items(object, "/status/conditions").iter().find(|condition| condition["type"] == name);
+    found.unwrap_or(&Value::Null)
+}
