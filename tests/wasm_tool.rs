@@ -142,7 +142,7 @@ fn inspect_shows_the_entry_and_the_imports() {
 #[test]
 fn a_mistyped_file_name_is_a_missing_file() {
     let (tool, present) = (WasmTool::new().with("https_proxy", "http://127.0.0.1:1"), path("hello-module.wasm"));
-    for arguments in [&["run", "hc.wsam"][..], &["inspect", "helo"], &["run", "--import", "a/b.wasm", &present]] {
+    for arguments in [&["run", "hc.wsam"][..], &["inspect", "./helo"], &["run", "--import", "a/b.wasm", &present]] {
         let (_, output) = tool.fails(arguments);
         assert!(output.contains("no such file or directory") && !output.contains("docker.io"), "{output}");
     }

@@ -70,13 +70,13 @@ pub(super) fn find(name_or_reference: &str, dir: &Path) -> anyhow::Result<Artifa
     Ok(Artifact { bytes: read(&path)?, path, name: reference.repository().to_owned(), spin: None })
 }
 
-/// Whether an argument is meant as a file. Only a tag, a registry or the form `OWNER/NAME` makes it a reference.
+/// Whether an argument is meant as a file: it has neither a tag nor a registry, and looks like a path or has an extension.
 fn is_file_name(text: &str) -> bool {
     let (first, last) = (text.split('/').next().unwrap_or(text), text.rsplit('/').next().unwrap_or(text));
     let has_registry = text.contains('/') && (first.contains(['.', ':']) || first == "localhost");
     let has_tag = last.contains([':', '@']);
-    let has_owner = text.contains('/') && !last.contains('.') && !Path::new(first).is_dir();
-    text.starts_with(['/', '.', '~']) || !(has_registry || has_tag || has_owner)
+    let is_repository = !last.contains('.') && !Path::new(first).is_dir();
+    text.starts_with(['/', '.', '~']) || !(has_registry || has_tag || is_repository)
 }
 
 /// Satisfies the imports of an artifact with others. The result is kept in `dir`.
@@ -157,11 +157,11 @@ mod tests {
 
     #[test]
     fn file_names_are_not_taken_for_references() {
-        for file in ["app", "hc.wsam", "./app", "../app", "/tmp/app", "build/app.wasm", "spin.tml", "control/absent"] {
+        for file in ["hc.wsam", "./app", "../app", "/tmp/app", "build/app.wasm", "spin.tml", "control/absent"] {
             assert!(is_file_name(file), "{file}");
         }
         for reference in
-            ["app:latest", "team/app", "app.wasm:v1.2", "example.com/app.wasm", "localhost/a.b", "host:5000/a.b"]
+            ["app", "app:latest", "team/app", "app.wasm:v1.2", "example.com/app.wasm", "localhost/a.b", "host:5000/a.b"]
         {
             assert!(!is_file_name(reference), "{reference}");
         }
