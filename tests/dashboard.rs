@@ -1,15 +1,17 @@
 //! The dashboard in a real browser.
 
+mod modules;
+mod resources;
+mod workloads;
+
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::support::BIREME;
 use crate::support::cluster::Cluster;
-use crate::support::images::Images;
-use crate::support::objects::wait_for_field;
 use crate::support::page::{DashboardCommand, Page};
 
 /// Runs `bireme dashboard` with the kubeconfig at the place where `up` writes it by default.
@@ -19,121 +21,26 @@ fn page_of_up(cluster: &Cluster) -> DashboardCommand {
     DashboardCommand::run(&kubeconfig)
 }
 
-/// Status code of a request to the port of a page.
-fn status(dashboard: &DashboardCommand, path: &str, token: Option<&str>) -> u16 {
+/// Returns the whole response to a request to the port of a page.
+fn send(dashboard: &DashboardCommand, method: &str, path: &str, token: Option<&str>, body: &str) -> String {
     let address = dashboard.address().trim_start_matches("http://").trim_end_matches('/');
     let authorization = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
+    let headers = format!("Host: {address}\r\n{authorization}Content-Length: {}\r\nConnection: close", body.len());
+
     let mut stream = TcpStream::connect(address).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\n{authorization}Connection: close\r\n\r\n").unwrap();
+    stream.write_all(format!("{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}").as_bytes()).unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
-    response.split(' ').nth(1).unwrap().parse().unwrap()
+    response
+}
+
+/// Status code of a GET request to the port of a page.
+fn status(dashboard: &DashboardCommand, path: &str, token: Option<&str>) -> u16 {
+    send(dashboard, "GET", path, token, "").split(' ').nth(1).unwrap().parse().unwrap()
 }
 
 fn key(dashboard: &DashboardCommand) -> &str {
     dashboard.link.split(['=', '&']).nth(1).unwrap()
-}
-
-#[test]
-fn the_page_shows_and_changes_what_runs() {
-    let images = Images::serve();
-    let cluster = Cluster::start();
-    let kubectl = cluster.kubectl();
-    kubectl.create(&format!(
-        "
-apiVersion: apps/v1
-kind: Deployment
-metadata: {{name: web}}
-spec:
-  selector: {{matchLabels: {{app: web}}}}
-  template:
-    metadata: {{labels: {{app: web}}}}
-    spec:
-      terminationGracePeriodSeconds: 1
-      containers:
-      - {{name: front, image: '{}', ports: [{{containerPort: 8080}}]}}
-      - {{name: back, image: '{}', command: [sh, -c, 'echo begun; while true; do sleep 1; done']}}
-",
-        images.guest("http-cases"),
-        images.busybox()
-    ));
-    wait_for_field(&cluster, &kubectl, "deployment/web", ".status.readyReplicas", "1");
-    let mut dashboard = page_of_up(&cluster);
-    assert!(dashboard.process.wait().unwrap().success(), "the cluster serves the page, so the command ends");
-    let mut page = Page::open(&dashboard.link);
-    page.wait(".row", |text| text.contains("web-") && text.contains("2/2") && text.contains("Running"));
-
-    // Both kinds of containers side by side, the log of one, and a shell.
-    page.press(&["j", "Enter"]);
-    page.wait("#detail .card", |text| text.contains("front\nWasm") && text.contains("back\nLinux"));
-    page.press(&["l"]);
-    page.wait("#detail pre", |text| text.trim() == "begun");
-    page.press(&["t"]);
-    page.wait(".screen", |text| text.contains('#') || text.contains('$'));
-    page.press(&["e", "c", "h", "o", " ", "a", "$", "(", "(", "6", "*", "7", ")", ")", "Enter"]);
-    page.wait(".screen", |text| text.contains("\na42"));
-
-    // A new pod appears by itself after a change of the number.
-    page.click("deployments");
-    page.wait(".row", |text| text.contains("1/1"));
-    page.press(&["j", "Enter"]);
-    page.wait("#detail .tools", |text| text.contains("scale"));
-    let two = "const count = document.querySelector('#detail input'); new Promise((done) => { const wait = () => \
-               count.value === '1' ? (count.value = 2, done()) : setTimeout(wait, 50); wait(); })";
-    assert_eq!(page.call(&json!(["eval", two])), Value::Null);
-    page.click("scale");
-    page.wait(".row", |text| text.contains("2/2"));
-
-    // An edit is shown as a difference before it is applied.
-    page.click("YAML");
-    page.wait("#detail .tools", |text| text.contains("review changes"));
-    let edit = "const text = document.querySelector('textarea'); text.value = text.value.replace('  name: web\\n', \
-                '  name: web\\n  labels: {team: shop}\\n'); null";
-    assert_eq!(page.call(&json!(["eval", edit])), Value::Null);
-    page.click("review changes");
-    page.wait(".added", |text| text.contains("team: shop"));
-    page.click("apply");
-    wait_for_field(&cluster, &kubectl, "deployment/web", ".metadata.labels.team", "shop");
-
-    page.click("nodes");
-    page.wait("#nodes .card", |text| text.contains("node ready") && text.contains("2 of 110") && text.contains("CPU"));
-    check_health_of_rows(&mut page);
-    explains_a_pod_on_a_phone(&cluster, &mut page);
-}
-
-/// Checks that only the status columns decide the colour of a row.
-fn check_health_of_rows(page: &mut Page) {
-    for (row, expected) in [
-        (json!({"Ready": "2/2", "Status": "Running"}), "good"),
-        (json!({"Ready": "1/2", "Status": "Running"}), "busy"),
-        (json!({"Ready": "0/1", "Status": "Init:0/2"}), "busy"),
-        (json!({"Ready": "1/1", "Status": "Terminating"}), "busy"),
-        (json!({"Ready": "0/1", "Status": "CrashLoopBackOff"}), "bad"),
-        (json!({"Ready": "0/1", "Status": "Completed"}), "faint"),
-        (json!({"Ready": "3/3", "Selector": "on=Error"}), "good"),
-        (json!({"Ready": "False"}), "bad"),
-        (json!({"Type": "Normal", "Message": "Created container: FailSafe"}), ""),
-        (json!({"Type": "Warning", "Message": "Completed"}), "bad"),
-    ] {
-        let script = format!(
-            "import('/app.js').then((app) => app.health(Object.keys({row}).map((name) => ({{name}})), Object.values({row})))"
-        );
-        assert_eq!(page.call(&json!(["eval", script])), expected, "{row}");
-    }
-}
-
-fn explains_a_pod_on_a_phone(cluster: &Cluster, page: &mut Page) {
-    page.call(&json!(["size", 390, 800, true]));
-    cluster.kubectl().ok(&["run", "absent", "--image=localhost:1/absent"]);
-    page.click("pods");
-    page.wait(".row", |text| text.contains("absent"));
-    page.press(&["j", "Enter"]);
-    page.wait(".why", |text| text.contains("localhost:1/absent"));
-    page.press(&["Escape"]);
-    page.click("events");
-    page.wait(".row", |text| text.contains("pod/absent") && text.contains("Successfully assigned"));
-    let look = "[document.documentElement.scrollWidth, getComputedStyle(document.body).backgroundColor]";
-    assert_eq!(page.call(&json!(["eval", look])), json!([390, "rgb(20, 24, 29)"]), "as wide as the phone, and dark");
 }
 
 #[test]
@@ -147,22 +54,24 @@ fn the_page_has_the_rights_of_whoever_is_signed_in() {
     let token = team.ok(&["create", "token", "viewer"]);
     let dashboard = page_of_up(&cluster);
 
-    // A visitor is asked for a token, and then sees the namespace of its account and no other.
+    // A visitor is asked for a token, and then sees the namespace of its account and no other. The URL is of release 0.1.
     let mut page = Page::open(&format!("{}#deployments", dashboard.address()));
     let sign_in = |page: &mut Page, token: &str| {
-        page.wait("dialog[open]", |text| text.contains("paste a token"));
-        page.call(&json!(["eval", format!("document.querySelector('#token').value = {}", json!(token))]));
-        page.click("sign in");
+        page.shows("dialog[open]", &["paste a token"]);
+        page.fill("#token", token);
+        page.click("Sign in");
     };
     sign_in(&mut page, "wrong");
-    page.wait("dialog[open]", |text| text.contains("The token was refused"));
+    page.shows("dialog[open]", &["The token was refused"]);
     sign_in(&mut page, &format!(" {} ", token.trim()));
     page.wait("#user", |text| text == "team:viewer");
-    assert!(!page.wait(".row", |text| text.contains("ours")).contains("theirs"));
+    assert!(!page.shows(".row", &["ours"]).contains("theirs"));
     page.press(&["j", "Enter"]);
-    page.wait("#detail .tools", |text| text.contains("restart"));
-    page.click("restart");
-    page.wait("#detail", |text| text.contains("cannot patch"));
+    page.click("Restart");
+    page.shows("#detail", &["cannot patch"]);
+    page.click("Overview");
+    page.shows("#overview", &["Not checked, because you cannot list them", "nodes"]);
+    check_rights_of_endpoints(&dashboard, token.trim());
 
     // With another kubeconfig the command serves a page itself, which has the rights of that user.
     let mut add = Command::new(BIREME);
@@ -172,8 +81,9 @@ fn the_page_has_the_rights_of_whoever_is_signed_in() {
     let adas = DashboardCommand::run(&kubeconfig);
     page.call(&json!(["open", adas.link]));
     page.wait("#user", |text| text == "ada");
-    page.click("deployments");
-    assert!(!page.wait(".row", |text| text.contains("ours")).contains("theirs"));
+    page.click("Deployments");
+    assert!(!page.shows(".row", &["ours"]).contains("theirs"));
+    check_rights_of_endpoints(&adas, key(&adas));
 
     let secrets = "/api/v1/secrets";
     assert_eq!(status(&dashboard, secrets, Some(key(&dashboard))), 200);
@@ -189,6 +99,23 @@ fn the_page_has_the_rights_of_whoever_is_signed_in() {
     let restarted = page_of_up(&cluster);
     assert_eq!(status(&restarted, secrets, Some(key(&dashboard))), 401);
     assert_eq!(status(&restarted, secrets, Some(key(&restarted))), 200);
+}
+
+/// Checks the endpoints that the dashboard adds to the API, with a token that has no rights in the namespace `default`.
+fn check_rights_of_endpoints(dashboard: &DashboardCommand, token: &str) {
+    let why = json!({"command": "why", "namespace": "default", "object": "pod/a"});
+    let trace = json!({"command": "trace", "namespace": "default", "from": "pod/a", "to": "svc/kubernetes"});
+    for command in [&why, &trace] {
+        let response = send(dashboard, "POST", "/dashboard/diagnostics", Some(token), &command.to_string());
+        assert!(response.contains("forbidden"), "{response}");
+    }
+
+    for (method, path) in [("GET", "cluster"), ("POST", "yaml"), ("POST", "diagnostics")] {
+        for token in [None, Some("wrong")] {
+            let response = send(dashboard, method, &format!("/dashboard/{path}"), token, "");
+            assert!(response.starts_with("HTTP/1.1 401"), "{path} with {token:?}: {response}");
+        }
+    }
 }
 
 #[test]

@@ -4,6 +4,9 @@ use std::process::Command;
 
 use crate::support::{repository, tool};
 
+/// Directory with the files of the dashboard.
+const DASHBOARD: &str = "control/roles/dashboard/web";
+
 /// Runs a checker in the repository, and returns its standard output if it finds nothing.
 #[track_caller]
 fn check(command: &mut Command) -> String {
@@ -38,7 +41,17 @@ fn the_samples_for_spins_sdk_pass_the_type_checker() {
 
 #[test]
 fn the_javascript_of_the_dashboard_is_formatted() {
-    // To fix a failure, run the same command with --write. prettier fails if the pattern matches no file.
-    let mut prettier = Command::new(tool("prettier/node_modules/.bin/prettier"));
-    check(prettier.args(["--check", "control/roles/dashboard/*.js"]));
+    // To fix a failure, run the same command with --write. Each of the three tools fails if it finds no file.
+    check(Command::new(tool("prettier/node_modules/.bin/prettier")).args(["--check", DASHBOARD]));
+}
+
+#[test]
+fn the_javascript_of_the_dashboard_passes_the_linter() {
+    let mut oxlint = Command::new(tool("javascript-checks/node_modules/.bin/oxlint"));
+    check(oxlint.args(["--deny-warnings", "--config", &format!("{DASHBOARD}/.oxlintrc.json"), DASHBOARD]));
+}
+
+#[test]
+fn the_javascript_of_the_dashboard_passes_the_type_checker() {
+    check(Command::new(tool("javascript-checks/node_modules/.bin/tsc")).args(["--project", DASHBOARD]));
 }

@@ -52,14 +52,18 @@ pub(crate) async fn measure(
 
 /// Returns the two [`TIMES`] of each sample, and the [`SIZE`].
 fn open_often(dashboard: &DashboardCommand) -> anyhow::Result<(Vec<(Duration, Duration)>, u64)> {
-    let mut page = Page::open("about:blank");
+    // The link signs in, and leads to the overview.
+    let mut page = Page::open(&dashboard.link);
+    page.shows("#user", &["admin"]);
+    let pods = format!("{}#/pods", dashboard.address());
+
     let mut times = Vec::new();
     for _ in 0..SAMPLES {
         page.call(&json!(["open", "about:blank"]));
-        page.call(&json!(["open", dashboard.link]));
-        let answer = page.call(&json!(["eval", TIMES]));
+        page.call(&json!(["open", pods]));
+        let answer = page.eval(TIMES);
         let milliseconds = |nth: usize| answer[nth].as_f64().with_context(|| format!("the page answered {answer}"));
         times.push((Duration::from_secs_f64(milliseconds(0)? / 1e3), Duration::from_secs_f64(milliseconds(1)? / 1e3)));
     }
-    Ok((times, page.call(&json!(["eval", SIZE])).as_u64().context("the page has no size")?))
+    Ok((times, page.eval(SIZE).as_u64().context("the page has no size")?))
 }

@@ -2,6 +2,9 @@
 //!
 //! Browsers cannot present the credentials of a kubeconfig, so the page calls the API through the process that serves it.
 
+mod assets;
+mod diagnostics;
+mod endpoints;
 mod page;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

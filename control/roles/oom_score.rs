@@ -11,8 +11,15 @@ const FILE: &str = "/proc/self/oom_score_adj";
 /// The kubelet's adjustment: lower than that of any pod, but the kernel can still kill the process as a last resort.
 const PROTECTED: i32 = -999;
 /// First arguments of the processes that must not be protected. Shims, containers and Wasm workers descend from the zygote.
-const UNPROTECTED_ROLES: [&str; 4] =
-    [runtime::roles::ZYGOTE, wasm::COMPILE_ROLE, wasm::plugins::CHILD_ROLE, registry_client::unpack::ROLE];
+/// `why` and `net` are children of the server when the dashboard runs them.
+const UNPROTECTED_ROLES: [&str; 6] = [
+    runtime::roles::ZYGOTE,
+    wasm::COMPILE_ROLE,
+    wasm::plugins::CHILD_ROLE,
+    registry_client::unpack::ROLE,
+    "why",
+    "net",
+];
 
 /// Protects this process and its future children. Without `CAP_SYS_RESOURCE`, nothing changes.
 pub(crate) fn protect() {

@@ -70,10 +70,46 @@ impl Page {
         keys.iter().for_each(|key| drop(self.call(&json!(["press", key]))));
     }
 
+    /// Runs a script, and returns its value.
+    pub(crate) fn eval(&mut self, script: &str) -> Value {
+        self.call(&json!(["eval", script]))
+    }
+
+    /// Changes the fragment of the URL, and waits until the page has reacted.
+    pub(crate) fn go(&mut self, fragment: &str) {
+        let changed = "new Promise((done) => addEventListener('hashchange', () => done(true), {once: true}))";
+        let script = format!("location.hash === '{fragment}' || (location.hash = '{fragment}', {changed})");
+        assert_eq!(self.eval(&script), true, "{fragment}");
+    }
+
+    /// Clicks the last visible button, link or label with a text, once it exists. The detail panel and dialogs come last.
+    #[track_caller]
     pub(crate) fn click(&mut self, text: &str) {
-        let find = format!("[...document.querySelectorAll('button')].find((one) => one.textContent === '{text}')");
-        let click = format!("(() => {{ const button = {find}; button.focus(); button.click(); }})()");
-        assert_eq!(self.call(&json!(["eval", click])), Value::Null);
+        let all = "[...document.querySelectorAll('button:enabled, a, label, summary')]";
+        let find = format!("{all}.findLast((one) => one.checkVisibility() && one.textContent === {})", json!(text));
+        self.act_on(&find, "element.focus(); element.click()");
+    }
+
+    /// Replaces the value of a field, once it exists.
+    #[track_caller]
+    pub(crate) fn fill(&mut self, selector: &str, value: &str) {
+        let events = "['input', 'change'].forEach((name) => element.dispatchEvent(new Event(name)))";
+        let find = format!("document.querySelector('{selector}')");
+        self.act_on(&find, &format!("element.value = {}; {events}", json!(value)));
+    }
+
+    /// Waits until an expression finds an element, and runs statements on it.
+    #[track_caller]
+    fn act_on(&mut self, find: &str, statements: &str) {
+        let script = format!("((element) => {{ if (!element) return false; {statements}; return true; }})({find})");
+        let done = wait::poll(LIMIT, || (self.eval(&script) == true).then_some(()));
+        assert!(done.is_some(), "{find}: {}", self.eval("document.body.innerText"));
+    }
+
+    /// Waits until the elements contain all the strings, and returns their text.
+    #[track_caller]
+    pub(crate) fn shows(&mut self, selector: &str, wanted: &[&str]) -> String {
+        self.wait(selector, |text| wanted.iter().all(|part| text.contains(part)))
     }
 
     /// Waits until the text of an element is as wanted.
@@ -82,7 +118,7 @@ impl Page {
         let mut text = String::new();
         let script = format!("[...document.querySelectorAll('{selector}')].map((one) => one.innerText).join('\\n')");
         let found = wait::poll(LIMIT, || {
-            text = self.call(&json!(["eval", script])).as_str().unwrap_or_default().to_owned();
+            text = self.eval(&script).as_str().unwrap_or_default().to_owned();
             is_wanted(&text).then_some(())
         });
         assert!(found.is_some(), "{selector}: {text}");

@@ -65,6 +65,8 @@ pub(crate) fn fetch(workspace: &Workspace) -> anyhow::Result<()> {
         fetch_python_packages(workspace, folder, pins).with_context(|| format!("cannot fetch {folder}"))?;
     }
     fetch_npm_packages(workspace, "prettier", "xtask/tools/prettier.json", "prettier-lock.json")?;
+    let (manifest, lock) = ("xtask/tools/javascript-checks.json", "javascript-checks-lock.json");
+    fetch_npm_packages(workspace, "javascript-checks", manifest, lock)?;
     for (package, folder, program) in SERVICES {
         if !tools.join(folder).join(program).is_file() {
             fetch_service(&tools, package, folder, program).with_context(|| format!("cannot fetch {program}"))?;

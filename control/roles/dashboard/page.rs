@@ -26,6 +26,9 @@ use sha2::{Digest, Sha256};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::diagnostics::DiagnosticRunner;
+use super::{assets, endpoints};
+
 /// Maximum size of a request body, the same as the API server's limit for an object.
 const BODY_MAX: usize = 3 << 20;
 /// Maximum number of open connections. A browser opens six, and one for each terminal. Further ones wait in the kernel.
@@ -34,22 +37,15 @@ const CONNECTIONS_MAX: usize = 128;
 const REQUEST_TIME: Duration = Duration::from_secs(30);
 /// Pause after a failed accept, such as when no descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Paths that are passed to the API.
-const API: [&str; 3] = ["/api/", "/apis/", "/version"];
+/// First segments of the paths that are passed to the API.
+const API: [&str; 3] = ["api", "apis", "version"];
+/// Beginning of the paths of plugin logs, which are passed to the API as well.
+const PLUGIN_LOGS: &str = "/bireme/plugins/";
 /// Only what this process serves is loaded and run by the page.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 /// Nothing that the API returns runs as a part of the page, where it could read the token.
 const API_POLICY: &str = "sandbox; default-src 'none'";
-/// The files of the page: path, type and content.
-const FILES: [(&str, &str, &str); 6] = [
-    ("/", "text/html; charset=utf-8", include_str!("index.html")),
-    ("/style.css", "text/css; charset=utf-8", include_str!("style.css")),
-    ("/app.js", "text/javascript; charset=utf-8", include_str!("app.js")),
-    ("/api.js", "text/javascript; charset=utf-8", include_str!("api.js")),
-    ("/detail.js", "text/javascript; charset=utf-8", include_str!("detail.js")),
-    ("/terminal.js", "text/javascript; charset=utf-8", include_str!("terminal.js")),
-];
 
 type Body = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -61,6 +57,7 @@ pub(crate) struct Page {
     visitor: RwLock<Client>,
     key: String,
     address: SocketAddr,
+    diagnostics: DiagnosticRunner,
 }
 
 impl Page {
@@ -78,7 +75,8 @@ impl Page {
             .context("cannot generate the dashboard key")?;
 
         let visitor = RwLock::new(owner.without_credentials()?);
-        Ok(Arc::new(Self { owner: RwLock::new(owner), visitor, key: hex::encode(key), address }))
+        let diagnostics = DiagnosticRunner::new(address);
+        Ok(Arc::new(Self { owner: RwLock::new(owner), visitor, key: hex::encode(key), address, diagnostics }))
     }
 
     /// The link that signs its reader in. The key is in the fragment, which browsers send nowhere.
@@ -126,41 +124,54 @@ impl Page {
         let path = request.uri().path();
 
         // The files need no token: they hold no data of the cluster, and they contain the sign-in form.
-        if let Some((_, type_, content)) = FILES.iter().find(|(file, _, _)| *file == path) {
+        if let Some((type_, content)) = assets::find(path) {
             let mut response = text(StatusCode::OK, content);
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(type_));
             response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
             return response;
         }
 
-        if !API.iter().any(|prefix| path.starts_with(prefix)) {
+        let is_api =
+            path.split('/').nth(1).is_some_and(|segment| API.contains(&segment)) || path.starts_with(PLUGIN_LOGS);
+        if !is_api && !path.starts_with(endpoints::PREFIX) {
             return text(StatusCode::NOT_FOUND, "page not found");
         }
 
-        let Some(client) = self.client_for(&mut request) else {
+        let Some((client, token)) = self.client_for(&mut request) else {
             return text(
                 StatusCode::UNAUTHORIZED,
                 "sign in with a token, or open the URL that `bireme dashboard` prints",
             );
         };
-        forward(&client, request).await.unwrap_or_else(|error| text(StatusCode::BAD_GATEWAY, &format!("{error:#}")))
+
+        let mut response = if is_api {
+            forward(&client, request).await.unwrap_or_else(|error| text(StatusCode::BAD_GATEWAY, &format!("{error:#}")))
+        } else {
+            match endpoints::respond(&client, &self.diagnostics, &token, request).await {
+                Ok(value) => text(StatusCode::OK, &value.to_string()),
+                Err(error) => text(error.status(), &format!("{:#}", anyhow::Error::new(error))),
+            }
+        };
+        response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(API_POLICY));
+        response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        response
     }
 
-    /// The client that sends a request; `None` if it has no token. The key is removed from the request.
-    fn client_for(&self, request: &mut Request<Incoming>) -> Option<Client> {
+    /// The client that sends a request, and the request's token; `None` if it has none. The key is removed from the request.
+    fn client_for(&self, request: &mut Request<Incoming>) -> Option<(Client, String)> {
         let headers = request.headers_mut();
         // Browsers cannot set headers on a WebSocket, so its token arrives as a subprotocol.
         server::take_web_socket_token(headers);
-        let token = headers.get(AUTHORIZATION)?.as_bytes().strip_prefix(b"Bearer ")?;
+        let token = headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("Bearer ")?.to_owned();
 
         // Digests are compared, so that the time this takes reveals nothing about the key.
-        if Sha256::digest(token) != Sha256::digest(&self.key) {
-            return Some(self.visitor.read().unwrap_or_else(PoisonError::into_inner).clone());
+        if Sha256::digest(&token) != Sha256::digest(&self.key) {
+            return Some((self.visitor.read().unwrap_or_else(PoisonError::into_inner).clone(), token));
         }
 
         // The key means nothing to the API server, which must see only the owner's credentials.
         headers.remove(AUTHORIZATION);
-        Some(self.owner.read().unwrap_or_else(PoisonError::into_inner).clone())
+        Some((self.owner.read().unwrap_or_else(PoisonError::into_inner).clone(), token))
     }
 }
 
@@ -174,10 +185,8 @@ async fn forward(client: &Client, mut request: Request<Incoming>) -> anyhow::Res
     // A terminal upgrades to WebSocket. The handle for that must be taken before the request is consumed.
     let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
     let (head, body) = request.into_parts();
-    let body = tokio::time::timeout(REQUEST_TIME, Limited::new(body, BODY_MAX).collect()).await;
-    let body = body.context("timed out reading the request body")?.map_err(|error| anyhow::anyhow!("{error}"))?;
 
-    let mut response = client.forward(Request::from_parts(head, body.to_bytes())).await?;
+    let mut response = client.forward(Request::from_parts(head, read_body(body).await?)).await?;
     if let Some(upgrade) = upgrade.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
         let server = hyper::upgrade::on(&mut response);
         tokio::spawn(async move {
@@ -188,9 +197,14 @@ async fn forward(client: &Client, mut request: Request<Incoming>) -> anyhow::Res
         });
     }
 
-    response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(API_POLICY));
-    response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     Ok(response.map(|body: ResponseBody| body.map_err(Into::into).boxed_unsync()))
+}
+
+/// Reads the body of a request, within the limits of size and time.
+pub(super) async fn read_body(body: Incoming) -> anyhow::Result<Bytes> {
+    let body = tokio::time::timeout(REQUEST_TIME, Limited::new(body, BODY_MAX).collect()).await;
+    let body = body.context("timed out reading the request body")?.map_err(|error| anyhow::anyhow!("{error}"))?;
+    Ok(body.to_bytes())
 }
 
 fn text(status: StatusCode, text: &str) -> Response<Body> {

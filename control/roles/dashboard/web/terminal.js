@@ -1,27 +1,12 @@
 // A terminal in the page: the sequences that shells, editors and `top` use, over `exec` of the API.
 
-import { element, token } from '/api.js';
+import { PLAIN, applyCodes, styled } from './ansi.js';
+import { token } from './api.js';
+import { element, fill } from './dom.js';
 
 /** Channels of the protocol `v5.channel.k8s.io`. */
 const [INPUT, , , STATUS, SIZE] = [0, 1, 2, 3, 4];
-const COLORS = [
-  '#3b4252',
-  '#e06c75',
-  '#98c379',
-  '#e5c07b',
-  '#61afef',
-  '#c678dd',
-  '#56b6c2',
-  '#dcdfe4',
-  '#5c6370',
-  '#ff7b86',
-  '#b5e890',
-  '#ffd68a',
-  '#8cc8ff',
-  '#e0a0f0',
-  '#7fdbe6',
-  '#ffffff',
-];
+/** @type {Strings} */
 const KEYS = {
   ArrowUp: '\x1b[A',
   ArrowDown: '\x1b[B',
@@ -38,31 +23,43 @@ const KEYS = {
   Tab: '\t',
   Escape: '\x1b',
 };
-/** What is run: the best shell that the image has. */
+/** The command: the best shell that the image has. */
 const SHELL = ['sh', '-c', 'TERM=xterm-256color; export TERM; command -v bash >/dev/null && exec bash; exec sh'];
 
-/** The color of a number from 16 to 255. */
-function color(number) {
-  if (number < 16) return COLORS[number];
-  if (number > 231) return `rgb(${Array(3).fill(8 + (number - 232) * 10)})`;
-  const part = (value) => (value ? 55 + value * 40 : 0);
-  return `rgb(${[Math.floor((number - 16) / 36), Math.floor((number - 16) / 6) % 6, (number - 16) % 6].map(part)})`;
-}
+const CURSOR = { inverse: true };
+
+/** @typedef {[string, import('./ansi.js').Style]} Cell */
 
 export class Terminal {
+  rows = 24;
+  columns = 80;
+  x = 0;
+  y = 0;
+  style = PLAIN;
+  saved = [0, 0];
+  margins = [0, 0];
+  /** An incomplete escape sequence at the end of the last message. */
+  rest = '';
+  /** @type {Cell[][]} */
+  lines = [];
+  frame = 0;
+  isCursorShown = true;
+  hasBegun = false;
+
+  /** @param {string} path @param {string} container */
   constructor(path, container) {
     const query = new URLSearchParams([
       ['container', container],
-      ['stdin', 1],
-      ['stdout', 1],
-      ['tty', 1],
+      ['stdin', '1'],
+      ['stdout', '1'],
+      ['tty', '1'],
       ...SHELL.map((word) => ['command', word]),
     ]);
     this.url = `${location.origin.replace('http', 'ws')}${path}?${query}`;
-    this.element = element('pre', { className: 'screen', tabIndex: 0, role: 'textbox', 'aria-label': 'Terminal' });
+    this.element = element('pre', { className: 'screen', tabIndex: 0, role: 'textbox', ariaLabel: 'Terminal' });
     this.element.addEventListener('keydown', (event) => this.press(event));
     this.element.addEventListener('paste', (event) =>
-      this.send(event.clipboardData.getData('text').replaceAll('\n', '\r')),
+      this.send(event.clipboardData?.getData('text').replaceAll('\n', '\r') ?? ''),
     );
     this.resizes = new ResizeObserver(() => this.fit());
   }
@@ -87,11 +84,12 @@ export class Terminal {
     };
     const refused = {
       status: 'Failure',
-      message: 'cannot start a shell: the container is not running, or is a Wasm component',
+      message: 'cannot start a shell: the container is not running',
     };
     this.socket.onclose = () => this.end(this.hasBegun ? {} : refused);
   }
 
+  /** @param {{status?: string, message?: string}} result */
   end({ status, message }) {
     if (this.hasEnded) return;
     this.hasEnded = true;
@@ -104,6 +102,7 @@ export class Terminal {
     this.socket?.close();
   }
 
+  /** @param {number} channel @param {string} text */
   sendOn(channel, text) {
     if (this.socket?.readyState !== WebSocket.OPEN) return;
     const bytes = new TextEncoder().encode(text);
@@ -113,10 +112,12 @@ export class Terminal {
     this.socket.send(message);
   }
 
+  /** @param {string} text */
   send(text) {
     this.sendOn(INPUT, text);
   }
 
+  /** @param {KeyboardEvent} event */
   press(event) {
     const { key, ctrlKey, altKey, metaKey } = event;
     if (metaKey || (ctrlKey && key === 'v')) return;
@@ -129,7 +130,16 @@ export class Terminal {
   }
 
   reset() {
-    Object.assign(this, { rows: 24, columns: 80, x: 0, y: 0, style: '', saved: [0, 0], rest: '', isCursorShown: true });
+    Object.assign(this, {
+      rows: 24,
+      columns: 80,
+      x: 0,
+      y: 0,
+      style: PLAIN,
+      saved: [0, 0],
+      rest: '',
+      isCursorShown: true,
+    });
     this.lines = Array.from({ length: this.rows }, () => []);
     this.margins = [0, this.rows - 1];
   }
@@ -151,6 +161,7 @@ export class Terminal {
     this.draw();
   }
 
+  /** @param {string} text */
   write(text) {
     let rest = this.rest + text;
     this.rest = '';
@@ -178,6 +189,7 @@ export class Terminal {
     this.draw();
   }
 
+  /** @param {string} character */
   put(character) {
     if (character === '\r') this.x = 0;
     else if (character === '\n' || character === '\v') this.feed();
@@ -189,7 +201,7 @@ export class Terminal {
         this.feed();
       }
       const line = this.lines[this.y];
-      while (line.length < this.x) line.push([' ', '']);
+      while (line.length < this.x) line.push([' ', PLAIN]);
       line[this.x] = [character, this.style];
       this.x += 1;
     }
@@ -201,7 +213,7 @@ export class Terminal {
     else this.y = Math.min(this.rows - 1, this.y + 1);
   }
 
-  /** Scrolls up between the margins, or down if the number is negative. */
+  /** Scrolls up between the margins, or down if the number is negative. @param {number} count */
   scroll(count, top = this.margins[0]) {
     const bottom = this.margins[1];
     for (let left = Math.min(Math.abs(count), this.rows); left > 0; left -= 1) {
@@ -210,6 +222,7 @@ export class Terminal {
     }
   }
 
+  /** @param {string} command */
   escape(command) {
     if (command === '7') this.saved = [this.x, this.y];
     if (command === '8') [this.x, this.y] = this.saved;
@@ -222,43 +235,60 @@ export class Terminal {
     if (command === 'c') this.reset();
   }
 
+  /**
+   * Executes a control sequence.
+   * @param {string} mark
+   * @param {number[]} numbers
+   * @param {string} command
+   */
   control(mark, numbers, command) {
+    if (mark === '?' && (command === 'h' || command === 'l')) this.switch(numbers, command === 'h');
+    else if (mark === '') (this.movements(numbers)[command] ?? this.edits(numbers)[command])?.();
+  }
+
+  /** @param {number} value */
+  clampRow(value) {
+    return Math.min(this.rows - 1, Math.max(0, value));
+  }
+
+  /** @param {number} x @param {number} y */
+  moveTo(x, y) {
+    this.x = Math.min(this.columns - 1, Math.max(0, x));
+    this.y = this.clampRow(y);
+  }
+
+  /**
+   * Returns the commands that move the cursor.
+   * @param {number[]} numbers
+   * @returns {Record<string, () => void>}
+   */
+  movements(numbers) {
+    const { x, y } = this;
+    const count = numbers[0] || 1;
+    const toPosition = () => this.moveTo((numbers[1] || 1) - 1, count - 1);
+    return {
+      A: () => this.moveTo(x, y - count),
+      B: () => this.moveTo(x, y + count),
+      C: () => this.moveTo(x + count, y),
+      D: () => this.moveTo(x - count, y),
+      E: () => this.moveTo(0, y + count),
+      F: () => this.moveTo(0, y - count),
+      G: () => this.moveTo(count - 1, y),
+      d: () => this.moveTo(x, count - 1),
+      H: toPosition,
+      f: toPosition,
+    };
+  }
+
+  /** Returns the commands that change the screen or its settings. @param {number[]} numbers */
+  edits(numbers) {
     const count = numbers[0] || 1;
     const line = this.lines[this.y];
-    const column = (value) => Math.min(this.columns - 1, Math.max(0, value));
-    const row = (value) => Math.min(this.rows - 1, Math.max(0, value));
+    /** @param {number} length @returns {Cell[]} */
     const blanks = (length) => Array.from({ length }, () => [' ', this.style]);
+
+    /** @type {Record<string, () => void>} */
     const commands = {
-      A: () => {
-        this.y = row(this.y - count);
-      },
-      B: () => {
-        this.y = row(this.y + count);
-      },
-      C: () => {
-        this.x = column(this.x + count);
-      },
-      D: () => {
-        this.x = column(this.x - count);
-      },
-      E: () => {
-        this.y = row(this.y + count);
-        this.x = 0;
-      },
-      F: () => {
-        this.y = row(this.y - count);
-        this.x = 0;
-      },
-      G: () => {
-        this.x = column(count - 1);
-      },
-      d: () => {
-        this.y = row(count - 1);
-      },
-      H: () => {
-        this.y = row(count - 1);
-        this.x = column((numbers[1] || 1) - 1);
-      },
       J: () => {
         const [from, to] = [
           [this.y + 1, this.rows],
@@ -283,11 +313,11 @@ export class Terminal {
       },
       S: () => this.scroll(count),
       T: () => this.scroll(-count),
-      m: () => this.paint(numbers),
+      m: () => (this.style = applyCodes(this.style, numbers)),
       n: () => numbers[0] === 6 && this.send(`\x1b[${this.y + 1};${this.x + 1}R`),
       c: () => this.send('\x1b[?1;2c'),
       r: () => {
-        this.margins = [row(count - 1), row((numbers[1] || this.rows) - 1)];
+        this.margins = [this.clampRow(count - 1), this.clampRow((numbers[1] || this.rows) - 1)];
         this.x = 0;
         this.y = 0;
       },
@@ -298,11 +328,10 @@ export class Terminal {
         [this.x, this.y] = this.saved;
       },
     };
-    commands.f = commands.H;
-    if (mark === '?' && (command === 'h' || command === 'l')) this.switch(numbers, command === 'h');
-    else if (mark === '') commands[command]?.();
+    return commands;
   }
 
+  /** @param {number[]} numbers @param {boolean} isOn */
   switch(numbers, isOn) {
     if (numbers.includes(1)) this.hasAppKeys = isOn;
     if (numbers.includes(25)) this.isCursorShown = isOn;
@@ -318,64 +347,35 @@ export class Terminal {
     }
   }
 
-  /** Sets colors and weight. */
-  paint(numbers) {
-    let [weight, ink, ground, isReversed] = (this.style || ';;;').split(';');
-    for (let at = 0; at < numbers.length; at += 1) {
-      const number = numbers[at];
-      if (number === 0) [weight, ink, ground, isReversed] = ['', '', '', ''];
-      else if (number === 1) weight = 'bold';
-      else if (number === 22) weight = '';
-      else if (number === 7) isReversed = '1';
-      else if (number === 27) isReversed = '';
-      else if (number === 38 || number === 48) {
-        const isIndexed = numbers[at + 1] === 5;
-        const chosen = isIndexed ? color(numbers[at + 2]) : `rgb(${numbers.slice(at + 2, at + 5)})`;
-        if (number === 38) ink = chosen;
-        else ground = chosen;
-        at += isIndexed ? 2 : 4;
-      } else if (number === 39) ink = '';
-      else if (number === 49) ground = '';
-      else if (number % 10 < 8) {
-        const bright = number >= 90 ? 8 : 0;
-        if ([3, 9].includes(Math.floor(number / 10))) ink = COLORS[bright + (number % 10)];
-        if ([4, 10].includes(Math.floor(number / 10))) ground = COLORS[bright + (number % 10)];
-      }
-    }
-    this.style = [weight, ink, ground, isReversed].join(';').replace(/^;;;$/, '');
-  }
-
   draw() {
     cancelAnimationFrame(this.frame);
     this.frame = requestAnimationFrame(() => {
-      const drawn = this.lines.flatMap((line, y) => [...this.spans(line, y), '\n']);
-      this.element.replaceChildren(...drawn.slice(0, -1));
+      fill(
+        this.element,
+        this.lines.map((line, y) => [y > 0 && '\n', this.spans(line, y)]),
+      );
     });
   }
 
-  /** The parts of a line with equal style, and the cursor. */
+  /**
+   * The parts of a line with equal style, and the cursor.
+   * @param {Cell[]} line
+   * @param {number} y
+   */
   spans(line, y) {
     const cells = [...line];
     if (this.isCursorShown && y === this.y && !this.hasEnded) {
-      while (cells.length <= this.x) cells.push([' ', '']);
-      cells[this.x] = [cells[this.x][0], 'cursor'];
+      while (cells.length <= this.x) cells.push([' ', PLAIN]);
+      cells[this.x] = [cells[this.x][0], CURSOR];
     }
-    const parts = [];
+
+    /** @type {Cell[]} */
+    const runs = [];
     for (const [character, style] of cells) {
-      if (parts.at(-1)?.[1] === style) parts.at(-1)[0] += character;
-      else parts.push([character, style]);
+      const last = runs.at(-1);
+      if (last?.[1] === style) last[0] += character;
+      else runs.push([character, style]);
     }
-    return parts.map(([text, style]) => {
-      if (style === '') return text;
-      const [weight, ink, ground, isReversed] = style === 'cursor' ? ['', '', '', '1'] : style.split(';');
-      const span = element('span', {}, text);
-      const colors = [ink || '#dde3ea', ground || '#10141a'];
-      Object.assign(span.style, {
-        fontWeight: weight,
-        color: colors[isReversed ? 1 : 0],
-        backgroundColor: colors[isReversed ? 0 : 1],
-      });
-      return span;
-    });
+    return runs.map(([text, style]) => styled(style, text));
   }
 }

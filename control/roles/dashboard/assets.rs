@@ -1,0 +1,76 @@
+//! The files of the page, which are compiled into the binary as they are: there is no build step.
+
+/// Pairs the path of each file in `web` with its content.
+macro_rules! embed {
+    ($($name:literal),* $(,)?) => {
+        &[$((concat!("/", $name), include_str!(concat!("web/", $name)))),*]
+    };
+}
+
+const MODULES: &[(&str, &str)] = embed![
+    "actions.js",
+    "ansi.js",
+    "api.js",
+    "app.js",
+    "chart.js",
+    "columns.js",
+    "containers.js",
+    "create.js",
+    "detail.js",
+    "diagnostics.js",
+    "diff.js",
+    "dom.js",
+    "drain.js",
+    "editor.js",
+    "events.js",
+    "fields.js",
+    "format.js",
+    "health.js",
+    "http.js",
+    "keyboard.js",
+    "list.js",
+    "log-view.js",
+    "logs.js",
+    "navigation.js",
+    "node-cards.js",
+    "overview.js",
+    "patch.js",
+    "plugin.js",
+    "poll.js",
+    "related.js",
+    "resources.js",
+    "route.js",
+    "rows.js",
+    "selector.js",
+    "session.js",
+    "shell.js",
+    "summary.js",
+    "terminal.js",
+    "usage-charts.js",
+    "usage.js",
+    "wasm-metrics.js",
+    "wasm.js",
+];
+
+/// Returns the media type and the content of the file at a path.
+pub(super) fn find(path: &str) -> Option<(&'static str, &'static str)> {
+    match path {
+        "/" => Some(("text/html; charset=utf-8", include_str!("web/index.html"))),
+        "/style.css" => Some(("text/css; charset=utf-8", include_str!("web/style.css"))),
+        _ => MODULES.iter().find(|(name, _)| *name == path).map(|(_, code)| ("text/javascript; charset=utf-8", *code)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_imported_module_is_served() {
+        for (module, code) in MODULES {
+            for import in code.split("'./").skip(1).filter_map(|rest| rest.split('\'').next()) {
+                assert!(find(&format!("/{import}")).is_some(), "{module} imports {import}: add it to MODULES");
+            }
+        }
+    }
+}

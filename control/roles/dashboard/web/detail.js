@@ -1,0 +1,86 @@
+// The detail panel: the heading and tabs of one object.
+
+import { get } from './api.js';
+import { showTrace, showWhy } from './diagnostics.js';
+import { element, errorNote, fill } from './dom.js';
+import { showEditor } from './editor.js';
+import { showEvents } from './events.js';
+import { containerStatuses, sandboxOf } from './health.js';
+import { showHttp } from './http.js';
+import { showPluginLogs, showPodLogs } from './logs.js';
+import { DAEMON_SETS, DEPLOYMENTS, EVENTS, JOBS, PLUGINS, PODS, SERVICES, STATEFUL_SETS } from './resources.js';
+import { CRON_JOBS, REPLICA_SETS, objectPath } from './resources.js';
+import { href, navigate } from './route.js';
+import { showShell } from './shell.js';
+import { showSummary } from './summary.js';
+import { showWasm } from './wasm.js';
+
+/** Resources that `bireme why` explains. */
+const EXPLAINED = [PODS, DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS, JOBS, CRON_JOBS, SERVICES];
+
+/** @typedef {{label: string, show: (context: TabContext) => void | Promise<void>}} Tab */
+
+/**
+ * Returns the tabs of an object. In the URL, a tab is its label in lower case.
+ * @param {Resource} resource
+ * @param {ApiObject} object
+ * @returns {Tab[]}
+ */
+function tabsOf({ id }, object) {
+  const isPod = id === PODS.id;
+  const hasPorts = isPod || id === SERVICES.id;
+  const hasWasm = isPod && containerStatuses(object).some((status) => sandboxOf(status) === 'Wasm');
+
+  return [
+    { label: 'Summary', show: showSummary },
+    isPod && { label: 'Logs', show: showPodLogs },
+    id === PLUGINS.id && { label: 'Logs', show: showPluginLogs },
+    hasWasm && { label: 'Wasm', show: showWasm },
+    isPod && { label: 'Terminal', show: showShell },
+    id !== EVENTS.id && { label: 'Events', show: showEvents },
+    EXPLAINED.some((explained) => explained.id === id) && { label: 'Why', show: showWhy },
+    hasPorts && { label: 'Trace', show: showTrace },
+    hasPorts && { label: 'HTTP', show: showHttp },
+    { label: 'YAML', show: showEditor },
+  ].filter((tab) => tab !== false);
+}
+
+/**
+ * Shows the object of a route until the signal is aborted.
+ * @param {HTMLElement} root
+ * @param {Resource} resource
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ */
+export async function showObject(root, resource, route, signal) {
+  const [name, namespace = route.namespace || 'default'] = route.object.split('/').reverse();
+  const path = objectPath(resource, { name, namespace });
+
+  const close = element('button', { onclick: () => navigate({ object: '', tab: '' }) }, 'Close');
+  const tabBar = element('div', { className: 'tabs' });
+  const panel = element('div', { className: 'panel' });
+  fill(root, element('h2', {}, name, element('small', { className: 'faint' }, resource.kind), close), tabBar, panel);
+
+  try {
+    const object = await get(path, signal);
+    const tabs = tabsOf(resource, object);
+    const current = tabs.find(({ label }) => label.toLowerCase() === route.tab) ?? tabs[0];
+    fill(
+      tabBar,
+      tabs.map((tab) => tabLink(tab, tab === current)),
+    );
+    await current.show({ resource, path, object, panel, signal });
+  } catch (error) {
+    fill(panel, errorNote(error));
+  }
+}
+
+/** @param {Tab} tab @param {boolean} isCurrent */
+function tabLink({ label }, isCurrent) {
+  const target = () => href({ tab: label.toLowerCase() });
+  const link = element('a', { href: target(), ariaCurrent: isCurrent ? 'page' : null }, label);
+
+  // The filter or the order of the list may have changed since the link was created.
+  link.addEventListener('click', () => (link.href = target()));
+  return link;
+}

@@ -1,0 +1,98 @@
+// The YAML tab. The server tries an edit first, and its effect is shown as a diff before it is applied.
+
+import { WRITE_OPTIONS, parseYaml, request, warningsOf } from './api.js';
+import { diff } from './diff.js';
+import { actionButton, element, fill, outcome, toolbar, warningNote } from './dom.js';
+import { createPatch } from './patch.js';
+
+const YAML = 'application/yaml';
+
+/** Returns the YAML of a response without `managedFields`, which nobody edits. @param {Response} response */
+const yamlOf = async (response) =>
+  (await response.text()).replace(/^ {2}managedFields:\n(?:(?: {2}- | {4}).*\n)*/m, '');
+
+/** @param {string} path */
+const read = async (path) => yamlOf(await request(path, { headers: { accept: YAML } }));
+
+/** @param {string} yaml */
+async function parseObject(yaml) {
+  const documents = await parseYaml(yaml);
+  if (documents.length !== 1 || !documents[0]?.metadata) throw new Error('The YAML must contain exactly one object.');
+
+  // It changes with every write, and the patch has its own, narrower preconditions.
+  delete documents[0].metadata.resourceVersion;
+  return documents[0];
+}
+
+/**
+ * Sends the difference between two versions of an object as a patch. Returns the YAML before and after it, and
+ * the warnings of the server.
+ * @param {string} path
+ * @param {string} originalYaml
+ * @param {string} editedYaml
+ * @param {{dryRun: boolean}} options
+ */
+async function submit(path, originalYaml, editedYaml, { dryRun }) {
+  const before = await read(path);
+  const [original, edited, live] = await Promise.all([originalYaml, editedYaml, before].map(parseObject));
+  const operations = createPatch(original, edited, live);
+  if (operations.length === 0) throw new Error('Nothing was changed.');
+
+  const sameObject = original.metadata.uid ? [{ op: 'test', path: '/metadata/uid', value: original.metadata.uid }] : [];
+  const response = await request(`${path}?${WRITE_OPTIONS}${dryRun ? '&dryRun=All' : ''}`, {
+    method: 'PATCH',
+    headers: { accept: YAML, 'content-type': 'application/json-patch+json' },
+    body: JSON.stringify([...sameObject, ...operations]),
+  });
+  return { before, after: await yamlOf(response), warnings: warningsOf(response) };
+}
+
+/** @param {TabContext} context */
+export async function showEditor({ path, panel }) {
+  let original = '';
+  const editor = element('textarea', { spellcheck: false, ariaLabel: 'YAML' });
+  const output = outcome();
+
+  // app.js asks before it closes a panel with this class.
+  const isUnsaved = () => panel.classList.toggle('unsaved', editor.value !== original);
+  editor.addEventListener('input', isUnsaved);
+
+  const showText = async () =>
+    fill(
+      panel,
+      toolbar(actionButton('Review changes', output, review), actionButton('Reload', output, reload), output),
+      editor,
+    );
+
+  /** @param {string} yaml */
+  const load = (yaml) => {
+    editor.value = yaml;
+    original = editor.value;
+    isUnsaved();
+    return showText();
+  };
+
+  /** @returns {Promise<void>} */
+  async function reload() {
+    if (!isUnsaved() || confirm('Discard your changes?')) await load(await read(path));
+  }
+
+  /** @returns {Promise<void>} */
+  async function review() {
+    const { before, after, warnings } = await submit(path, original, editor.value, { dryRun: true });
+    if (before === after) throw new Error('The server ignores this change, for example because it is in the status.');
+    fill(
+      panel,
+      toolbar(actionButton('Apply', output, apply), actionButton('Back', output, showText), output),
+      warnings.map(warningNote),
+      diff(before, after),
+    );
+  }
+
+  async function apply() {
+    await load((await submit(path, original, editor.value, { dryRun: false })).after);
+    return 'Saved.';
+  }
+
+  await load(await read(path));
+}

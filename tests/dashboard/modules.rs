@@ -1,0 +1,92 @@
+//! The pure functions of the page, called in the browser.
+
+use serde_json::{Value, json};
+
+use crate::support::page::Page;
+
+pub(super) fn check(page: &mut Page) {
+    check_health_of_rows(page);
+    check_filters(page);
+    check_patches(page);
+    check_request_rates(page);
+    check_ages(page);
+    check_audit(page);
+}
+
+/// Evaluates an expression in which `m` is a module. An exception becomes its message.
+fn call(page: &mut Page, module: &str, expression: &str) -> Value {
+    page.eval(&format!("import('/{module}.js').then((m) => {expression}).catch((error) => error.message)"))
+}
+
+/// Only the status columns decide the color of a row.
+fn check_health_of_rows(page: &mut Page) {
+    for (row, expected) in [
+        (json!({"Ready": "2/2", "Status": "Running"}), "good"),
+        (json!({"Ready": "1/2", "Status": "Running"}), "busy"),
+        (json!({"Ready": "0/1", "Status": "Init:0/2"}), "busy"),
+        (json!({"Ready": "1/1", "Status": "Terminating"}), "busy"),
+        (json!({"Ready": "0/1", "Status": "CrashLoopBackOff"}), "bad"),
+        (json!({"Ready": "0/1", "Status": "Completed"}), "faint"),
+        (json!({"Ready": "3/3", "Selector": "on=Error"}), "good"),
+        (json!({"Ready": "False"}), "bad"),
+        (json!({"Type": "Normal", "Message": "Created container: FailSafe"}), ""),
+        (json!({"Type": "Warning", "Message": "Completed"}), "bad"),
+    ] {
+        let health = format!("m.health(Object.keys({row}).map((name) => ({{name}})), Object.values({row}))");
+        assert_eq!(call(page, "health", &health), expected, "{row}");
+    }
+}
+
+fn check_filters(page: &mut Page) {
+    let matching = ["", "app=web", "app==web,tier!=gold", "app in (db, web) run", "tier notin (gold)", "!tier", "app"];
+    let others = ["app=we", "app!=web", "app=web tier=gold", "app notin (web)", "!app", "pending", "constructor"];
+    for (filters, expected) in [(matching, true), (others, false)] {
+        for filter in filters {
+            let matches = format!("m.parseFilter('{filter}')({{app: 'web'}}, () => 'shop Running')");
+            assert_eq!(call(page, "selector", &matches), expected, "{filter}");
+        }
+    }
+}
+
+fn check_patches(page: &mut Page) {
+    let mut patch = |versions: &str| call(page, "patch", &format!("m.createPatch({versions})"));
+
+    let added = json!([{"op": "add", "path": "/labels/a~1b", "value": "1"}]);
+    assert_eq!(patch("{}, {labels: {'a/b': '1'}}, {labels: {theirs: '2'}}"), added);
+
+    let removed = json!([{"op": "test", "path": "/a", "value": 1}, {"op": "remove", "path": "/a"}]);
+    assert_eq!(patch("{a: 1, b: 1}, {b: 1}, {a: 1, b: 2}"), removed);
+
+    // Another client has inserted an item before the edited one.
+    let moved = json!([{"op": "test", "path": "/1/name", "value": "a"}, {"op": "add", "path": "/1/x", "value": 1}]);
+    assert_eq!(patch("[{name: 'a'}], [{name: 'a', x: 1}], [{name: 'b'}, {name: 'a'}]"), moved);
+
+    let conflict = patch("{args: [1]}, {args: [1, 2]}, {args: [3]}");
+    assert!(conflict.as_str().unwrap().starts_with("Somebody else has changed /args"), "{conflict}");
+}
+
+fn check_request_rates(page: &mut Page) {
+    let earlier = "{outcomes: {answered: 10, failed: 0}, buckets: [[1, 10], [101, 10], [Infinity, 10]]}";
+    let later = "{outcomes: {answered: 190, failed: 20}, buckets: [[1, 110], [101, 210], [Infinity, 210]]}";
+    assert_eq!(call(page, "wasm-metrics", &format!("m.ratesBetween({earlier}, {later}, 10)")), json!([20, 2, 1, 99]));
+
+    let after_restart = format!("m.ratesBetween({later}, {earlier}, 10).every(Number.isNaN)");
+    assert_eq!(call(page, "wasm-metrics", &after_restart), true);
+}
+
+/// An age that the server computed keeps growing.
+fn check_ages(page: &mut Page) {
+    let row = "{cells: ['6 (23s ago)'], receivedAt: Date.now() - 3 * 3600_000}";
+    let text = format!("m.columnsOf({{}}, [{{name: 'Restarts'}}], new Map(), false)[0].text({row})");
+    assert_eq!(call(page, "columns", &text), "6 (3h ago)");
+}
+
+fn check_audit(page: &mut Page) {
+    let violation = json!({"group": "", "kind": "ConfigMap", "namespace": "shop", "name": "old", "message": "no team"});
+    let audit =
+        json!({"time": "2020-01-01T00:00:00Z", "reviewed": 7, "refused": 1, "failed": 0, "violations": [violation]});
+    let card = call(page, "plugin", &format!("m.auditCard({{status: {{audit: {audit}}}}}).outerHTML"));
+    for part in ["1 of 7 objects would be refused", "#/configmaps/shop/old", "no team"] {
+        assert!(card.as_str().unwrap().contains(part), "{card}");
+    }
+}
