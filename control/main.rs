@@ -46,7 +46,7 @@ fn run() -> anyhow::Result<ExitCode> {
     }
     let privileges = Privileges::detect();
     let outcome = match Arguments::parse().command {
-        Command::Ci(ci) => return single_threaded_runtime()?.block_on(commands::ci::run(&ci, privileges)),
+        Command::Ci(ci) => return Ok(single_threaded_runtime()?.block_on(commands::ci::run(&ci, privileges))),
         Command::Upgrade(upgrade) => {
             return single_threaded_runtime()?.block_on(commands::upgrade::run(&upgrade, privileges));
         }

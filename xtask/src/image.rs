@@ -5,10 +5,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use crate::process;
+use crate::package::{Contents, GlibcVersion};
 use crate::tools::{self, Scratch};
 use crate::workspace::Workspace;
+use crate::{packages, process};
 
+/// Version of glibc in the Debian that [`tools::small_debian`] installs.
+const SYSTEM_GLIBC: &str = "2.36";
 /// Parts of the system that no container needs, or that the engine provides.
 const LEFT_OUT: [&str; 6] = [
     "./dev/*",
@@ -25,8 +28,22 @@ const PROCESS: &str = r#"{
     "ExposedPorts": {"6443/tcp": {}}, "Volumes": {"/var/lib/bireme": {}}
 }"#;
 
-/// Writes the image of the files in `root` beside that folder. `architecture` is the name that Debian and OCI share.
-pub(crate) fn write(workspace: &Workspace, root: &Path, version: &str, architecture: &str) -> anyhow::Result<PathBuf> {
+/// Checks that an image can be created here, and that the binary would run in it.
+pub(crate) fn check_requirements(contents: &Contents) -> anyhow::Result<()> {
+    anyhow::ensure!(packages::is_root(), "installing its Debian needs root");
+    anyhow::ensure!(
+        GlibcVersion::parse(SYSTEM_GLIBC).is_some_and(|system| contents.glibc <= system),
+        "the binary needs glibc {}, but the image has {SYSTEM_GLIBC}: build it on Debian 12",
+        contents.glibc
+    );
+    Ok(())
+}
+
+/// Writes the image beside the other packages.
+pub(crate) fn write(workspace: &Workspace, contents: &Contents) -> anyhow::Result<PathBuf> {
+    check_requirements(contents)?;
+    let Contents { root, version, architecture, .. } = contents;
+
     let system = tools::small_debian(workspace)?;
     let scratch = Scratch::create(&workspace.tools())?;
     let folder = scratch.unpacked();
@@ -42,7 +59,7 @@ pub(crate) fn write(workspace: &Workspace, root: &Path, version: &str, architect
     for (name, text) in [("config.json", config), ("manifest.json", manifest)] {
         fs::write(folder.join(name), text).with_context(|| format!("cannot write {name} of the image"))?;
     }
-    let archive = root.with_file_name(format!("bireme-{version}-{architecture}-image.tar"));
+    let archive = contents.directory.join(format!("{}.tar", contents.image_name()));
     let mut tar = process::command("tar", &folder);
     process::run(tar.args(["--create", "--file"]).arg(&archive).args([
         "manifest.json",

@@ -20,6 +20,7 @@ mod sdks;
 mod image;
 mod notices;
 mod package;
+mod release;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -36,6 +37,9 @@ usage: cargo xtask <command>
   test-docker      run the integration tests of Docker's Python SDK against the Docker Engine API
   test-sdks        install Spin's SDKs for Python and JavaScript, and run applications built with them on two nodes
   package [binary] make a tarball, a Debian package and a container image in target/package, of a release build or of that binary
+  release [binary] make all files of a release in target/dist: those of `package`, an RPM, SBOMs, install.sh and checksums
+  test-release [binary]
+                   lint the release workflow and scripts, and test a release of a debug build or of that binary
   fuzz [target] [seconds]
                    run libFuzzer on one target or all, a minute each
   setup            install what `demo` and `test` need, and download the tools of the tests
@@ -70,6 +74,8 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         },
         ["package"] => package::run(&workspace, None).map(|()| ExitCode::SUCCESS),
         ["package", binary] => package::run(&workspace, Some(binary)).map(|()| ExitCode::SUCCESS),
+        ["release", binary @ ..] if binary.len() <= 1 => release::run(&workspace, binary.first().copied()).map(|_| ExitCode::SUCCESS),
+        ["test-release", binary @ ..] if binary.len() <= 1 => release::checks::run(&workspace, binary.first().copied()).map(|()| ExitCode::SUCCESS),
         ["setup"] => setup::for_tests(&workspace).map(|()| ExitCode::SUCCESS),
         ["fixtures"] => {
             process::run(process::command("sh", &workspace.root).arg("samples/build.sh")).map(|()| ExitCode::SUCCESS)

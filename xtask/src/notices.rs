@@ -35,12 +35,12 @@ NOTICE covers the remaining third-party material.
 
 /// A third-party crate in the binary.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Crate {
-    name: String,
-    version: String,
+pub(crate) struct Crate {
+    pub(crate) name: String,
+    pub(crate) version: String,
     /// SPDX expression.
-    licence: String,
-    repository: String,
+    pub(crate) licence: String,
+    pub(crate) repository: String,
 }
 
 /// Returns the directory in which the toolchain keeps its notices and the standard texts of licences.
@@ -94,7 +94,7 @@ pub(crate) fn third_party_licences(workspace: &Workspace) -> anyhow::Result<Stri
 }
 
 /// Lists the binary's normal dependencies for this machine. Procedural macros run in the compiler and are not linked.
-fn linked_crates(workspace: &Workspace) -> anyhow::Result<Vec<Crate>> {
+pub(crate) fn linked_crates(workspace: &Workspace) -> anyhow::Result<Vec<Crate>> {
     let mut tree = process::cargo(&workspace.root);
     tree.args(["tree", "--locked", "--package", "bireme", "--edges", "normal,no-proc-macro"]);
     // The last separator keeps cargo's mark for repeated crates out of the repository.

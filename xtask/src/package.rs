@@ -1,5 +1,8 @@
 //! `cargo xtask package`: a tarball, a Debian package and an image with the binary, its documentation and systemd units.
 
+mod glibc;
+mod origin;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -7,6 +10,8 @@ use anyhow::Context;
 
 use crate::workspace::Workspace;
 use crate::{image, notices, packages, process, report};
+pub(crate) use glibc::GlibcVersion;
+pub(crate) use origin::Origin;
 
 /// Architectures by the names of Rust and Debian.
 const ARCHITECTURES: [(&str, &str); 2] = [("x86_64", "amd64"), ("aarch64", "arm64")];
@@ -44,40 +49,104 @@ const CONTROL: [(&str, bool); 5] =
 
 /// Makes all packages in `target/package`. Without a binary, it is built.
 pub(crate) fn run(workspace: &Workspace, binary: Option<&str>) -> anyhow::Result<()> {
-    let binary = match binary {
-        Some(binary) => PathBuf::from(binary),
-        None => {
-            let build = ["build", "--release", "--locked", "--bin", "bireme"];
-            process::run(process::cargo(&workspace.root).args(build))?;
-            workspace.target.join("release/bireme")
-        }
-    };
-    let version = version(&binary)?;
-    let folder = workspace.target.join("package");
-    let root = folder.join("root");
-    if folder.exists() {
-        fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
+    let contents = Contents::stage(workspace, &binary_or_build(workspace, binary)?, &workspace.target.join("package"))?;
+    report(&contents.write_tarball()?.display().to_string());
+
+    if !packages::is_program("dpkg-deb") {
+        report("no Debian package and no container image: they need dpkg-deb");
+        return Ok(());
     }
-    install(workspace, &binary, &root)?;
-    let architecture = std::env::consts::ARCH;
-    let name = format!("bireme-{version}-{architecture}-linux");
-    let tarball = folder.join(format!("{name}.tar.gz"));
-    let mut tar = process::command("tar", &root);
-    tar.args(["--create", "--gzip", "--owner=0", "--group=0", "--sort=name"]).arg("--file").arg(&tarball);
-    process::run(tar.arg(format!("--transform=s,^,{name}/,")).args(["usr", "etc"]))?;
-    report(&tarball.display().to_string());
-    let debian = ARCHITECTURES.iter().find(|(rust, _)| *rust == architecture).context("Debian has no such machine")?.1;
-    add_control_files(workspace, &root, &version, debian)?;
-    let package = folder.join(format!("bireme_{version}_{debian}.deb"));
-    let mut build = process::command("dpkg-deb", &folder);
-    process::run(build.args(["--root-owner-group", "-Zzstd", "--build"]).arg(&root).arg(&package))?;
-    report(&package.display().to_string());
-    if packages::is_root() {
-        report(&image::write(workspace, &root, &version, debian)?.display().to_string());
-    } else {
-        report("no container image: installing its Debian needs root");
+    report(&contents.write_debian_package(workspace, &Origin::from_environment())?.display().to_string());
+
+    match image::check_requirements(&contents) {
+        Ok(()) => report(&image::write(workspace, &contents)?.display().to_string()),
+        Err(reason) => report(&format!("no container image: {reason}")),
     }
     Ok(())
+}
+
+/// Returns the path of the given binary, or else of a release build.
+pub(crate) fn binary_or_build(workspace: &Workspace, binary: Option<&str>) -> anyhow::Result<PathBuf> {
+    if let Some(binary) = binary {
+        return fs::canonicalize(binary).with_context(|| format!("cannot find {binary}"));
+    }
+    process::run(process::cargo(&workspace.root).args(["build", "--release", "--locked", "--bin", "bireme"]))?;
+    Ok(workspace.target.join("release/bireme"))
+}
+
+/// The files that every package installs, and the facts that packages declare about them.
+pub(crate) struct Contents {
+    /// Directory that receives the packages.
+    pub(crate) directory: PathBuf,
+    /// Directory with the files, which stands for the root directory.
+    pub(crate) root: PathBuf,
+    pub(crate) version: String,
+    pub(crate) glibc: GlibcVersion,
+    /// Name of the architecture that Debian and OCI share.
+    pub(crate) architecture: &'static str,
+}
+
+impl Contents {
+    /// Empties a directory, and installs the files below it.
+    pub(crate) fn stage(workspace: &Workspace, binary: &Path, directory: &Path) -> anyhow::Result<Self> {
+        let architecture = ARCHITECTURES.iter().find(|(rust, _)| *rust == std::env::consts::ARCH);
+        let contents = Self {
+            directory: directory.to_owned(),
+            root: directory.join("root"),
+            version: version(binary)?,
+            glibc: GlibcVersion::required_by(binary)?,
+            architecture: architecture.context("packages exist only for x86_64 and arm64")?.1,
+        };
+
+        if directory.exists() {
+            fs::remove_dir_all(directory).with_context(|| format!("cannot remove {}", directory.display()))?;
+        }
+        install(workspace, binary, &contents.root)?;
+        Ok(contents)
+    }
+
+    /// Name of the tarball without its extension, and of the directory in it. `install.sh` relies on it.
+    pub(crate) fn tarball_name(&self) -> String {
+        format!("bireme-{}-{}-linux", self.version, std::env::consts::ARCH)
+    }
+
+    /// Name of the image's archive without its extension.
+    pub(crate) fn image_name(&self) -> String {
+        format!("bireme-{}-{}-image", self.version, self.architecture)
+    }
+
+    /// The version for dpkg and RPM, which sort `1.0.0~rc.1` before `1.0.0`.
+    pub(crate) fn package_version(&self) -> String {
+        self.version.replace('-', "~")
+    }
+
+    pub(crate) fn write_tarball(&self) -> anyhow::Result<PathBuf> {
+        let name = self.tarball_name();
+        let tarball = self.directory.join(format!("{name}.tar.gz"));
+        let mut tar = process::command("tar", &self.root);
+        tar.args(["--create", "--gzip", "--owner=0", "--group=0", "--sort=name"]).arg("--file").arg(&tarball);
+        process::run(tar.arg(format!("--transform=s,^,{name}/,")).args(["usr", "etc"]))?;
+        Ok(tarball)
+    }
+
+    pub(crate) fn write_debian_package(&self, workspace: &Workspace, origin: &Origin) -> anyhow::Result<PathBuf> {
+        for (name, is_program) in CONTROL {
+            copy(&workspace.root.join("packaging/debian").join(name), &self.root.join("DEBIAN").join(name), is_program)?;
+        }
+        let path = self.root.join("DEBIAN/control");
+        let control = fs::read_to_string(&path)?
+            .replace("__VERSION__", &self.package_version())
+            .replace("__ARCHITECTURE__", self.architecture)
+            .replace("__MAINTAINER__", &origin.maintainer)
+            .replace("__GLIBC__", &self.glibc.to_string());
+        let homepage = origin.homepage.as_ref().map(|url| format!("Homepage: {url}\n"));
+        write(&path, &(control + &homepage.unwrap_or_default()))?;
+
+        let package = self.directory.join(format!("bireme_{}_{}.deb", self.version, self.architecture));
+        let mut build = process::command("dpkg-deb", &self.directory);
+        process::run(build.args(["--root-owner-group", "-Zzstd", "--build"]).arg(&self.root).arg(&package))?;
+        Ok(package)
+    }
 }
 
 /// The version that a binary prints.
@@ -131,18 +200,6 @@ fn install_documents(workspace: &Workspace, directory: &Path) -> anyhow::Result<
     Ok(())
 }
 
-fn add_control_files(workspace: &Workspace, root: &Path, version: &str, architecture: &str) -> anyhow::Result<()> {
-    for (name, is_program) in CONTROL {
-        let (source, target) = (workspace.root.join("packaging/debian").join(name), root.join("DEBIAN").join(name));
-        copy(&source, &target, is_program)?;
-        if name == "control" {
-            let text = fs::read_to_string(&source)?;
-            write(&target, &text.replace("__VERSION__", version).replace("__ARCHITECTURE__", architecture))?;
-        }
-    }
-    Ok(())
-}
-
 /// Copies a file with the permissions of a package.
 fn copy(source: &Path, target: &Path, is_program: bool) -> anyhow::Result<()> {
     use std::os::unix::fs::PermissionsExt;
@@ -152,7 +209,7 @@ fn copy(source: &Path, target: &Path, is_program: bool) -> anyhow::Result<()> {
     fs::set_permissions(target, fs::Permissions::from_mode(mode)).context("cannot set permissions")
 }
 
-fn write(path: &Path, text: &str) -> anyhow::Result<()> {
+pub(crate) fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(path, text));
     written.with_context(|| format!("cannot write {}", path.display()))
 }

@@ -14,6 +14,7 @@ use clap::{Args, Parser, Subcommand};
 mod wasm_build;
 mod build;
 mod certs;
+mod ci;
 mod image;
 mod net;
 mod plugin;
@@ -28,6 +29,7 @@ mod reference;
 
 pub use build::BuildImage;
 pub use certs::{Certs, CertsCommand, Rotate};
+pub use ci::Ci;
 pub use image::{Export, Image, ImageCommand, Import, InspectImage, Login, Ls, PullImage, PushImage, Rm, Tag};
 pub use net::{Net, NetCommand, NetworkKind, NetworkObject, TraceConnection};
 pub use plugin::{BenchPlugin, NewPlugin, Plugin, PluginCommand, PluginKind, ReplayPlugin, TestPlugin};
@@ -73,8 +75,8 @@ pub enum Command {
     Demo(Demo),
     /// Run a command against a temporary cluster, for CI pipelines and tests
     ///
-    /// Exits with the exit code of the command, or with 125 if an image cannot be loaded or built, the manifests do not
-    /// become ready, or the command cannot be run.
+    /// Exits with the exit code of the command, or with 125 if a file cannot be read, the cluster fails, an image cannot be
+    /// loaded or built, the manifests do not become ready, or the command cannot be run.
     Ci(Ci),
 
     // Administration.
@@ -331,42 +333,6 @@ pub enum MembersCommand {
         /// ID of the member, as shown by `bireme members`
         id: u64,
     },
-}
-
-/// Options of `ci`.
-#[derive(Clone, Debug, Args)]
-pub struct Ci {
-    /// Manifest file or directory (not recursive) to apply and wait for before the command runs; can be repeated
-    #[arg(short, long = "manifests", value_name = "FILE")]
-    pub manifests: Vec<PathBuf>,
-    /// Image to load first: a file that `bireme image import` accepts, `NAME=FILE`, or the name of a local Docker or
-    /// Podman image; can be repeated
-    #[arg(short, long = "image", value_name = "IMAGE")]
-    pub images: Vec<String>,
-    /// Directory with a Dockerfile to build before the manifests are applied, as `DIR` or `NAME=DIR`; the image is named
-    /// after the directory by default; can be repeated
-    #[arg(short, long = "build", value_name = "DIR")]
-    pub builds: Vec<String>,
-    /// Maximum time to wait for the applied objects to become ready
-    #[arg(long, value_name = "TIME", default_value = "5m")]
-    pub timeout: String,
-    /// Directory for `junit.xml` and, after a failure, logs, events and objects [default: `bireme-ci`, written only
-    /// after a failure]
-    #[arg(long, value_name = "DIR")]
-    pub report: Option<PathBuf>,
-    /// Number of nodes to run, each in its own network namespace; more than one requires root
-    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX))]
-    pub nodes: u8,
-    /// Serve the Docker Engine API, and set DOCKER_HOST for the command
-    #[arg(long)]
-    pub docker: bool,
-    /// Configuration file, in the same format as for `up`
-    #[arg(long, value_name = "FILE", env = "BIREME_CONFIG")]
-    pub config: Option<PathBuf>,
-    /// Command to run, with its arguments; KUBECONFIG points to the temporary cluster
-    // Only accepted after `--`, so that the command's flags are never taken for ours.
-    #[arg(last = true, required = true, value_name = "COMMAND")]
-    pub command: Vec<String>,
 }
 
 /// Options of `down`.

@@ -7,24 +7,63 @@ use std::process::{Command, Stdio};
 use anyhow::Context;
 use cli::Client;
 use cli::arguments::{Image, ImageCommand, Import};
+use nix::unistd::{AccessFlags, access};
+use registry_client::Reference;
 
 use crate::commands::wasm::stored_login;
 
 /// Programs that keep images on this machine. The first one that has the image is asked for it.
 const ENGINES: [&str; 2] = ["docker", "podman"];
 
-/// Loads `FILE`, `NAME=FILE`, or an image by its name.
-pub(super) async fn load(client: &Client, image: &str) -> anyhow::Result<()> {
-    if Path::new(image).exists() {
-        return import(client, image.into(), None).await;
+/// The place that an `--image` is loaded from.
+pub(super) enum ImageSource {
+    File { path: PathBuf, name: Option<String> },
+    Engine { engine: &'static str, image: String },
+}
+
+impl ImageSource {
+    /// Finds `FILE`, `NAME=FILE`, or an image by its name.
+    pub(super) fn find(image: &str) -> anyhow::Result<Self> {
+        if Path::new(image).exists() {
+            return Self::file(image, None);
+        }
+        if let Some((name, file)) = image.split_once('=') {
+            name.parse::<Reference>()?;
+            return Self::file(file, Some(name));
+        }
+
+        let engine = ENGINES
+            .into_iter()
+            .find(|engine| has_image(engine, image))
+            .with_context(|| format!("no such file, and neither {} has an image with that name", ENGINES.join(" nor ")))?;
+        Ok(Self::Engine { engine, image: image.to_owned() })
     }
-    if let Some((name, file)) = image.split_once('=') {
-        return import(client, file.into(), Some(name.to_owned())).await;
+
+    fn file(path: &str, name: Option<&str>) -> anyhow::Result<Self> {
+        // The file is not opened yet, because closing a named pipe would stop its writer.
+        if path != "-" {
+            access(path, AccessFlags::R_OK).map_err(std::io::Error::from).with_context(|| format!("cannot read {path}"))?;
+        }
+        Ok(Self::File { path: path.into(), name: name.map(str::to_owned) })
     }
-    let engine = ENGINES
-        .into_iter()
-        .find(|engine| has_image(engine, image))
-        .with_context(|| format!("no such file, and neither {} has an image with that name", ENGINES.join(" nor ")))?;
+
+    /// Loads the image into all nodes.
+    pub(super) async fn load(self, client: &Client) -> anyhow::Result<()> {
+        match self {
+            Self::File { path, name } => import(client, path, name).await,
+            Self::Engine { engine, image } => import_from_engine(client, engine, &image).await,
+        }
+    }
+}
+
+/// Returns the names of the images that a node has.
+pub(super) async fn list(client: &Client, node: &str) -> anyhow::Result<Vec<Reference>> {
+    let images = super::waiting::get(client, &format!("/api/v1/nodes/{node}/proxy/images")).await?;
+    let names = images.as_array().into_iter().flatten().map(|image| api::json::text(image, "/reference"));
+    Ok(names.filter_map(|name| name.parse().ok()).collect())
+}
+
+async fn import_from_engine(client: &Client, engine: &str, image: &str) -> anyhow::Result<()> {
     let mut saving = Command::new(engine)
         .args(["save", image])
         .stdout(Stdio::piped())

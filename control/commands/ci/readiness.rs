@@ -3,6 +3,9 @@
 use api::json::{boolean, integer, items, text};
 use serde_json::Value;
 
+/// Number of failed pulls of an image that ends the wait. A single failure may be a hiccup of the network.
+const PULL_ATTEMPTS_MAX: i64 = 2;
+
 /// State of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Readiness {
@@ -94,6 +97,46 @@ pub(super) fn belongs_to(pod: &Value, object: &Value) -> bool {
     })
 }
 
+/// Whether a node accepts pods.
+pub(super) fn is_node_ready(node: &Value) -> bool {
+    condition(node, "Ready", "True").is_some()
+}
+
+fn container_statuses(pod: &Value) -> impl Iterator<Item = &Value> {
+    ["/status/initContainerStatuses", "/status/containerStatuses"].into_iter().flat_map(|list| items(pod, list))
+}
+
+/// Explains why waiting for a pod is pointless, if it is. `events` are those of its namespace.
+pub(super) fn fatal_problem(pod: &Value, events: &[Value], max_restarts: u16) -> Option<String> {
+    container_statuses(pod).find_map(|container| {
+        let restarts = integer(container, "/restartCount");
+        match text(container, "/state/waiting/reason") {
+            "CrashLoopBackOff" if restarts >= i64::from(max_restarts) => Some(format!(
+                "a container keeps crashing (last exit code {}, {restarts} restarts; --max-restarts allows more)",
+                integer(container, "/lastState/terminated/exitCode")
+            )),
+            "InvalidImageName" | "ErrImageNeverPull" => Some("an image is not available".to_owned()),
+            "ErrImagePull" | "ImagePullBackOff" | "RegistryUnavailable"
+                if failed_pulls(pod, text(container, "/name"), events) >= PULL_ATTEMPTS_MAX =>
+            {
+                Some("an image cannot be pulled".to_owned())
+            }
+            _ => None,
+        }
+    })
+}
+
+/// Counts the failed pulls of a container. Its status shows the last failure even while a retry is making progress.
+fn failed_pulls(pod: &Value, container: &str, events: &[Value]) -> i64 {
+    let field = format!("{{{container}}}");
+    let is_failed_pull = |event: &&Value| {
+        event["involvedObject"]["uid"] == pod["metadata"]["uid"]
+            && text(event, "/involvedObject/fieldPath").ends_with(&field)
+            && text(event, "/message").starts_with("Failed to pull image")
+    };
+    events.iter().filter(is_failed_pull).map(|event| integer(event, "/count").max(1)).sum()
+}
+
 /// Reasons why a pod is not ready, one line each.
 pub(super) fn pod_problems(pod: &Value) -> Vec<String> {
     let name = format!("pod/{}", text(pod, "/metadata/name"));
@@ -103,8 +146,6 @@ pub(super) fn pod_problems(pod: &Value) -> Vec<String> {
     if let Some(unscheduled) = condition(pod, "PodScheduled", "False") {
         return vec![format!("{name}: {}", reason(unscheduled))];
     }
-    let containers = ["/status/initContainerStatuses", "/status/containerStatuses"];
-    let containers = containers.into_iter().flat_map(|list| items(pod, list));
     let problem = |container: &Value| {
         let state = &container["state"];
         let why = match (&state["waiting"], &state["terminated"]) {
@@ -118,7 +159,7 @@ pub(super) fn pod_problems(pod: &Value) -> Vec<String> {
         };
         Some(format!("{name} {}: {why}", text(container, "/name")))
     };
-    let problems: Vec<String> = containers.filter_map(problem).collect();
+    let problems: Vec<String> = container_statuses(pod).filter_map(problem).collect();
     if problems.is_empty() { vec![format!("{name}: {}", text(pod, "/status/phase"))] } else { problems }
 }
 
@@ -158,6 +199,28 @@ mod tests {
         }
         let unseen = json!({"kind": "Deployment", "metadata": {"generation": 2}, "status": {"observedGeneration": 1}});
         assert_eq!(Readiness::of(&unseen), waiting("its controller has not observed the latest generation yet"));
+    }
+
+    #[test]
+    fn only_repeated_crashes_and_failed_pulls_are_fatal() {
+        let is_fatal = |reason: &str, restarts: i64, events: &[Value]| {
+            let status = json!({"name": "main", "restartCount": restarts, "state": {"waiting": {"reason": reason}}});
+            let pod = json!({"metadata": {"uid": "a"}, "status": {"initContainerStatuses": [status]}});
+            fatal_problem(&pod, events, 3).is_some()
+        };
+        let failed_pull = |uid: &str, container: &str, count: i64| {
+            let about = json!({"uid": uid, "fieldPath": format!("spec.initContainers{{{container}}}")});
+            json!({"involvedObject": about, "message": "Failed to pull image \"x\"", "count": count})
+        };
+
+        assert!(!is_fatal("CrashLoopBackOff", 2, &[]));
+        assert!(is_fatal("CrashLoopBackOff", 3, &[]));
+        assert!(is_fatal("InvalidImageName", 0, &[]));
+        assert!(is_fatal("ImagePullBackOff", 0, &[failed_pull("a", "main", 2)]));
+        assert!(!is_fatal("ContainerCreating", 0, &[failed_pull("a", "main", 2)]));
+
+        let once_each = [failed_pull("a", "main", 1), failed_pull("a", "other", 1), failed_pull("b", "main", 1)];
+        assert!(!is_fatal("ImagePullBackOff", 0, &once_each));
     }
 
     #[test]

@@ -12,6 +12,8 @@ use futures::AsyncReadExt;
 use http::Method;
 use serde_json::Value;
 
+use super::account::Account;
+
 /// Lines that are kept of a log: its end, which has the failure.
 const LOG_LINES: u64 = 10_000;
 
@@ -30,6 +32,14 @@ struct ReportStep {
 impl Report {
     pub(super) fn add(&mut self, name: &str, started: Instant, error: Option<String>) {
         self.0.push(ReportStep { name: name.to_owned(), duration: started.elapsed(), error });
+    }
+
+    /// Runs a step, and records its duration and outcome.
+    pub(super) async fn record<T>(&mut self, name: &str, step: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+        let started = Instant::now();
+        let outcome = step.await;
+        self.add(name, started, outcome.as_ref().err().map(|error| format!("{error:#}")));
+        outcome
     }
 
     /// The steps as test cases, in the format that GitLab, Jenkins and GitHub actions read.
@@ -83,24 +93,42 @@ const SAVED_KINDS: [(&str, &str, &str); 9] = [
     ("bireme.dev/v1", "Plugin", "plugins"),
 ];
 
-/// Writes the events, the objects, the logs of pods, and those of the cluster's processes into a folder.
-pub(super) async fn collect(client: &Client, folder: &Path, logs: &[(String, PathBuf)]) -> anyhow::Result<()> {
+/// The directory of a report, and the user who owns its files.
+pub(super) struct ReportDirectory<'a> {
+    pub(super) path: &'a Path,
+    pub(super) owner: &'a Account,
+}
+
+impl ReportDirectory<'_> {
+    pub(super) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> std::io::Result<()> {
+        let file = self.path.join(name);
+        self.owner.with_file_permissions(|| {
+            file.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+            std::fs::write(&file, content)
+        })
+    }
+}
+
+/// Writes the events, the objects, the logs of pods, and those of the cluster's processes into a directory.
+pub(super) async fn collect(client: &Client, folder: &ReportDirectory<'_>, logs: &[(String, PathBuf)]) -> anyhow::Result<()> {
     for (name, log) in logs {
         // A cluster that failed early may have no such log.
-        drop(std::fs::copy(log, folder.join(name)));
+        if let Ok(content) = std::fs::read(log) {
+ folder.write(name, content)?;
+}
     }
     let get = async |path: &str| client.json(empty_request(Method::GET, path, "application/json")?).await;
-    std::fs::write(folder.join("events.txt"), event_lines(&get("/api/v1/events").await?))?;
+    folder.write("events.txt", event_lines(&get("/api/v1/events").await?))?;
     for (api_version, kind, plural) in SAVED_KINDS {
         let root = if api_version.contains('/') { "apis" } else { "api" };
         for object in items(&get(&format!("/{root}/{api_version}/{plural}")).await?, "/items") {
-            save(object, (api_version, kind), &folder.join(plural))?;
+            save(object, (api_version, kind), folder, plural)?;
         }
     }
     for pod in items(&get("/api/v1/pods").await?, "/items") {
         let (namespace, name) = (text(pod, "/metadata/namespace"), text(pod, "/metadata/name"));
-        let file = |ending: &str| folder.join(format!("pods/{namespace}_{name}{ending}"));
-        save(pod, ("v1", "Pod"), &folder.join("pods"))?;
+        let file = |ending: &str| format!("pods/{namespace}_{name}{ending}");
+        save(pod, ("v1", "Pod"), folder, "pods")?;
         let mut client = client.clone();
         namespace.clone_into(&mut client.namespace);
         for container in ["/spec/initContainers", "/spec/containers"].into_iter().flat_map(|list| items(pod, list)) {
@@ -112,7 +140,7 @@ pub(super) async fn collect(client: &Client, folder: &Path, logs: &[(String, Pat
                     continue;
                 };
                 Box::pin(stream).read_to_end(&mut log).await?;
-                std::fs::write(file(&format!("_{container}{ending}")), log)?;
+                folder.write(&file(&format!("_{container}{ending}")), log)?;
             }
         }
     }
@@ -120,14 +148,13 @@ pub(super) async fn collect(client: &Client, folder: &Path, logs: &[(String, Pat
 }
 
 /// Writes an item of a list as a manifest.
-fn save(item: &Value, (api_version, kind): (&str, &str), folder: &Path) -> anyhow::Result<()> {
+fn save(item: &Value, (api_version, kind): (&str, &str), folder: &ReportDirectory<'_>, plural: &str) -> anyhow::Result<()> {
     let mut object = item.clone();
     object["apiVersion"] = api_version.into();
     object["kind"] = kind.into();
     let name = [text(item, "/metadata/namespace"), text(item, "/metadata/name")].join("_");
-    std::fs::create_dir_all(folder)?;
-    let file = folder.join(format!("{}.yaml", name.trim_start_matches('_')));
-    Ok(std::fs::write(file, api_wire::yaml::write(&object).map_err(anyhow::Error::msg)?)?)
+    let file = format!("{plural}/{}.yaml", name.trim_start_matches('_'));
+    Ok(folder.write(&file, api_wire::yaml::write(&object).map_err(anyhow::Error::msg)?)?)
 }
 
 fn log_options(pod: &str, container: &str, previous: bool) -> Logs {

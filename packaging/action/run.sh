@@ -1,0 +1,39 @@
+#!/bin/bash
+# Second step of the GitHub Action: runs `bireme ci` as root, and the job's commands as the runner's user.
+set -euo pipefail
+
+options=()
+
+# Adds a flag for each line of an input.
+add() {
+    local line
+    while read -r line; do
+        [ -z "$line" ] || options+=("$1=$line")
+    done <<< "$2"
+}
+
+add --manifests "$INPUT_MANIFESTS"
+add --values "$INPUT_VALUES"
+add --set "$INPUT_SET"
+add --image "$INPUT_IMAGES"
+add --build "$INPUT_BUILD"
+add --nodes "$INPUT_NODES"
+add --timeout "$INPUT_TIMEOUT"
+add --max-restarts "$INPUT_MAX_RESTARTS"
+add --config "$INPUT_CONFIG"
+add --report "$INPUT_REPORT"
+case $INPUT_DOCKER in
+    true) options+=(--docker) ;;
+    false) ;;
+    *) echo "error: the input docker must be true or false" >&2 && exit 125 ;;
+esac
+
+# A job in a container is root already, and often has no sudo.
+as_root=()
+if [ "$(id -u)" -ne 0 ]; then
+    # sudo replaces the PATH even with --preserve-env, which would hide the tools of earlier steps.
+    as_root=(sudo --preserve-env env "PATH=$PATH:/usr/sbin:/sbin")
+    options+=(--user)
+fi
+
+exec "${as_root[@]}" bireme ci "${options[@]}" -- bash -e -o pipefail -c "$INPUT_RUN"
