@@ -1,13 +1,13 @@
 //! `bireme ci`, as pipelines use it.
 
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Output};
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-use crate::support::{BIREME, kubectl, leftovers, repository, wait};
+use crate::support::{BIREME, kubectl, leftovers, repository, tool, wait};
 
 /// A Deployment and a Job of a Wasm image that was loaded from a file, and a namespace that is defined last.
 const MANIFESTS: &str = "
@@ -45,6 +45,10 @@ impl Pipeline {
     }
 
     fn run(&self, options: &[&str], script: &str) -> Output {
+        self.run_with(options, script, &[])
+    }
+
+    fn run_with(&self, options: &[&str], script: &str, variables: &[(&str, &str)]) -> Output {
         let clusters = self.0.path().join("clusters");
         let mut command = Command::new(BIREME);
         command.args(["ci", "--manifests", "app.yaml"]).args(options);
@@ -56,9 +60,16 @@ impl Pipeline {
         }
         command.args(["--", "sh", "-c", script]).current_dir(self.0.path());
         command.env("KUBECTL", kubectl::program()).env("TMPDIR", &clusters).env(leftovers::MARK, &clusters);
-        let output = command.output().unwrap();
+        let output = command.envs(variables.iter().copied()).output().unwrap();
         assert_eq!(std::fs::read_dir(&clusters).unwrap().count(), 0, "the cluster left files: {output:?}");
         output
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        let path = self.0.path().join(file);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(&path, text).unwrap();
+        std::fs::set_permissions(path, PermissionsExt::from_mode(0o755)).unwrap();
     }
 
     fn read(&self, file: &str) -> String {
@@ -107,6 +118,64 @@ fn a_pod_that_does_not_start_is_named_with_the_reason() {
 }
 
 #[test]
+fn a_crash_loop_ends_the_wait_long_before_the_timeout() {
+    let container = "{name: main, image: 'once:v1', readinessProbe: {tcpSocket: {port: 1}}}";
+    let pod = format!("{{apiVersion: v1, kind: Pod, metadata: {{name: loop}}, spec: {{containers: [{container}]}}}}");
+    let output = Pipeline::new(&pod).run(&["--max-restarts", "0"], "true");
+
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(125) && errors.contains("a container keeps crashing"), "{errors}");
+}
+
+#[test]
+fn a_missing_input_is_reported_before_the_cluster_starts() {
+    let pipeline = Pipeline::new(MANIFESTS);
+    for option in ["--manifests=none", "--image=app=none", "--values=none", "--build=none", "--user=none"] {
+        let output = pipeline.run(&[option], "true");
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(125), "{option}: {errors}");
+        assert!(errors.starts_with("error: ") && errors.contains("none"), "{option}: {errors}");
+    }
+}
+
+#[test]
+fn subdirectories_kustomizations_and_charts_are_deployed() {
+    let config_map = |name: &str| format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: '{name}'}}}}\n");
+    // Without a tag, this image would be pulled instead of taken from the file.
+    let pipeline = Pipeline::new(&MANIFESTS.replace("'web:v1'", "web"));
+    pipeline.write("deploy/a/b/nested.yaml", &config_map("nested"));
+    pipeline.write("deploy/chart/Chart.yaml", "{apiVersion: v2, name: shop, version: 1.0.0}");
+    pipeline.write("deploy/chart/templates/map.yaml", &config_map("{{ .Values.first }}-{{ .Values.second }}"));
+    pipeline.write("deploy/overlay/kustomization.yaml", "{namePrefix: kustomized-, resources: [map.yaml]}");
+    pipeline.write("deploy/overlay/map.yaml", &config_map("map"));
+    pipeline.write("deploy/values/test.yaml", "first: from-file");
+
+    let image = format!("--image=web={}", repository("samples/fixtures/http-cases.wasm").display());
+    let options = [&*image, "--manifests=deploy", "--values=deploy/values/test.yaml", "--set=second=from-flag"];
+    let tools = [tool("helm-4.3/helm"), kubectl::program()].map(|tool| tool.parent().unwrap().display().to_string());
+    let path = format!("{}:{}", tools.join(":"), std::env::var("PATH").unwrap());
+    let variables = [("PATH", &*path), ("HOME", pipeline.0.path().to_str().unwrap())];
+    let output = pipeline.run_with(&options, "kubectl get configmaps -o name; helm status shop", &variables);
+
+    let printed = String::from_utf8_lossy(&output.stdout);
+    for wanted in ["configmap/nested\n", "/from-file-from-flag\n", "/kustomized-map\n", "STATUS: deployed"] {
+        assert!(printed.contains(wanted), "{wanted}: {output:?}");
+    }
+    assert!(String::from_utf8_lossy(&output.stderr).contains("skipping deploy/values/test.yaml"), "{output:?}");
+}
+
+#[test]
+fn the_command_can_run_as_the_user_who_called_sudo() {
+    let pipeline = Pipeline::new("{apiVersion: v1, kind: Namespace, metadata: {name: shop}}");
+    std::fs::set_permissions(pipeline.0.path(), PermissionsExt::from_mode(0o777)).unwrap();
+    let script = "echo $(id -u) $(id -G) $USER; grep -c client-key-data $KUBECONFIG";
+    let output = pipeline.run_with(&["--user", "--report=result"], script, &[("SUDO_UID", "65534")]);
+
+    assert!(String::from_utf8_lossy(&output.stdout).ends_with("65534 65534 nobody\n1\n"), "{output:?}");
+    assert_eq!(pipeline.0.path().join("result/junit.xml").metadata().unwrap().uid(), 65534);
+}
+
+#[test]
 fn a_command_waits_for_plugins() {
     let plugin = "---\napiVersion: bireme.dev/v1\nkind: Plugin\nmetadata: {name: late}\n\
         spec: {artifact: 'localhost:1/late:v1', scheduling: {}}\n";
@@ -120,11 +189,7 @@ fn a_command_waits_for_plugins() {
 fn the_recipes_work_as_written() {
     let pipeline = Pipeline::new("");
     let folder = pipeline.0.path();
-    let write = |file: &str, text: &str| {
-        std::fs::create_dir_all(folder.join(file).parent().unwrap()).unwrap();
-        std::fs::write(folder.join(file), text).unwrap();
-        std::fs::set_permissions(folder.join(file), PermissionsExt::from_mode(0o755)).unwrap();
-    };
+    let write = |file: &str, text: &str| pipeline.write(file, text);
     let without_job: Vec<&str> = MANIFESTS.split("---").filter(|object| !object.contains("kind: Job")).collect();
     write("deploy/app.yaml", &without_job.join("---").replace("web:v1", "app:v1"));
     write("Makefile", "e2e:\n\t$(KUBECTL) get deployment web -n shop -o jsonpath='ready {.status.readyReplicas}'\n");

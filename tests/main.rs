@@ -43,6 +43,7 @@ mod foreign;
 mod hostile;
 mod images;
 mod ingress;
+mod installer;
 mod isolation;
 mod lifecycle;
 mod machine;

@@ -55,3 +55,17 @@ fn the_javascript_of_the_dashboard_passes_the_linter() {
 fn the_javascript_of_the_dashboard_passes_the_type_checker() {
     check(Command::new(tool("javascript-checks/node_modules/.bin/tsc")).args(["--project", DASHBOARD]));
 }
+
+#[test]
+fn the_scripts_of_releases_pass_the_linter() {
+    let debian = ["postinst", "postrm", "prerm"].map(|name| format!("packaging/debian/{name}"));
+    let others = ["install.sh", "packaging/action/install.sh", "packaging/action/run.sh", "packaging/end-pods"];
+    check(Command::new(tool("linters/bin/shellcheck")).args(debian).args(others).arg("tests/packages/release.sh"));
+}
+
+/// This also checks the inputs of `action.yml`, because the workflow uses it.
+#[test]
+fn the_release_workflow_passes_the_linter() {
+    let mut actionlint = Command::new(tool("linters/bin/actionlint"));
+    check(actionlint.arg("-shellcheck").arg(tool("linters/bin/shellcheck")).arg(".github/workflows/release.yml"));
+}

@@ -12,6 +12,7 @@ mod manifests;
 mod pull_policy;
 mod readiness;
 mod report;
+mod sources;
 mod sys;
 mod waiting;
 
@@ -56,12 +57,12 @@ async fn run_with_cluster(options: &Ci, privileges: Privileges) -> anyhow::Resul
         Some(user) => Account::find(user.as_deref(), privileges).context("--user")?,
         None => Account::Current,
     };
-    let inputs = Inputs::read(options, &account).await?;
+    let progress = Progress::new();
+    let inputs = Inputs::read(options, &account, &progress).await?;
     let docker = options.docker || !options.builds.is_empty();
     let mut settings = resolve(&Up { docker, ..Up::ephemeral(options.config.clone(), options.nodes) }, privileges)?;
     let mut access = ClusterAccess::prepare(&account, &mut settings)?;
 
-    let progress = Progress::new();
     let mut report = Report::default();
     let mut cluster = report.record("cluster", Box::pin(Cluster::start(&settings, &progress))).await?;
     let (kubeconfig, instance, logs) = (cluster.kubeconfig.clone(), cluster.instance.clone(), cluster.logs());

@@ -35,7 +35,7 @@ async fn serve(client: &Client, options: &Dashboard) -> anyhow::Result<()> {
         "--listen {address}: the dashboard uses plain HTTP, which would expose your token; listen on 127.0.0.1 and forward the port with `ssh -L`",
     );
     let listener = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
-    let page = Page::new(client.clone(), listener.local_addr()?)?;
+    let page = Page::new(client.clone(), listener.local_addr()?, std::env::temp_dir())?;
     show(&page.link(), options)?;
     page.serve(listener).await;
     Ok(())

@@ -147,7 +147,8 @@ async fn start(launch: &ServerLaunch) -> anyhow::Result<Running> {
         seam.spawn("plugins", plugins.run(server.verbs.clone(), store.subscribe(), store.leadership(), member));
     let dashboard = match browsers {
         Some(listener) => {
-            let page = Page::new(Client::from_kubeconfig(&server.admin_kubeconfig()?).await?, listener.local_addr()?)?;
+            let admin = Client::from_kubeconfig(&server.admin_kubeconfig()?).await?;
+            let page = Page::new(admin, listener.local_addr()?, server_files::empty_scratch_directory()?)?;
             Some((Arc::clone(&page), seam.spawn("dashboard", page.serve(listener))))
         }
         None => None,

@@ -6,7 +6,7 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use seam::Disk;
@@ -18,6 +18,8 @@ pub(crate) const PKI: &str = "pki";
 pub(crate) const STORE: &str = "store";
 /// Empty file that exists from before new keys are created until the store has started with them.
 const FIRST_START: &str = "first-start";
+/// Directory of temporary files. The server's user may have no access to the one that `TMPDIR` names.
+const SCRATCH: &str = "tmp";
 
 /// Source of the cluster's keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,4 +149,13 @@ fn keys_are_generated_only_for_a_new_or_restored_cluster() {
         let files = ServerFiles { is_first_start, has_keys, has_joined: false, store };
         assert_eq!([false, true].map(|is_joining| files.key_source(is_joining)), expected, "{files:?}");
     }
+}
+
+/// Removes the temporary files that an earlier run has left, and returns their directory.
+pub(crate) fn empty_scratch_directory() -> anyhow::Result<PathBuf> {
+    if Path::new(SCRATCH).exists() {
+        fs::remove_dir_all(SCRATCH).context("cannot remove the server's temporary files")?;
+    }
+    fs::create_dir(SCRATCH).context("cannot create the server's temporary directory")?;
+    Ok(SCRATCH.into())
 }

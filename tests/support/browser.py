@@ -11,6 +11,8 @@ import urllib.request
 
 import websocket
 
+# A page that shows a dialog never answers, which must fail the test instead of blocking it.
+ANSWER_SECONDS_MAX = 180
 OPTIONS = [
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
     "--disable-component-update", "--disable-sync", "--remote-debugging-port=0", "--window-size=1280,800",
@@ -31,7 +33,7 @@ class Browser:
         # The port opens before the first page exists.
         while not (pages := [tab for tab in json.load(urllib.request.urlopen(address)) if tab["type"] == "page"]):
             time.sleep(0.05)
-        self.socket = websocket.create_connection(pages[0]["webSocketDebuggerUrl"])
+        self.socket = websocket.create_connection(pages[0]["webSocketDebuggerUrl"], timeout=ANSWER_SECONDS_MAX)
         self.number = 0
 
     def call(self, method, **parameters):

@@ -15,9 +15,7 @@ pub(crate) fn fetch_clients(workspace: &Workspace) -> anyhow::Result<()> {
     }
 
     report("fetching docker, buildx and Compose");
-    let mut install = process::command("micromamba", &workspace.root);
-    install.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]).arg(&prefix);
-    process::run(install.args(CLIENTS))
+    crate::conda::install(&prefix, &CLIENTS)
         .context("install micromamba, or put the three programs into target/tools/docker-clients/bin")
 }
 

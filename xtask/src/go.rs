@@ -22,10 +22,8 @@ pub(crate) fn fetch(workspace: &Workspace) -> anyhow::Result<()> {
     let tools = workspace.tools();
     if !tools.join(PROGRAM).is_file() {
         report("fetching Go");
-        let mut install = process::command("micromamba", &tools);
-        install.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]).arg(tools.join("go"));
         let remedy = "the tests need Go: install micromamba, or link target/tools/go to a folder with Go 1.25 or newer";
-        process::run(install.arg(COMPILER)).context(remedy)?;
+        crate::conda::install(&tools.join("go"), &[COMPILER]).context(remedy)?;
     }
     if !tools.join(MODULES).is_dir() {
         pack_module(workspace, &tools)?;

@@ -5,6 +5,7 @@
 mod workspace;
 mod process;
 mod packages;
+mod conda;
 mod tools;
 mod postgresql;
 mod docker;
@@ -39,7 +40,7 @@ usage: cargo xtask <command>
   package [binary] make a tarball, a Debian package and a container image in target/package, of a release build or of that binary
   release [binary] make all files of a release in target/dist: those of `package`, an RPM, SBOMs, install.sh and checksums
   test-release [binary]
-                   lint the release workflow and scripts, and test a release of a debug build or of that binary
+                   install and run the files of a release of a debug build, or of that binary
   fuzz [target] [seconds]
                    run libFuzzer on one target or all, a minute each
   setup            install what `demo` and `test` need, and download the tools of the tests
@@ -74,8 +75,12 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         },
         ["package"] => package::run(&workspace, None).map(|()| ExitCode::SUCCESS),
         ["package", binary] => package::run(&workspace, Some(binary)).map(|()| ExitCode::SUCCESS),
-        ["release", binary @ ..] if binary.len() <= 1 => release::run(&workspace, binary.first().copied()).map(|_| ExitCode::SUCCESS),
-        ["test-release", binary @ ..] if binary.len() <= 1 => release::checks::run(&workspace, binary.first().copied()).map(|()| ExitCode::SUCCESS),
+        ["release", binary @ ..] if binary.len() <= 1 => {
+            release::run(&workspace, binary.first().copied()).map(|_| ExitCode::SUCCESS)
+        }
+        ["test-release", binary @ ..] if binary.len() <= 1 => {
+            release::checks::run(&workspace, binary.first().copied()).map(|()| ExitCode::SUCCESS)
+        }
         ["setup"] => setup::for_tests(&workspace).map(|()| ExitCode::SUCCESS),
         ["fixtures"] => {
             process::run(process::command("sh", &workspace.root).arg("samples/build.sh")).map(|()| ExitCode::SUCCESS)

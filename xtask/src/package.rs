@@ -131,7 +131,11 @@ impl Contents {
 
     pub(crate) fn write_debian_package(&self, workspace: &Workspace, origin: &Origin) -> anyhow::Result<PathBuf> {
         for (name, is_program) in CONTROL {
-            copy(&workspace.root.join("packaging/debian").join(name), &self.root.join("DEBIAN").join(name), is_program)?;
+            copy(
+                &workspace.root.join("packaging/debian").join(name),
+                &self.root.join("DEBIAN").join(name),
+                is_program,
+            )?;
         }
         let path = self.root.join("DEBIAN/control");
         let control = fs::read_to_string(&path)?

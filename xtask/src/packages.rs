@@ -115,7 +115,8 @@ pub(crate) const RUNC: Requirement = Requirement {
     is_installed: || is_program("runc"),
 };
 /// Builds and inspects the RPM package.
-pub(crate) const RPM: Requirement = Requirement { package: "rpm", purpose: "builds the RPM package", is_installed: || is_program("rpmbuild") };
+pub(crate) const RPM: Requirement =
+    Requirement { package: "rpm", purpose: "builds the RPM package", is_installed: || is_program("rpmbuild") };
 /// Downloads kubectl and helm, which are in Python packages.
 pub(crate) const PIP: Requirement = Requirement {
     package: "python3-pip",

@@ -60,11 +60,16 @@ fn write_installer(workspace: &Workspace, directory: &Path, url: Option<String>)
     let script = fs::read_to_string(workspace.root.join("install.sh")).context("cannot read install.sh")?;
     anyhow::ensure!(script.contains(URL_PLACEHOLDER), "install.sh has no line {}", URL_PLACEHOLDER.trim());
     if url.is_none() {
-        report("warning: install.sh will need --url: set BIREME_DOWNLOAD_URL to the place where you will publish the files");
+        report(
+            "warning: install.sh will need --url: set BIREME_DOWNLOAD_URL to the place where you will publish the files",
+        );
     }
 
     let quoted = url.unwrap_or_default().replace('\'', r"'\''");
-    package::write(&directory.join("install.sh"), &script.replace(URL_PLACEHOLDER, &format!("\nrelease_url='{quoted}'\n")))
+    package::write(
+        &directory.join("install.sh"),
+        &script.replace(URL_PLACEHOLDER, &format!("\nrelease_url='{quoted}'\n")),
+    )
 }
 
 fn write_checksums(directory: &Path) -> anyhow::Result<()> {

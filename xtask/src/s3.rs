@@ -11,9 +11,8 @@ pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<()> {
     let prefix = workspace.tools().join("seaweedfs");
     let server = prefix.join("bin/weed");
     if !server.exists() {
-        let mut install = process::command("micromamba", &workspace.root);
-        install.args(["create", "--yes", "--channel", "conda-forge", "--prefix"]).arg(&prefix).arg("seaweedfs");
-        process::run(&mut install).context("cannot install SeaweedFS, which needs micromamba in the PATH")?;
+        crate::conda::install(&prefix, &["seaweedfs"])
+            .context("cannot install SeaweedFS, which needs micromamba in the PATH")?;
     }
 
     process::run(process::cargo(&workspace.root).args(["build", "--locked", "--bin", "bireme"]))?;

@@ -12,7 +12,10 @@ use tokio::process::Command;
 pub(super) enum Account {
     /// The user of this process.
     Current,
-    Other { user: User, groups: Vec<Gid> },
+    Other {
+        user: User,
+        groups: Vec<Gid>,
+    },
 }
 
 impl Account {
@@ -20,7 +23,9 @@ impl Account {
     pub(super) fn find(name: Option<&str>, privileges: Privileges) -> anyhow::Result<Self> {
         let name = match name {
             Some(name) => name.to_owned(),
-            None => std::env::var("SUDO_UID").context("Bireme was not started by sudo: name the user, as in --user NAME")?,
+            None => {
+                std::env::var("SUDO_UID").context("Bireme was not started by sudo: name the user, as in --user NAME")?
+            }
         };
         let user = match name.parse() {
             Ok(id) => User::from_uid(Uid::from_raw(id)),

@@ -23,13 +23,19 @@ impl Chart {
         let unreadable = || format!("cannot read the Helm chart {}", path.display());
         let path = std::path::absolute(path).with_context(unreadable)?;
 
-        let metadata = output(account.command("helm").args(["show", "chart"]).arg(&path)).await.with_context(unreadable)?;
+        let metadata =
+            output(account.command("helm").args(["show", "chart"]).arg(&path)).await.with_context(unreadable)?;
         let metadata = api_wire::yaml::read_document(&metadata).map_err(anyhow::Error::msg).with_context(unreadable)?;
         Ok(Self { path, name: api::json::text(&metadata.value, "/name").to_lowercase() })
     }
 
     /// Installs the chart, and returns the objects of its release. `limit` applies to each of its hooks.
-    pub(super) async fn install(&self, options: &Ci, limit: Duration, access: &ClusterAccess<'_>) -> anyhow::Result<Vec<Value>> {
+    pub(super) async fn install(
+        &self,
+        options: &Ci,
+        limit: Duration,
+        access: &ClusterAccess<'_>,
+    ) -> anyhow::Result<Vec<Value>> {
         let mut install = access.command("helm");
         install.args(["install", &self.name]).arg(&self.path).arg(format!("--timeout={}ms", limit.as_millis()));
         for file in &options.values {

@@ -73,7 +73,9 @@ impl<'a> ClusterAccess<'a> {
 
         let readable = self.account.with_file_permissions(|| std::fs::File::open(&self.kubeconfig));
         let path = self.kubeconfig.display();
-        readable.map(drop).with_context(|| format!("the user cannot read {path}: set TMPDIR to a directory that they can enter"))
+        readable
+            .map(drop)
+            .with_context(|| format!("the user cannot read {path}: set TMPDIR to a directory that they can enter"))
     }
 
     /// Returns a command of the user whose clients find this cluster, and no other.
@@ -97,7 +99,8 @@ impl<'a> ClusterAccess<'a> {
 pub(super) async fn run(words: &[String], access: &ClusterAccess<'_>) -> anyhow::Result<ExitStatus> {
     let (program, arguments) = words.split_first().context("no command specified: pass one after `--`")?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let mut child = access.command(program).args(arguments).spawn().map_err(|cause| ToolError::of_start(program, cause))?;
+    let mut child =
+        access.command(program).args(arguments).spawn().map_err(|cause| ToolError::of_start(program, cause))?;
 
     loop {
         tokio::select! {
@@ -131,7 +134,8 @@ impl ToolError {
             let path = std::env::var_os("PATH").unwrap_or_default();
             std::env::split_paths(&path).any(|directory| directory.join(&program).exists())
         };
-        let is_search = !program.contains('/') && matches!(cause.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied);
+        let is_search =
+            !program.contains('/') && matches!(cause.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied);
         if is_search && !is_in_path() { Self::Missing { program } } else { Self::NotStarted { program, cause } }
     }
 }

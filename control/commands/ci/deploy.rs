@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
+use cli::Client;
 use cli::arguments::Ci;
 use cli::progress::Progress;
-use cli::{Client, CommandError};
 use registry_client::Reference;
 use serde_json::Value;
 
@@ -28,7 +28,7 @@ pub(super) struct Inputs {
 }
 
 impl Inputs {
-    pub(super) async fn read(options: &Ci, account: &Account) -> anyhow::Result<Self> {
+    pub(super) async fn read(options: &Ci, account: &Account, progress: &Progress) -> anyhow::Result<Self> {
         let timeout = api::duration::parse(&options.timeout).ok().and_then(|limit| Duration::try_from(limit).ok());
         let timeout = timeout.with_context(|| format!("--timeout {}: use a duration such as 5m", options.timeout))?;
 
@@ -39,7 +39,7 @@ impl Inputs {
         for file in &options.values {
             charts::check_values(file).with_context(|| format!("--values {}", file.display()))?;
         }
-        let parts = manifests::read(&options.manifests, account).await?;
+        let parts = manifests::read(options, account, progress).await?;
         let has_values = !options.values.is_empty() || !options.set.is_empty();
         let has_chart = parts.iter().any(|part| matches!(part, Part::Chart(_)));
         anyhow::ensure!(has_chart || !has_values, "--values and --set need a Helm chart: pass one with --manifests");
@@ -127,7 +127,8 @@ impl Deployer<'_> {
             Part::Chart(chart) => {
                 let (name, title) = (format!("chart {}", chart.name), format!("installing the chart {}", chart.name));
                 let install = self.step(&title, chart.install(self.options, patience.timeout, self.access));
-                let mut objects = report.record(&name, install).await.with_context(|| format!("cannot install the {name}"))?;
+                let mut objects =
+                    report.record(&name, install).await.with_context(|| format!("cannot install the {name}"))?;
                 // Helm has applied them already, so this only warns.
                 self.prefer_loaded(&mut objects, loaded);
                 Ok(objects)
@@ -147,12 +148,7 @@ impl Deployer<'_> {
     }
 
     async fn apply(&self, objects: &[Value]) -> anyhow::Result<()> {
-        let apply = || Box::pin(cli::apply::apply_objects(&self.client, objects.to_vec()));
-        match apply().await {
-            // The client repeats a request that timed out on a busy machine, although the first one may have succeeded.
-            Err(CommandError::Server { reason, .. }) if reason == "AlreadyExists" => Ok(apply().await?),
-            applied => Ok(applied?),
-        }
+        Ok(Box::pin(cli::apply::apply_objects(&self.client, objects.to_vec())).await?)
     }
 
     /// Shows a step while it runs.
@@ -170,7 +166,8 @@ impl Deployer<'_> {
 
 /// Removes the Namespaces and CRDs from the parts and returns them, because other objects depend on them.
 fn take_foundations(parts: &mut [Part]) -> Vec<Value> {
-    let is_foundation = |object: &mut Value| object["kind"] == "Namespace" || object["kind"] == "CustomResourceDefinition";
+    let is_foundation =
+        |object: &mut Value| object["kind"] == "Namespace" || object["kind"] == "CustomResourceDefinition";
     let mut foundations = Vec::new();
     for part in parts {
         if let Part::Objects(objects) = part {

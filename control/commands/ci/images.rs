@@ -32,17 +32,18 @@ impl ImageSource {
             return Self::file(file, Some(name));
         }
 
-        let engine = ENGINES
-            .into_iter()
-            .find(|engine| has_image(engine, image))
-            .with_context(|| format!("no such file, and neither {} has an image with that name", ENGINES.join(" nor ")))?;
+        let engine = ENGINES.into_iter().find(|engine| has_image(engine, image)).with_context(|| {
+            format!("no such file, and neither {} has an image with that name", ENGINES.join(" nor "))
+        })?;
         Ok(Self::Engine { engine, image: image.to_owned() })
     }
 
     fn file(path: &str, name: Option<&str>) -> anyhow::Result<Self> {
         // The file is not opened yet, because closing a named pipe would stop its writer.
         if path != "-" {
-            access(path, AccessFlags::R_OK).map_err(std::io::Error::from).with_context(|| format!("cannot read {path}"))?;
+            access(path, AccessFlags::R_OK)
+                .map_err(std::io::Error::from)
+                .with_context(|| format!("cannot read {path}"))?;
         }
         Ok(Self::File { path: path.into(), name: name.map(str::to_owned) })
     }

@@ -35,7 +35,11 @@ impl Report {
     }
 
     /// Runs a step, and records its duration and outcome.
-    pub(super) async fn record<T>(&mut self, name: &str, step: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    pub(super) async fn record<T>(
+        &mut self,
+        name: &str,
+        step: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
         let started = Instant::now();
         let outcome = step.await;
         self.add(name, started, outcome.as_ref().err().map(|error| format!("{error:#}")));
@@ -110,12 +114,16 @@ impl ReportDirectory<'_> {
 }
 
 /// Writes the events, the objects, the logs of pods, and those of the cluster's processes into a directory.
-pub(super) async fn collect(client: &Client, folder: &ReportDirectory<'_>, logs: &[(String, PathBuf)]) -> anyhow::Result<()> {
+pub(super) async fn collect(
+    client: &Client,
+    folder: &ReportDirectory<'_>,
+    logs: &[(String, PathBuf)],
+) -> anyhow::Result<()> {
     for (name, log) in logs {
         // A cluster that failed early may have no such log.
         if let Ok(content) = std::fs::read(log) {
- folder.write(name, content)?;
-}
+            folder.write(name, content)?;
+        }
     }
     let get = async |path: &str| client.json(empty_request(Method::GET, path, "application/json")?).await;
     folder.write("events.txt", event_lines(&get("/api/v1/events").await?))?;
@@ -148,7 +156,12 @@ pub(super) async fn collect(client: &Client, folder: &ReportDirectory<'_>, logs:
 }
 
 /// Writes an item of a list as a manifest.
-fn save(item: &Value, (api_version, kind): (&str, &str), folder: &ReportDirectory<'_>, plural: &str) -> anyhow::Result<()> {
+fn save(
+    item: &Value,
+    (api_version, kind): (&str, &str),
+    folder: &ReportDirectory<'_>,
+    plural: &str,
+) -> anyhow::Result<()> {
     let mut object = item.clone();
     object["apiVersion"] = api_version.into();
     object["kind"] = kind.into();

@@ -54,7 +54,10 @@ pub(super) async fn for_nodes(client: &Client, count: u8) -> anyhow::Result<()> 
         if ready >= usize::from(count) {
             return Ok(());
         }
-        anyhow::ensure!(started.elapsed() < NODES_TIMEOUT, "only {ready} of {count} nodes are ready after {NODES_TIMEOUT:?}");
+        anyhow::ensure!(
+            started.elapsed() < NODES_TIMEOUT,
+            "only {ready} of {count} nodes are ready after {NODES_TIMEOUT:?}"
+        );
         tokio::time::sleep(NODES_INTERVAL).await;
     }
 }
@@ -127,14 +130,19 @@ async fn diagnose(client: &Client, pending: &mut [PendingObject], max_restarts: 
         }
         if !namespaces.contains_key(namespace) {
             // A diagnosis is optional: without an answer, the wait goes on.
-            let list = async |what: &str| get(client, &format!("/api/v1/namespaces/{namespace}/{what}")).await.unwrap_or_default();
-            namespaces.insert(namespace.to_owned(), (list("pods").await, list("events?fieldSelector=reason%3DFailed").await));
+            let list = async |what: &str| {
+                get(client, &format!("/api/v1/namespaces/{namespace}/{what}")).await.unwrap_or_default()
+            };
+            namespaces
+                .insert(namespace.to_owned(), (list("pods").await, list("events?fieldSelector=reason%3DFailed").await));
         }
         let Some((pods, events)) = namespaces.get(namespace) else { continue };
 
         let own = || items(pods, "/items").iter().filter(|pod| readiness::belongs_to(pod, &entry.object));
         entry.pod_problems = own().flat_map(readiness::pod_problems).collect();
-        if let Some(problem) = own().find_map(|pod| readiness::fatal_problem(pod, items(events, "/items"), max_restarts)) {
+        if let Some(problem) =
+            own().find_map(|pod| readiness::fatal_problem(pod, items(events, "/items"), max_restarts))
+        {
             entry.pod_problems.push(format!("stopped waiting, because {problem}"));
             entry.has_failed = true;
         }

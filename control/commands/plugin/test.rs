@@ -24,6 +24,8 @@ pub(super) type Settings = BTreeMap<String, String>;
 
 /// Runs each case, and prints a line about it.
 pub(super) fn run(options: &TestPlugin) -> anyhow::Result<ExitCode> {
+    let project = options.dir.display();
+    anyhow::ensure!(options.dir.is_dir(), "{project} is not a project's directory: pass a component with --component");
     let component = match &options.component {
         Some(component) => component.clone(),
         None => options.dir.join(project_name(&options.dir)? + ".wasm"),

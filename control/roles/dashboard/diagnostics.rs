@@ -4,6 +4,7 @@
 //! token of the browser's request. It can therefore read exactly what that browser can, and never sees other credentials.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -102,12 +103,14 @@ fn is_name(text: &str) -> bool {
 #[derive(Debug)]
 pub(super) struct DiagnosticRunner {
     dashboard: SocketAddr,
+    /// Directory in which each command gets a temporary home.
+    scratch: PathBuf,
     permits: Semaphore,
 }
 
 impl DiagnosticRunner {
-    pub(super) fn new(dashboard: SocketAddr) -> Self {
-        Self { dashboard, permits: Semaphore::new(CONCURRENCY_MAX) }
+    pub(super) fn new(dashboard: SocketAddr, scratch: PathBuf) -> Self {
+        Self { dashboard, scratch, permits: Semaphore::new(CONCURRENCY_MAX) }
     }
 
     /// Runs a command with the permissions of a token. Dropping the future stops the command.
@@ -116,7 +119,7 @@ impl DiagnosticRunner {
         let _permit = self.permits.try_acquire().map_err(|_| DiagnosticError::Busy)?;
 
         // An empty home and environment keep the child away from registry logins and other kubeconfigs.
-        let home = tempfile::tempdir()?;
+        let home = tempfile::tempdir_in(&self.scratch)?;
         let mut command = Command::new(OWN_BINARY);
         command.args(arguments).current_dir(home.path()).kill_on_drop(true);
         command.env_clear().env("HOME", home.path()).env("BIREME_WASM_DIR", home.path());
@@ -181,7 +184,7 @@ mod tests {
 
     #[tokio::test]
     async fn surplus_commands_are_refused() {
-        let runner = DiagnosticRunner::new(super::super::ANY_PORT);
+        let runner = DiagnosticRunner::new(super::super::ANY_PORT, PathBuf::new());
         let _running: Vec<_> = (0..CONCURRENCY_MAX).map(|_| runner.permits.try_acquire().unwrap()).collect();
         assert!(matches!(runner.run(&why("shop", "web"), "token").await, Err(DiagnosticError::Busy)));
     }

@@ -5,6 +5,7 @@
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -61,8 +62,8 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    /// A page at an address, with a new key for the credentials of a client.
-    pub(crate) fn new(owner: Client, mut address: SocketAddr) -> anyhow::Result<Arc<Self>> {
+    /// A page at an address, with a new key for the credentials of a client. It keeps temporary files in `scratch`.
+    pub(crate) fn new(owner: Client, mut address: SocketAddr, scratch: PathBuf) -> anyhow::Result<Arc<Self>> {
         // The address is only used in the link, and a browser needs a concrete one.
         if address.ip().is_unspecified() {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
@@ -75,7 +76,7 @@ impl Page {
             .context("cannot generate the dashboard key")?;
 
         let visitor = RwLock::new(owner.without_credentials()?);
-        let diagnostics = DiagnosticRunner::new(address);
+        let diagnostics = DiagnosticRunner::new(address, scratch);
         Ok(Arc::new(Self { owner: RwLock::new(owner), visitor, key: hex::encode(key), address, diagnostics }))
     }
 

@@ -62,11 +62,20 @@ impl GrantSource {
 
     /// Names the setting that grants a kind of access, for a message.
     pub(crate) fn setting(&self, kind: AccessKind) -> String {
+        self.choose(kind.annotation(), kind.option())
+    }
+
+    /// Names the setting that lists subscriptions, for a message.
+    pub(crate) fn subscriptions_setting(&self) -> String {
+        self.choose("wasm.bireme.dev/subscriptions.", "--subscribe")
+    }
+
+    fn choose(&self, annotation: &str, option: &str) -> String {
         match self {
-            Self::Unknown => format!("the pod annotation {}<container>", kind.annotation()),
-            Self::Annotations(container) => format!("the pod annotation {}{container}", kind.annotation()),
-            Self::Labels => format!("the label {}", kind.annotation().trim_end_matches('.')),
-            Self::Options => format!("the option {}", kind.option()),
+            Self::Unknown => format!("the pod annotation {annotation}<container>"),
+            Self::Annotations(container) => format!("the pod annotation {annotation}{container}"),
+            Self::Labels => format!("the label {}", annotation.trim_end_matches('.')),
+            Self::Options => format!("the option {option}"),
         }
     }
 }

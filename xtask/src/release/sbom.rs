@@ -13,7 +13,9 @@ pub(super) fn write(workspace: &Workspace, contents: &Contents) -> anyhow::Resul
     let crates: Vec<Value> = notices::linked_crates(workspace)?.iter().map(crate_component).collect();
     let in_image = [crates.clone(), debian_components(workspace)?].concat();
 
-    for (name, kind, components) in [(contents.tarball_name(), "application", crates), (contents.image_name(), "container", in_image)] {
+    for (name, kind, components) in
+        [(contents.tarball_name(), "application", crates), (contents.image_name(), "container", in_image)]
+    {
         let subject = json!({
             "type": kind,
             "name": "bireme",

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{ArgAction, Args};
 
 use super::NODES_MAX;
 
@@ -13,6 +13,10 @@ pub struct Ci {
     /// command runs; can be repeated
     #[arg(short, long = "manifests", value_name = "PATH")]
     pub manifests: Vec<PathBuf>,
+    /// Search the subdirectories of a directory of manifests
+    #[arg(short = 'R', long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(action = ArgAction::Set, default_value = "true", default_missing_value = "true")]
+    pub recursive: bool,
     /// Values file for the Helm charts; can be repeated
     #[arg(long, value_name = "FILE")]
     pub values: Vec<PathBuf>,

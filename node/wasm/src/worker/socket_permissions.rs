@@ -55,10 +55,13 @@ struct Cidr {
 /// Invalid grant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is not a valid socket permission: use `address`, `address:port`, `range/prefix:port`, `*:port` (IPv6 in \
-     brackets), `{NAME_LOOKUP}` or `true` in wasm.bireme.dev/sockets.<container>"
+    "`{grant}` is not a valid socket permission: use `address`, `address:port`, `range/prefix:port`, `*:port` (IPv6 in \
+     brackets), `{NAME_LOOKUP}` or `true` in {setting}"
 )]
-pub(super) struct SocketGrantError(String);
+pub(super) struct SocketGrantError {
+    grant: String,
+    setting: String,
+}
 
 impl SocketPermissions {
     /// Reads the permissions from a worker's specification.
@@ -71,7 +74,9 @@ impl SocketPermissions {
             if grant == NAME_LOOKUP {
                 allowed.name_lookup = true;
             } else {
-                allowed.peers.push(PeerRule::parse(grant).ok_or_else(|| SocketGrantError(grant.clone()))?);
+                let setting = || spec.grants.source.setting(crate::AccessKind::Socket);
+                let invalid = || SocketGrantError { grant: grant.clone(), setting: setting() };
+                allowed.peers.push(PeerRule::parse(grant).ok_or_else(invalid)?);
             }
         }
         // A container without a grant can still create sockets, so that the addresses that it tries are recorded.

@@ -29,9 +29,6 @@ pub(super) use subscriber::Subscriber;
 /// Number of messages that a container handles at the same time, unless it sets its concurrency.
 const DEFAULT_CONCURRENCY: u32 = 16;
 
-/// The pod annotation that lists subscriptions.
-const ANNOTATION: &str = "wasm.bireme.dev/subscriptions.<container>";
-
 /// Queue group of a container that belongs to no workload.
 const DEFAULT_GROUP: &str = "bireme";
 
@@ -109,12 +106,13 @@ pub(super) fn subscriber(
         return if subjects.is_empty() { Ok(None) } else { Err(no_handler()) };
     };
 
+    let setting = host.grants.source.subscriptions_setting();
     if subjects.is_empty() {
-        let reason = format!("the component handles messages: list their subjects in the pod annotation {ANNOTATION}");
+        let reason = format!("the component handles messages: list their subjects in {setting}");
         return Err(WorkerExit::not_started(ATTEMPT, reason));
     }
     if let Some(invalid) = subjects.iter().find(|subject| !is_valid_pattern(subject)) {
-        return Err(WorkerExit::not_started(ATTEMPT, format!("{invalid:?} in {ANNOTATION} is not a valid subject")));
+        return Err(WorkerExit::not_started(ATTEMPT, format!("{invalid:?} in {setting} is not a valid subject")));
     }
     let broker = host.backends.broker(DEFAULT_LABEL).map_err(|error| WorkerExit::not_started(ATTEMPT, error))?;
 

@@ -12,7 +12,7 @@ const fn plain(constant: &'static str) -> &'static str {
 
 /// All system calls that this release knows.
 pub(super) static SYSCALLS: std::sync::LazyLock<Vec<(&'static str, i64)>> =
-    std::sync::LazyLock::new(|| [&COMMON[..], &X86_64_ONLY[..], &RECENT[..]].concat());
+    std::sync::LazyLock::new(|| [&COMMON[..], &ARCHITECTURE_SPECIFIC[..], &RECENT[..]].concat());
 
 /// System calls that `libc` lacks on some architectures. From 424 on their numbers are the same everywhere.
 pub(super) const RECENT: [(&str, i64); 19] = [
@@ -341,9 +341,9 @@ const COMMON: [(&str, i64); 301] = by_constant![
     SYS_writev
 ];
 
-/// Old system calls that only x86_64 has, because newer ones have replaced them.
+/// Old system calls that not every architecture has, because newer ones have replaced them.
 #[cfg(target_arch = "x86_64")]
-const X86_64_ONLY: [(&str, i64); 57] = by_constant![
+const ARCHITECTURE_SPECIFIC: [(&str, i64); 57] = by_constant![
     SYS__sysctl,
     SYS_access,
     SYS_afs_syscall,
@@ -403,5 +403,10 @@ const X86_64_ONLY: [(&str, i64); 57] = by_constant![
     SYS_vserver
 ];
 
-#[cfg(not(target_arch = "x86_64"))]
-const X86_64_ONLY: [(&str, i64); 0] = [];
+/// Those of them that arm64 has, and `libc` does not name there. glibc's `rename` uses the first.
+#[cfg(target_arch = "aarch64")]
+const ARCHITECTURE_SPECIFIC: [(&str, i64); 4] =
+    [("renameat", 38), ("sync_file_range", 84), ("getrlimit", 163), ("setrlimit", 164)];
+
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+const ARCHITECTURE_SPECIFIC: [(&str, i64); 0] = [];
