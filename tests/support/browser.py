@@ -1,8 +1,13 @@
 """A headless browser. Each line of standard input is a command, and its result a line of output, both in JSON."""
 
 import base64
+import ctypes
+import errno
 import json
 import os
+import platform
+import socket
+import struct
 import subprocess
 import sys
 import tempfile
@@ -20,12 +25,27 @@ OPTIONS = [
 ]
 
 
+def deny_netlink_sockets():
+    """Hides changes of this machine's addresses, which other tests cause. Chromium aborts all requests at each of them."""
+    load, jump_if_equal, give = 0x20, 0x15, 0x06
+    instructions = [
+        (load, 0, 0, 0), (jump_if_equal, 0, 3, {"x86_64": 41, "aarch64": 198}[platform.machine()]),
+        (load, 0, 0, 16), (jump_if_equal, 0, 1, socket.AF_NETLINK),
+        (give, 0, 0, 0x0005_0000 | errno.EAFNOSUPPORT), (give, 0, 0, 0x7FFF_0000),
+    ]
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *instruction) for instruction in instructions))
+    no_new_privileges, set_seccomp, filter_mode = 38, 22, 2
+    prctl = ctypes.CDLL(None).prctl
+    assert prctl(no_new_privileges, 1, 0, 0, 0) == 0
+    assert prctl(set_seccomp, filter_mode, struct.pack("HP", len(instructions), ctypes.addressof(code))) == 0
+
+
 class Browser:
     def __init__(self, folder):
         # Chromium's own sandbox does not start as root.
         sandbox = ["--no-sandbox"] if os.geteuid() == 0 else []
         command = ["chromium", *sandbox, f"--user-data-dir={folder}", *OPTIONS]
-        self.process = subprocess.Popen(command, stderr=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+        self.process = subprocess.Popen(command, stderr=subprocess.DEVNULL, stdout=subprocess.DEVNULL, preexec_fn=deny_netlink_sockets)
         port = os.path.join(folder, "DevToolsActivePort")
         while not os.path.exists(port) or not open(port).read().strip():
             time.sleep(0.05)
@@ -46,6 +66,9 @@ class Browser:
 
     def open(self, url):
         self.call("Page.navigate", url=url)
+        # Chromium never answers a navigation that begins while the previous one is still being committed.
+        while self.eval("document.readyState") != "complete":
+            time.sleep(0.01)
 
     def eval(self, script):
         result = self.call("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)

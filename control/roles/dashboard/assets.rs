@@ -29,6 +29,7 @@ const MODULES: &[(&str, &str)] = embed![
     "http.js",
     "keyboard.js",
     "list.js",
+    "loader.js",
     "log-view.js",
     "logs.js",
     "navigation.js",

@@ -1,8 +1,9 @@
-// The entry point: shows what the URL names. Everything but the list is loaded on first use, so that rows appear early.
+// Shows what the URL names. Everything but the list is loaded on first use, so that rows appear early.
 
 import { byId, errorNote, fill } from './dom.js';
 import { handleKey } from './keyboard.js';
 import { ListView } from './list.js';
+import { load } from './loader.js';
 import { drawNavigation } from './navigation.js';
 import { discover, resolve, titleOf } from './resources.js';
 import { OVERVIEW, currentRoute, navigate } from './route.js';
@@ -46,7 +47,7 @@ async function showMain({ view, namespace }, signal) {
   list = undefined;
   try {
     if (view === OVERVIEW) {
-      const { showOverview } = await import('./overview.js');
+      const { showOverview } = await load(import('./overview.js'));
       if (!signal.aborted) showOverview(overview, namespace, signal);
       return;
     }
@@ -68,7 +69,7 @@ async function showMain({ view, namespace }, signal) {
 /** @param {Route} route @param {AbortSignal} signal */
 async function showDetail(route, signal) {
   try {
-    const [{ showObject }, resource] = await Promise.all([import('./detail.js'), resolve(route.view)]);
+    const [{ showObject }, resource] = await Promise.all([load(import('./detail.js')), resolve(route.view)]);
     if (!signal.aborted) await showObject(detail, resource, route, signal);
   } catch (error) {
     if (!signal.aborted) fill(detail, errorNote(error));
@@ -119,7 +120,9 @@ namespaceInput.addEventListener('change', () => navigate({ namespace: namespaceI
 namespaceInput.addEventListener('focus', offerNamespaces);
 byId('more', HTMLElement).addEventListener('toggle', () => discover().catch(warn));
 byId('menu', HTMLElement).addEventListener('click', () => document.body.classList.toggle('menu-open'));
-byId('create', HTMLElement).addEventListener('click', async () => (await import('./create.js')).openCreateDialog());
+byId('create', HTMLElement).addEventListener('click', async () =>
+  (await load(import('./create.js'))).openCreateDialog(),
+);
 
 enableSignIn();
 takeToken();
