@@ -147,7 +147,8 @@ async fn start(launch: &ServerLaunch) -> anyhow::Result<Running> {
         seam.spawn("plugins", plugins.run(server.verbs.clone(), store.subscribe(), store.leadership(), member));
     let dashboard = match browsers {
         Some(listener) => {
-            let page = Page::new(Client::from_kubeconfig(&server.admin_kubeconfig()?).await?, listener.local_addr()?)?;
+            let admin = Client::from_kubeconfig(&server.admin_kubeconfig()?).await?;
+            let page = Page::new(admin, listener.local_addr()?, server_files::empty_scratch_directory()?)?;
             Some((Arc::clone(&page), seam.spawn("dashboard", page.serve(listener))))
         }
         None => None,
@@ -168,8 +169,8 @@ fn prepare_backups(launch: &ServerLaunch, seam: &Seam) -> serde_json::Result<ser
 fn open_plugins(launch: &ServerLaunch, seam: &Seam) -> anyhow::Result<Plugins> {
     let directory = PathBuf::from("plugins");
     let client = registry_client::Client::new(launch.registries.clone()).preferring(PlatformPreference::Wasm);
-    let artifacts =
-        PulledArtifacts::open(client, &directory.join("artifacts")).context("cannot use the plugins directory")?;
+    let artifacts = PulledArtifacts::open(client, &directory, launch.plugin_signatures.clone());
+    let artifacts = artifacts.context("cannot use the plugins directory")?;
     let program = PathBuf::from(OWN_BINARY);
     Ok(Plugins::new(PluginConfig { program, directory, artifacts: Arc::new(artifacts) }, seam.clone()))
 }

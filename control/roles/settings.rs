@@ -29,6 +29,7 @@ use super::member_join;
 use super::network_settings::NetworkSettings;
 use super::registry::RegistrySettings;
 use super::remote_runtime::RemoteRuntimeSettings;
+use super::signatures::{Signatures, SignaturesSection};
 use super::wasm_compiler::WasmCompilerSettings;
 
 /// Required version and kind of the file.
@@ -81,6 +82,8 @@ struct ConfigFile {
     #[serde(default)]
     registries: ClientConfig,
     registry: Option<RegistrySettings>,
+    #[serde(default)]
+    signatures: SignaturesSection,
     /// The proxy for Ingresses.
     #[serde(default)]
     ingress: IngressSettings,
@@ -156,6 +159,8 @@ pub(crate) struct Settings {
     pub(crate) check_wasm_imports: bool,
     /// Connection settings of registries.
     pub(crate) registries: ClientConfig,
+    /// Signatures that images and plugins must have.
+    pub(crate) signatures: Signatures,
     /// Registry of the node.
     pub(crate) registry: Option<RegistrySettings>,
     /// The proxy for Ingresses.
@@ -284,6 +289,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         compile_limits: compile_limits.context("wasmCompiler")?.unwrap_or_default(),
         check_wasm_imports: file.and_then(|file| file.check_wasm_imports).unwrap_or(true),
         registries: registries.resolve(&std::env::current_dir()?)?,
+        signatures: file.map(|file| file.signatures.resolve(file.runtime.is_some())).transpose()?.unwrap_or_default(),
         registry: registry.map(RegistrySettings::resolve).transpose().context("registry")?,
         ingress: ingress(file, privileges)?,
         logging: LogSettings::resolve(file.and_then(|file| file.logging.as_ref()))?,
@@ -378,8 +384,12 @@ pub(crate) fn read_keys(path: Option<&Path>) -> anyhow::Result<EncryptionKeys> {
 
 fn read(path: &Path) -> anyhow::Result<ConfigFile> {
     let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let file: ConfigFile = api_wire::yaml::read_config(&text)
-        .with_context(|| format!("{} is not a valid configuration", path.display()))?;
+    let is_empty = api_wire::yaml::read_documents(&text).is_ok_and(|documents| documents.is_empty());
+    anyhow::ensure!(!is_empty, "{} is empty: it needs apiVersion: {API_VERSION} and kind: {KIND}", path.display());
+    let file: ConfigFile = api_wire::yaml::read_config(&text).with_context(|| {
+        let hint = cli::manifest::no_break_space_hint(&text).map(|hint| format!(" ({hint})")).unwrap_or_default();
+        format!("{} is not a valid configuration{hint}", path.display())
+    })?;
     anyhow::ensure!(
         file.api_version == API_VERSION && file.kind == KIND,
         "{} is {} {}: expected apiVersion {API_VERSION} and kind {KIND}",
@@ -463,6 +473,14 @@ mod tests {
         check("logging: {maxSize: big}", "logging: maxSize: \"big\" is not a valid size");
         check("ingress: {httpPort: 0}", "expected a nonzero u16");
         check("runtime: {endpoint: /run/x.sock}", "use a value such as unix:///run/containerd/containerd.sock");
+        let key = dir.path().join("cosign.pub");
+        std::fs::write(&key, rcgen::KeyPair::generate().unwrap().public_key_pem()).unwrap();
+        let signatures = format!("signatures: {{images: {{'*': {{keyFiles: [{}]}}}}}}", key.display());
+        check(
+            &format!("{signatures}\nruntime: {{endpoint: 'unix:///run/x.sock'}}"),
+            "cannot be enforced with `runtime`",
+        );
+        check("signatures: {image: {}}", "unknown field `image`");
         check("authentication: {anonymus: {}}", "unknown field `anonymus`");
         let issuer = "issuer: {url: http://a, audiences: [b]}, claimMappings: {username: {claim: sub, prefix: x}}";
         check(

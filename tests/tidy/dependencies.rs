@@ -17,7 +17,7 @@ const MAY_USE: [(&str, &[&str]); 31] = [
     ("crypto", &[]),
     ("base2histogram", &[]),
     ("registry-client", &[]),
-    ("cli", &["api-wire", "registry-client"]),
+    ("cli", &["api", "api-kinds", "api-wire", "registry-client"]),
     ("backends", &[]),
     ("spin", &[]),
     ("wasm", &["backends", "crypto", "spin"]),

@@ -5,6 +5,7 @@
 mod workspace;
 mod process;
 mod packages;
+mod conda;
 mod tools;
 mod postgresql;
 mod docker;
@@ -21,6 +22,7 @@ mod sdks;
 mod image;
 mod notices;
 mod package;
+mod release;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -39,6 +41,9 @@ usage: cargo xtask <command>
   package [binary] make a tarball, a Debian package and a container image in target/package, of a release build or of that binary
   bench [--against binary] [--rounds count]
                    measure the headline figures, and mark those that are over 10 % worse than the other binary's
+  release [binary] make all files of a release in target/dist: those of `package`, an RPM, SBOMs, install.sh and checksums
+  test-release [binary]
+                   install and run the files of a release of a debug build, or of that binary
   fuzz [target] [seconds]
                    run libFuzzer on one target or all, a minute each
   setup            install what `demo` and `test` need, and download the tools of the tests
@@ -74,6 +79,12 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         },
         ["package"] => package::run(&workspace, None).map(|()| ExitCode::SUCCESS),
         ["package", binary] => package::run(&workspace, Some(binary)).map(|()| ExitCode::SUCCESS),
+        ["release", binary @ ..] if binary.len() <= 1 => {
+            release::run(&workspace, binary.first().copied()).map(|_| ExitCode::SUCCESS)
+        }
+        ["test-release", binary @ ..] if binary.len() <= 1 => {
+            release::checks::run(&workspace, binary.first().copied()).map(|()| ExitCode::SUCCESS)
+        }
         ["setup"] => setup::for_tests(&workspace).map(|()| ExitCode::SUCCESS),
         ["fixtures"] => {
             process::run(process::command("sh", &workspace.root).arg("samples/build.sh")).map(|()| ExitCode::SUCCESS)

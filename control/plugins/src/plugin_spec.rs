@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api::json::{entries, integer, items, text};
+use api::plugins::is_auditing;
 use api::quantity::Quantity;
 use api::view::View;
 use base64::Engine;
@@ -53,6 +54,8 @@ pub(crate) struct PluginObject {
     pub(crate) outgoing_hosts: Vec<String>,
     /// Time after which a cloud component removes a machine without pods.
     pub(crate) idle_limit: Duration,
+    /// The whole specification if the plugin is in audit mode; null otherwise.
+    pub(crate) audited_spec: Value,
 }
 
 /// Name of an object in a namespace.
@@ -116,6 +119,7 @@ impl PluginObject {
                 .iter()
                 .filter_map(|host| Some(host.as_str()?.to_owned()))
                 .collect(),
+            audited_spec: if is_auditing(spec) { spec.clone() } else { Value::Null },
             idle_limit: Duration::from_secs(u64::try_from(integer(spec, "/cloud/idleSeconds")).unwrap_or_default()),
         }
     }

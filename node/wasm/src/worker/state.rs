@@ -36,6 +36,8 @@ pub(crate) struct ComponentState {
     pub(crate) table: ResourceTable,
     /// Settings of a plugin; a container has none.
     pub(crate) settings: Arc<[(String, String)]>,
+    /// Further state of a plugin; a container has none.
+    pub(crate) plugin: Option<Box<crate::plugins::PluginState>>,
     pub(super) outgoing: OutgoingHttp,
     pub(super) sockets: SocketPermissions,
     pub(super) redirected: RedirectedPeers,
@@ -124,7 +126,8 @@ impl StoreFactory {
     ) -> Result<Self, WorkerExit> {
         let egress = Egress::new(spec, output, network);
         let backends = host::open_backends(&spec.backends, Arc::clone(&egress.network) as Arc<dyn backends::Network>)?;
-        let host = HostContext::new(spec, output, backends, Arc::new(AccessLog::new(output)))?;
+        let access = Arc::new(AccessLog::new(output, &spec.grants.source));
+        let host = HostContext::new(spec, output, backends, access)?;
 
         Ok(Self {
             args: spec.args.clone(),
@@ -219,6 +222,7 @@ impl StoreFactory {
         let state = ComponentState {
             wasi: context.build(),
             settings: Arc::default(),
+            plugin: None,
             sockets: self.network.clone(),
             redirected,
             http: WasiHttpCtx::new(),
