@@ -245,7 +245,7 @@ impl Client {
 
     /// Sends a request like [`Client::json`], and prints the server's warnings to standard error.
     pub(crate) async fn json_with_warnings(&self, request: Request<Vec<u8>>) -> Result<Value> {
-        let (head, body) = self.forward(request.map(Bytes::from)).await?.into_parts();
+        let (head, body) = self.kube.send(request.map(ResponseBody::from)).await?.into_parts();
         for warning in head.headers.get_all(header::WARNING) {
             // The form is `299 - "TEXT"` (RFC 7234).
             let warning = String::from_utf8_lossy(warning.as_bytes());
@@ -268,7 +268,9 @@ impl Client {
     ///
     /// # Errors
     /// When the server cannot be reached.
-    pub async fn forward(&self, request: Request<Bytes>) -> Result<http::Response<ResponseBody>> {
+    pub async fn forward(&self, mut request: Request<Bytes>) -> Result<http::Response<ResponseBody>> {
+        // The sender must see statuses such as the 429 of a refused eviction, which this client would retry for minutes.
+        request.extensions_mut().insert(retry::Forwarded);
         Ok(self.kube.send(request.map(ResponseBody::from)).await?)
     }
 

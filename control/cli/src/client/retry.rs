@@ -10,7 +10,11 @@ use tower::retry::Policy;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SendOnce;
 
-/// The retries of kube, with the exception for [`SendOnce`].
+/// Extension of a request of another client, which decides on retries itself.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Forwarded;
+
+/// The retries of kube, with the exceptions for [`SendOnce`] and [`Forwarded`].
 #[derive(Clone)]
 pub(super) struct Retries(pub(super) RetryPolicy);
 
@@ -23,7 +27,8 @@ impl<B> Policy<Request<Body>, Response<B>, BoxError> for Retries {
         result: &mut Result<Response<B>, BoxError>,
     ) -> Option<Self::Future> {
         let was_refused = result.as_ref().is_ok_and(|response| response.status() == StatusCode::TOO_MANY_REQUESTS);
-        if request.extensions().get::<SendOnce>().is_some() && !was_refused {
+        let marks = request.extensions();
+        if marks.get::<Forwarded>().is_some() || (marks.get::<SendOnce>().is_some() && !was_refused) {
             return None;
         }
         self.0.retry(request, result)
