@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use runtime::contract::{Container as Running, ContainerState, DiskUsage};
+use runtime::contract::{Container as Running, ContainerState, DiskUsage, SandboxId};
 use runtime::disk::SpaceUsage;
 
 use crate::context::Context;
@@ -124,8 +124,9 @@ pub(crate) async fn enforce_limits(context: Arc<Context>, pods: Arc<Pods>) {
 pub(crate) async fn measure(context: &Context, pod: &Pod) -> Result<StorageUsage, String> {
     let uid = pod::uid(pod);
     let mut total_usage = StorageUsage::default();
-    let list = context.runtime.list_containers().await.map_err(|error| error.to_string())?;
-    let running = |c: &Running| &*c.sandbox.0 == uid && matches!(c.state, ContainerState::Running { .. });
+    let list =
+        context.runtime.list_sandbox_containers(&SandboxId(uid.into())).await.map_err(|error| error.to_string())?;
+    let running = |c: &Running| matches!(c.state, ContainerState::Running { .. });
     for container in list.into_iter().filter(running) {
         let usage = context.runtime.disk_usage(&container.id).await.map_err(|error| error.to_string())?;
         total_usage.containers.push((container.name, usage));

@@ -221,14 +221,14 @@ pub(crate) struct ObservedPod {
     pub resources: Resources,
     /// Applying other pod-level resources.
     pub resizing: Attempt<()>,
-    /// Containers by name.
-    pub containers: BTreeMap<String, ObservedContainer>,
+    /// Containers by name. They are boxed, because a node of the map has room for eleven.
+    pub containers: BTreeMap<String, Box<ObservedContainer>>,
 }
 
 impl ObservedPod {
     /// State of a container; the default if nothing is known.
     pub(crate) fn container(&self, name: &str) -> ObservedContainer {
-        self.containers.get(name).cloned().unwrap_or_default()
+        self.containers.get(name).map(Box::as_ref).cloned().unwrap_or_default()
     }
 
     /// Whether everything of the pod has been stopped or removed, or never existed.

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 use k8s_openapi::api::core::v1::{Container as Spec, Pod, PodStatus};
 use runtime::privileges::Privileges;
@@ -40,7 +40,7 @@ pub(crate) struct PodWorker {
     handle: Arc<PodHandle>,
     observed: ObservedPod,
     reporter: StatusReporter,
-    reported: Option<PodStatus>,
+    reported: Option<Arc<PodStatus>>,
     recorded: RecordedStates,
     /// Time at which the node first saw the pod, until it has started. `None` for a pod of an earlier run of the agent.
     first_seen: Option<seam::Moment>,
@@ -107,7 +107,7 @@ impl PodWorker {
     }
 
     /// Runs until neither the API nor the node has the pod.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(&mut self) {
         loop {
             // The worker runs the pod with its allocated resources, which lag behind the API during a resize.
             let pod = self.allocate(&self.handle.pod());
@@ -142,11 +142,20 @@ impl PodWorker {
             let handle = Arc::clone(&self.handle);
             let resize_pending = self.observed.resize.pending.is_some();
             tokio::select! {
-                Some(result) = self.running_steps.next() => self.finish_step(&pod, result),
+                Some(result) = self.running_steps.next() => self.finish_steps(&pod, result),
                 () = handle.notified() => {}
                 () = self.allocated_pod.changed(), if resize_pending => {}
                 () = sleep_until_due(&seam, wait) => {}
             }
+        }
+    }
+
+    /// Records the result of a step, and those of all others that have ended. Each round plans for all containers, so a
+    /// round for each step would take quadratic time.
+    fn finish_steps(&mut self, pod: &Arc<Pod>, first: StepResult) {
+        self.finish_step(pod, first);
+        while let Some(Some(result)) = self.running_steps.next().now_or_never() {
+            self.finish_step(pod, result);
         }
     }
 

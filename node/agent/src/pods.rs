@@ -151,6 +151,7 @@ impl Pods {
         let work = async move {
             worker.finish_admission(|| pods.all()).await;
             worker.run().await;
+            drop(worker);
             pods.handles.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
         };
         // Locked first, so that a worker that ends at once removes its handle after it was inserted.
@@ -159,7 +160,9 @@ impl Pods {
     }
 
     /// Records a pod of the API, or the mirror of a static pod.
-    fn apply_watched(self: &Arc<Self>, pod: Pod) {
+    fn apply_watched(self: &Arc<Self>, mut pod: Pod) {
+        // The node never reads these, and they take more memory than the rest of a pod.
+        pod.metadata.managed_fields = None;
         if is_mirror(&pod) {
             self.mirrors().apply(&pod);
             self.notify_mirror_changed(pod::namespace(&pod), pod::name(&pod));

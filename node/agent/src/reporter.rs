@@ -14,15 +14,15 @@ use crate::cluster::{Cluster, ClusterError};
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_LONGEST: Duration = Duration::from_secs(5);
 
-/// Time for which the status of a starting pod is withheld. Most pods run before it is over, and each write that this
-/// saves is a commit of the control plane for which the status "Running" would have waited.
-const STARTUP_DELAY: Duration = Duration::from_millis(60);
+/// Time for which the status of a starting pod is withheld. Most pods run before it is over, even if many start at once,
+/// and each write that this saves is a commit of the control plane for which the status "Running" would have waited.
+const STARTUP_DELAY: Duration = Duration::from_millis(500);
 
 /// The state that the API should have.
 #[derive(Clone, Debug, Default)]
 struct PendingReport {
     pod: Arc<Pod>,
-    status: Option<PodStatus>,
+    status: Option<Arc<PodStatus>>,
     /// Version of the pod whose status another writer has changed, and which this report corrects.
     corrects: Option<String>,
     deleted: bool,
@@ -42,7 +42,9 @@ impl PendingReport {
 fn is_starting(status: &ContainerStatus) -> bool {
     let waiting = status.state.as_ref().and_then(|state| state.waiting.as_ref());
     let reason = waiting.and_then(|waiting| waiting.reason.as_deref());
-    matches!(reason, Some("ContainerCreating" | "PodInitializing")) && waiting.is_some_and(|w| w.message.is_none())
+    let is_running = status.state.as_ref().is_some_and(|state| state.running.is_some());
+    let is_creating = matches!(reason, Some("ContainerCreating" | "PodInitializing"));
+    is_running || (is_creating && waiting.is_some_and(|waiting| waiting.message.is_none()))
 }
 
 /// Writer of one pod's status. Only the latest status is kept, so a slow server never holds up the pod. When this is
@@ -61,7 +63,7 @@ impl StatusReporter {
     }
 
     /// Reports this status. It is written again if it corrects a version of the pod.
-    pub(crate) fn set_status(&self, pod: &Arc<Pod>, status: PodStatus, corrects: Option<String>) {
+    pub(crate) fn set_status(&self, pod: &Arc<Pod>, status: Arc<PodStatus>, corrects: Option<String>) {
         self.pending.send_if_modified(|report| {
             let is_other_pod = report.pod.metadata.uid != pod.metadata.uid;
             let is_correction = corrects.is_some() && report.corrects != corrects;
@@ -75,6 +77,16 @@ impl StatusReporter {
         });
     }
 
+    /// Replaces an older version of the same pod, so that only one version stays in memory.
+    pub(crate) fn update_pod(&self, pod: &Arc<Pod>) {
+        self.pending.send_if_modified(|report| {
+            if report.pod.metadata.uid == pod.metadata.uid {
+                report.pod = Arc::clone(pod);
+            }
+            false
+        });
+    }
+
     /// Confirms the pod's deletion, after its last status was written.
     pub(crate) fn confirm_deletion(&self, pod: &Arc<Pod>) {
         self.pending.send_modify(|report| {
@@ -85,7 +97,7 @@ impl StatusReporter {
 }
 
 async fn write_reports(seam: Seam, cluster: Arc<dyn Cluster>, mut changes: watch::Receiver<PendingReport>) {
-    let mut written: Option<PodStatus> = None;
+    let mut written: Option<Arc<PodStatus>> = None;
     let mut corrected: Option<String> = None;
     let mut uid: Option<String> = None;
     let mut wait = RETRY_FIRST;
@@ -93,7 +105,7 @@ async fn write_reports(seam: Seam, cluster: Arc<dyn Cluster>, mut changes: watch
     loop {
         let report = changes.borrow_and_update().clone();
         if uid.is_none() || uid != report.pod.metadata.uid {
-            written.clone_from(&report.pod.status);
+            written = report.pod.status.clone().map(Arc::new);
             uid.clone_from(&report.pod.metadata.uid);
         }
         if corrected != report.corrects {
@@ -110,16 +122,18 @@ async fn write_reports(seam: Seam, cluster: Arc<dyn Cluster>, mut changes: watch
                 () = seam.sleep(remaining) => {}
             }
         }
-        match send_report(cluster.as_ref(), &report, &mut written).await {
+
+        let is_deleted = report.deleted;
+        match send_report(cluster.as_ref(), report, &mut written).await {
             // The deletion is confirmed: nothing is left to report.
-            Ok(()) if report.deleted => return,
+            Ok(()) if is_deleted => return,
             Ok(()) => {
                 wait = RETRY_FIRST;
                 if changes.changed().await.is_err() {
                     return;
                 }
             }
-            Err(ClusterError::Gone { .. }) if !report.deleted => {
+            Err(ClusterError::Gone { .. }) if !is_deleted => {
                 // The watch will report the deletion too; until then there is nothing to write to.
                 if changes.changed().await.is_err() {
                     return;
@@ -139,12 +153,12 @@ async fn write_reports(seam: Seam, cluster: Arc<dyn Cluster>, mut changes: watch
 
 async fn send_report(
     cluster: &dyn Cluster,
-    report: &PendingReport,
-    written: &mut Option<PodStatus>,
+    report: PendingReport,
+    written: &mut Option<Arc<PodStatus>>,
 ) -> Result<(), ClusterError> {
     if let Some(status) = report.status.as_ref().filter(|status| written.as_ref() != Some(status)) {
         cluster.update_status(&report.pod, status).await?;
-        *written = Some(status.clone());
+        *written = Some(Arc::clone(status));
     }
     if report.deleted { cluster.confirm_deletion(&report.pod).await } else { Ok(()) }
 }
@@ -171,7 +185,7 @@ mod tests {
                 let container =
                     json!({"name": "c", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state});
                 let status = json!({"phase": phase, "containerStatuses": [container]});
-                reporter.set_status(&Arc::default(), serde_json::from_value(status).unwrap(), None);
+                reporter.set_status(&Arc::default(), Arc::new(serde_json::from_value(status).unwrap()), None);
             }
             seam.sleep(Duration::from_secs(1)).await;
         };
@@ -187,7 +201,7 @@ mod tests {
     #[test]
     fn a_pod_that_starts_slowly_is_reported_as_pending() {
         assert_eq!(
-            reported_phases(&[(0, "Pending", "ContainerCreating"), (90, "Running", "")]),
+            reported_phases(&[(0, "Pending", "ContainerCreating"), (600, "Running", "")]),
             ["Pending", "Running"]
         );
     }
@@ -201,7 +215,7 @@ mod tests {
         let reports = async {
             let reporter = StatusReporter::start(&seam, Arc::clone(&cluster) as _);
             for corrects in [None, None, Some("7"), Some("7"), None, Some("9")] {
-                reporter.set_status(&Arc::default(), status.clone(), corrects.map(str::to_owned));
+                reporter.set_status(&Arc::default(), Arc::new(status.clone()), corrects.map(str::to_owned));
                 seam.sleep(Duration::from_secs(1)).await;
             }
         };

@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::{Container, ContainerStatus, HostIP, Pod, PodIP,
 use seam::Timestamp;
 
 use crate::desired_state::{self, DesiredState, Outcome};
-use crate::observed::{ObservedContainer, ObservedPod};
+use crate::observed::ObservedPod;
 use crate::plan::Plan;
 use crate::pod::{self, ContainerRole};
 use crate::resources::Resources;
@@ -44,7 +44,7 @@ pub(crate) fn pod_status(inputs: &StatusInputs<'_>) -> PodStatus {
     let Some(spec) = &inputs.pod.spec else { return status };
     let desired = desired_state::desired_state(inputs.pod, inputs.observed, inputs.now);
     let ended = !matches!(desired, DesiredState::Run);
-    let alive = inputs.observed.containers.values().any(ObservedContainer::alive);
+    let alive = inputs.observed.containers.values().any(|container| container.alive());
     set_container_statuses(inputs, spec, ended, &mut status);
     termination_message::truncate_messages(spec, &mut status);
     set_phase(inputs, &desired, alive, &mut status);

@@ -14,7 +14,7 @@ mod volumes;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use runtime::contract::{Container, ContainerId, Image, SandboxId};
@@ -71,8 +71,9 @@ fn step_failure(reason: &str, error: impl std::fmt::Display) -> StepFailure {
 }
 
 impl StepRunner {
-    fn spec(&self) -> PodSpec {
-        self.pod.spec.clone().unwrap_or_default()
+    fn spec(&self) -> &PodSpec {
+        static EMPTY: LazyLock<PodSpec> = LazyLock::new(PodSpec::default);
+        self.pod.spec.as_ref().unwrap_or(&EMPTY)
     }
 
     fn id(&self) -> SandboxId {

@@ -179,9 +179,7 @@ impl Network {
     pub async fn enforce_sysctls(&self) -> Vec<SysctlWarning> {
         // Copied, so that starting pods do not wait for the check.
         let interfaces: Vec<String> = self.allocations.lock().await.interfaces().map(str::to_owned).collect();
-        for interface in &interfaces {
-            sysctls::restore_route_localnet(interface);
-        }
+        sysctls::restore_route_localnet(&interfaces);
 
         let config = self.config();
         sysctls::enforce(config.pod_cidrs.iter().map(|range| sysctls::forwarding(range.address.is_ipv6())))

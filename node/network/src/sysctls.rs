@@ -3,6 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use nix::fcntl::{OFlag, openat};
+use nix::sys::stat::Mode;
+
 use super::contract::SysctlWarning;
 use super::error::NetworkError;
 
@@ -112,10 +115,27 @@ pub(crate) fn enforce(forwarding: impl Iterator<Item = Sysctl>) -> Vec<SysctlWar
     warnings
 }
 
-/// Lets programs of the node reach host ports of a pod at 127.0.0.1 again, if that was turned off for its interface.
-pub(crate) fn restore_route_localnet(interface: &str) {
-    let path = Path::new(ROOT).join("net/ipv4/conf").join(interface).join("route_localnet");
-    match raise(&path, 1) {
+/// Lets programs of the node reach host ports of pods at 127.0.0.1 again, if that was turned off for their interfaces.
+pub(crate) fn restore_route_localnet(interfaces: &[String]) {
+    // The directory is opened once, because the kernel compares its name with that of every pod's namespace.
+    let path = Path::new(ROOT).join("net/ipv4/conf");
+    let directory = fs::File::open(&path);
+    let is_on = |file: &Path| {
+        let file = openat(directory.as_ref().ok()?, file, OFlag::O_CLOEXEC, Mode::empty()).ok()?;
+        let mut digit = [0];
+        nix::unistd::read(file, &mut digit).ok().map(|_| digit == *b"1")
+    };
+
+    for interface in interfaces {
+        let file = Path::new(interface).join("route_localnet");
+        if is_on(&file) != Some(true) {
+            turn_on_route_localnet(interface, &path.join(file));
+        }
+    }
+}
+
+fn turn_on_route_localnet(interface: &str, path: &Path) {
+    match raise(path, 1) {
         Ok(false) => {}
         Ok(true) => tracing::info!(interface, "set route_localnet to 1, because host ports need it"),
         // The pod is being attached or detached.

@@ -465,6 +465,11 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
     /// Lists all containers.
     async fn list_containers(&self) -> Result<Vec<Container>>;
 
+    /// Lists the containers of one sandbox.
+    async fn list_sandbox_containers(&self, id: &SandboxId) -> Result<Vec<Container>> {
+        Ok(self.list_containers().await?.into_iter().filter(|container| container.sandbox == *id).collect())
+    }
+
     /// Lists all containers with their configurations.
     async fn inspect_containers(&self) -> Result<Vec<ContainerDetails>> {
         Err(RuntimeError::Unsupported("inspect containers".to_owned()))
@@ -505,6 +510,11 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
     /// Reads the resource usage of a pod and its running containers at one time. A node without root has no cgroups and
     /// returns an error.
     async fn usage(&self, id: &SandboxId) -> Result<PodUsage>;
+
+    /// Reads only the CPU time, in nanoseconds, of all pods for which that is much cheaper than [`Runtime::usage`].
+    async fn cpu_times(&self) -> Vec<(SandboxId, u64)> {
+        Vec::new()
+    }
 
     /// Reads the metrics of a running Wasm container. This wakes its worker, so call it only on request.
     async fn wasm_metrics(&self, id: &ContainerId) -> Result<WasmMetrics>;

@@ -38,6 +38,7 @@ mod tmpfs;
 mod tty;
 mod user_namespace;
 mod wasm_rootfs;
+pub(crate) mod worker_root;
 
 pub use apparmor::{can_load_default_profile, load_default_profile};
 pub use error::LaunchError;

@@ -278,6 +278,10 @@ impl Runtime for LocalRuntime {
         Ok(self.inner.state().list_containers())
     }
 
+    async fn list_sandbox_containers(&self, id: &SandboxId) -> Result<Vec<Container>> {
+        Ok(self.inner.state().list_sandbox_containers(id))
+    }
+
     async fn inspect_containers(&self) -> Result<Vec<ContainerDetails>> {
         Ok(self.inner.state().inspect_containers())
     }
@@ -324,6 +328,10 @@ impl Runtime for LocalRuntime {
 
     async fn usage(&self, id: &SandboxId) -> Result<PodUsage> {
         resources::usage(&self.inner, id).await
+    }
+
+    async fn cpu_times(&self) -> Vec<(SandboxId, u64)> {
+        resources::cpu_times(&self.inner).await
     }
 
     async fn wasm_metrics(&self, id: &ContainerId) -> Result<WasmMetrics> {

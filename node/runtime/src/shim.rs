@@ -164,7 +164,8 @@ fn detach_from_zygote(
     listener: &UnixListener,
     parent: Option<&OwnedFd>,
 ) -> Result<nix::sys::signalfd::SignalFd, ShimError> {
-    let keep: Vec<_> = [listener.as_raw_fd()].into_iter().chain(parent.map(AsRawFd::as_raw_fd)).collect();
+    let inherited = parent.map(AsRawFd::as_raw_fd).into_iter().chain(linux::worker_root::descriptor());
+    let keep: Vec<_> = [listener.as_raw_fd()].into_iter().chain(inherited).collect();
     attempt("close the zygote's descriptors", sys::close_all_but(&keep))?;
     let log = std::fs::OpenOptions::new().create(true).append(true).open(pod.shim_log());
     let log = attempt("open the shim's log", log)?;

@@ -23,6 +23,7 @@ use wasm::{CallAnswer, ExitReason, FromWorker, Link, ToWorker, WasmMetrics, Work
 use crate::cgroup::Cgroup;
 use crate::contract::{Mount, SandboxConfig};
 use crate::layout::PodDir;
+use crate::linux::worker_root::BindMount;
 use crate::privileges::Privileges;
 use crate::protocol::{StartPlan, WasmPlan};
 use crate::sys::{self, Fork};
@@ -32,7 +33,7 @@ mod directories;
 pub(crate) mod filter;
 pub(crate) mod shared;
 
-use confine::{BindMount, Confinement};
+use confine::Confinement;
 pub(crate) use directories::GuestDirectories;
 
 /// Most results that are read at a time: as many as a worker has calls, plus those that were cancelled meanwhile.
@@ -208,7 +209,6 @@ impl WorkerLaunch<'_> {
             group: self.group,
             uid: self.wasm.uid,
             groups: &self.wasm.groups,
-            root: self.pod.container(&self.plan.container).join("root"),
             bind_mounts: volumes.chain(files).chain(spin_files).collect(),
             namespaces: CloneFlags::empty(),
         }

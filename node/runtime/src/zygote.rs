@@ -91,6 +91,9 @@ fn run() -> Result<(), ZygoteError> {
     // Detected once: the table of mounts grows with every pod, and shims inherit the result.
     let hierarchy = Hierarchy::of(privileges)?;
     hierarchy.group(&cgroup)?.add_current_process()?;
+    if privileges == Privileges::Root {
+        crate::linux::worker_root::preload();
+    }
     // The engine lives as long as the process and its children.
     let engine: &'static wasm::PreloadedEngines = Box::leak(Box::new(wasm::PreloadedEngines::new()?));
     crate::wasm_worker::filter::worker_filter()?;

@@ -70,7 +70,9 @@ fn observed_pod(containers: Vec<Container>) -> ObservedPod {
     };
     for name in ["a", "b", "init", "side"] {
         let image = Attempt::succeeded(crate::fake::image("i"));
-        observed.containers.insert(name.to_owned(), ObservedContainer { image, ..ObservedContainer::default() });
+        observed
+            .containers
+            .insert(name.to_owned(), Box::new(ObservedContainer { image, ..ObservedContainer::default() }));
     }
     containers.into_iter().for_each(|container| observed.update_container(container));
     observed

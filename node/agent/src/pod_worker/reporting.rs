@@ -76,7 +76,7 @@ impl PodWorker {
         self.handle
             .set_logs(self.observed.containers.iter().map(|(name, state)| (name.clone(), files(state))).collect());
 
-        let previous = previous_status(pod, self.reported.as_ref());
+        let previous = previous_status(pod, self.reported.as_deref());
         let observed = &self.observed;
         let node = self.context.facts.addresses.as_slice();
         let status = status::pod_status(&StatusInputs {
@@ -94,12 +94,15 @@ impl PodWorker {
         }
         let corrects =
             if is_static(pod) { self.context.mirrors.version_made_unready(pod) } else { version_made_unready(pod) };
-        if !self.observed.gone && (self.reported.as_ref() != Some(&status) || corrects.is_some()) {
+        if !self.observed.gone && (self.reported.as_deref() != Some(&status) || corrects.is_some()) {
+            let status = Arc::new(status);
             // A static pod has no status in the API before its mirror pod exists.
             if let Some(api_pod) = self.api_pod(pod) {
-                self.reporter.set_status(&api_pod, status.clone(), corrects);
+                self.reporter.set_status(&api_pod, Arc::clone(&status), corrects);
             }
             self.reported = Some(status);
+        } else {
+            self.reporter.update_pod(pod);
         }
     }
 }

@@ -26,7 +26,7 @@ impl PodWorker {
                     self.stop_probes(&container.name, &[]);
                 }
                 if let Some(message) =
-                    wasm_trap::event_message(&container, self.observed.containers.get(&container.name))
+                    wasm_trap::event_message(&container, self.observed.containers.get(&container.name).map(Box::as_ref))
                 {
                     self.step_runner(pod).record_event(
                         Some(&container.name),

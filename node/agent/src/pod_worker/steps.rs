@@ -5,6 +5,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::Pod;
 use runtime::contract::Container;
 
+use super::volume_refresh::shows_status;
 use super::{PodWorker, find_container};
 use crate::backoff::{Backoff, BackoffPolicy};
 use crate::observed::{Attempt, PreStop, SandboxState};
@@ -110,8 +111,7 @@ impl PodWorker {
                 if let Ok(addresses) = &outcome {
                     self.observed.sandbox = SandboxState::Ready;
                     self.observed.addresses.clone_from(addresses);
-                    // Downward API volumes may show the pod's addresses.
-                    self.observed.volumes_stale = true;
+                    self.observed.volumes_stale |= pod.spec.as_ref().is_some_and(shows_status);
                 }
                 self.observed.creating.end(outcome.map(drop), BackoffPolicy::SHORT, now);
             }

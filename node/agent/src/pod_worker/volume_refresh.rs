@@ -19,6 +19,16 @@ fn shows_own_fields(spec: &PodSpec) -> bool {
     })
 }
 
+/// Whether a volume shows a field of the pod's status, such as its addresses.
+pub(super) fn shows_status(spec: &PodSpec) -> bool {
+    spec.volumes.iter().flatten().any(|volume| {
+        let projected = volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
+        let lists = projected.filter_map(|source| source.downward_api.as_ref()?.items.as_ref());
+        let files = lists.chain(volume.downward_api.as_ref().and_then(|source| source.items.as_ref())).flatten();
+        files.filter_map(|file| file.field_ref.as_ref()).any(|field| field.field_path.starts_with("status."))
+    })
+}
+
 /// Whether a volume that shows one of the pods would be wrong for the other.
 fn shown_fields_differ(old_pod: &Pod, new_pod: &Pod) -> bool {
     let resources = |pod: &Pod| -> Vec<_> {

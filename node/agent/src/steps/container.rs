@@ -51,7 +51,7 @@ impl StepRunner {
 
     async fn create_and_start(&self, name: &str, attempt: u32, image: &Image) -> Result<Container, StepFailure> {
         let spec = self.spec();
-        let (_, container) = pod::find_container(&spec, name)
+        let (_, container) = pod::find_container(spec, name)
             .ok_or_else(|| step_failure("CreateContainerConfigError", "no such container"))?;
         let config = self.container_config(&container, attempt, image).await.inspect_err(|(reason, message)| {
             if reason == WAITING {
@@ -80,7 +80,7 @@ impl StepRunner {
             user: None,
             log_path: logs.file(name, attempt),
         };
-        if history::needs_durable_record(&spec, &container) {
+        if history::needs_durable_record(spec, &container) {
             self.record_before_start(&container).await?;
         }
 

@@ -49,8 +49,8 @@ impl StepRunner {
     }
 
     async fn run_pre_stop(&self, name: &str, id: &ContainerId, grace: Duration) {
-        let spec = self.pod.spec.clone().unwrap_or_default();
-        let container = pod::find_container(&spec, name).map(|(_, container)| container);
+        let spec = self.spec();
+        let container = pod::find_container(spec, name).map(|(_, container)| container);
         let hook = container
             .as_ref()
             .and_then(|container| Some((container, container.lifecycle.as_ref()?.pre_stop.as_ref()?)));
@@ -70,7 +70,7 @@ impl StepRunner {
         &self,
         id: &ContainerId,
     ) -> Result<Option<runtime::contract::Container>, (String, String)> {
-        let all = self.context.runtime.list_containers().await;
+        let all = self.context.runtime.list_sandbox_containers(&self.id()).await;
         let all = all.map_err(|error| ("FailedKillPod".to_owned(), error.to_string()))?;
         Ok(all.into_iter().find(|container| container.id == *id))
     }

@@ -29,7 +29,7 @@ impl StepRunner {
     /// Applies the pod-level resources.
     pub(crate) async fn resize_pod(self) -> StepResult {
         let spec = self.spec();
-        let limits = self.limits_of_pod(&spec);
+        let limits = self.limits_of_pod(spec);
         let outcome = async {
             let used = self.context.runtime.usage(&self.id()).await?.total.memory_working_set;
             let decrease = limits.memory.map(|limit| ("pod".to_owned(), limit, used));
@@ -39,7 +39,7 @@ impl StepRunner {
             }
         };
         let outcome = outcome.await.map_err(|error| step_failure("ResizeError", error));
-        StepResult::ResizedPod(Resources::of_pod(&spec), outcome)
+        StepResult::ResizedPod(Resources::of_pod(spec), outcome)
     }
 
     fn limits_of_pod(&self, spec: &PodSpec) -> Limits {
@@ -54,10 +54,10 @@ impl StepRunner {
         current: &Resources,
     ) -> Result<Option<String>, RuntimeError> {
         let spec = self.spec();
-        let Some((_, container)) = pod::find_container(&spec, name) else { return Ok(None) };
+        let Some((_, container)) = pod::find_container(spec, name) else { return Ok(None) };
         let old_limit = current.limit("memory").and_then(|limit| quantity::units(&Quantity(limit.to_owned())));
         let Some(limit) =
-            limits::of_container(&spec, &container).memory.filter(|&limit| old_limit.is_none_or(|old| limit < old))
+            limits::of_container(spec, &container).memory.filter(|&limit| old_limit.is_none_or(|old| limit < old))
         else {
             return Ok(None);
         };
@@ -65,7 +65,7 @@ impl StepRunner {
         let container_usage =
             used.containers.iter().find(|container| container.id == *id).map(|container| &container.usage);
         let mut decreases = Vec::new();
-        if let Some(pod_limit) = limits::of_pod(&spec).memory {
+        if let Some(pod_limit) = limits::of_pod(spec).memory {
             decreases.push(("pod".to_owned(), pod_limit, used.total.memory_working_set));
         }
         decreases.extend(
@@ -77,8 +77,8 @@ impl StepRunner {
 
     async fn set_limits(&self, name: &str, id: &ContainerId) -> Result<(), RuntimeError> {
         let spec = self.spec();
-        let Some((_, container)) = pod::find_container(&spec, name) else { return Ok(()) };
-        let pod = self.limits_of_pod(&spec);
+        let Some((_, container)) = pod::find_container(spec, name) else { return Ok(()) };
+        let pod = self.limits_of_pod(spec);
         let runtime = &self.context.runtime;
         // The pod must grow before its container and shrink after it. A decrease that fails here succeeds below.
         if let Err(error) = runtime.update_pod_sandbox(&self.id(), pod).await {
@@ -86,7 +86,7 @@ impl StepRunner {
         }
         self.context
             .metrics
-            .operation("update_container", runtime.update_container(id, limits::of_container(&spec, &container)))
+            .operation("update_container", runtime.update_container(id, limits::of_container(spec, &container)))
             .await?;
         runtime.update_pod_sandbox(&self.id(), pod).await
     }

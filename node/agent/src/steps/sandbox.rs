@@ -84,16 +84,16 @@ impl StepRunner {
         let inputs = SandboxInputs { netns, addresses: addresses.clone(), log_dir: logs, machine, handler };
         let dns = self.context.services.dns();
         let facts = dns.map_or_else(|| self.context.facts.clone(), |dns| dns.facts(&self.context.facts));
-        for omission in spec::dns::omissions(&self.pod, &spec, &facts) {
+        for omission in spec::dns::omissions(&self.pod, spec, &facts) {
             self.record_event(None, EventType::Warning, "DNSConfigForming", omission);
         }
-        if uses_sctp(&spec) && !network::has_sctp() {
+        if uses_sctp(spec) && !network::has_sctp() {
             self.record_event(None, EventType::Warning, "SCTPNotSupported", NO_SCTP);
         }
         if let Some(message) = unsupported::bandwidth_warning(&self.pod) {
             self.record_event(None, EventType::Warning, "BandwidthNotLimited", message);
         }
-        let config = spec::sandbox_config(&self.pod, &spec, &facts, inputs);
+        let config = spec::sandbox_config(&self.pod, spec, &facts, inputs);
         let is_dense = config.dense;
         self.context
             .metrics

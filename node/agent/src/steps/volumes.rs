@@ -49,12 +49,12 @@ impl StepRunner {
         spec.volumes.iter().flatten().for_each(|volume| self.count_volume(volume));
 
         let fetch_failed = |error: ClusterError| VolumeError::refused("", error.to_string());
-        let objects = self.context.fetch(&self.pod, &references::of_volumes(&spec)).await;
+        let objects = self.context.fetch(&self.pod, &references::of_volumes(spec)).await;
         let mut objects = objects.inspect_err(|_| metrics.fetch_failed(uid, started)).map_err(fetch_failed)?;
         let mut setups = Vec::new();
         for volume in spec.volumes.iter().flatten() {
             let count_failure = |_: &VolumeError| metrics.mount_ended(uid, &volume.name, started, false);
-            let source = self.volume_source(volume, &spec).await.inspect_err(count_failure)?;
+            let source = self.volume_source(volume, spec).await.inspect_err(count_failure)?;
             let mut files = payload::Payload::new();
             if let VolumeSource::Files { parts, mode, .. } = &source {
                 self.fetch_tokens(parts, &mut objects).await.map_err(fetch_failed).inspect_err(count_failure)?;
@@ -93,7 +93,7 @@ impl StepRunner {
         let spec = self.spec();
         let mut setups = Vec::new();
         for volume in spec.volumes.iter().flatten() {
-            let source = self.volume_source(volume, &spec).await?;
+            let source = self.volume_source(volume, spec).await?;
             setups.push(VolumeSetup { name: volume.name.clone(), source, payload: payload::Payload::new() });
         }
         Ok(setups)

@@ -51,9 +51,15 @@ impl Sampler<'_> {
             running.into_iter().map(|item| (item.id.clone(), item)).collect();
         let mut ready: BTreeMap<&str, &Sandbox> =
             sandboxes.iter().filter(|item| item.ready).map(|item| (&*item.config.id.0, item)).collect();
+        let cpu_times: BTreeMap<_, _> = self.context.runtime.cpu_times().await.into_iter().collect();
+
         for handle in pods.all() {
             let pod = handle.pod();
             let Some(sandbox) = ready.remove(pod::uid(&pod)) else { continue };
+            if let Some(idle) = self.idle_pod(pod::uid(&pod), cpu_times.get(&sandbox.config.id).copied()) {
+                snapshot.pods.insert(pod::uid(&pod).to_owned(), idle);
+                continue;
+            }
             match self.pod(&pod, sandbox, &containers).await {
                 Ok(measured) => drop(snapshot.pods.insert(pod::uid(&pod).to_owned(), measured)),
                 Err(error) => {
@@ -63,6 +69,20 @@ impl Sampler<'_> {
             }
         }
         snapshot
+    }
+
+    /// Repeats the previous measurement of a pod that has not run since, until that of its disk usage is due. This reads
+    /// one file instead of about twenty.
+    fn idle_pod(&self, uid: &str, cpu_nanos: Option<u64>) -> Option<PodStats> {
+        let previous = self.before.pods.get(uid).filter(|pod| Some(pod.measured.usage.cpu_nanos) == cpu_nanos)?;
+        previous.stored.as_ref().filter(|stored| self.moment().since(stored.moment) < DISK_INTERVAL)?;
+
+        let mut stats = previous.clone();
+        let containers = stats.containers.values_mut().map(|container| &mut container.measured);
+        for measured in containers.chain([&mut stats.measured]) {
+            *measured = self.measurement(measured.usage, Some(measured), None);
+        }
+        Some(stats)
     }
 
     fn measurement(&self, usage: Usage, previous: Option<&Measurement>, started: Option<Timestamp>) -> Measurement {

@@ -286,17 +286,18 @@ impl Cgroup {
     /// # Errors
     /// The counters cannot be read.
     pub fn usage(&self) -> Result<Usage, CgroupError> {
-        let names = match &*self.mounts {
-            CgroupMounts::Unified { .. } => usage::CounterNames::UNIFIED,
-            CgroupMounts::Legacy { .. } => usage::CounterNames::LEGACY,
-            CgroupMounts::Unprivileged => return Err(CgroupError::Unprivileged),
-        };
-        let cpu = self.controller(names.cpu).map_or(Ok(0), |dir| usage::cpu_nanos(&dir))?;
+        let names = usage::CounterNames::of(&self.mounts)?;
+        let cpu = self.cpu_nanos()?.unwrap_or(0);
         let pids = self.controller(Controller::Pids).map_or(Ok(0), |dir| usage::pids(&dir))?;
         let memory =
             self.controller(Controller::Memory).map_or(Ok(Usage::default()), |dir| usage::memory(&dir, names))?;
         let usage = Usage { cpu_nanos: cpu, pids, ..memory };
         Ok(self.controller(Controller::Cpu).map_or(usage, |dir| usage::with_throttling(usage, &dir)))
+    }
+
+    /// Reads its CPU time; `None` where the kernel does not count it.
+    pub(crate) fn cpu_nanos(&self) -> Result<Option<u64>, CgroupError> {
+        self.controller(usage::CounterNames::of(&self.mounts)?.cpu).map(|dir| usage::cpu_nanos(&dir)).transpose()
     }
 
     /// Reads its block I/O by device; empty where the kernel does not count it.

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::hierarchy::CgroupMounts;
 use super::{CgroupError, Controller, files};
 use crate::contract::Usage;
 
@@ -22,6 +23,14 @@ pub(super) struct CounterNames {
 }
 
 impl CounterNames {
+    pub(super) fn of(mounts: &CgroupMounts) -> Result<Self, CgroupError> {
+        match mounts {
+            CgroupMounts::Unified { .. } => Ok(Self::UNIFIED),
+            CgroupMounts::Legacy { .. } => Ok(Self::LEGACY),
+            CgroupMounts::Unprivileged => Err(CgroupError::Unprivileged),
+        }
+    }
+
     /// Version 2.
     pub(super) const UNIFIED: Self = Self {
         cpu: Controller::Cpu,
@@ -50,9 +59,8 @@ impl CounterNames {
 
 /// Reads the CPU time. Version 1 has a separate file for it.
 pub(super) fn cpu_nanos(dir: &Path) -> Result<u64, CgroupError> {
-    let legacy = dir.join("cpuacct.usage");
-    if legacy.exists() {
-        return Ok(number(&files::read(&legacy)?));
+    if let Ok(text) = files::read(&dir.join("cpuacct.usage")) {
+        return Ok(number(&text));
     }
     let text = files::read(&dir.join("cpu.stat"))?;
     Ok(files::flat_keyed_value(&text, "usage_usec").unwrap_or(0).saturating_mul(1000))

@@ -39,10 +39,16 @@ fn new_fd(result: c_long) -> Result<OwnedFd> {
 
 /// Creates a detached copy of the mount at `path`, including the mounts below it.
 pub(super) fn open_tree_clone(dir: BorrowedFd<'_>, path: &CStr) -> Result<OwnedFd> {
-    let flags = libc::OPEN_TREE_CLONE
-        | libc::OPEN_TREE_CLOEXEC
-        | libc::AT_RECURSIVE.unsigned_abs()
-        | libc::AT_EMPTY_PATH.unsigned_abs();
+    open_tree(dir, path, libc::AT_RECURSIVE)
+}
+
+/// Creates a detached copy of only the mount at `path`.
+pub(super) fn open_mount_clone(dir: BorrowedFd<'_>, path: &CStr) -> Result<OwnedFd> {
+    open_tree(dir, path, 0)
+}
+
+fn open_tree(dir: BorrowedFd<'_>, path: &CStr, flags: c_int) -> Result<OwnedFd> {
+    let flags = libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC | (flags | libc::AT_EMPTY_PATH).unsigned_abs();
     // SAFETY: the path is a valid C string for the duration of the call.
     new_fd(unsafe { libc::syscall(libc::SYS_open_tree, dir.as_raw_fd(), path.as_ptr(), flags) })
 }

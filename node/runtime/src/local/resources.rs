@@ -117,6 +117,21 @@ pub(super) async fn usage(inner: &Arc<Inner>, id: &SandboxId) -> Result<PodUsage
     inner.groups.usage(id, qos, running).await
 }
 
+/// Reads the CPU times of the pods that have a cgroup. A pod whose counter cannot be read is left out.
+pub(super) async fn cpu_times(inner: &Arc<Inner>) -> Vec<(SandboxId, u64)> {
+    let groups: Vec<_> = {
+        let state = inner.state();
+        let pods = state.sandboxes.iter().filter(|(_, entry)| !entry.record.shared && !entry.record.config.dense);
+        pods.filter_map(|(id, entry)| {
+            Some((id.clone(), inner.group(&inner.layout.pod_cgroup(id, entry.record.config.qos)).ok()?))
+        })
+        .collect()
+    };
+
+    let read = move || Ok(groups.into_iter().filter_map(|(id, group)| Some((id, group.cpu_nanos().ok()??))).collect());
+    run_blocking(read).await.unwrap_or_default()
+}
+
 /// Reads the metrics of a Wasm container from its worker.
 pub(super) async fn wasm_figures(inner: &Arc<Inner>, id: &ContainerId) -> Result<WasmMetrics> {
     let shim = inner.state().container(id).ok_or_else(|| not_found(id))?.record.shim_sandbox().clone();

@@ -138,7 +138,7 @@ fn read_pod(inner: &Inner, id: &SandboxId) -> std::result::Result<(), RestoreErr
     for container in container_ids(&pod)? {
         match runfile::read::<ContainerRecord>(&pod.container_file(&container)).map_err(unreadable)? {
             Some(record) => {
-                entry.containers.insert(container, ContainerEntry::new(record));
+                entry.containers.insert(container, Box::new(ContainerEntry::new(record)));
             }
             None => remove_tree(&pod.container(&container))?,
         }

@@ -85,13 +85,18 @@ pub(super) struct SandboxEntry {
     pub(super) stopping: bool,
     pub(super) shim: u32,
     pub(super) watcher: Option<JoinHandle<()>>,
-    pub(super) containers: BTreeMap<ContainerId, ContainerEntry>,
+    /// Boxed, because a node of the map has room for eleven entries, and most pods have one container.
+    pub(super) containers: BTreeMap<ContainerId, Box<ContainerEntry>>,
 }
 
 impl SandboxEntry {
     pub(super) fn new(record: SandboxRecord, shim: u32) -> SandboxEntry {
         let containers = BTreeMap::new();
         SandboxEntry { record, ready: true, stopping: false, shim, watcher: None, containers }
+    }
+
+    fn containers(&self) -> impl Iterator<Item = &ContainerEntry> {
+        self.containers.values().map(Box::as_ref)
     }
 
     fn to_sandbox(&self) -> Sandbox {
@@ -201,14 +206,14 @@ impl State {
         let sandbox = record.config.sandbox.clone();
         let entry = self.ready_sandbox(&sandbox)?;
         let id = record.id.clone();
-        entry.containers.insert(id.clone(), ContainerEntry::new(record));
+        entry.containers.insert(id.clone(), Box::new(ContainerEntry::new(record)));
         self.sandbox_of.insert(id, sandbox);
         self.notify_change();
         Ok(())
     }
 
     pub(super) fn container(&self, id: &ContainerId) -> Option<&ContainerEntry> {
-        self.sandboxes.get(self.sandbox_of.get(id)?)?.containers.get(id)
+        self.sandboxes.get(self.sandbox_of.get(id)?)?.containers.get(id).map(Box::as_ref)
     }
 
     /// Assigns a container to a shared worker of its namespace that has fewer than `max` containers.
@@ -257,7 +262,7 @@ impl State {
                 Some(containers) => {
                     containers.insert(entry.record.id.clone());
                 }
-                None => lost.push(entry.clone()),
+                None => lost.push(ContainerEntry::clone(entry)),
             }
         }
         (lost, self.worker_containers.keys().cloned().collect())
@@ -267,10 +272,10 @@ impl State {
     pub(super) fn containers_of(&self, shim: &SandboxId) -> Vec<&ContainerEntry> {
         let Some(entry) = self.sandboxes.get(shim) else { return Vec::new() };
         if !entry.record.shared {
-            return entry.containers.values().collect();
+            return entry.containers().collect();
         }
         let dense = self.sandboxes.values().filter(|entry| entry.record.config.dense);
-        dense.flat_map(|entry| entry.containers.values()).filter(|entry| entry.record.shim_sandbox() == shim).collect()
+        dense.flat_map(SandboxEntry::containers).filter(|entry| entry.record.shim_sandbox() == shim).collect()
     }
 
     pub(super) fn remove_container(&mut self, id: &ContainerId) {
@@ -317,18 +322,23 @@ impl State {
     }
 
     pub(super) fn list_containers(&self) -> Vec<Container> {
+        self.sandboxes.values().flat_map(SandboxEntry::containers).map(ContainerEntry::to_container).collect()
+    }
+
+    pub(super) fn list_sandbox_containers(&self, id: &SandboxId) -> Vec<Container> {
         self.sandboxes
-            .values()
-            .flat_map(|sandbox| sandbox.containers.values())
+            .get(id)
+            .into_iter()
+            .flat_map(SandboxEntry::containers)
             .map(ContainerEntry::to_container)
             .collect()
     }
 
     pub(super) fn inspect_containers(&self) -> Vec<ContainerDetails> {
-        self.sandboxes.values().flat_map(|sandbox| sandbox.containers.values()).map(ContainerEntry::details).collect()
+        self.sandboxes.values().flat_map(SandboxEntry::containers).map(ContainerEntry::details).collect()
     }
 
     fn container_mut(&mut self, id: &ContainerId) -> Option<&mut ContainerEntry> {
-        self.sandboxes.get_mut(self.sandbox_of.get(id)?)?.containers.get_mut(id)
+        self.sandboxes.get_mut(self.sandbox_of.get(id)?)?.containers.get_mut(id).map(Box::as_mut)
     }
 }

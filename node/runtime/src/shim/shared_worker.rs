@@ -116,7 +116,7 @@ impl SharedWorker {
         let (_, most) = attempt("read the limit of descriptors", getrlimit(Resource::RLIMIT_NOFILE))?;
         attempt("raise the limit of descriptors", setrlimit(Resource::RLIMIT_NOFILE, most, most))?;
         let networks = attempt("open the shim's network namespace", NetworkNamespaces::new())?;
-        let forked = wasm_worker::shared::fork(engine, privileges, &group, uid, pod.path().join("root"));
+        let forked = wasm_worker::shared::fork(engine, privileges, &group, uid);
         let (pid, link, stdio) = attempt("fork the shared Wasm worker", forked)?;
         Ok(Self {
             pid,

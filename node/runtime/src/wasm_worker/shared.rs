@@ -7,7 +7,6 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
-use std::path::PathBuf;
 
 use nix::sched::CloneFlags;
 use nix::unistd::Pid;
@@ -24,20 +23,18 @@ use crate::sys::{self, Fork};
 /// Exit code of a process that could not be confined or started.
 const EXIT_NOT_STARTED: i32 = 128;
 
-/// Forks the worker from the shim into its cgroup; its root is mounted on `root`. It writes errors to the shim's log.
+/// Forks the worker from the shim into its cgroup. It writes errors to the shim's log.
 pub(crate) fn fork(
     engine: &'static wasm::PreloadedEngines,
     privileges: Privileges,
     group: &Cgroup,
     uid: u32,
-    root: PathBuf,
 ) -> io::Result<(Pid, Link, StdioChannel)> {
     let confinement = Confinement {
         privileges,
         group,
         uid,
         groups: &[],
-        root,
         bind_mounts: Vec::new(),
         namespaces: CloneFlags::CLONE_NEWNET,
     };

@@ -175,7 +175,8 @@ impl RequestHandler {
             description: description.clone(),
             response: Arc::clone(&response_state),
         };
-        let running = Arc::clone(&self).run_guest(guest_request, sender, permit, Arc::clone(&deadline));
+        // Boxed, because each of the wrappers below would copy this large future.
+        let running = Box::pin(Arc::clone(&self).run_guest(guest_request, sender, permit, Arc::clone(&deadline)));
         let task = self.tasks.spawn(self.scheduler.clone().run(running));
         let mut task = AbortOnDrop(Some(task));
         let received = tokio::select! {
