@@ -29,18 +29,18 @@ pub(super) struct EventCorrelator {
     /// Messages about a thing (an event without its message), and the time of the last one.
     messages: BTreeMap<NewEvent, (BTreeSet<String>, Timestamp)>,
     budgets: BTreeMap<String, (u32, Timestamp)>,
+    /// The second in which expired entries were last removed.
+    swept_at: i64,
 }
 
 impl EventCorrelator {
     pub(super) fn new(node: String) -> Self {
-        Self { node, series: BTreeMap::new(), messages: BTreeMap::new(), budgets: BTreeMap::new() }
+        Self { node, series: BTreeMap::new(), messages: BTreeMap::new(), budgets: BTreeMap::new(), swept_at: 0 }
     }
 
     /// The event to write, and whether it raises the count of an existing one; `None` if the object is silenced.
     pub(super) fn correlate(&mut self, new_event: NewEvent, now: Timestamp, suffix: &str) -> Option<(Event, bool)> {
-        let is_recent =
-            |event: &Event| event.last_timestamp.as_ref().is_some_and(|last| later(last.0, SERIES_TTL) >= now);
-        self.series.retain(|_, event| is_recent(event));
+        self.remove_expired(now);
         let (key, new_event) = self.aggregate(new_event, now);
         let affordable = self.take_budget(&new_event.uid, now);
         if let Some(event) = self.series.get_mut(&key) {
@@ -61,11 +61,22 @@ impl EventCorrelator {
         Some((event, false))
     }
 
+    /// Removes expired entries, at most once a second: a burst of events would otherwise take quadratic time.
+    fn remove_expired(&mut self, now: Timestamp) {
+        if std::mem::replace(&mut self.swept_at, now.as_second()) == now.as_second() {
+            return;
+        }
+
+        let is_recent = |last: Timestamp| later(last, SERIES_TTL) >= now;
+        self.series.retain(|_, event| event.last_timestamp.as_ref().is_some_and(|last| is_recent(last.0)));
+        self.messages.retain(|_, (_, last)| is_recent(*last));
+        self.budgets.retain(|_, (remaining, since)| *remaining < BURST && later(*since, REFILL * BURST) > now);
+    }
+
     /// The series of an event, and the event as it is written: one of many that differ only in their message stands for
     /// all of them.
     fn aggregate(&mut self, new_event: NewEvent, now: Timestamp) -> (NewEvent, NewEvent) {
         let thing = NewEvent { message: String::new(), field_path: None, ..new_event.clone() };
-        self.messages.retain(|_, (_, last)| later(*last, SERIES_TTL) >= now);
         if self.messages.len() >= SERIES_MAX {
             self.messages.pop_first();
         }
@@ -84,7 +95,6 @@ impl EventCorrelator {
 
     /// Takes one event from an object's budget.
     fn take_budget(&mut self, uid: &str, now: Timestamp) -> bool {
-        self.budgets.retain(|_, (remaining, since)| *remaining < BURST && later(*since, REFILL * BURST) > now);
         let (remaining, since) = self.budgets.entry(uid.to_owned()).or_insert((BURST, now));
         while *remaining < BURST && later(*since, REFILL) <= now {
             *remaining += 1;

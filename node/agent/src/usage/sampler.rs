@@ -9,7 +9,9 @@ use runtime::traffic;
 use seam::{Moment, Timestamp};
 
 use super::LatestUsage;
-use super::snapshot::{ContainerStats, DiskMeasurement, Measurement, NodeStats, PodStats, UsageSnapshot};
+use super::snapshot::{
+    ContainerStats, DISK_INTERVAL, DiskMeasurement, Measurement, NodeStats, PodStats, UsageSnapshot,
+};
 use super::{claims, machine};
 use crate::context::Context;
 use crate::ephemeral_storage;
@@ -18,8 +20,6 @@ use crate::pods::Pods;
 
 /// Interval of measurements, as in the kubelet.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Interval of measuring the pods' disk usage, as in cAdvisor: that walks their files.
-const DISK_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Measures at intervals, until it is dropped.
 pub(crate) async fn watch(context: Arc<Context>, pods: Arc<Pods>, usages: Arc<LatestUsage>) {
@@ -56,7 +56,8 @@ impl Sampler<'_> {
         for handle in pods.all() {
             let pod = handle.pod();
             let Some(sandbox) = ready.remove(pod::uid(&pod)) else { continue };
-            if let Some(idle) = self.idle_pod(pod::uid(&pod), cpu_times.get(&sandbox.config.id).copied()) {
+            let previous = self.before.pods.get(pod::uid(&pod)).zip(cpu_times.get(&sandbox.config.id));
+            if let Some(idle) = previous.and_then(|(stats, cpu)| stats.repeat_if_idle(*cpu, self.time, self.moment())) {
                 snapshot.pods.insert(pod::uid(&pod).to_owned(), idle);
                 continue;
             }
@@ -69,20 +70,6 @@ impl Sampler<'_> {
             }
         }
         snapshot
-    }
-
-    /// Repeats the previous measurement of a pod that has not run since, until that of its disk usage is due. This reads
-    /// one file instead of about twenty.
-    fn idle_pod(&self, uid: &str, cpu_nanos: Option<u64>) -> Option<PodStats> {
-        let previous = self.before.pods.get(uid).filter(|pod| Some(pod.measured.usage.cpu_nanos) == cpu_nanos)?;
-        previous.stored.as_ref().filter(|stored| self.moment().since(stored.moment) < DISK_INTERVAL)?;
-
-        let mut stats = previous.clone();
-        let containers = stats.containers.values_mut().map(|container| &mut container.measured);
-        for measured in containers.chain([&mut stats.measured]) {
-            *measured = self.measurement(measured.usage, Some(measured), None);
-        }
-        Some(stats)
     }
 
     fn measurement(&self, usage: Usage, previous: Option<&Measurement>, started: Option<Timestamp>) -> Measurement {

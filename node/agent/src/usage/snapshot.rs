@@ -11,6 +11,8 @@ use crate::ephemeral_storage::StorageUsage;
 
 /// Age below which a container's rate may be taken over its whole life, if there is no earlier measurement.
 pub(super) const LIFETIME_RATE_AGE_MAX: Duration = Duration::from_secs(20);
+/// Interval of measuring the pods' disk usage, as in cAdvisor: that walks their files.
+pub(super) const DISK_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Usage of the node and its pods at one moment.
 #[derive(Clone, Debug, Default)]
@@ -129,6 +131,24 @@ pub(crate) struct ContainerStats {
     pub measured: Measurement,
     /// Its block I/O.
     pub io: Vec<DeviceIo>,
+}
+
+impl PodStats {
+    /// Returns these values with a new time, if the pod has not run since and its disk usage is not due yet. The caller
+    /// then reads one file instead of about twenty.
+    pub(super) fn repeat_if_idle(&self, cpu_nanos: u64, time: Timestamp, moment: Moment) -> Option<Self> {
+        let is_recent = moment.since(self.stored.as_ref()?.moment) < DISK_INTERVAL;
+        if !is_recent || cpu_nanos != self.measured.usage.cpu_nanos {
+            return None;
+        }
+
+        let mut stats = self.clone();
+        let containers = stats.containers.values_mut().map(|container| &mut container.measured);
+        for measured in containers.chain([&mut stats.measured]) {
+            *measured = Measurement { time, moment, ..*measured }.with_rate(Some(measured), None);
+        }
+        Some(stats)
+    }
 }
 
 impl Measurement {

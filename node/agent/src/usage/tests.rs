@@ -183,3 +183,21 @@ fn a_claim_that_several_pods_use_is_counted_once() {
     assert_eq!(values(&text), expected);
     assert_eq!(claims::text(&UsageSnapshot::default()), "");
 }
+
+#[test]
+fn an_idle_pod_keeps_its_values_for_a_minute_and_uses_no_cpu() {
+    let pod = snapshot().pods.remove("uid-1").unwrap();
+    let (cpu, time) = (pod.measured.usage.cpu_nanos, Timestamp::from_second(1_800_000_010).unwrap());
+    let at = |seconds| Moment::new(Duration::from_secs(seconds));
+
+    let repeated = pod.repeat_if_idle(cpu, time, at(30)).unwrap();
+    for (new, old) in
+        [(repeated.measured, pod.measured), (repeated.containers["c1"].measured, pod.containers["c1"].measured)]
+    {
+        assert_eq!((new.time, new.usage), (time, old.usage));
+        assert_eq!(new.rate, Some(CpuRate { nano_cores: 0, window: Duration::from_secs(10) }));
+    }
+
+    assert!(pod.repeat_if_idle(cpu + 1, time, at(30)).is_none());
+    assert!(repeated.repeat_if_idle(cpu, time, at(80)).is_none());
+}

@@ -108,7 +108,6 @@ impl SharedWorker {
         engine: &'static wasm::PreloadedEngines,
         privileges: Privileges,
         uid: u32,
-        pod: &PodDir,
         group: Cgroup,
     ) -> Result<Self, ShimError> {
         group.create(&Limits::default())?;

@@ -100,7 +100,7 @@ pub(super) fn start_shared(
             Some(worker) => worker,
             None => {
                 let group = shim.hierarchy.group(&plan.cgroup)?;
-                SharedWorker::spawn(shim.engine, shim.privileges, shim.record.worker_uid, &shim.pod, group)?
+                SharedWorker::spawn(shim.engine, shim.privileges, shim.record.worker_uid, group)?
             }
         };
         let started = worker.start(shim.privileges, plan, wasm, shared, code);
