@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use axum::{Json, Router, routing};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use http::Method;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::service::TowerToHyperService;
@@ -27,7 +28,7 @@ use crate::common::target::{Target, request};
 use crate::support::images::Images;
 
 const JSON: &str = "application/json";
-const WEBHOOKS: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+const WEBHOOKS: &str = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
 
 /// Reviewers, which see the objects with their names in the label `review`.
 const REVIEWERS: [&str; 3] = ["nobody", "component", "webhook"];
@@ -49,7 +50,7 @@ pub(crate) async fn measure(
     let (webhook, client_config) = serve(folder).await?;
     let mut connection = target.connect_http1().await?;
     let settings = json!({
-        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration", "metadata": {"name": "bench"},
+        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration", "metadata": {"name": "bench"},
         "webhooks": [{"name": "bench.example.com", "rules": [rule], "objectSelector": selector("webhook"), "sideEffects": "None",
             "clientConfig": client_config, "admissionReviewVersions": ["v1"]}],
     });
@@ -72,7 +73,7 @@ pub(crate) async fn measure(
     Ok(())
 }
 
-/// Serves a webhook that allows everything. Returns how clients reach it.
+/// Serves a webhook that adds the same annotation as the component. Returns how clients reach it.
 async fn serve(folder: &Path) -> anyhow::Result<(JoinHandle<()>, Value)> {
     let listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await?;
     let address = listener.local_addr()?;
@@ -83,7 +84,11 @@ async fn serve(folder: &Path) -> anyhow::Result<(JoinHandle<()>, Value)> {
     let config = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key)?;
     let acceptor = TlsAcceptor::from(Arc::new(config));
     let allow = async |Json(review): Json<Value>| {
-        let response = json!({"uid": review["request"]["uid"], "allowed": true});
+        let annotations = json!({"made-by": review["request"]["userInfo"]["username"]});
+        let patch = json!([{"op": "add", "path": "/metadata/annotations", "value": annotations}]);
+        let patch = BASE64_STANDARD.encode(patch.to_string());
+        let response =
+            json!({"uid": review["request"]["uid"], "allowed": true, "patchType": "JSONPatch", "patch": patch});
         Json(json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response}))
     };
     let routes = Router::new().route("/", routing::post(allow));
@@ -99,9 +104,6 @@ async fn serve(folder: &Path) -> anyhow::Result<(JoinHandle<()>, Value)> {
             });
         }
     });
-    let authority = base64::Engine::encode(
-        &base64::engine::general_purpose::STANDARD,
-        std::fs::read(&credentials.authority).context("cannot read the authority")?,
-    );
+    let authority = BASE64_STANDARD.encode(std::fs::read(&credentials.authority).context("cannot read the authority")?);
     Ok((task, json!({"url": format!("https://{address}/"), "caBundle": authority})))
 }
