@@ -9,10 +9,6 @@ use super::WorkerExit;
 use super::output::{Output, Sink};
 use super::ticker::EpochTicker;
 
-/// Tasks polled between two checks of sockets, timers and signals. Each check is a system call. A guest that ran for a
-/// whole tick triggers one anyway, so this only bounds the sum of many short turns.
-const EVENT_INTERVAL: u32 = 16;
-
 /// Events processed in one check. With tokio's default the list of events is the largest part of an idle worker's
 /// memory; smaller lists only mean more checks when many events arrive.
 const EVENTS_MAX: usize = 64;
@@ -32,8 +28,7 @@ impl WorkerProcess {
         result.map_err(|errno| WorkerExit::not_started("unblock signals", errno))?;
         limit_descriptors(descriptors)
             .map_err(|errno| WorkerExit::not_started("limit the worker's descriptors", errno))?;
-        let mut runtime = Builder::new_current_thread();
-        let runtime = runtime.event_interval(EVENT_INTERVAL).max_io_events_per_tick(EVENTS_MAX).enable_all().build();
+        let runtime = Builder::new_current_thread().max_io_events_per_tick(EVENTS_MAX).enable_all().build();
         let runtime = runtime.map_err(|error| WorkerExit::not_started("start the worker's runtime", error))?;
         let output = Output::start(sink).map_err(|error| WorkerExit::not_started("start the output thread", error))?;
         let ticker =
