@@ -102,19 +102,19 @@ fn a_pod_that_does_not_start_is_named_with_the_reason() {
     let pipeline = Pipeline::new(
         &MANIFESTS.replace("'once:v1'", "'once:v1', command: [/none]").replace("web:v1", "localhost:1/web:v1"),
     );
-    // Long enough for a busy machine to fail the pull, and between the retries after 10 and 30 seconds.
+    // The wait ends soon after a failed pull, so the container may or may not have entered its back-off.
+    let names_the_reason = |text: &str| {
+        ["RegistryUnavailable", "ImagePullBackOff"].iter().any(|reason| text.contains(&format!(" main: {reason}: ")))
+    };
     let output = pipeline.run(&["--timeout", "25s"], "touch started");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(125), "{errors}");
     assert!(errors.contains("deployment.apps/web: 0 of 2 pods are ready\n    pod/web-"), "{errors}");
-    assert!(errors.contains(" main: ImagePullBackOff: ") || errors.contains(" main: ErrImagePull: "), "{errors}");
+    assert!(names_the_reason(&errors) && errors.contains("localhost:1/web:v1"), "{errors}");
     assert!(errors.contains("logs, events and objects are in bireme-ci"), "{errors}");
     assert!(pipeline.read("bireme-ci/deployments/shop_web.yaml").contains("MinimumReplicasUnavailable"));
     assert!(!pipeline.0.path().join("started").exists(), "the command ran");
-    assert!(
-        pipeline.read("bireme-ci/junit.xml").contains("ErrImagePull")
-            || pipeline.read("bireme-ci/junit.xml").contains("ImagePullBackOff")
-    );
+    assert!(names_the_reason(&pipeline.read("bireme-ci/junit.xml")));
 }
 
 #[test]
