@@ -87,13 +87,10 @@ impl BlockingChannel {
 }
 
 /// Reads or writes at least one byte.
-fn transfer(mut attempt: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {
-    loop {
-        match attempt() {
-            Ok(0) => return Err(io::Error::other(crate::process::EXITED)),
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            result => return result,
-        }
+fn transfer(attempt: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {
+    match wasm::retry_interrupted(attempt)? {
+        0 => Err(io::Error::other(crate::process::EXITED)),
+        count => Ok(count),
     }
 }
 

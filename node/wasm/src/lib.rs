@@ -50,7 +50,7 @@ pub use inspect::{
     missing_imports, unimplemented_imports,
 };
 pub use secret::Secret;
-pub use sys::{receive_with_fds, register_output, send_with_fds};
+pub use sys::{receive_with_fds, register_output, retry_interrupted, send_with_fds};
 pub use tmp::{TMP, needs_tmp};
 pub use worker::link::{CallAnswer, FromWorker, Link, ToWorker};
 pub use worker::metrics::{HttpRequestMetrics, LATENCY_BOUNDS, WasmMetrics};

@@ -51,6 +51,20 @@ pub fn register_output(output: StdioChannel) -> io::Result<AsyncFd<StdioChannel>
     Ok(unsafe { AsyncFd::register(output) }?)
 }
 
+/// Repeats a system call while signals interrupt it. The kernel does not restart a call on a socket that has a timeout,
+/// even for a handler with `SA_RESTART` (see signal(7)).
+///
+/// # Errors
+/// Those of the call, except `EINTR`.
+pub fn retry_interrupted<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        match call() {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => return result,
+        }
+    }
+}
+
 /// Receives bytes and at most `MAX` descriptors; zero bytes mean the end.
 ///
 /// # Errors
@@ -60,16 +74,18 @@ pub fn receive_with_fds<const MAX: usize>(
     buffer: &mut [u8],
 ) -> io::Result<(usize, Vec<OwnedFd>)> {
     let mut space = nix::cmsg_space!([RawFd; MAX]);
-    let mut parts = [IoSliceMut::new(buffer)];
-    let message = recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut space), MsgFlags::MSG_CMSG_CLOEXEC)?;
-    let mut descriptors = Vec::new();
-    for control in message.cmsgs()? {
-        if let ControlMessageOwned::ScmRights(raw) = control {
-            // SAFETY: the kernel made these descriptors for this call, and nobody else knows them.
-            descriptors.extend(raw.into_iter().map(|fd| unsafe { OwnedFd::from_raw_fd(fd) }));
+    retry_interrupted(|| {
+        let mut parts = [IoSliceMut::new(buffer)];
+        let message = recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut space), MsgFlags::MSG_CMSG_CLOEXEC)?;
+        let mut descriptors = Vec::new();
+        for control in message.cmsgs()? {
+            if let ControlMessageOwned::ScmRights(raw) = control {
+                // SAFETY: the kernel made these descriptors for this call, and nobody else knows them.
+                descriptors.extend(raw.into_iter().map(|fd| unsafe { OwnedFd::from_raw_fd(fd) }));
+            }
         }
-    }
-    Ok((message.bytes, descriptors))
+        Ok((message.bytes, descriptors))
+    })
 }
 
 /// Sends bytes with descriptors. Returns the number of bytes sent.
@@ -80,7 +96,8 @@ pub fn send_with_fds(socket: BorrowedFd<'_>, bytes: &[u8], descriptors: &[Borrow
     let raw: Vec<RawFd> = descriptors.iter().map(AsRawFd::as_raw_fd).collect();
     let rights = [ControlMessage::ScmRights(&raw)];
     let control: &[ControlMessage<'_>] = if raw.is_empty() { &[] } else { &rights };
-    Ok(sendmsg::<()>(socket.as_raw_fd(), &[IoSlice::new(bytes)], control, MsgFlags::MSG_NOSIGNAL, None)?)
+    let parts = [IoSlice::new(bytes)];
+    retry_interrupted(|| Ok(sendmsg::<()>(socket.as_raw_fd(), &parts, control, MsgFlags::MSG_NOSIGNAL, None)?))
 }
 
 /// Stack below the running function that is left alone, because its callees use it.

@@ -1,28 +1,27 @@
 //! The agent's side of the zygote: starts it, and restarts it when it dies.
 
+mod connection;
+
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::sys::socket::{AddressFamily, SockFlag, SockType, setsockopt, socketpair, sockopt::ReceiveTimeout};
-use nix::sys::time::{TimeVal, TimeValLike};
 use tokio::sync::Mutex;
 
 use crate::layout::PodDir;
 use crate::linux;
 use crate::privileges::Privileges;
-use crate::protocol::{VERSION, ZygoteReply, ZygoteRequest};
-use crate::{roles, sys, wire};
+use crate::protocol::{ZygoteReply, ZygoteRequest};
+use crate::{roles, wire};
+use connection::Connection;
 
 /// Timeout for preloading the engine or forking: either takes seconds on a machine that swaps.
-const REPLY_TIMEOUT_SECONDS: i64 = 20;
+const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Wait before a restart, so that a zygote that always dies at once does not use a whole core.
 const RESTART_WAIT: Duration = Duration::from_millis(100);
-/// Largest reply.
-const REPLY_LIMIT: usize = 16 * 1024;
 
 /// Errors of the zygote.
 #[derive(Debug, thiserror::Error)]
@@ -68,13 +67,13 @@ pub(super) struct ZygoteConfig {
 #[derive(Debug)]
 pub(super) struct Zygote {
     config: ZygoteConfig,
-    socket: Mutex<Option<Arc<OwnedFd>>>,
+    connection: Mutex<Option<Arc<Connection>>>,
 }
 
 impl Zygote {
     /// Starts the zygote, and a task that restarts it whenever it dies.
     pub(super) async fn start(recipe: ZygoteConfig) -> Result<(Arc<Zygote>, tokio::task::JoinHandle<()>), ZygoteError> {
-        let zygote = Arc::new(Zygote { config: recipe, socket: Mutex::new(None) });
+        let zygote = Arc::new(Zygote { config: recipe, connection: Mutex::new(None) });
         let child = zygote.spawn().await?;
         let restart_task = tokio::spawn(restart_when_dead(Arc::downgrade(&zygote), child));
         Ok((zygote, restart_task))
@@ -97,19 +96,14 @@ impl Zygote {
     }
 
     async fn ask(&self, request: ZygoteRequest) -> Result<(ZygoteReply, Option<OwnedFd>), ZygoteError> {
-        let live = self.socket.lock().await;
-        let socket = live.clone().ok_or(ZygoteError::Ended)?;
-        exchange(socket, request, None).await
+        let current = self.connection.lock().await;
+        current.as_ref().ok_or(ZygoteError::Ended)?.exchange(request, None).await
     }
 
     async fn spawn(&self) -> Result<tokio::process::Child, ZygoteError> {
-        let mut current = self.socket.lock().await;
-        let flags = SockFlag::SOCK_CLOEXEC;
-        let (agent_end, zygote_end) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)
-            .map_err(|errno| io_error("create the zygote's socket")(errno.into()))?;
-        let limit = TimeVal::seconds(REPLY_TIMEOUT_SECONDS);
-        setsockopt(&agent_end, ReceiveTimeout, &limit)
-            .map_err(|errno| io_error("limit the wait for the zygote")(errno.into()))?;
+        let mut current = self.connection.lock().await;
+        let (connection, zygote_end) =
+            Connection::pair(REPLY_TIMEOUT).map_err(io_error("create the zygote's socket"))?;
         let binary = match self.config.privileges {
             Privileges::Root => linux::open_read_only(&self.config.exe)?,
             // Without root no container runs native code, which could write to the binary.
@@ -126,15 +120,14 @@ impl Zygote {
             .spawn()
             .map_err(io_error(format!("execute the zygote, {}", self.config.exe.display())))?;
         drop(binary);
-        let agent_end = Arc::new(agent_end);
         let ZygoteConfig { privileges, cgroup, open_files, .. } = &self.config;
         let request =
             ZygoteRequest::Prepare { cgroup: cgroup.clone(), privileges: *privileges, open_files: *open_files };
-        match exchange(Arc::clone(&agent_end), request, self.config.ephemeral.clone()).await? {
+        match connection.exchange(request, self.config.ephemeral.clone()).await? {
             (ZygoteReply::Prepared, _) => {}
             (other, _) => return Err(unexpected_reply(other)),
         }
-        *current = Some(agent_end);
+        *current = Some(connection);
         Ok(child)
     }
 }
@@ -151,7 +144,7 @@ async fn restart_when_dead(zygote: std::sync::Weak<Zygote>, mut child: tokio::pr
         child = loop {
             tokio::time::sleep(RESTART_WAIT).await;
             let Some(zygote) = zygote.upgrade() else { return };
-            *zygote.socket.lock().await = None;
+            *zygote.connection.lock().await = None;
             match zygote.spawn().await {
                 Ok(child) => break child,
                 Err(error) => {
@@ -168,24 +161,4 @@ fn unexpected_reply(reply: ZygoteReply) -> ZygoteError {
         ZygoteReply::Failed { message } => ZygoteError::Refused(message),
         other => ZygoteError::Refused(format!("unexpected reply {other:?}")),
     }
-}
-
-/// Sends a request and waits for the reply. The socket blocks, so this runs on a thread for blocking work.
-async fn exchange(
-    socket: Arc<OwnedFd>,
-    request: ZygoteRequest,
-    descriptor: Option<Arc<OwnedFd>>,
-) -> Result<(ZygoteReply, Option<OwnedFd>), ZygoteError> {
-    let work = move || {
-        let frame = wire::encode(&request, VERSION)?;
-        let descriptors: Vec<_> = descriptor.iter().map(|fd| fd.as_fd()).collect();
-        sys::send_with_fds(socket.as_fd(), &frame, &descriptors).map_err(io_error("send a request to the zygote"))?;
-        let mut buffer = vec![0; REPLY_LIMIT];
-        let (length, mut descriptors_received) =
-            sys::receive(socket.as_fd(), &mut buffer).map_err(io_error("receive the zygote's reply"))?;
-        let reply = wire::decode(&buffer[..length], VERSION..=VERSION)?;
-        reply.map(|(reply, _)| (reply, descriptors_received.pop())).ok_or(ZygoteError::Ended)
-    };
-    let joined = tokio::task::spawn_blocking(work).await;
-    joined.map_err(|error| io_error("run a blocking task")(io::Error::other(error)))?
 }
