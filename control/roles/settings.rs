@@ -276,7 +276,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         nodes: flags.nodes,
         local_node: None,
         static_pod_path: file.and_then(|file| file.static_pod_path.clone()),
-        protection: file.map(|file| file.node.parse()).transpose().context("node")?.unwrap_or_default(),
+        protection: protection(file.map(|file| &file.node), flags.ephemeral)?,
         static_pod_url: file.and_then(|file| file.static_pod_url.clone()).filter(|address| !address.is_empty()),
         watch_history_events: file.and_then(|file| file.watch_history_events),
         quota_backend_bytes: file.and_then(|file| file.quota_backend_bytes),
@@ -300,6 +300,11 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         join_target,
         parts: Parts::All,
     })
+}
+
+fn protection(config: Option<&agent::ProtectionConfig>, is_ephemeral: bool) -> anyhow::Result<agent::Protection> {
+    let protection = config.map(agent::ProtectionConfig::parse).transpose().context("node")?.unwrap_or_default();
+    Ok(if is_ephemeral { protection.for_ephemeral_node() } else { protection })
 }
 
 /// Refuses a repository for compiled code that would not be used.

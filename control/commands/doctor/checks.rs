@@ -332,8 +332,13 @@ fn disk_writes(facts: &Facts) -> (String, Outcome) {
 
 fn disk_room(facts: &Facts) -> (String, Outcome) {
     let remedy = "free up disk space, or choose another disk with --data-dir";
+    let eviction_threshold = facts.disk_capacity.map_or(0, agent::Protection::default_disk_threshold);
     let outcome = match facts.free_disk {
         Some(free) if free < DISK_NEEDED => missing("the cluster stops when the disk is full", remedy),
+        Some(free) if free < eviction_threshold => limited(
+            "with the default eviction thresholds, the node reports DiskPressure and starts no pods",
+            "free up disk space, or lower nodefs.available in node.evictionHard",
+        ),
         free => {
             at_least(free, DISK_WANTED, limited("there is little space for images, and pods may be evicted", remedy))
         }

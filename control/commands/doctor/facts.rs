@@ -43,6 +43,8 @@ pub(super) struct Facts {
     pub(super) sync: Result<Duration, String>,
     /// Free bytes there.
     pub(super) free_disk: Option<u64>,
+    /// Size of that file system, in bytes.
+    pub(super) disk_capacity: Option<u64>,
     pub(super) since_1970: Duration,
     pub(super) listen: SocketAddr,
     pub(super) port: Result<(), String>,
@@ -72,6 +74,7 @@ impl Facts {
         let directory = data.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("/")).to_owned();
         let number = |path: &str| fs::read_to_string(path).ok()?.trim().parse().ok();
         let modules = Modules::read();
+        let disk = nix::sys::statvfs::statvfs(&directory).ok();
         Self {
             privileges,
             kernel: fs::read_to_string("/proc/sys/kernel/osrelease").ok().and_then(|text| version(&text)),
@@ -85,9 +88,8 @@ impl Facts {
             app_armor: fs::read_to_string("/sys/module/apparmor/parameters/enabled")
                 .is_ok_and(|text| text.starts_with('Y')),
             sync: sync_time(&directory).map_err(|error| error.to_string()),
-            free_disk: nix::sys::statvfs::statvfs(&directory)
-                .ok()
-                .map(|disk| disk.blocks_available().saturating_mul(disk.fragment_size())),
+            free_disk: disk.map(|disk| disk.blocks_available().saturating_mul(disk.fragment_size())),
+            disk_capacity: disk.map(|disk| disk.blocks().saturating_mul(disk.fragment_size())),
             directory,
             since_1970: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
             listen,

@@ -111,6 +111,20 @@ impl Default for Protection {
 }
 
 impl Protection {
+    /// Returns the free bytes below which a node with default settings runs no pods, for a disk of this size.
+    #[must_use]
+    pub fn default_disk_threshold(capacity: u64) -> u64 {
+        threshold::NODEFS_DEFAULT.of(capacity)
+    }
+
+    /// Returns these settings with the defaults of an ephemeral node. Configured thresholds are kept.
+    #[must_use]
+    pub fn for_ephemeral_node(mut self) -> Self {
+        let defaults = self.thresholds.iter_mut().filter(|threshold| threshold.amount == threshold::NODEFS_DEFAULT);
+        defaults.for_each(|threshold| threshold.amount = threshold::NODEFS_EPHEMERAL);
+        self
+    }
+
     /// Longest time for terminating all pods at shutdown.
     #[must_use]
     pub fn shutdown_longest(&self) -> Duration {

@@ -23,6 +23,7 @@ fn machine() -> Facts {
         directory: "/var/lib".into(),
         sync: Ok(Duration::from_micros(200)),
         free_disk: Some(1 << 40),
+        disk_capacity: Some(2 << 40),
         since_1970: EARLIEST_TIME,
         listen: ([127, 0, 0, 1], 6443).into(),
         port: Ok(()),
@@ -76,7 +77,9 @@ fn each_missing_fact_limits_or_prevents_a_cluster() {
     check(|facts| facts.wasm = Err("no address space".to_owned()), &[], &["WebAssembly"]);
     check(|facts| facts.sync = Ok(Duration::from_millis(30)), &["disk writes"], &[]);
     check(|facts| facts.sync = Err("Permission denied".to_owned()), &[], &["disk writes"]);
-    check(|facts| facts.free_disk = Some(1 << 30), &["disk room"], &[]);
+    check(|facts| facts.free_disk = Some(8 << 30), &["disk room"], &[]);
+    check(|facts| (facts.free_disk, facts.disk_capacity) = (Some(8 << 30), Some(20 << 30)), &[], &[]);
+    check(|facts| (facts.free_disk, facts.disk_capacity) = (Some(3 << 30), Some(20 << 30)), &["disk room"], &[]);
     check(|facts| facts.free_disk = Some(1 << 20), &[], &["disk room"]);
     check(|facts| facts.available_memory = Some(1 << 28), &["memory"], &[]);
     check(|facts| facts.since_1970 = Duration::ZERO, &[], &["time"]);

@@ -22,6 +22,17 @@ fn missing_settings_have_defaults() {
 }
 
 #[test]
+fn an_ephemeral_node_needs_less_free_disk_space_unless_it_is_configured() {
+    let needed = |protection: Protection| {
+        let mut thresholds = protection.thresholds.into_iter();
+        thresholds.find(|threshold| threshold.signal == Signal::NodefsAvailable).unwrap().amount.of(250 << 30) >> 30
+    };
+    assert_eq!(needed(Protection::default()), 10);
+    assert_eq!(needed(Protection::default().for_ephemeral_node()), 1);
+    assert_eq!(needed(parse(json!({"evictionHard": {"nodefs.available": "10%"}})).unwrap().for_ephemeral_node()), 25);
+}
+
+#[test]
 fn settings_are_parsed_as_in_a_kubelet() {
     let parsed = parse(json!({
         "kubeReserved": {"cpu": "100m", "memory": "100Mi"},

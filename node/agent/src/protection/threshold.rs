@@ -103,12 +103,18 @@ impl Threshold {
     }
 }
 
+/// Default threshold of `nodefs.available`. No configuration can express it.
+pub(super) const NODEFS_DEFAULT: Amount = Amount::ShareUpTo(10_000, 10 << 30);
+
+/// The same for an ephemeral node. It often runs on a CI machine, where a build has left a few GiB of a large disk.
+pub(super) const NODEFS_EPHEMERAL: Amount = Amount::ShareUpTo(10_000, 1 << 30);
+
 /// Default hard thresholds.
 pub(super) fn defaults() -> Vec<Threshold> {
     let images = |signal, share| Threshold { own_disk_only: true, ..Threshold::hard(signal, Amount::Share(share)) };
     vec![
         Threshold::hard(Signal::MemoryAvailable, Amount::Units(100 << 20)),
-        Threshold::hard(Signal::NodefsAvailable, Amount::ShareUpTo(10_000, 10 << 30)),
+        Threshold::hard(Signal::NodefsAvailable, NODEFS_DEFAULT),
         Threshold::hard(Signal::NodefsInodesFree, Amount::Share(5_000)),
         images(Signal::ImagefsAvailable, 15_000),
         images(Signal::ImagefsInodesFree, 5_000),
