@@ -78,6 +78,7 @@ pub(crate) async fn configure_node(
     let link = index(handle, name)
         .await?
         .ok_or_else(|| NetworkError::netlink(format!("find link {name}"))(Error::RequestFailed))?;
+    set_ipv6(name, allocation.addresses.iter().any(IpAddr::is_ipv6))?;
     for address in &allocation.addresses {
         let gateway = gateway(*address);
         add_address(handle, link, gateway, host_length(gateway)).await?;
@@ -86,6 +87,19 @@ pub(crate) async fn configure_node(
     }
     route_loopback(name)?;
     Ok(link)
+}
+
+/// Turns IPv6 on or off for the node's side of a pair.
+///
+/// Every link with IPv6 adds a link-local and a multicast route. The kernel searches these linearly, so they make the
+/// start of each further pod slower.
+fn set_ipv6(name: &str, is_enabled: bool) -> Result<(), NetworkError> {
+    let path = format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6");
+    match std::fs::write(&path, if is_enabled { "0" } else { "1" }) {
+        // The kernel has no IPv6, or the MTU is too small for it.
+        Err(error) if !is_enabled && error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        result => result.map_err(NetworkError::io(format!("write {path}"))),
+    }
 }
 
 /// A change of the interface of a Docker container.

@@ -56,6 +56,16 @@ fn connections_between_pods_nodes_and_services_work() {
 }
 
 #[test]
+fn ipv4_pods_add_no_ipv6_routes_to_the_node() {
+    on_node(false, |config| async move {
+        let (network, _a, _b) = two_pods(&config).await;
+        let routes = String::from_utf8(ip(&["-6", "route", "show", "table", "all"])).unwrap();
+        assert!(routes.lines().all(|route| route.contains(" dev lo ")), "{routes}");
+        network.cleanup().await.unwrap();
+    });
+}
+
+#[test]
 fn connections_between_pods_nodes_and_services_work_over_ipv6() {
     on_node(true, |config| every_path(config, "fd96::10", "fd96::11", ["fd10:1::1", "fd10:1::2", "fd10:1::3"]));
 }
