@@ -16,6 +16,9 @@ use super::tmp::TmpDirectory;
 use super::{access, watch};
 use crate::roles::wasm_compiler::limits_from_environment;
 
+/// Maximum size of the compiled code that is kept from earlier runs. Each build of a program adds its own.
+const COMPILED_CODE_LIMIT: u64 = 1 << 30;
+
 /// Runs an artifact until it exits. The process must have only one thread when the worker starts.
 pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitCode> {
     if options.watch && !watch::is_child() {
@@ -96,6 +99,12 @@ fn compiled(dir: &Path, file: &Artifact) -> anyhow::Result<std::fs::File> {
     let cache = Cache::open(&dir.join("compiled"))?;
     let digest = Digest::of(&file.bytes);
     let limits = limits_from_environment(|name| std::env::var(name).ok())?;
-    let code = cache.get_or_compile(&exe, &file.path, digest, limits);
+    if !cache.contains(digest) {
+        cache.shrink_to(COMPILED_CODE_LIMIT)?;
+    }
+
+    // The artifacts of different projects often have the same name.
+    let program = std::env::current_dir().unwrap_or_default().join(&file.name);
+    let code = cache.get_or_recompile(&exe, &file.path, digest, limits, &program.to_string_lossy());
     code.with_context(|| format!("cannot compile {}", file.name))
 }

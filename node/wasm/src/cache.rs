@@ -7,6 +7,7 @@
 mod cleanup;
 mod digest;
 mod fingerprint;
+mod incremental;
 mod signature;
 
 use std::collections::HashMap;
@@ -185,12 +186,7 @@ impl Cache {
         let output = self.scratch();
         let result =
             compile(exe, wasm, &output, limits).map_err(CacheError::from).and_then(|()| self.insert(digest, &output));
-        if result.is_err()
-            && let Err(error) = fs::remove_file(&output)
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            tracing::warn!(path = %output.display(), %error, "cannot remove an unfinished file");
-        }
+        remove_scratch(&output);
         result
     }
 
@@ -227,6 +223,15 @@ impl Cache {
         mac.update(self.fingerprint.as_bytes());
         read_in_chunks(file, |chunk| mac.update(chunk))?;
         Ok(mac)
+    }
+}
+
+/// Removes an unfinished file, unless it has been added to the cache.
+fn remove_scratch(path: &Path) {
+    if let Err(error) = fs::remove_file(path)
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(path = %path.display(), %error, "cannot remove an unfinished file");
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod child;
 mod confine;
+mod functions;
 mod limits;
 
 use std::fs::File;
@@ -20,6 +21,7 @@ use nix::sys::signal::Signal;
 
 pub use child::child_main;
 use confine::Limits;
+pub(crate) use functions::FunctionFiles;
 pub use limits::CompileLimits;
 
 /// First argument of our own executable in the compile role.
@@ -95,6 +97,17 @@ pub enum CompileError {
 /// # Errors
 /// [`CompileError`]; `output` is then unusable.
 pub fn compile(exe: &Path, input: &Path, output: &Path, limits: CompileLimits) -> Result<(), CompileError> {
+    compile_with(exe, input, output, limits, None)
+}
+
+/// Compiles like [`compile`], and incrementally if there are files for the functions.
+pub(crate) fn compile_with(
+    exe: &Path,
+    input: &Path,
+    output: &Path,
+    limits: CompileLimits,
+    functions: Option<FunctionFiles<'_>>,
+) -> Result<(), CompileError> {
     let error_at = |attempt, path: &Path| {
         let path = path.to_owned();
         move |cause| CompileError::System { attempt, path, cause }
@@ -109,6 +122,7 @@ pub fn compile(exe: &Path, input: &Path, output: &Path, limits: CompileLimits) -
     let mut child = Command::new(exe)
         .arg(COMPILE_ROLE)
         .args(limits.to_args())
+        .args(functions.iter().flat_map(|files| [Some(files.next), files.previous]).flatten())
         .env_clear()
         .stdin(source)
         .stdout(target)

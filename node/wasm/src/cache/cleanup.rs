@@ -1,5 +1,6 @@
 //! Removal of unused files from the cache.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::fs;
 use std::io::ErrorKind;
@@ -58,6 +59,29 @@ impl Cache {
             Entry::Scratch { .. } => entry.is_abandoned(),
             Entry::Other => false,
         })
+    }
+
+    /// Removes the oldest code until at most `limit` bytes remain, and code for another release or processor. Running
+    /// workers keep their code. Returns the bytes freed.
+    ///
+    /// # Errors
+    /// The directory cannot be read, or a file cannot be removed.
+    pub fn shrink_to(&self, limit: u64) -> Result<u64, CacheError> {
+        let entries = fs::read_dir(&self.dir).map_err(io_at("list", &self.dir))?;
+        let describe = |entry: fs::DirEntry| {
+            let name = entry.file_name().into_string().ok()?;
+            let digest = name.strip_suffix(&format!("-{}.cwasm", self.fingerprint))?;
+            let metadata = entry.metadata().ok()?;
+            Some((metadata.modified().ok()?, metadata.len(), format!("sha256:{digest}").parse::<Digest>().ok()?))
+        };
+        let mut files: Vec<_> = entries.flatten().filter_map(describe).collect();
+        files.sort_by_key(|(modified, ..)| Reverse(*modified));
+
+        let newest = files.into_iter().scan(limit, |room, (_, length, digest)| {
+            *room = room.checked_sub(length)?;
+            Some(digest)
+        });
+        self.retain(&newest.collect())
     }
 
     /// Removes unfinished files of processes that have ended.

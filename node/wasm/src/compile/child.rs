@@ -1,11 +1,15 @@
 //! The compile role: standard input to standard output, confined.
 
+use std::ffi::OsString;
+use std::fs::File;
 use std::io::{Read, Write};
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use wasmtime::Engine;
 
 use super::confine::{Limits, confine};
+use super::functions::FunctionCache;
 use crate::engine::{EngineKind, config};
 use crate::inspect::{BinaryFormat, inspect};
 
@@ -15,34 +19,70 @@ pub(super) const INVALID: i32 = 3;
 /// Exit code of a child that could not confine itself.
 const UNCONFINED: u8 = 4;
 
-/// Main function of the role. Arguments after the role's name are [`Limits`], as [`super::compile`] passes them.
+/// Number of arguments that are [`Limits`].
+const LIMIT_ARGUMENTS: usize = 4;
+
+/// The state of an incremental compilation.
+struct Incremental {
+    functions: Arc<FunctionCache>,
+    output: File,
+}
+
+/// Main function of the role. The arguments after the role's name are [`Limits`]. For an incremental compilation, the
+/// paths of the next and, if there are any, the previous functions follow.
 #[must_use]
 pub fn child_main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(2).collect();
-    let result = Limits::from_args(&arguments)
-        .ok_or_else(|| "expected the limits as numbers".to_owned())
-        .and_then(|limits| confine(&limits).map(|()| limits).map_err(|error| error.to_string()));
-    let limits = match result {
-        Ok(limits) => limits,
+    let (limits, incremental) = match prepare() {
+        Ok(prepared) => prepared,
         Err(reason) => return fail_with(UNCONFINED, &format!("cannot confine the compiler: {reason}")),
     };
-    match compile_stdin(&limits) {
+    if let Err(reason) = compile_stdin(&limits, incremental.as_ref()) {
+        return fail_with(u8::try_from(INVALID).unwrap_or(1), &reason);
+    }
+
+    match incremental.map_or(Ok(()), |Incremental { functions, output }| functions.write(output)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(reason) => fail_with(u8::try_from(INVALID).unwrap_or(1), &reason),
+        Err(error) => fail_with(1, &format!("cannot write the compiled functions: {error}")),
     }
 }
 
+/// Opens the files that the arguments name, and confines this process.
+fn prepare() -> Result<(Limits, Option<Incremental>), String> {
+    let mut arguments = std::env::args_os().skip(2);
+    let numbers: Vec<String> = arguments.by_ref().take(LIMIT_ARGUMENTS).flat_map(OsString::into_string).collect();
+    let limits = Limits::from_args(&numbers).ok_or("expected the limits as numbers")?;
+
+    let mut incremental = None;
+    if let Some(next) = arguments.next() {
+        let output = File::create(&next).map_err(|error| format!("cannot create {}: {error}", next.display()))?;
+        // Another process may have removed the file from the cache. All functions are then compiled.
+        let previous = arguments.next().and_then(|path| std::fs::read(path).ok()).unwrap_or_default();
+        incremental = Some(Incremental { functions: Arc::new(FunctionCache::parse(previous.into())), output });
+    }
+
+    confine(&limits).map_err(|error| error.to_string())?;
+    Ok((limits, incremental))
+}
+
 /// Compiles standard input to standard output.
-fn compile_stdin(limits: &Limits) -> Result<(), String> {
+fn compile_stdin(limits: &Limits, incremental: Option<&Incremental>) -> Result<(), String> {
     let mut bytes = Vec::new();
     std::io::stdin().lock().take(limits.input).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
     let artifact = inspect(&bytes).map_err(|error| error.to_string())?;
-    let engine = Engine::new(&config(EngineKind::Compile)).map_err(|error| format!("{error:#}"))?;
+
+    let mut config = config(EngineKind::Compile);
+    if let Some(Incremental { functions, .. }) = incremental {
+        config
+            .enable_incremental_compilation(Arc::<FunctionCache>::clone(functions))
+            .map_err(|error| format!("{error:#}"))?;
+    }
+    let engine = Engine::new(&config).map_err(|error| format!("{error:#}"))?;
     let code = match artifact.form {
         BinaryFormat::Module => engine.precompile_module(&bytes),
         BinaryFormat::Component => engine.precompile_component(&bytes),
     }
     .map_err(|error| format!("{error:#}"))?;
+
     let mut output = std::io::stdout().lock();
     output.write_all(&code).and_then(|()| output.flush()).map_err(|error| error.to_string())
 }

@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 
 use crate::isolation::isolate;
 
-/// File descriptors of the child: three, and some for the code generator's threads.
+/// File descriptors of the child: three, one for compiled functions, and some for the code generator's threads.
 const MAX_DESCRIPTORS: u64 = 32;
 
 /// Limits as passed on the child's command line.
@@ -34,8 +34,8 @@ impl Limits {
     }
 }
 
-/// Sets the limits, and removes access to everything but the three standard descriptors. Must run while the process has
-/// one thread.
+/// Sets the limits, and removes access to everything but the open descriptors. Must run while the process has one
+/// thread.
 pub(super) fn confine(limits: &Limits) -> nix::Result<()> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     // A large artifact may need more memory than the machine has left. The kernel then kills the compiler, not a pod.

@@ -115,3 +115,50 @@ pub(crate) fn retain_removes_unused_code() {
     assert!(env.cache.contains(used) && env.cache.get(used).is_some());
     assert!(!env.cache.contains(unused) && env.cache.get(unused).is_none());
 }
+
+/// Compiles a version of a program with two functions, and returns its code.
+fn recompiled(env: &TestEnv, result: u32) -> Vec<u8> {
+    let path = env.artifact(&format!(
+        r#"(module (func (export "_start") (drop (call 1)) (drop (call 2)))
+            (func (result i32) (i32.const 0x11223344)) (func (result i32) (i32.const {result})))"#
+    ));
+    let digest = Digest::of(&fs::read(&path).unwrap());
+    let mut file = reopened(env).get_or_recompile(&exe(), &path, digest, CompileLimits::default(), "app").unwrap();
+    let mut code = Vec::new();
+    file.read_to_end(&mut code).unwrap();
+    code
+}
+
+pub(crate) fn the_next_version_reuses_only_authentic_functions() {
+    let env = TestEnv::new();
+    recompiled(&env, 1);
+    assert!(recompiled(&env, 2) == recompiled(&TestEnv::new(), 2), "reuse changed the code");
+
+    // A marker in the stored functions shows whether they reach the code.
+    let (constant, marker) = (0x1122_3344_u32.to_le_bytes(), 0x5566_7788_u32.to_le_bytes());
+    let find = |bytes: &[u8], wanted: [u8; 4]| bytes.windows(4).position(|window| window == wanted);
+    let key = Digest::of(b"functions of app");
+    let path = env.dir.path().join(format!("cache/{key:x}-{}.cwasm", env.cache.fingerprint()));
+    let mut marked = fs::read(&path).unwrap();
+    let at = find(&marked, constant).unwrap();
+    marked[at..at + 4].copy_from_slice(&marker);
+
+    overwrite(&path, &marked);
+    assert_eq!(find(&recompiled(&env, 3), marker), None, "modified functions were used");
+
+    let authentic = env.cache.scratch();
+    fs::write(&authentic, &marked).unwrap();
+    env.cache.insert(key, &authentic).unwrap();
+    assert!(find(&recompiled(&env, 4), marker).is_some(), "the functions were compiled again");
+}
+
+pub(crate) fn shrinking_removes_the_oldest_code() {
+    let env = TestEnv::new();
+    let [(new, new_path), (old, old_path)] = ["trap.wasm", "grow.wasm"].map(|name| compiled(&env, name));
+    fs::File::open(&old_path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    let total = fs::metadata(new_path).unwrap().len() + fs::metadata(old_path).unwrap().len();
+
+    assert_eq!(env.cache.shrink_to(total).unwrap(), 0);
+    env.cache.shrink_to(total - 1).unwrap();
+    assert_eq!([new, old].map(|digest| env.cache.get(digest).is_some()), [true, false]);
+}

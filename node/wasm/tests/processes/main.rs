@@ -87,6 +87,8 @@ fn compiler_trials() -> Vec<Trial> {
         cache::code_of_another_artifact_or_node_is_rejected,
         cache::key_is_private_and_persistent,
         cache::retain_removes_unused_code,
+        cache::the_next_version_reuses_only_authentic_functions,
+        cache::shrinking_removes_the_oldest_code,
     ]
 }
 
