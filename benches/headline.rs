@@ -1,12 +1,13 @@
 //! The headline figures of this build, beside those of another binary: `cargo xtask bench --against BINARY`.
 //!
-//! The binaries take turns, so that a change in the machine's load affects both. Each figure is the median of its rounds.
+//! Both binaries run at the same time, and take turns of about a second or less. The speed of a shared machine changes
+//! from minute to minute, so only measurements that are this close together can be compared.
 
 mod figures;
 mod node;
 mod requests;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Context;
 
@@ -14,11 +15,18 @@ use crate::common::pods::Kind;
 use crate::common::table::{load_average, progress};
 use crate::support::BIREME;
 use crate::support::images::Images;
-use crate::workloads;
-use figures::{Figures, Unit};
+use crate::workloads::SimulatedCluster;
+use figures::Figures;
 
-/// Number of rounds with which two binaries take less than ten minutes on two cores.
-const DEFAULT_ROUNDS: usize = 3;
+/// Number of pods that are created and scheduled in a turn, and number of such turns.
+const PLACED_PODS: usize = 1000;
+const PLACING_TURNS: usize = 10;
+
+/// A binary, and its results.
+struct Build {
+    binary: PathBuf,
+    figures: Figures,
+}
 
 /// The command line.
 struct Options {
@@ -28,7 +36,7 @@ struct Options {
 
 impl Options {
     fn parse(arguments: &[String]) -> anyhow::Result<Self> {
-        let mut options = Self { against: None, rounds: DEFAULT_ROUNDS };
+        let mut options = Self { against: None, rounds: 1 };
         let mut words = arguments.iter();
         while let Some(name) = words.next() {
             match (name.as_str(), words.next()) {
@@ -63,35 +71,46 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let containers = Containers { wasm: Kind::wasm(&guest), linux: Kind::linux(&images.busybox()), guest };
     let load_before = load_average()?;
 
-    let (mut own, mut other) = (Figures::default(), Figures::default());
+    let binaries = [BIREME.into()].into_iter().chain(against);
+    let mut builds: Vec<Build> = binaries.map(|binary| Build { binary, figures: Figures::default() }).collect();
     for round in 1..=rounds {
-        let turns = against.as_deref().map(|binary| (binary, &mut other));
-        for (binary, figures) in turns.into_iter().chain([(Path::new(BIREME), &mut own)]) {
-            progress(&format!("round {round} of {rounds}: {}", binary.display()));
-            measure(binary, &containers, figures)?;
-        }
+        progress(&format!("round {round} of {rounds}"));
+        measure_nodes(&mut builds, &containers)?;
+        measure_control_planes(&mut builds)?;
     }
 
-    println!("{}", own.table(against.map(|_| &other)));
-    println!("Medians of {rounds} rounds; load average {load_before} at the beginning");
+    println!("{}", builds[0].figures.table(builds.get(1).map(|other| &other.figures)));
+    println!("Medians of all turns; load average {load_before} at the beginning");
     Ok(())
 }
 
-/// Measures each figure of a binary once.
-fn measure(binary: &Path, containers: &Containers, figures: &mut Figures) -> anyhow::Result<()> {
+/// Returns the number of each turn with the index of each build. The builds take turns in going first, too.
+fn turns(count: usize, builds: usize) -> impl Iterator<Item = (usize, usize)> {
+    (0..count).flat_map(move |turn| (0..builds).map(move |at| (turn, (turn + at) % builds)))
+}
+
+fn measure_nodes(builds: &mut [Build], containers: &Containers) -> anyhow::Result<()> {
     let tasks = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let measurements = async {
+        node::starts(builds).await?;
+        node::few_pods(builds, containers).await?;
+        requests::measure(builds, containers).await?;
+        node::many_pods(builds, containers).await
+    };
     tasks.block_on(async {
-        let measurements = async {
-            node::few_pods(binary, containers, figures).await?;
-            requests::measure(binary, containers, figures).await?;
-            node::many_pods(binary, containers, figures).await
-        };
         tokio::select! {
             result = measurements => result,
             _ = tokio::signal::ctrl_c() => anyhow::bail!("interrupted"),
         }
-    })?;
+    })
+}
 
-    figures.add("Pods created and scheduled", Unit::PerSecond, workloads::placing_rate(binary)?);
+fn measure_control_planes(builds: &mut [Build]) -> anyhow::Result<()> {
+    progress("scheduling pods on simulated nodes");
+    let clusters = builds.iter().map(|build| SimulatedCluster::start(&build.binary));
+    let mut clusters = clusters.collect::<anyhow::Result<Vec<_>>>()?;
+    for (_, at) in turns(PLACING_TURNS, builds.len()) {
+        builds[at].figures.add_rate("Pods created and scheduled", PLACED_PODS, clusters[at].place(PLACED_PODS)?);
+    }
     Ok(())
 }

@@ -18,6 +18,7 @@ mod scaling;
 mod sizes;
 
 use std::path::Path;
+use std::time::Duration;
 
 use crate::common::table::{Table, load_average, progress};
 use crate::support;
@@ -42,17 +43,33 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     outcome
 }
 
-/// Returns the number of pods that a binary creates and schedules per second, in a run of the default size.
-pub(crate) fn placing_rate(binary: &Path) -> anyhow::Result<f64> {
-    let sizes = Sizes::from_arguments(&[])?;
-    let control_plane = start(binary);
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(async {
-        let cluster = Cluster::of_member(&control_plane.members[0]).await?;
-        let nodes = Nodes::join(&cluster.target, sizes.nodes).await?;
-        pods::warm_up(&cluster, &nodes).await?;
-        let (_, took) = placing::place(&cluster, &nodes, sizes.pods).await?;
-        Ok(sizes.pods as f64 / took.as_secs_f64())
-    })
+/// The control plane of a binary with the default number of simulated nodes.
+pub(crate) struct SimulatedCluster {
+    nodes: Nodes,
+    cluster: Cluster,
+    /// Number of pods so far.
+    pods: usize,
+    tasks: tokio::runtime::Runtime,
+    _control_plane: ControlPlane,
+}
+
+impl SimulatedCluster {
+    pub(crate) fn start(binary: &Path) -> anyhow::Result<Self> {
+        let control_plane = start(binary);
+        let tasks = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+        let cluster = tasks.block_on(Cluster::of_member(&control_plane.members[0]))?;
+        let nodes = tasks.block_on(Nodes::join(&cluster.target, Sizes::from_arguments(&[])?.nodes))?;
+        tasks.block_on(pods::warm_up(&cluster, &nodes))?;
+        Ok(Self { nodes, cluster, pods: 0, tasks, _control_plane: control_plane })
+    }
+
+    /// Creates more pods, and returns the time until all have a node.
+    pub(crate) fn place(&mut self, count: usize) -> anyhow::Result<Duration> {
+        let numbers = self.pods..self.pods + count;
+        self.pods = numbers.end;
+        let (_, took) = self.tasks.block_on(placing::place(&self.cluster, &self.nodes, numbers))?;
+        Ok(took)
+    }
 }
 
 fn start(binary: &Path) -> ControlPlane {

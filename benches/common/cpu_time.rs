@@ -1,28 +1,27 @@
-//! CPU time of other processes, from `/proc/<pid>/stat` (proc_pid_stat(5)). It includes ended threads.
+//! CPU time of other processes. It includes ended threads.
 
 use std::fs;
 use std::time::Duration;
 
 use anyhow::Context;
+use nix::time::{ClockId, clock_getcpuclockid};
+use nix::unistd::Pid;
 
 /// Clock ticks per second, on all architectures that Linux has today.
 const TICKS_PER_SECOND: u32 = 100;
 
 /// CPU time of a process.
 pub(crate) fn of_process(process: u32) -> anyhow::Result<Duration> {
-    sum(process, 2)
+    let time = clock_getcpuclockid(Pid::from_raw(i32::try_from(process)?)).and_then(ClockId::now);
+    Ok(time.with_context(|| format!("cannot read the CPU time of process {process}"))?.into())
 }
 
-/// CPU time of a process and its ended children.
+/// CPU time of a process and its ended children, in whole clock ticks (see proc_pid_stat(5)).
 pub(crate) fn with_children(process: u32) -> anyhow::Result<Duration> {
-    sum(process, 4)
-}
-
-fn sum(process: u32, fields: usize) -> anyhow::Result<Duration> {
     let path = format!("/proc/{process}/stat");
     let stat = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
     // The name, field 2, ends at the last parenthesis; fields 14 to 17 are times: own in user and kernel, children's likewise.
     let (_, rest) = stat.rsplit_once(") ").with_context(|| format!("no name in {path}"))?;
-    let ticks: u32 = rest.split(' ').skip(11).take(fields).filter_map(|field| field.parse::<u32>().ok()).sum();
+    let ticks: u32 = rest.split(' ').skip(11).take(4).filter_map(|field| field.parse::<u32>().ok()).sum();
     Ok(Duration::from_secs(1) * ticks / TICKS_PER_SECOND)
 }

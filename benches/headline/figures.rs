@@ -30,12 +30,12 @@ impl Unit {
     }
 }
 
-/// A measurement, with its result in each round.
+/// A measurement, with its result in each turn.
 #[derive(Debug)]
 struct Figure {
     name: String,
     unit: Unit,
-    rounds: Vec<f64>,
+    turns: Vec<f64>,
 }
 
 /// The figures of a binary, in the order of their measurement.
@@ -43,18 +43,16 @@ struct Figure {
 pub(super) struct Figures(Vec<Figure>);
 
 impl Figures {
-    /// Adds the result of a round.
+    /// Adds the result of a turn.
     pub(super) fn add(&mut self, name: &str, unit: Unit, value: f64) {
         match self.0.iter_mut().find(|figure| figure.name == name) {
-            Some(figure) => figure.rounds.push(value),
-            None => self.0.push(Figure { name: name.to_owned(), unit, rounds: vec![value] }),
+            Some(figure) => figure.turns.push(value),
+            None => self.0.push(Figure { name: name.to_owned(), unit, turns: vec![value] }),
         }
     }
 
-    /// Adds the median of some times.
-    pub(super) fn add_times(&mut self, name: &str, times: &[Duration]) {
-        let milliseconds: Vec<f64> = times.iter().map(|time| time.as_secs_f64() * 1000.0).collect();
-        self.add(name, Unit::Milliseconds, median(&milliseconds));
+    pub(super) fn add_time(&mut self, name: &str, took: Duration) {
+        self.add(name, Unit::Milliseconds, took.as_secs_f64() * 1000.0);
     }
 
     pub(super) fn add_rate(&mut self, name: &str, count: usize, took: Duration) {
@@ -76,12 +74,14 @@ impl Figures {
         let heads = &heads[..if other.is_some() { heads.len() } else { 1 }];
 
         let mut table = line("measurement", heads) + &line("---", &vec!["---".to_owned(); heads.len()]);
-        for (at, Figure { name, unit, rounds }) in self.0.iter().enumerate() {
-            let mut cells = vec![unit.format(median(rounds))];
-            if let Some(before) = other.map(|other| median(&other.0[at].rounds)) {
-                let change = median(rounds) / before - 1.0;
+        for (at, Figure { name, unit, turns }) in self.0.iter().enumerate() {
+            let mut cells = vec![unit.format(median(turns))];
+            if let Some(before) = other.map(|other| &other.0[at].turns) {
+                // Results of the same turn had the same conditions, which cancel out in their ratio.
+                let ratios: Vec<f64> = turns.iter().zip(before).map(|(own, other)| own / other).collect();
+                let change = median(&ratios) - 1.0;
                 let mark = if unit.is_worse(change) { "WORSE " } else { "" };
-                cells.extend([unit.format(before), format!("{mark}{:+.0} %", change * 100.0)]);
+                cells.extend([unit.format(median(before)), format!("{mark}{:+.0} %", change * 100.0)]);
             }
             table += &line(name, &cells);
         }
@@ -89,8 +89,9 @@ impl Figures {
     }
 }
 
+/// Returns the median of at least one value.
 fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
-    sorted.get(sorted.len() / 2).copied().unwrap_or(f64::NAN)
+    f64::midpoint(sorted[(sorted.len() - 1) / 2], sorted[sorted.len() / 2])
 }

@@ -1,5 +1,6 @@
 //! Pods that clients create, until the last one has a node.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -41,12 +42,18 @@ pub(crate) async fn measure_plugin(
     Ok(())
 }
 
-/// Creates pods. Returns the times until all exist, and until all have a node.
-pub(super) async fn place(cluster: &Cluster, nodes: &Nodes, count: usize) -> anyhow::Result<(Duration, Duration)> {
+/// Creates the pods with these numbers; those with lower numbers must exist. Returns the times until all exist, and until
+/// all have a node.
+pub(super) async fn place(
+    cluster: &Cluster,
+    nodes: &Nodes,
+    numbers: Range<usize>,
+) -> anyhow::Result<(Duration, Duration)> {
     nodes.set_starting(Starting::Never);
     let started = Instant::now();
-    let created = drive(&cluster.target, CLIENTS, count, |at| create_pod(&format!("pod-{at:06}"))).await?;
-    nodes.wait_for("all pods to have a node", |pods| pods.bound == count).await?;
+    let create = move |at| create_pod(&format!("pod-{:06}", numbers.start + at));
+    let created = drive(&cluster.target, CLIENTS, numbers.len(), create).await?;
+    nodes.wait_for("all pods to have a node", |pods| pods.bound == numbers.end).await?;
     Ok((created.took, started.elapsed()))
 }
 
@@ -59,7 +66,7 @@ async fn measure_with(
 ) -> anyhow::Result<()> {
     progress(&format!("{prefix}placing {} pods", sizes.pods));
     let before = cluster.expense(nodes).await?;
-    let (created, took) = place(cluster, nodes, sizes.pods).await?;
+    let (created, took) = place(cluster, nodes, 0..sizes.pods).await?;
     let goal = if prefix.is_empty() { "3,000, and 5 x Kubernetes" } else { "" };
     let label =
         format!("{prefix}{} pods on {} nodes, from the first request until all have a node", sizes.pods, sizes.nodes);
