@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::{Duration, Instant};
 
+use redis::aio::MultiplexedConnection;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -25,9 +26,13 @@ const VALUE_SIZE: usize = 100;
 /// Prints the duration of each operation for a native client and for a guest.
 pub(crate) fn of_host_interfaces() {
     println!("{:<28} {:>10} {:>10} {:>6}", "operation", "native", "guest", "ratio");
-    for (name, (native, guest)) in
-        [("get from a local store", local_get()), ("get from Redis", redis_get()), ("chained call", chained_call())]
-    {
+    let [library, socket] = redis_get();
+    for (name, (native, guest)) in [
+        ("get from a local store", local_get()),
+        ("get from Redis: redis-rs", library),
+        ("get from Redis: bare socket", socket),
+        ("chained call", chained_call()),
+    ] {
         println!("{name:<28} {native:>10.1?} {guest:>10.1?} {:>6.2}", guest.div_duration_f64(native));
     }
 }
@@ -65,8 +70,8 @@ fn local_get() -> (Duration, Duration) {
     measure(|| runtime.block_on(native()), || guest_gets(&server))
 }
 
-/// The native client is a blocking socket, which no library beats.
-fn redis_get() -> (Duration, Duration) {
+/// The native clients are the asynchronous client of redis-rs, and a blocking socket that does not parse the replies.
+fn redis_get() -> [(Duration, Duration); 2] {
     let redis = Server::start(Kind::Redis, &[]);
     let server = serve_guest("storage-http.wasm", |spec| {
         spec.grants.key_value_stores = vec!["default".to_owned()];
@@ -74,16 +79,28 @@ fn redis_get() -> (Duration, Duration) {
     });
     check(&server, "/kv/set//key", &"x".repeat(VALUE_SIZE), 200, "");
 
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let client = redis::Client::open(("127.0.0.1", redis.port)).unwrap();
+    let connection = runtime.block_on(client.get_multiplexed_async_connection()).unwrap();
+    let gets = |mut connection: MultiplexedConnection| async move {
+        for _ in 0..OPERATIONS {
+            let value: Vec<u8> = redis::cmd("GET").arg("key").query_async(&mut connection).await.unwrap();
+            assert_eq!(value.len(), VALUE_SIZE);
+        }
+    };
+    // A task is woken without a system call, unlike the future of `block_on`.
+    let library = || runtime.block_on(runtime.spawn(gets(connection.clone()))).unwrap();
+
     let mut socket = TcpStream::connect((Ipv4Addr::LOCALHOST, redis.port)).unwrap();
     let mut reply = vec![0; format!("${VALUE_SIZE}\r\n\r\n").len() + VALUE_SIZE];
-    let native = || {
+    let bare = || {
         for _ in 0..OPERATIONS {
             socket.write_all(b"*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n").unwrap();
             socket.read_exact(&mut reply).unwrap();
         }
     };
 
-    measure(native, || guest_gets(&server))
+    [measure(library, || guest_gets(&server)), measure(bare, || guest_gets(&server))]
 }
 
 /// The native client calls a component over loopback. The guest's duration is what a chained call of the same
