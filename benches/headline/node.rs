@@ -22,7 +22,7 @@ const BATCH: usize = 50;
 const EDGE_PODS: usize = 250;
 /// Number of dense containers that are started in a turn, and number of such turns.
 const DENSE_CONTAINERS: usize = 1000;
-const DENSE_TURNS: usize = 5;
+const DENSE_TURNS: usize = 15;
 /// Time until a cluster is idle.
 const REST: Duration = Duration::from_secs(3);
 /// Time for which an idle agent is watched: one period of its usage metrics. Its CPU time is the median of several.
