@@ -102,9 +102,11 @@ fn check_configuration(text: &str) -> Result<(), String> {
     check.args(["upgrade", "--check", "--config", "up.yaml", "--data-dir", "data"]).current_dir(directory.path());
     let output = check.output().unwrap();
 
-    // Examples name keys and certificates that only the reader has. Those are opened after all keys were checked.
+    // Examples name files and groups that only the reader has. Those are looked up after all keys were checked.
     let message = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    if output.status.success() || message.contains("No such file or directory") { Ok(()) } else { Err(message) }
+    let is_missing =
+        ["No such file or directory", "this machine has no group"].iter().any(|text| message.contains(text));
+    if output.status.success() || is_missing { Ok(()) } else { Err(message) }
 }
 
 /// Really creates the CRDs among the objects, and the namespaces that they define or use.
