@@ -1,5 +1,6 @@
 //! Converts modules to components.
 
+use anyhow::Context;
 use wasi_preview1_component_adapter_provider::{
     WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, WASI_SNAPSHOT_PREVIEW1_COMMAND_ADAPTER, WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER,
 };
@@ -17,6 +18,8 @@ pub(in crate::commands::wasm) fn componentize(linked: Vec<u8>) -> anyhow::Result
         EntryPoint::Command => WASI_SNAPSHOT_PREVIEW1_COMMAND_ADAPTER,
         EntryPoint::Http | EntryPoint::Messaging | EntryPoint::Reactor => WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER,
     };
-    let encoder = ComponentEncoder::default().module(&linked)?.validate(true);
-    encoder.adapter(WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, adapter)?.encode()
+    ComponentEncoder::default()
+        .module(&linked)
+        .and_then(|encoder| encoder.validate(true).adapter(WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, adapter)?.encode())
+        .context("cannot convert the module to a component")
 }

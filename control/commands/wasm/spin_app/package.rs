@@ -95,7 +95,7 @@ fn load(source: &Source, dir: &Path, blobs: &BlobStore) -> anyhow::Result<Vec<u8
             "the source {package} from a package registry is not supported: download it with `wkg get`, and name the file"
         ),
     };
-    componentize(bytes).context("cannot convert the module to a component; modules for Spin 1 are not supported")
+    componentize(bytes)
 }
 
 fn cached_download(url: &str, digest: &Digest, blobs: &BlobStore) -> anyhow::Result<Vec<u8>> {
@@ -120,4 +120,25 @@ async fn download(url: &str) -> anyhow::Result<Vec<u8>> {
         anyhow::ensure!(bytes.len() <= MAX_DOWNLOAD, "it has more than {MAX_DOWNLOAD} bytes");
     }
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unsupported_binary_is_refused_for_its_own_reason() {
+        let dir = tempfile::tempdir().unwrap();
+        let blobs = BlobStore::open(&dir.path().join("blobs")).unwrap();
+        let error = |text: &str| {
+            std::fs::write(dir.path().join("app.wasm"), wat::parse_str(text).unwrap()).unwrap();
+            format!("{:#}", load(&Source::Path("app.wasm".into()), dir.path(), &blobs).unwrap_err())
+        };
+
+        let candidate =
+            error(r#"(component (instance $i) (export "wasi:http/handler@0.3.0-rc-2026-03-15" (instance $i)))"#);
+        assert!(candidate.contains("release candidate") && !candidate.contains("Spin 1"), "{candidate}");
+        let module = error(r#"(module (func (export "handle-http-request")))"#);
+        assert!(module.starts_with("the artifact is a Spin 1 module"), "{module}");
+    }
 }
