@@ -47,27 +47,55 @@ impl ContainerRecords {
         entries.flatten().filter_map(|entry| read_record(&entry.path())).collect()
     }
 
-    /// Writes the record of a container. A `durable` record survives a power failure.
+    /// Writes the record of a container. A power failure may lose it.
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub(crate) fn write(&self, container: &Container, durable: bool) -> io::Result<()> {
+    pub(crate) fn write(&self, container: &Container) -> io::Result<()> {
         fs::create_dir_all(&self.dir)?;
-        let file = self.file(&container.name, container.attempt);
-        if durable {
-            runfile::write_durably(&file, container).map_err(into_io_error)?;
-            // The file, the directory of records and the pod's directory can all be new entries of their parents.
-            self.dir.ancestors().take(3).try_for_each(|dir| File::open(dir)?.sync_all())?;
-        } else {
-            runfile::write(&file, container).map_err(into_io_error)?;
-        }
+        runfile::write(&self.file(&container.name, container.attempt), container).map_err(into_io_error)?;
+        self.remove_older(container)
+    }
 
+    /// Creates the directory of records so that it survives a power failure.
+    ///
+    /// # Errors
+    /// If it cannot be created or synced.
+    pub(crate) fn into_durable(self) -> io::Result<DurableRecords> {
+        fs::create_dir_all(&self.dir)?;
+        // The directory of records and the pod's directory can both be new entries of their parents.
+        self.dir.ancestors().skip(1).take(2).try_for_each(sync_directory)?;
+        Ok(DurableRecords(self))
+    }
+
+    fn remove_older(&self, container: &Container) -> io::Result<()> {
         let Some(older) = container.attempt.checked_sub(KEPT) else { return Ok(()) };
         match fs::remove_file(self.file(&container.name, older)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed,
         }
     }
+}
+
+/// The records of a pod, in a directory that survives a power failure.
+#[derive(Debug)]
+pub(crate) struct DurableRecords(ContainerRecords);
+
+impl DurableRecords {
+    /// Writes the record of a container so that it survives a power failure.
+    ///
+    /// # Errors
+    /// If the file cannot be written or synced.
+    pub(crate) fn write(&self, container: &Container) -> io::Result<()> {
+        let Self(records) = self;
+        runfile::write_durably(&records.file(&container.name, container.attempt), container).map_err(into_io_error)?;
+        sync_directory(&records.dir)?;
+        records.remove_older(container)
+    }
+}
+
+fn sync_directory(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
 }
 
 /// Keeps the file system's own error, such as a full disk, which the message of a run file's error leaves out.
@@ -99,7 +127,9 @@ mod tests {
         assert_eq!(records.read(), []);
 
         let running = |attempt| placeholder("main", attempt, ContainerState::Running { started_at: 5, pid: 0 });
-        (0..3).for_each(|attempt| records.write(&running(attempt), attempt == 1).unwrap());
+        records.write(&running(0)).unwrap();
+        records.write(&running(1)).unwrap();
+        records.clone().into_durable().unwrap().write(&running(2)).unwrap();
         fs::write(records.file("main", 2), "").unwrap();
 
         let mut read = records.read();

@@ -1,5 +1,7 @@
 //! The steps that create and start a container.
 
+use std::io;
+
 use k8s_openapi::api::core::v1::Container as Spec;
 use runtime::contract::{
     Container, ContainerConfig, ContainerId, ContainerState, Exit, Image, RuntimeError, SandboxKind,
@@ -7,6 +9,7 @@ use runtime::contract::{
 
 use super::default_store::WAITING;
 use super::{StepFailure, StepResult, StepRunner, blocking, step_failure};
+use crate::container_records::DurableRecords;
 use crate::events::EventType;
 use crate::observed::started_at;
 use crate::spec::references::{self, References};
@@ -61,8 +64,9 @@ impl StepRunner {
             }
         })?;
         let kind = config.kind.unwrap_or(image.kind);
-        let made =
-            self.context.metrics.operation("create_container", self.context.runtime.create_container(config)).await;
+        let create = self.context.metrics.operation("create_container", self.context.runtime.create_container(config));
+        // The disk syncs the directories while the runtime works.
+        let (made, durable_records) = futures::join!(create, self.durable_records_if_needed(name, attempt));
         let id = made.map_err(|error| {
             self.record_event(Some(name), EventType::Warning, "Failed", format!("Error: {error}"));
             step_failure("CreateContainerError", error)
@@ -80,8 +84,8 @@ impl StepRunner {
             user: None,
             log_path: logs.file(name, attempt),
         };
-        if history::needs_durable_record(spec, &container) {
-            self.record_before_start(&container).await?;
+        if let Some(records) = durable_records {
+            self.record_before_start(records, &container).await?;
         }
 
         let created = format!("Created container: {name}{}", imports::describe(image));
@@ -92,9 +96,23 @@ impl StepRunner {
         Ok(self.run(container).await)
     }
 
+    /// Prepares the records for a container that must not run twice. Returns `None` for other containers.
+    async fn durable_records_if_needed(&self, name: &str, attempt: u32) -> Option<io::Result<DurableRecords>> {
+        if !history::needs_durable_record(self.spec(), &history::placeholder(name, attempt, ContainerState::Created)) {
+            return None;
+        }
+        let records = self.context.container_records(&self.pod);
+        Some(blocking(move || records.into_durable()).await)
+    }
+
     /// Records a container that must not run twice. Without a record it is not started, but removed.
-    async fn record_before_start(&self, container: &Container) -> Result<(), StepFailure> {
-        let Err(error) = self.record_container(container).await else { return Ok(()) };
+    async fn record_before_start(
+        &self,
+        records: io::Result<DurableRecords>,
+        container: &Container,
+    ) -> Result<(), StepFailure> {
+        let record = container.clone();
+        let Err(error) = blocking(move || records?.write(&record)).await else { return Ok(()) };
         if let Err(error) = self.context.runtime.remove_container(&container.id).await {
             tracing::warn!(%error, container = %container.id.0, "cannot remove a container that was not started");
         }
@@ -105,10 +123,11 @@ impl StepRunner {
     }
 
     /// Writes the state of a container to the pod's directory.
-    pub(crate) async fn record_container(&self, container: &Container) -> std::io::Result<()> {
+    pub(crate) async fn record_container(&self, container: &Container) -> io::Result<()> {
         let durable = self.pod.spec.as_ref().is_some_and(|spec| history::needs_durable_record(spec, container));
         let (records, container) = (self.context.container_records(&self.pod), container.clone());
-        blocking(move || records.write(&container, durable)).await
+        blocking(move || if durable { records.into_durable()?.write(&container) } else { records.write(&container) })
+            .await
     }
 
     /// Starts a created container. A container that fails to start counts as exited, so that its restart follows the
