@@ -27,6 +27,9 @@ const QUEUE_MAX: usize = 1024;
 /// twelve too.
 const TRIES: u32 = 12;
 const RETRY_WAIT: Duration = Duration::from_secs(1);
+/// Time for which normal events are collected before they are written. A pod usually starts within it, so the writes of
+/// its events compete neither with its start for the CPU, nor with its status for the control plane's log.
+const NORMAL_DELAY: Duration = Duration::from_millis(50);
 
 /// `Event.type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -140,16 +143,23 @@ pub(crate) struct EventRecorder(mpsc::Sender<NewEvent>);
 impl EventRecorder {
     /// Starts the writing task.
     pub(crate) fn start(seam: &Seam, cluster: Arc<dyn Cluster>, node: String) -> (Self, seam::Task) {
-        let (sender, mut events) = mpsc::channel(QUEUE_MAX);
+        let (sender, mut events) = mpsc::channel::<NewEvent>(QUEUE_MAX);
         let own_seam = seam.clone();
         let task = seam.spawn("events", async move {
             let mut correlator = EventCorrelator::new(node);
-            while let Some(new_event) = events.recv().await {
-                let suffix = own_seam.uuid().simple().to_string();
-                let Some((event, is_repeated)) = correlator.correlate(new_event, own_seam.now(), &suffix) else {
-                    continue;
-                };
-                write_with_retries(&own_seam, &*cluster, &event, is_repeated).await;
+            while let Some(first) = events.recv().await {
+                if first.event_type == EventType::Normal {
+                    own_seam.sleep(NORMAL_DELAY).await;
+                }
+
+                let mut next = Some(first);
+                while let Some(new_event) = next {
+                    let suffix = own_seam.uuid().simple().to_string();
+                    if let Some((event, is_repeated)) = correlator.correlate(new_event, own_seam.now(), &suffix) {
+                        write_with_retries(&own_seam, &*cluster, &event, is_repeated).await;
+                    }
+                    next = events.try_recv().ok();
+                }
             }
         });
         (Self(sender), task)

@@ -1,7 +1,7 @@
 //! Combination and rate limits of events: client-go's correlator, with its numbers.
 
 use crate::time::{later, to_api_time};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Event;
@@ -21,13 +21,34 @@ const COMBINED: &str = "(combined from similar events): ";
 const BURST: u32 = 25;
 const REFILL: Duration = Duration::from_mins(5);
 
+/// The Event object that counts equal events.
+#[derive(Debug)]
+struct Series {
+    /// Suffix of the object's name.
+    suffix: Box<str>,
+    /// Part of the object that the first event was about. Combined events can be about several.
+    field_path: Option<String>,
+    count: i32,
+    first: Timestamp,
+    last: Timestamp,
+}
+
+impl Series {
+    /// Returns the object, with the message of its latest event.
+    fn to_event(&self, latest: NewEvent, node: &str) -> Event {
+        let latest = NewEvent { field_path: self.field_path.clone(), ..latest };
+        let first = to_api_event(&latest, node, self.first, &self.suffix);
+        Event { count: Some(self.count), last_timestamp: Some(to_api_time(self.last)), ..first }
+    }
+}
+
 /// Remembers written events.
 #[derive(Debug)]
 pub(super) struct EventCorrelator {
     node: String,
-    series: BTreeMap<NewEvent, Event>,
+    series: BTreeMap<NewEvent, Series>,
     /// Messages about a thing (an event without its message), and the time of the last one.
-    messages: BTreeMap<NewEvent, (BTreeSet<String>, Timestamp)>,
+    messages: BTreeMap<NewEvent, (Vec<String>, Timestamp)>,
     budgets: BTreeMap<String, (u32, Timestamp)>,
     /// The second in which expired entries were last removed.
     swept_at: i64,
@@ -43,12 +64,11 @@ impl EventCorrelator {
         self.remove_expired(now);
         let (key, new_event) = self.aggregate(new_event, now);
         let affordable = self.take_budget(&new_event.uid, now);
-        if let Some(event) = self.series.get_mut(&key) {
+        if let Some(series) = self.series.get_mut(&key) {
             // A silenced event still counts; the next one shows it.
-            event.count = event.count.map(|count| count.saturating_add(1));
-            event.last_timestamp = Some(to_api_time(now));
-            event.message = Some(new_event.message);
-            return affordable.then(|| (event.clone(), true));
+            series.count = series.count.saturating_add(1);
+            series.last = now;
+            return affordable.then(|| (series.to_event(new_event, &self.node), true));
         }
         if !affordable {
             return None;
@@ -56,8 +76,10 @@ impl EventCorrelator {
         if self.series.len() >= SERIES_MAX {
             self.series.pop_first();
         }
-        let event = to_api_event(&new_event, &self.node, now, suffix);
-        self.series.insert(key, event.clone());
+        let field_path = new_event.field_path.clone();
+        let series = Series { suffix: suffix.into(), field_path, count: 1, first: now, last: now };
+        let event = series.to_event(new_event, &self.node);
+        self.series.insert(key, series);
         Some((event, false))
     }
 
@@ -68,7 +90,7 @@ impl EventCorrelator {
         }
 
         let is_recent = |last: Timestamp| later(last, SERIES_TTL) >= now;
-        self.series.retain(|_, event| event.last_timestamp.as_ref().is_some_and(|last| is_recent(last.0)));
+        self.series.retain(|_, series| is_recent(series.last));
         self.messages.retain(|_, (_, last)| is_recent(*last));
         self.budgets.retain(|_, (remaining, since)| *remaining < BURST && later(*since, REFILL * BURST) > now);
     }
@@ -80,13 +102,13 @@ impl EventCorrelator {
         if self.messages.len() >= SERIES_MAX {
             self.messages.pop_first();
         }
-        let (messages, last) = self.messages.entry(thing.clone()).or_insert_with(|| (BTreeSet::new(), now));
+        let (messages, last) = self.messages.entry(thing.clone()).or_insert_with(|| (Vec::new(), now));
         *last = now;
         if messages.contains(&new_event.message) {
             return (new_event.clone(), new_event);
         }
         if messages.len() + 1 < SIMILAR_MAX {
-            messages.insert(new_event.message.clone());
+            messages.push(new_event.message.clone());
             return (new_event.clone(), new_event);
         }
         let message = format!("{COMBINED}{}", new_event.message);
@@ -143,6 +165,18 @@ mod tests {
         assert_eq!(write(&mut correlator, 5, "a", "x"), Some((2, "x".to_owned(), true)));
         assert_eq!(write(&mut correlator, 6, "b", "x"), Some((1, "x".to_owned(), false)));
         assert_eq!(write(&mut correlator, 700, "a", "x"), Some((1, "x".to_owned(), false)));
+    }
+
+    #[test]
+    fn a_repeated_event_keeps_its_name_and_first_timestamp() {
+        let mut correlator = EventCorrelator::new("n".to_owned());
+        let mut correlate = |second: i64, suffix: &str| {
+            correlator.correlate(new_event("a", "x"), Timestamp::from_second(second).unwrap(), suffix).unwrap().0
+        };
+
+        let first = correlate(100, "one");
+        let last_timestamp = Some(to_api_time(Timestamp::from_second(105).unwrap()));
+        assert_eq!(correlate(105, "two"), Event { count: Some(2), last_timestamp, ..first });
     }
 
     #[test]
