@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, Volume};
 use runtime::contract::{ContainerState, SandboxKind};
 use seam::Timestamp;
 
@@ -16,9 +16,17 @@ use crate::time::later;
 
 /// Interval at which volumes are refreshed without a known change, as the kubelet synchronises a pod.
 const VOLUME_REFRESH_INTERVAL: Duration = Duration::from_mins(1);
+/// The same for a pod with only its token. That is renewed at least twelve minutes before it expires, and the CA
+/// certificate beside it is watched.
+const TOKEN_REFRESH_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Time for which a failed pull is shown as `ErrImagePull` before `ImagePullBackOff`.
 const PULL_FAILURE_SHOWN: Duration = Duration::from_secs(1);
+
+/// Prefix of the volume that admission adds for the token of the pod's ServiceAccount.
+const TOKEN_VOLUME_PREFIX: &str = "kube-api-access-";
+/// Minimum lifetime of that token, in seconds.
+const TOKEN_SECONDS_MIN: i64 = 3600;
 
 /// State of an attempt that may be due.
 enum AttemptState<'a, T> {
@@ -39,7 +47,10 @@ fn attempt_state<T>(attempt: &Attempt<T>, now: Timestamp) -> AttemptState<'_, T>
 
 pub(super) fn plan(pod: &Pod, spec: &PodSpec, observed: &ObservedPod, now: Timestamp, plan: &mut Plan) {
     let volumes = plan_volumes(spec, observed, now, plan);
-    let sandbox = volumes && plan_sandbox(observed, now, plan);
+    // As in the kubelet, a pod gets no address while it waits for a volume. Its token takes only a moment.
+    let may_create_sandbox = volumes || (observed.volumes.failure.is_none() && has_only_token_volume(spec));
+    let has_sandbox = may_create_sandbox && plan_sandbox(observed, now, plan);
+    let sandbox = volumes && has_sandbox;
     let grown = if sandbox { plan_pod_resize(spec, observed, now, plan) } else { Vec::new() };
     let mut planner = ContainerPlanner {
         pod,
@@ -62,6 +73,18 @@ pub(super) fn plan(pod: &Pod, spec: &PodSpec, observed: &ObservedPod, now: Times
     }
 }
 
+/// Whether the pod has no volume besides the one with the token of its ServiceAccount.
+fn has_only_token_volume(spec: &PodSpec) -> bool {
+    spec.volumes.iter().flatten().all(is_token_volume)
+}
+
+fn is_token_volume(volume: &Volume) -> bool {
+    let Some(projected) = &volume.projected else { return false };
+    let mut tokens = projected.sources.iter().flatten().filter_map(|source| source.service_account_token.as_ref());
+    volume.name.starts_with(TOKEN_VOLUME_PREFIX)
+        && tokens.all(|token| token.expiration_seconds.is_none_or(|seconds| seconds >= TOKEN_SECONDS_MIN))
+}
+
 /// Plans the volumes. Returns whether they exist.
 fn plan_volumes(spec: &PodSpec, observed: &ObservedPod, now: Timestamp, plan: &mut Plan) -> bool {
     if let Some(failure) = observed.volumes.failure.as_ref().filter(|failure| failure.reason != "ContainerCreating") {
@@ -71,7 +94,8 @@ fn plan_volumes(spec: &PodSpec, observed: &ObservedPod, now: Timestamp, plan: &m
     }
     match attempt_state(&observed.volumes, now) {
         AttemptState::Done(&at) => {
-            let refresh = later(at, VOLUME_REFRESH_INTERVAL);
+            let interval = if has_only_token_volume(spec) { TOKEN_REFRESH_INTERVAL } else { VOLUME_REFRESH_INTERVAL };
+            let refresh = observed.volumes.failure.as_ref().map_or_else(|| later(at, interval), Failure::retry_at);
             if (refresh <= now || observed.volumes_stale) && !observed.volumes.busy {
                 plan.add_step(Step::PrepareVolumes);
             } else {

@@ -101,14 +101,57 @@ fn check(pod: &Pod, observed: &ObservedPod, expected: &[&str]) -> Plan {
 }
 
 #[test]
+fn the_token_is_prepared_beside_the_sandbox_and_containers_wait_for_both() {
+    let volumes = json!([{ "name": "kube-api-access-x1", "projected": {} }]);
+    let pod = pod(json!({ "containers": [{ "name": "a", "image": "i" }], "volumes": volumes }));
+    check(&pod, &ObservedPod::default(), &["preparevolumes", "createsandbox", "image a"]);
+
+    let mut observed = observed_pod(vec![]);
+    observed.volumes = Attempt { busy: true, ..Attempt::default() };
+    check(&pod, &observed, &[]);
+
+    observed.sandbox = SandboxState::Absent;
+    observed.volumes.end(Err(("ContainerCreating".to_owned(), "no token".to_owned())), BackoffPolicy::SHORT, now());
+    check(&pod, &observed, &[]);
+}
+
+#[test]
 fn a_pod_starts_with_volumes_and_image_then_sandbox_then_container() {
+    let volumes = json!([{ "name": "settings", "configMap": { "name": "c" } }]);
+    let with_volume = pod(json!({ "containers": [{ "name": "a", "image": "i" }], "volumes": volumes }));
     let mut observed = ObservedPod::default();
-    check(&simple(), &observed, &["preparevolumes", "image a"]);
+    check(&with_volume, &observed, &["preparevolumes", "image a"]);
     observed.volumes = Attempt::succeeded(now());
-    check(&simple(), &observed, &["createsandbox", "image a"]);
+    check(&with_volume, &observed, &["createsandbox", "image a"]);
     check(&simple(), &self::observed_pod(vec![]), &["start a#0"]);
     check(&simple(), &self::observed_pod(vec![running("a")]), &[]);
     check(&simple(), &self::observed_pod(vec![container("a", 0, ContainerState::Created)]), &["resume a"]);
+}
+
+#[test]
+fn volumes_are_refreshed_before_their_tokens_expire() {
+    let next_refresh = |seconds: i64| {
+        let projected =
+            json!({ "sources": [{ "serviceAccountToken": { "path": "token", "expirationSeconds": seconds } }] });
+        let volumes = json!([{ "name": "kube-api-access-x1", "projected": projected }]);
+        let pod = pod(json!({ "containers": [{ "name": "a", "image": "i" }], "volumes": volumes }));
+        check(&pod, &observed_pod(vec![running("a")]), &[]).next_check
+    };
+    assert_eq!(next_refresh(3607), Some(later(now(), Duration::from_mins(5))));
+    assert_eq!(next_refresh(600), Some(later(now(), Duration::from_mins(1))));
+}
+
+#[test]
+fn a_failed_refresh_of_volumes_backs_off() {
+    let mut observed = observed_pod(vec![running("a")]);
+    observed.volumes = Attempt::succeeded(Timestamp::UNIX_EPOCH);
+    check(&simple(), &observed, &["preparevolumes"]);
+
+    let missing = ("ContainerCreating".to_owned(), "configmap \"c\" not found".to_owned());
+    observed.volumes.end(Err(missing), BackoffPolicy::SHORT, now());
+    let retry = later(now(), Duration::from_millis(500));
+    assert_eq!(check(&simple(), &observed, &[]).next_check, Some(retry));
+    assert_eq!(plan(&simple(), &observed, retry).steps, [Step::PrepareVolumes]);
 }
 
 #[test]
