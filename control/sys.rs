@@ -7,6 +7,7 @@ mod block_cache;
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
 
 use libmimalloc_sys::{mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc_aligned};
 
@@ -48,11 +49,19 @@ unsafe extern "C" {
     fn mi_collect(force: bool);
 }
 
-/// Gives memory back to the system that has been free for a second. mimalloc does so by itself only while it is busy.
-pub(crate) fn release_free_memory() {
-    if ALLOCATOR.is_mimalloc() {
-        // SAFETY: any thread may call it at any time.
-        unsafe { mi_collect(false) }
+/// Returns free memory to the system at intervals, forever. By itself, mimalloc does so only while it is busy, and glibc
+/// only at the end of a heap.
+pub(crate) async fn release_free_memory(interval: Duration) {
+    loop {
+        tokio::time::sleep(interval).await;
+        if ALLOCATOR.is_mimalloc() {
+            // SAFETY: any thread may call it at any time.
+            unsafe { mi_collect(false) }
+        } else {
+            // SAFETY: it takes the allocator's own locks, and touches only free memory.
+            #[cfg(target_env = "gnu")]
+            let _released = unsafe { libc::malloc_trim(0) };
+        }
     }
 }
 

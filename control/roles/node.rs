@@ -38,6 +38,8 @@ const VERSION: &str = concat!("v1.37.0+bireme.", env!("CARGO_PKG_VERSION"));
 const REGISTRATION_WAIT: Duration = Duration::from_secs(5);
 /// The same beside a server that is ready, so that a late response only means that the machine is busy.
 const LOCAL_REGISTRATION_WAIT: Duration = Duration::from_secs(25);
+/// Interval at which free memory is returned to the system.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Runs the role until standard input ends.
 pub(crate) fn run() -> anyhow::Result<()> {
@@ -67,6 +69,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
             }
             Err(error) => return parent_pipe::write(&Report::<()>::from(Err(error))).map_err(Into::into),
         };
+        tokio::spawn(crate::sys::release_free_memory(RELEASE_INTERVAL));
         tokio::select! {
             result = tokio::task::spawn_blocking(parent_pipe::wait_for_end) => result??,
             _ = power.recv() => {

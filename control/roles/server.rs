@@ -63,7 +63,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
         };
         let mut key_changes = running.server.key_changes();
         parent_pipe::write(&Report::from(running.report(&launch).await))?;
-        tokio::spawn(release_free_memory());
+        tokio::spawn(sys::release_free_memory(RELEASE_INTERVAL));
         loop {
             tokio::select! {
                 request = report_requests.recv() => match request {
@@ -82,13 +82,6 @@ pub(crate) fn run() -> anyhow::Result<()> {
     // After a failure, a read of standard input may still be waiting, and may never end.
     runtime.shutdown_background();
     outcome
-}
-
-async fn release_free_memory() {
-    loop {
-        tokio::time::sleep(RELEASE_INTERVAL).await;
-        sys::release_free_memory();
-    }
 }
 
 struct Running {

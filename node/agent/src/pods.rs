@@ -167,7 +167,8 @@ impl Pods {
             self.mirrors().apply(&pod);
             self.notify_mirror_changed(pod::namespace(&pod), pod::name(&pod));
         } else {
-            self.apply(pod);
+            // A parsed list has room for four items, and one such as a volume takes kilobytes. A copy has no spare room.
+            self.apply(pod.clone());
         }
     }
 

@@ -80,7 +80,7 @@ pub(super) fn text(snapshot: &UsageSnapshot) -> String {
 
 fn containers(snapshot: &UsageSnapshot) -> impl Iterator<Item = (Labels<'_>, &ContainerStats)> {
     snapshot.pods.values().flat_map(|pod| {
-        pod.containers.values().map(|container| {
+        pod.containers.values().map(Box::as_ref).map(|container| {
             (vec![("container", container.name.as_str()), ("namespace", &pod.namespace), ("pod", &pod.name)], container)
         })
     })

@@ -112,12 +112,11 @@ impl Sampler<'_> {
             let measured = self.measurement(usage_of_container.usage, previous, started);
             let image =
                 runtime_containers.map(|runtime_containers| runtime_containers.image.clone()).unwrap_or_default();
-            (
-                usage_of_container.id.0.to_string(),
-                ContainerStats { name: usage_of_container.name, image, started, measured, io: usage_of_container.io },
-            )
+            let stats =
+                ContainerStats { name: usage_of_container.name, image, started, measured, io: usage_of_container.io };
+            (usage_of_container.id.0.to_string(), Box::new(stats))
         });
-        let containers: BTreeMap<String, ContainerStats> = containers.collect();
+        let containers: BTreeMap<_, _> = containers.collect();
         let own_network = pod.spec.as_ref().is_none_or(|spec| spec.host_network != Some(true));
         let started = Timestamp::from_nanosecond(sandbox.created_at.into()).ok();
         Ok(PodStats {

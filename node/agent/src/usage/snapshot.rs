@@ -110,8 +110,8 @@ pub(crate) struct PodStats {
     pub started: Option<Timestamp>,
     /// Usage of the whole pod.
     pub measured: Measurement,
-    /// Its running containers, by id.
-    pub containers: BTreeMap<String, ContainerStats>,
+    /// Its running containers, by id. They are boxed, because a node of the map has room for eleven.
+    pub containers: BTreeMap<String, Box<ContainerStats>>,
     /// Its network interfaces; none with `hostNetwork`.
     pub interfaces: Vec<Interface>,
     /// Disk usage, if it could be measured.

@@ -54,7 +54,7 @@ fn snapshot() -> UsageSnapshot {
         name: "web".to_owned(),
         started,
         measured: measured(2_000_000_000, 2 << 20),
-        containers: BTreeMap::from([("c1".to_owned(), container)]),
+        containers: BTreeMap::from([("c1".to_owned(), Box::new(container))]),
         interfaces: vec![Interface { name: "eth0".to_owned(), received: traffic(100), sent: traffic(200) }],
         stored: Some(DiskMeasurement {
             time: Timestamp::from_second(1_800_000_000).unwrap(),
