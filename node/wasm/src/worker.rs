@@ -44,6 +44,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 use wasmtime::component::ResourceTableError;
 
@@ -288,23 +289,35 @@ pub fn run(
     };
     let on_ready = || {
         on_ready();
-        sys::release_unused_memory();
+        // A task runs near the top of the stack, so it also releases the deep frames of the caller.
+        process.runtime.spawn(async { sys::release_unused_memory() });
     };
     let tasks = GuestTasks::default();
     let export_calls = ExportCalls { channel, scheduler: process.ticker.scheduler(), tasks: tasks.clone() };
     let context =
         GuestContext { output: process.output.clone(), export_calls, tasks, stop: StopSource::Signal, shared: None };
-    let exit = match code.into() {
-        Program::Single(file) => {
-            let code = CompiledCode { file, program: Arc::default() };
-            process.runtime.block_on(guest::run(preloaded, spec, code, context, on_ready))
-        }
-        Program::Spin(program) => {
-            process.runtime.block_on(Box::pin(spin_app::serve(preloaded, spec, *program, context, on_ready)))
-        }
-    };
+    let exit = process.runtime.block_on(run_program(preloaded, spec, code.into(), context, on_ready));
     process.shut_down();
     exit
+}
+
+/// Returns the future that runs a program. It takes tens of kilobytes of stack to create, which would stay allocated in an
+/// inlining caller for the life of the worker.
+#[inline(never)]
+fn run_program<'a>(
+    preloaded: &'a PreloadedEngines,
+    spec: WorkerSpec,
+    program: Program,
+    context: GuestContext,
+    on_ready: impl FnOnce() + 'a,
+) -> LocalBoxFuture<'a, WorkerExit> {
+    match program {
+        Program::Single(file) => {
+            let code = CompiledCode { file, program: Arc::default() };
+            Box::pin(guest::run(preloaded, spec, code, context, on_ready))
+        }
+        Program::Spin(program) => Box::pin(spin_app::serve(preloaded, spec, *program, context, on_ready)),
+    }
 }
 
 /// Formats a trap with the cause first, in case the message is cut.

@@ -18,6 +18,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::{SFlag, fstat};
 use nix::sys::wait::waitpid;
+use nix::unistd::{chroot, pivot_root};
 use wasm::Link;
 
 use super::mounts::new_file_system;
@@ -81,7 +82,11 @@ fn enter_empty_namespace() -> io::Result<File> {
     mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
     let namespace = File::open("/proc/self/ns/mnt")?;
 
-    replace_root(|| fs::create_dir(relative(Path::new(STAGE))))?;
+    enter_new_tmpfs()?;
+    fs::create_dir(relative(Path::new(STAGE)))?;
+    pivot_root(".", ".")?;
+    umount2(".", MntFlags::MNT_DETACH)?;
+    make_root_read_only()?;
     Ok(namespace)
 }
 
@@ -104,17 +109,23 @@ pub(crate) fn enter(bind_mounts: &[BindMount], namespaces: CloneFlags) -> io::Re
     setns(empty.as_ref().map_err(|reason| io::Error::other(reason.clone()))?, CloneFlags::CLONE_NEWNS)?;
     unshare(CloneFlags::CLONE_NEWNS | namespaces)?;
 
-    replace_root(|| mounts.iter().try_for_each(|(mount, target)| attach(mount, relative(target))))
+    enter_new_tmpfs()?;
+    mounts.iter().try_for_each(|(mount, target)| attach(mount, relative(target)))?;
+
+    // The old root is empty and read-only, so it is safe to leave it below the new one. pivot_root(2) visits
+    // every thread of the machine, and an unmount waits for an RCU grace period.
+    mount(Some("."), "/", NONE, MsFlags::MS_MOVE, NONE)?;
+    chroot(".")?;
+    make_root_read_only()
 }
 
-/// Makes a new tmpfs the read-only root, after `fill` has worked in it as the current directory.
-fn replace_root(fill: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+/// Mounts a tmpfs for a new root, and makes it the current directory.
+fn enter_new_tmpfs() -> io::Result<()> {
     mount(Some("tmpfs"), STAGE, Some("tmpfs"), RESTRICTED, Some("mode=755,size=64k,nr_inodes=1k"))?;
-    std::env::set_current_dir(STAGE)?;
-    fill()?;
+    std::env::set_current_dir(STAGE)
+}
 
-    nix::unistd::pivot_root(".", ".")?;
-    umount2(".", MntFlags::MNT_DETACH)?;
+fn make_root_read_only() -> io::Result<()> {
     std::env::set_current_dir("/")?;
     Ok(mount(NONE, "/", NONE, MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY | RESTRICTED, NONE)?)
 }

@@ -168,7 +168,7 @@ impl GuestScheduler {
 
 /// Ticks until the end, and pauses while no guest computes. Runs on the ticker's thread.
 fn run_ticker(shared: &TickerState, tick: impl Fn() -> bool) {
-    let mut idle = 0;
+    let mut idle = IDLE_TICKS_MAX;
     while !shared.ended.load(Ordering::SeqCst) {
         if idle < IDLE_TICKS_MAX {
             thread::park_timeout(TICK);
