@@ -162,6 +162,10 @@ impl Manifest {
     pub fn parse(text: &str) -> Result<Self> {
         let document: Map<String, Value> = toml::from_str(text)?;
         let mut manifest: Self = match document.get("spin_manifest_version").or_else(|| document.get("spin_version")) {
+            Some(version) if *version == 2 && !document.contains_key("trigger") => {
+                let message = "the application has no trigger: add a [[trigger.http]] or a [[trigger.redis]]";
+                return Err(Error::Invalid(message.to_owned()));
+            }
             Some(version) if *version == 2 => toml::from_str(text)?,
             Some(version) if version == "1" => version1::convert(document)?,
             Some(version) => {
@@ -363,6 +367,12 @@ mod tests {
         assert_eq!((redis.component.as_str(), redis.address.as_str()), ("redis-trigger1-component", "redis://cache"));
         assert!(matches!(&application.http[0].target, HttpTarget::Static(it) if it.status_code == Some(410)));
         assert!(application.uses_stores());
+    }
+
+    #[test]
+    fn an_application_without_triggers_is_told_to_add_one() {
+        let error = Manifest::parse(HEADER).unwrap_err().to_string();
+        assert!(error.contains("no trigger") && error.contains("[[trigger.http]]"), "{error}");
     }
 
     #[test]

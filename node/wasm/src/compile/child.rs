@@ -16,8 +16,8 @@ use crate::inspect::{BinaryFormat, inspect};
 /// Exit code for an artifact that the compiler refuses; the reason is on standard error.
 pub(super) const INVALID: i32 = 3;
 
-/// Exit code of a child that could not confine itself.
-const UNCONFINED: u8 = 4;
+/// Exit code of a child that could not open its files or confine itself.
+const UNPREPARED: u8 = 4;
 
 /// Number of arguments that are [`Limits`].
 const LIMIT_ARGUMENTS: usize = 4;
@@ -34,7 +34,7 @@ struct Incremental {
 pub fn child_main() -> ExitCode {
     let (limits, incremental) = match prepare() {
         Ok(prepared) => prepared,
-        Err(reason) => return fail_with(UNCONFINED, &format!("cannot confine the compiler: {reason}")),
+        Err(reason) => return fail_with(UNPREPARED, &reason),
     };
     if let Err(reason) = compile_stdin(&limits, incremental.as_ref()) {
         return fail_with(u8::try_from(INVALID).unwrap_or(1), &reason);
@@ -50,7 +50,7 @@ pub fn child_main() -> ExitCode {
 fn prepare() -> Result<(Limits, Option<Incremental>), String> {
     let mut arguments = std::env::args_os().skip(2);
     let numbers: Vec<String> = arguments.by_ref().take(LIMIT_ARGUMENTS).flat_map(OsString::into_string).collect();
-    let limits = Limits::from_args(&numbers).ok_or("expected the limits as numbers")?;
+    let limits = Limits::from_args(&numbers).ok_or("expected the compiler's limits as numbers")?;
 
     let mut incremental = None;
     if let Some(next) = arguments.next() {
@@ -60,7 +60,7 @@ fn prepare() -> Result<(Limits, Option<Incremental>), String> {
         incremental = Some(Incremental { functions: Arc::new(FunctionCache::parse(previous.into())), output });
     }
 
-    confine(&limits).map_err(|error| error.to_string())?;
+    confine(&limits).map_err(|error| format!("cannot confine the compiler: {error}"))?;
     Ok((limits, incremental))
 }
 
