@@ -20,7 +20,7 @@ use figures::Figures;
 
 /// Number of pods that are created and scheduled in a turn, and number of such turns.
 const PLACED_PODS: usize = 1000;
-const PLACING_TURNS: usize = 20;
+const PLACING_TURNS: usize = 15;
 
 /// A binary, and its results.
 struct Build {

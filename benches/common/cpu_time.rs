@@ -25,3 +25,24 @@ pub(crate) fn with_children(process: u32) -> anyhow::Result<Duration> {
     let ticks: u32 = rest.split(' ').skip(11).take(4).filter_map(|field| field.parse::<u32>().ok()).sum();
     Ok(Duration::from_secs(1) * ticks / TICKS_PER_SECOND)
 }
+
+/// CPU time of the whole machine since its boot, in whole clock ticks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MachineTime {
+    /// Time in user space.
+    pub(crate) user: Duration,
+    /// Time in the kernel, including interrupts.
+    pub(crate) kernel: Duration,
+}
+
+/// Reads the CPU time of the machine (see proc_stat(5)).
+pub(crate) fn of_machine() -> anyhow::Result<MachineTime> {
+    let stat = fs::read_to_string("/proc/stat").context("cannot read /proc/stat")?;
+    let ticks: Vec<u64> = stat.split_whitespace().skip(1).map_while(|field| field.parse().ok()).collect();
+    let [user, nice, system, _idle, _iowait, irq, softirq, ..] = ticks[..] else {
+        anyhow::bail!("/proc/stat does not begin with the CPU times");
+    };
+
+    let time = |ticks| Duration::from_secs(ticks) / TICKS_PER_SECOND;
+    Ok(MachineTime { user: time(user + nice), kernel: time(system + irq + softirq) })
+}

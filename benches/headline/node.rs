@@ -22,12 +22,11 @@ const BATCH: usize = 50;
 const EDGE_PODS: usize = 250;
 /// Number of dense containers that are started in a turn, and number of such turns.
 const DENSE_CONTAINERS: usize = 1000;
-const DENSE_TURNS: usize = 15;
+const DENSE_TURNS: usize = 11;
 /// Time until a cluster is idle.
 const REST: Duration = Duration::from_secs(3);
-/// Time for which an idle agent is watched: one period of its usage metrics. Its CPU time is the median of several.
-const IDLE: Duration = Duration::from_secs(10);
-const IDLE_TURNS: usize = 3;
+/// Time for which an idle agent is watched. It measures the disk usage of all pods once in that time.
+const IDLE: Duration = Duration::from_mins(1);
 
 /// A running cluster of one node. The fields are dropped in this order.
 pub(super) struct Node {
@@ -110,10 +109,18 @@ pub(super) async fn many_pods(builds: &mut [Build], containers: &Containers) -> 
     for (turn, at) in turns(IDLE_PODS / BATCH, builds.len()) {
         let numbers = turn * BATCH..(turn + 1) * BATCH;
         let batch: Vec<_> = numbers.clone().map(|number| containers.wasm.pod(&format!("pod-{number}"))).collect();
+        let before = cpu_time::of_machine()?;
         let took = nodes[at].pods.create_all(&batch, State::Running).await?;
+        let after = cpu_time::of_machine()?;
 
         let figures = &mut builds[at].figures;
         figures.add_rate(&format!("Start of {IDLE_PODS} Wasm pods, {BATCH} at once"), BATCH, took);
+        let pods = u32::try_from(BATCH)?;
+        figures.add_time(
+            "CPU time of the machine per pod, in the kernel",
+            after.kernel.saturating_sub(before.kernel) / pods,
+        );
+        figures.add_time("The same in user space", after.user.saturating_sub(before.user) / pods);
         if numbers.end <= EDGE_PODS {
             figures.add_rate(&format!("The first {EDGE_PODS} of them"), BATCH, took);
         } else if numbers.start >= IDLE_PODS - EDGE_PODS {
@@ -127,13 +134,11 @@ pub(super) async fn many_pods(builds: &mut [Build], containers: &Containers) -> 
 async fn idle_agents(builds: &mut [Build], nodes: &[Node]) -> anyhow::Result<()> {
     progress("watching idle pods");
     tokio::time::sleep(REST).await;
-    for _ in 0..IDLE_TURNS {
-        let before = nodes.iter().map(Node::agent_cpu_time).collect::<anyhow::Result<Vec<_>>>()?;
-        tokio::time::sleep(IDLE).await;
-        for ((build, node), before) in builds.iter_mut().zip(nodes).zip(before) {
-            let share = node.agent_cpu_time()?.saturating_sub(before).div_duration_f64(IDLE);
-            build.figures.add("CPU usage of the agent with these pods", Unit::PercentOfCore, share * 100.0);
-        }
+    let before = nodes.iter().map(Node::agent_cpu_time).collect::<anyhow::Result<Vec<_>>>()?;
+    tokio::time::sleep(IDLE).await;
+    for ((build, node), before) in builds.iter_mut().zip(nodes).zip(before) {
+        let share = node.agent_cpu_time()?.saturating_sub(before).div_duration_f64(IDLE);
+        build.figures.add("CPU usage of the agent with these pods", Unit::PercentOfCore, share * 100.0);
     }
 
     for (build, node) in builds.iter_mut().zip(nodes) {
