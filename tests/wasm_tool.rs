@@ -2,11 +2,14 @@
 
 use crate::support;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::process::Stdio;
+use std::net::TcpStream;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use crate::support::debian_registry::{DebianRegistry, PASSWORD, USER};
-use crate::support::wasm_tool::WasmTool;
-use crate::support::{BIREME, repository};
+use crate::support::wasm_tool::{WasmServer, WasmTool};
+use crate::support::{BIREME, repository, wait};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -164,6 +167,54 @@ fn a_server_runs_until_sigterm() {
     assert_eq!(server.process.wait().unwrap().code(), Some(0), "{output}");
     assert!(output.contains(&format!("serving on port {0}: http://127.0.0.1:{0}/", server.port)), "{output}");
     assert!(output.contains("127.0.0.1:1 denied: grant it with the option --allow-http"), "{output}");
+}
+
+/// Starts a server with `--port 0`, and returns it with the port that it prints.
+fn serve_on_any_port(tool: &WasmTool) -> WasmServer {
+    // If the tests run as a background job, they inherit SIGINT as ignored.
+    let mut command = Command::new("env");
+    command.args(["--default-signal=INT", BIREME, "wasm", "run", "--port", "0", &path("http-cases.wasm")]);
+    command.env("BIREME_WASM_DIR", tool.folder.path()).stdin(Stdio::null()).stderr(Stdio::piped());
+    let mut server = WasmServer { process: command.spawn().unwrap(), port: 0 };
+
+    let mut line = String::new();
+    BufReader::new(server.process.stderr.as_mut().unwrap()).read_line(&mut line).unwrap();
+    server.port = line.trim_end().trim_end_matches('/').rsplit(':').next().unwrap().parse().expect(&line);
+    server
+}
+
+#[test]
+fn the_first_interrupt_lets_requests_finish_and_the_second_does_not() {
+    let tool = WasmTool::new();
+    for interrupts in [1, 2] {
+        let mut server = serve_on_any_port(&tool);
+        let (address, pid) = (("127.0.0.1", server.port), Pid::from_raw(server.process.id().cast_signed()));
+        let mut client = TcpStream::connect(address).unwrap();
+        client.write_all(b"POST /relay HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\nfirst").unwrap();
+        client.read_exact(&mut [0]).unwrap();
+
+        kill(pid, Signal::SIGINT).unwrap();
+        wait::poll(Duration::from_secs(30), || TcpStream::connect(address).err()).expect("the server still listens");
+
+        if interrupts == 1 {
+            let mut response = String::new();
+            client.write_all(b"last").unwrap();
+            client.read_to_string(&mut response).unwrap();
+            assert!(response.ends_with("last\r\n0\r\n\r\n"), "{response}");
+            assert_eq!(server.process.wait().unwrap().code(), Some(0));
+        } else {
+            kill(pid, Signal::SIGINT).unwrap();
+            assert_eq!(server.process.wait().unwrap().signal(), Some(libc::SIGINT));
+        }
+    }
+}
+
+#[test]
+fn port_zero_serves_on_the_free_port_that_is_printed() {
+    let tool = WasmTool::new();
+    let server = serve_on_any_port(&tool);
+    let response = support::http::get("127.0.0.1", server.port, "/fine");
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }
 
 #[test]

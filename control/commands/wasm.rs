@@ -10,6 +10,7 @@ mod push;
 mod run;
 mod samples;
 mod spin_app;
+mod sys;
 mod tmp;
 mod watch;
 

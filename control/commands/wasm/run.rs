@@ -1,7 +1,7 @@
 //! `wasm run`: runs an artifact in this process, with the same engine, limits and permissions as in a container.
 
 use std::io::Write;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -13,7 +13,7 @@ use wasm::{BinaryFormat, Cache, Digest, EntryPoint, PreloadedEngines, Preopen, W
 
 use super::artifact::{self, Artifact};
 use super::tmp::TmpDirectory;
-use super::{access, watch};
+use super::{access, sys, watch};
 use crate::roles::wasm_compiler::limits_from_environment;
 
 /// Maximum size of the compiled code that is kept from earlier runs. Each build of a program adds its own.
@@ -49,8 +49,14 @@ pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitC
     let imports = if file.spin.is_some() { &[][..] } else { &artifact.imports };
     let _tmp = TmpDirectory::add(&dir, imports, &mut spec.preopens).context("cannot create the program's /tmp")?;
     let preloaded = PreloadedEngines::new()?;
-    let serves = (spec.entry == EntryPoint::Http).then_some(options.port);
+
+    let is_command = spec.entry == EntryPoint::Command;
+    let serves = spec.port.filter(|_| spec.entry == EntryPoint::Http);
     let exit = wasm::worker::run(&preloaded, spec, code, None, || {
+        if !is_command {
+            // Without the handler, Ctrl-C still ends the process.
+            sys::terminate_on_first_interrupt().unwrap_or_default();
+        }
         if let Some(port) = serves {
             // If standard error is closed, the message is lost.
             writeln!(std::io::stderr(), "serving on port {port}: http://127.0.0.1:{port}/").unwrap_or_default();
@@ -82,7 +88,7 @@ fn spec(options: &Run, dir: &Path, file: &Artifact, artifact: &wasm::Artifact) -
         env: options.env.clone(),
         preopens: preopens.collect::<anyhow::Result<_>>()?,
         memory_limit: memory.transpose()?,
-        port: Some(options.port),
+        port: Some(resolve_port(options.port).context("--port: cannot find a free port")?),
         addresses: vec![IpAddr::V4(Ipv4Addr::LOCALHOST)],
         grants: access::grants(options)?,
         backends: access::backends(options, dir)?,
@@ -91,6 +97,14 @@ fn spec(options: &Run, dir: &Path, file: &Artifact, artifact: &wasm::Artifact) -
         concurrency: options.concurrency,
         services: None,
     })
+}
+
+/// Returns the port itself, or a free one for 0. The worker needs the number before it listens, for the URLs of requests.
+fn resolve_port(port: u16) -> std::io::Result<u16> {
+    if port != 0 {
+        return Ok(port);
+    }
+    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port())
 }
 
 /// Returns the native code, from the cache or compiled now in a confined process as on a node.

@@ -119,7 +119,7 @@ pub struct Run {
     /// Maximum linear memory, in the format of `resources.limits.memory`, such as `64Mi` [default: no limit]
     #[arg(short, long, value_name = "QUANTITY")]
     pub memory: Option<String>,
-    /// Port on 127.0.0.1 to serve an HTTP component on
+    /// Port on 127.0.0.1 to serve an HTTP component on; 0 chooses a free one
     #[arg(short, long, value_name = "PORT", default_value_t = 8080)]
     pub port: u16,
     /// Timeout for each HTTP request, in milliseconds [default: 60000 without progress]
