@@ -1,7 +1,8 @@
 //! Builds the BPF program of a profile.
 //!
-//! One program decides for every architecture. It compares the number of a system call with the ends of ranges that have
-//! the same result, so it has fewer instructions than there are system calls.
+//! One program decides for every architecture. It finds the number of a system call by binary search among ranges that
+//! have the same result. The search matters for the start of a container, because the kernel runs the program once for
+//! every system call when it loads it.
 
 use std::collections::BTreeMap;
 
@@ -67,12 +68,18 @@ fn part(rules: &[Rule], default: Action) -> Result<BpfProgram, String> {
         add(number, decision(rules, default)?);
         next = number + 1;
     }
-    let mut part = vec![instruction(LOAD, SYSTEM_CALL)];
-    for (last, decision) in ranges {
-        part.extend(guarded(IF_GREATER, last, false, decision)?);
+    add(u32::MAX, vec![result(default)]);
+
+    Ok([vec![instruction(LOAD, SYSTEM_CALL)], search(&ranges)?].concat())
+}
+
+/// Builds the instructions that choose among ranges, which are sorted by their last numbers.
+fn search(ranges: &[(u32, BpfProgram)]) -> Result<BpfProgram, String> {
+    let (lower, upper) = ranges.split_at(ranges.len() / 2);
+    match lower.last() {
+        Some((last, _)) => Ok([guarded(IF_GREATER, *last, false, search(lower)?)?, search(upper)?].concat()),
+        None => Ok(upper.iter().flat_map(|(_, decision)| decision.clone()).collect()),
     }
-    part.push(result(default));
-    Ok(part)
 }
 
 /// Builds the instructions for one system call: the strictest rule whose conditions hold decides.
@@ -148,6 +155,7 @@ fn guarded(comparison: u16, operand: u32, wanted: bool, guarded: BpfProgram) -> 
 mod tests {
     use nix::errno::Errno;
 
+    use super::super::{default_profile, worker_profile};
     use super::*;
 
     /// Interprets a program for a system call, as the kernel does.
@@ -170,6 +178,25 @@ mod tests {
                 0x54 => loaded &= k,
                 RETURN => return k,
                 other => panic!("instruction {other:#x}"),
+            }
+        }
+    }
+
+    #[test]
+    fn every_system_call_gets_the_action_of_its_rule() {
+        for profile in [worker_profile(), default_profile(|_| false)] {
+            let program = build(&profile).unwrap();
+            for (architecture, rules) in [(NATIVE, Some(&profile.rules)), (I386, profile.rules_32_bit.as_ref())] {
+                let Some(rules) = rules else { continue };
+                // The last two are a call of the x32 ABI and the largest number.
+                for number in (0..1024).chain([0x4000_0001, u32::MAX]) {
+                    let own: Vec<_> = rules.iter().filter(|rule| rule.syscall == i64::from(number)).collect();
+                    if own.iter().all(|rule| rule.conditions.is_empty()) {
+                        let strictest = own.iter().map(|rule| rule.action).min_by_key(|action| leniency(*action));
+                        let expected = result(strictest.unwrap_or(profile.default)).k;
+                        assert_eq!(run(&program, architecture, number, 0), expected, "{} {number}", profile.name);
+                    }
+                }
             }
         }
     }
