@@ -37,10 +37,10 @@ use crate::privileges::Privileges;
 use crate::{linux, runfile, sys};
 
 /// Setting of a network namespace: the first port that needs no capability.
-const UNPRIVILEGED_PORTS: &str = "/proc/sys/net/ipv4/ip_unprivileged_port_start";
+const UNPRIVILEGED_PORTS: &str = "sys/net/ipv4/ip_unprivileged_port_start";
 /// Setting of a network namespace: the groups that may send echo requests without a capability. Set to all, as in
 /// containerd.
-const PING_GROUPS: &str = "/proc/sys/net/ipv4/ping_group_range";
+const PING_GROUPS: &str = "sys/net/ipv4/ping_group_range";
 
 /// The run file of a sandbox. The agent writes it before it starts the shim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -194,10 +194,11 @@ fn enter_namespaces(record: &SandboxRecord) -> Result<Option<Arc<linux::UserName
         let users =
             record.ids.map(|ids| linux::UserNamespace::from_network_namespace(namespace.as_fd(), ids)).transpose()?;
         attempt(what, setns(namespace, CloneFlags::CLONE_NEWNET))?;
+        let procfs = attempt("open /proc", linux::Procfs::open())?;
         // A pod has its own ports, so every process in it may use port 80 without a capability, as with other container
         // runtimes.
-        attempt("allow all ports to the pod", std::fs::write(UNPRIVILEGED_PORTS, "0"))?;
-        attempt("allow the pod to ping", std::fs::write(PING_GROUPS, "0 2147483647"))?;
+        attempt("allow all ports to the pod", procfs.write(UNPRIVILEGED_PORTS, "0"))?;
+        attempt("allow the pod to ping", procfs.write(PING_GROUPS, "0 2147483647"))?;
         users
     } else {
         record.ids.map(linux::UserNamespace::new).transpose()?
