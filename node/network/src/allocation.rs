@@ -1,6 +1,6 @@
 //! Addresses and interfaces of pods. Everything here is pure except [`Allocations::load`] and [`Allocations::save`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashSet};
 use std::fs;
 use std::io;
 use std::net::IpAddr;
@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use api::ip_range::IpRange;
+use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use serde::{Deserialize, Serialize};
 
 use super::config::{NetworkConfig, nth};
@@ -38,11 +39,14 @@ pub(crate) struct Allocations {
     /// The last known ranges of the node, for a start without a connection to the cluster.
     #[serde(default)]
     pub(crate) ranges: Vec<IpRange>,
+    /// Whether pods were added or removed since the file was written.
+    #[serde(skip)]
+    is_modified: bool,
 }
 
 impl Default for Allocations {
     fn default() -> Self {
-        Self { version: VERSION, next: BTreeMap::new(), pods: BTreeMap::new(), ranges: Vec::new() }
+        Self { version: VERSION, next: BTreeMap::new(), pods: BTreeMap::new(), ranges: Vec::new(), is_modified: false }
     }
 }
 
@@ -70,14 +74,26 @@ impl Allocations {
     /// Replaces the file atomically, so a crash of this process leaves the old or the new one. It is not synced, since
     /// that would cost each pod a commit of the file system where `/run` is on a disk. A power cut may therefore damage
     /// the file, but also leaves no pod attached.
-    pub(crate) fn save(&self, path: &Path) -> Result<(), NetworkError> {
+    pub(crate) fn save(&mut self, path: &Path) -> Result<(), NetworkError> {
         let write = || {
             let text = serde_json::to_vec(self)?;
             let new_file = path.with_extension("new");
             fs::write(&new_file, text)?;
-            fs::rename(&new_file, path)
+            // ext4 starts to write a file to the disk when it is renamed over another, which takes a millisecond.
+            match renameat2(AT_FDCWD, &new_file, AT_FDCWD, path, RenameFlags::RENAME_EXCHANGE) {
+                Ok(()) => fs::remove_file(&new_file),
+                // There is no earlier file, or the file system cannot exchange names.
+                Err(_) => fs::rename(&new_file, path),
+            }
         };
-        write().map_err(NetworkError::io::<io::Error>(format!("write {}", path.display())))
+        write().map_err(NetworkError::io::<io::Error>(format!("write {}", path.display())))?;
+        self.is_modified = false;
+        Ok(())
+    }
+
+    /// Saves the file, unless it has the current pods.
+    pub(crate) fn save_if_modified(&mut self, path: &Path) -> Result<(), NetworkError> {
+        if self.is_modified { self.save(path) } else { Ok(()) }
     }
 
     pub(crate) fn get(&self, pod: &str) -> Option<&Allocation> {
@@ -106,7 +122,7 @@ impl Allocations {
         if let Some(allocation) = self.pods.get(pod) {
             return Ok(allocation.clone());
         }
-        let used: BTreeSet<IpAddr> = self.pods.values().flat_map(|a| a.addresses.iter().copied()).collect();
+        let used: HashSet<IpAddr> = self.pods.values().flat_map(|a| a.addresses.iter().copied()).collect();
         let mut next = self.next.clone();
         let mut addresses = Vec::new();
         for &range in &config.pod_cidrs {
@@ -116,20 +132,20 @@ impl Allocations {
         let allocation = Allocation { interface: self.interface_name(&config.name, pod), addresses };
         self.next = next;
         self.pods.insert(pod.to_owned(), allocation.clone());
+        self.is_modified = true;
         Ok(allocation)
     }
 
-    pub(crate) fn release(&mut self, pod: &str) -> Option<Allocation> {
-        self.pods.remove(pod)
+    pub(crate) fn release(&mut self, pod: &str) {
+        self.is_modified |= self.pods.remove(pod).is_some();
     }
 
     /// Returns an interface name that is derived from the pod's and is not in use.
     fn interface_name(&self, prefix: &str, pod: &str) -> String {
-        let used: BTreeSet<&str> = self.interfaces().collect();
         let mut hash = fnv(pod.as_bytes());
         loop {
             let name = format!("{prefix}{:08x}", hash & 0xffff_ffff);
-            if !used.contains(name.as_str()) {
+            if self.interfaces().all(|used| used != name) {
                 return name;
             }
             hash = hash.wrapping_add(1);
@@ -149,7 +165,7 @@ fn is_of_an_earlier_boot(path: &Path) -> bool {
 }
 
 /// Returns the next free address after the cursor, and wraps around at the end of the range.
-fn search(range: IpRange, cursor: &mut u128, used: &BTreeSet<IpAddr>) -> Option<IpAddr> {
+fn search(range: IpRange, cursor: &mut u128, used: &HashSet<IpAddr>) -> Option<IpAddr> {
     // The last address is the broadcast address of IPv4. Of ranges larger than 2^32, only the beginning is searched.
     let last = (1_u128 << u32::from(range.address_bits() - range.prefix_length).min(32)) - 2;
     let span = last.checked_sub(FIRST)? + 1;
@@ -224,6 +240,28 @@ mod tests {
     #[test]
     fn a_full_range_gives_an_error() {
         check("10.1.0.0/30", "+a +b", &["10.1.0.2", "no free pod address in 10.1.0.0/30: too many pods on this node"]);
+    }
+
+    #[test]
+    fn changes_are_saved_by_the_next_attempt_after_a_failure() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("run/allocations.json");
+        let mut allocations = Allocations::default();
+        let saved_pods = |allocations: &mut Allocations| {
+            allocations.save_if_modified(&path).unwrap();
+            Allocations::load(&path).unwrap().pods().cloned().collect::<Vec<_>>()
+        };
+
+        allocations.allocate(&config("10.1.0.0/24"), "a").unwrap();
+        allocations.save_if_modified(&path).unwrap_err();
+        fs::create_dir(dir.path().join("run")).unwrap();
+        allocations.allocate(&config("10.1.0.0/24"), "a").unwrap();
+        assert_eq!(saved_pods(&mut allocations), ["a"]);
+
+        allocations.allocate(&config("10.1.0.0/24"), "b").unwrap();
+        assert_eq!(saved_pods(&mut allocations), ["a", "b"]);
+        allocations.release("a");
+        assert_eq!(saved_pods(&mut allocations), ["b"]);
     }
 
     #[test]

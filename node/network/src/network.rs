@@ -227,21 +227,19 @@ impl Network {
     /// Returns the pod's addresses and interface, and allocates them if necessary. They are saved before the kernel
     /// gets them, so that after a crash the interface can be found by its name.
     async fn allocate(&self, config: &NetworkConfig, pod_uid: &str) -> Result<Allocation, NetworkError> {
-        let mut allocations = self.allocations.lock().await;
-        let is_known = allocations.get(pod_uid).is_some();
-        let allocation = allocations.allocate(config, pod_uid)?;
-        if !is_known {
-            allocations.save(&config.allocation_file())?;
-        }
+        let allocation = self.allocations.lock().await.allocate(config, pod_uid)?;
+        self.save_allocations().await?;
         Ok(allocation)
     }
 
     async fn release(&self, pod_uid: &str) -> Result<(), NetworkError> {
-        let mut allocations = self.allocations.lock().await;
-        match allocations.release(pod_uid) {
-            Some(_) => allocations.save(&self.config().allocation_file()),
-            None => Ok(()),
-        }
+        self.allocations.lock().await.release(pod_uid);
+        self.save_allocations().await
+    }
+
+    /// Writes the allocation file. The lock is fair, so one write covers all pods that were waiting for it.
+    async fn save_allocations(&self) -> Result<(), NetworkError> {
+        self.allocations.lock().await.save_if_modified(&self.config().allocation_file())
     }
 
     /// Removes a pod's interface, namespace pin and addresses, if it has any.
