@@ -215,14 +215,15 @@ pub(crate) async fn images_in_use(context: &Context, pods: &Pods) -> Result<BTre
     let containers = context.runtime.list_containers().await?;
     let mut used: BTreeSet<String> = containers.into_iter().map(|container| container.image).collect();
     used.extend(context.runtime.protected_images());
+
+    let mut references = BTreeSet::new();
     for pod in pods.all().iter().filter(|handle| !handle.has_ended()).map(|handle| handle.pod()) {
-        let kind = pod.spec.as_ref().and_then(forced_kind);
-        for image in pod.spec.iter().flat_map(pod::images).collect::<Vec<_>>() {
-            used.extend(context.runtime.image_status(&image, kind).await?.map(|image| image.id));
-        }
-        for image in pod.spec.iter().flat_map(pod::volume_images) {
-            used.extend(context.runtime.image_status(image, None).await?.map(|image| image.id));
-        }
+        let Some(spec) = &pod.spec else { continue };
+        references.extend(pod::images(spec).map(|image| (image, forced_kind(spec))));
+        references.extend(pod::volume_images(spec).map(|image| (image.to_owned(), None)));
+    }
+    for (image, kind) in references {
+        used.extend(context.runtime.image_status(&image, kind).await?.map(|image| image.id));
     }
     Ok(used)
 }

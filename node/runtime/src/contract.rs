@@ -57,7 +57,7 @@ pub struct SandboxId(pub Arc<str>);
 pub struct ContainerId(pub Arc<str>);
 
 /// Kind of sandbox that a container runs in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SandboxKind {
     /// Linux namespaces.

@@ -123,7 +123,7 @@ impl Sampler<'_> {
             namespace: pod::namespace(pod).to_owned(),
             name: pod::name(pod).to_owned(),
             started,
-            stored: self.disk_measurement(pod, previous, containers.len()).await,
+            stored: self.disk_measurement(pod, previous, containers.len(), usage.total.cpu_nanos).await,
             containers,
             measured: self.measurement(usage.total, previous.map(|pod| &pod.measured), started),
             // A dense pod has no process in its own network.
@@ -139,6 +139,7 @@ impl Sampler<'_> {
         pod: &k8s_openapi::api::core::v1::Pod,
         previous: Option<&PodStats>,
         running: usize,
+        cpu_nanos: u64,
     ) -> Option<DiskMeasurement> {
         let recent = |stored: &&DiskMeasurement| {
             self.moment().since(stored.moment) < DISK_INTERVAL && stored.usage.containers.len() >= running
@@ -152,6 +153,7 @@ impl Sampler<'_> {
         Some(DiskMeasurement {
             time: self.time,
             moment: self.moment(),
+            cpu_nanos,
             usage: usage.ok()?,
             claims: claims::measure(pod, &self.context.volume_sources),
         })

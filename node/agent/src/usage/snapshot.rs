@@ -13,6 +13,8 @@ use crate::ephemeral_storage::StorageUsage;
 pub(super) const LIFETIME_RATE_AGE_MAX: Duration = Duration::from_secs(20);
 /// Interval of measuring the pods' disk usage, as in cAdvisor: that walks their files.
 pub(super) const DISK_INTERVAL: Duration = Duration::from_mins(1);
+/// Interval of full measurements of a pod that has not run since its disk usage was measured.
+const IDLE_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Usage of the node and its pods at one moment.
 #[derive(Clone, Debug, Default)]
@@ -82,6 +84,8 @@ pub(crate) struct DiskMeasurement {
     pub time: Timestamp,
     /// Monotonic time, for the age.
     pub moment: Moment,
+    /// The pod's CPU time at that moment.
+    pub cpu_nanos: u64,
     /// The usage.
     pub usage: StorageUsage,
     /// File systems of the pod's claims.
@@ -137,8 +141,11 @@ impl PodStats {
     /// Returns these values with a new time, if the pod has not run since and its disk usage is not due yet. The caller
     /// then reads one file instead of about twenty.
     pub(super) fn repeat_if_idle(&self, cpu_nanos: u64, time: Timestamp, moment: Moment) -> Option<Self> {
-        let is_recent = moment.since(self.stored.as_ref()?.moment) < DISK_INTERVAL;
-        if !is_recent || cpu_nanos != self.measured.usage.cpu_nanos {
+        let disk = self.stored.as_ref()?;
+        // Other pods can fill the file system of a claim.
+        let is_settled = disk.cpu_nanos == cpu_nanos && disk.claims.is_empty();
+        let interval = if is_settled { IDLE_INTERVAL } else { DISK_INTERVAL };
+        if moment.since(disk.moment) >= interval || cpu_nanos != self.measured.usage.cpu_nanos {
             return None;
         }
 

@@ -59,6 +59,7 @@ fn snapshot() -> UsageSnapshot {
         stored: Some(DiskMeasurement {
             time: Timestamp::from_second(1_800_000_000).unwrap(),
             moment: Moment::new(Duration::from_secs(20)),
+            cpu_nanos: 2_000_000_000,
             usage: StorageUsage {
                 containers: vec![("main".to_owned(), DiskUsage { writable: taken(4096, 2), logs: taken(512, 1) })],
                 volumes: vec![("cache".to_owned(), taken(1 << 20, 5))],
@@ -200,4 +201,18 @@ fn an_idle_pod_keeps_its_values_for_a_minute_and_uses_no_cpu() {
 
     assert!(pod.repeat_if_idle(cpu + 1, time, at(30)).is_none());
     assert!(repeated.repeat_if_idle(cpu, time, at(80)).is_none());
+}
+
+#[test]
+fn an_idle_pod_without_claims_is_measured_every_five_minutes_once_its_disk_usage_is_final() {
+    let mut pod = snapshot().pods.remove("uid-1").unwrap();
+    let (cpu, time) = (pod.measured.usage.cpu_nanos, Timestamp::from_second(1_800_000_010).unwrap());
+    let is_repeated =
+        |pod: &PodStats, seconds| pod.repeat_if_idle(cpu, time, Moment::new(Duration::from_secs(seconds))).is_some();
+
+    pod.stored.as_mut().unwrap().claims.clear();
+    assert_eq!([319, 320].map(|seconds| is_repeated(&pod, seconds)), [true, false]);
+
+    pod.stored.as_mut().unwrap().cpu_nanos -= 1;
+    assert_eq!([79, 80].map(|seconds| is_repeated(&pod, seconds)), [true, false]);
 }
