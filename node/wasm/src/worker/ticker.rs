@@ -1,7 +1,8 @@
 //! Epoch ticker: a thread that increments the engine's epoch while a guest computes.
 //!
-//! It pauses when no guest has had a turn for a while, and the next turn wakes it, so a worker with idle guests uses no
-//! CPU.
+//! The thread waits for a timer that turns of guests start and that new requests postpone. It therefore sleeps in an idle
+//! worker, and in one whose requests are short. That matters because resetting an instance flushes the TLB of every CPU on
+//! which a thread of the process has recently run.
 //!
 //! Guests that compute for longer than a tick take turns: between two checks of sockets, timers, signals and short
 //! requests, one of them runs for a tick.
@@ -11,28 +12,75 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::task::Poll;
-use std::thread::{self, JoinHandle, Thread};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 use wasmtime::Engine;
 
-/// Longest turn of a guest before other requests and signals are handled. Ticking costs 0.3 % of a core.
+/// Longest turn of a guest before other requests and signals are handled.
 pub(super) const TICK: Duration = Duration::from_millis(10);
 
-/// Ticks without a turn before the ticker pauses. Waking it costs a system call, which a busy server should not pay
-/// often.
-const IDLE_TICKS_MAX: u32 = 10;
+/// Minimum time between two postponements of the tick. Each costs a system call, which a busy server should not pay for
+/// every request.
+const POSTPONE_INTERVAL: Duration = Duration::from_millis(5);
 
 /// State that the ticker and the guests share.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct TickerState {
+    timer: TimerFd,
+    created_at: Instant,
+    /// Time of the last postponement, in nanoseconds since `created_at`.
+    postponed_at: AtomicU64,
+    /// Whether a tick will follow.
+    is_scheduled: AtomicBool,
     computing: AtomicBool,
-    paused: AtomicBool,
     ended: AtomicBool,
     /// Ticks so far, modulo 2^32.
     ticks: AtomicU32,
+}
+
+impl TickerState {
+    fn new() -> io::Result<Self> {
+        Ok(Self {
+            timer: TimerFd::new(ClockId::CLOCK_MONOTONIC, TimerFlags::TFD_CLOEXEC)?,
+            created_at: Instant::now(),
+            postponed_at: AtomicU64::new(0),
+            is_scheduled: AtomicBool::new(false),
+            computing: AtomicBool::new(false),
+            ended: AtomicBool::new(false),
+            ticks: AtomicU32::new(0),
+        })
+    }
+
+    /// Makes sure that a tick follows.
+    fn schedule_tick(&self) {
+        if !self.is_scheduled.swap(true, Ordering::SeqCst) {
+            self.start_timer(TICK);
+        }
+    }
+
+    /// Moves the next tick into the future, unless that was just done.
+    fn postpone_tick(&self) {
+        let now = to_nanos(self.created_at.elapsed());
+        if now >= self.postponed_at.load(Ordering::Relaxed).saturating_add(to_nanos(POSTPONE_INTERVAL)) {
+            self.postponed_at.store(now, Ordering::Relaxed);
+            self.is_scheduled.store(true, Ordering::SeqCst);
+            self.start_timer(TICK);
+        }
+    }
+
+    fn start_timer(&self, delay: Duration) {
+        if let Err(error) = self.timer.set(Expiration::OneShot(delay.into()), TimerSetTimeFlags::empty()) {
+            tracing::error!(%error, "cannot start the timer that interrupts guests");
+        }
+    }
+}
+
+fn to_nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// A running ticker; dropping it stops the thread.
@@ -46,7 +94,6 @@ pub(crate) struct EpochTicker {
 #[derive(Clone, Debug)]
 pub(crate) struct GuestScheduler {
     shared: Arc<TickerState>,
-    ticker_thread: Thread,
     /// Permit for guests whose last turn was longer than a tick; there is one.
     long_running: Arc<Semaphore>,
     /// CPU time of the turns.
@@ -72,15 +119,14 @@ struct GuestTurn<'a> {
 
 impl Drop for GuestTurn<'_> {
     fn drop(&mut self) {
-        let nanos = u64::try_from(self.started_at.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        self.cpu_time.0.fetch_add(nanos, Ordering::Relaxed);
+        self.cpu_time.0.fetch_add(to_nanos(self.started_at.elapsed()), Ordering::Relaxed);
         self.shared.computing.store(false, Ordering::Relaxed);
     }
 }
 
 impl EpochTicker {
     pub(super) fn start(engines: &[&Engine]) -> io::Result<Self> {
-        let shared = Arc::new(TickerState::default());
+        let shared = Arc::new(TickerState::new()?);
         let engines: Vec<_> = engines.iter().map(|engine| engine.weak()).collect();
         let state = Arc::clone(&shared);
         let thread = thread::Builder::new().name("epoch".to_owned()).spawn(move || {
@@ -88,8 +134,7 @@ impl EpochTicker {
                 || engines.iter().all(|engine| engine.upgrade().map(|engine| engine.increment_epoch()).is_some());
             run_ticker(&state, tick);
         })?;
-        let scheduler = GuestScheduler::new(shared, thread.thread().clone());
-        Ok(Self { scheduler, thread: Some(thread) })
+        Ok(Self { scheduler: GuestScheduler::new(shared), thread: Some(thread) })
     }
 
     pub(crate) fn scheduler(&self) -> GuestScheduler {
@@ -100,7 +145,7 @@ impl EpochTicker {
 impl Drop for EpochTicker {
     fn drop(&mut self) {
         self.scheduler.shared.ended.store(true, Ordering::SeqCst);
-        self.scheduler.ticker_thread.unpark();
+        self.scheduler.shared.start_timer(Duration::from_nanos(1));
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
@@ -110,8 +155,8 @@ impl Drop for EpochTicker {
 }
 
 impl GuestScheduler {
-    fn new(shared: Arc<TickerState>, ticker_thread: Thread) -> Self {
-        Self { shared, ticker_thread, long_running: Arc::new(Semaphore::new(1)), cpu_time: Arc::default() }
+    fn new(shared: Arc<TickerState>) -> Self {
+        Self { shared, long_running: Arc::new(Semaphore::new(1)), cpu_time: Arc::default() }
     }
 
     /// Returns a scheduler that adds a guest's time to `cpu_time`.
@@ -124,6 +169,8 @@ impl GuestScheduler {
     pub(crate) async fn run<F: Future>(self, work: F) -> F::Output {
         tokio::pin!(work);
         let mut permit = None;
+        // Only a new guest may do this, because it shows that no other one keeps the thread.
+        self.shared.postpone_tick();
         loop {
             let turn = poll_fn(|context| {
                 let _turn = self.turn();
@@ -157,34 +204,30 @@ impl GuestScheduler {
     }
 
     fn turn(&self) -> GuestTurn<'_> {
-        // Both sides set their own flag before they read the other's, so at least one of them notices.
+        // Both sides set their own flag before they read the other's, so at least one of them schedules a tick.
         self.shared.computing.store(true, Ordering::SeqCst);
-        if self.shared.paused.swap(false, Ordering::SeqCst) {
-            self.ticker_thread.unpark();
-        }
+        self.shared.schedule_tick();
         GuestTurn { shared: &self.shared, cpu_time: &self.cpu_time, started_at: Instant::now() }
     }
 }
 
-/// Ticks until the end, and pauses while no guest computes. Runs on the ticker's thread.
+/// Ticks whenever the timer expires, until the end. Runs on the ticker's thread.
 fn run_ticker(shared: &TickerState, tick: impl Fn() -> bool) {
-    let mut idle = IDLE_TICKS_MAX;
     while !shared.ended.load(Ordering::SeqCst) {
-        if idle < IDLE_TICKS_MAX {
-            thread::park_timeout(TICK);
-            shared.ticks.fetch_add(1, Ordering::Relaxed);
-            if !tick() {
-                return;
-            }
-            idle = if shared.computing.load(Ordering::SeqCst) { 0 } else { idle + 1 };
-            continue;
+        if let Err(error) = shared.timer.wait() {
+            tracing::error!(%error, "cannot wait for the timer that interrupts guests");
+            thread::sleep(TICK);
         }
-        shared.paused.store(true, Ordering::SeqCst);
-        if !shared.computing.load(Ordering::SeqCst) && !shared.ended.load(Ordering::SeqCst) {
-            thread::park();
+
+        shared.is_scheduled.store(false, Ordering::SeqCst);
+        shared.ticks.fetch_add(1, Ordering::Relaxed);
+        if !tick() {
+            return;
         }
-        shared.paused.store(false, Ordering::SeqCst);
-        idle = 0;
+        // The turn can go on in an instance that is created after this tick.
+        if shared.computing.load(Ordering::SeqCst) {
+            shared.schedule_tick();
+        }
     }
 }
 
@@ -203,32 +246,42 @@ mod tests {
 
     #[test]
     fn ticker_runs_only_while_a_guest_computes() {
-        let shared = Arc::new(TickerState::default());
-        let ticks = Arc::new(AtomicU32::new(0));
-        let state = Arc::clone(&shared);
-        let counter = Arc::clone(&ticks);
-        let thread = thread::spawn(move || {
-            run_ticker(&state, || {
-                counter.fetch_add(1, Ordering::SeqCst);
-                true
-            });
-        });
-        let scheduler = GuestScheduler::new(Arc::clone(&shared), thread.thread().clone());
-        let ticker = EpochTicker { scheduler: scheduler.clone(), thread: Some(thread) };
+        let ticker = EpochTicker::start(&[]).unwrap();
+        let scheduler = ticker.scheduler();
+        let ticks = || scheduler.shared.ticks.load(Ordering::SeqCst);
+
         for _ in 0..3 {
-            wait("the ticker pauses", || shared.paused.load(Ordering::SeqCst));
             let turn = scheduler.turn();
-            let before = ticks.load(Ordering::SeqCst);
-            wait("the ticker ticks", || ticks.load(Ordering::SeqCst) > before + IDLE_TICKS_MAX * 2);
+            let before = ticks();
+            wait("the ticker ticks", || ticks() > before + 5);
             drop(turn);
+
+            // One tick can be in progress, and it can have started the timer.
+            let before = ticks();
+            thread::sleep(TICK * 6);
+            assert!(ticks() <= before + 2, "{} ticks without a turn", ticks() - before);
         }
-        drop(ticker);
+    }
+
+    #[test]
+    fn short_turns_of_one_guest_do_not_postpone_the_tick() {
+        let ticker = EpochTicker::start(&[]).unwrap();
+        let scheduler = ticker.scheduler();
+        let shared = Arc::clone(&scheduler.shared);
+        let start = Instant::now();
+
+        let guest = poll_fn(|context| {
+            assert!(start.elapsed() < Duration::from_secs(20), "the ticker does not tick");
+            context.waker().wake_by_ref();
+            if shared.ticks.load(Ordering::Relaxed) > 20 { Poll::Ready(()) } else { Poll::Pending }
+        });
+        tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(scheduler.run(guest));
     }
 
     #[test]
     fn one_long_running_guest_runs_between_two_checks() {
-        let shared = Arc::new(TickerState::default());
-        let scheduler = GuestScheduler::new(Arc::clone(&shared), thread::current());
+        let shared = Arc::new(TickerState::new().unwrap());
+        let scheduler = GuestScheduler::new(Arc::clone(&shared));
         let turns = Arc::new(std::sync::Mutex::new(String::new()));
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
