@@ -9,19 +9,25 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, oneshot};
-use wasmtime::component::{Component, Linker, ResourceTable};
+use wasmtime::component::{Accessor, Component, InstancePre, Linker, ResourceTable};
 use wasmtime::{Engine, Error, Result, Store};
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::p2::bindings::http::types::Scheme;
 use wasmtime_wasi_http::p2::bindings::{Proxy, ProxyPre};
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
+use wasmtime_wasi_http::p3::bindings::{Service, ServicePre};
 use wasmtime_wasi_http::{RequestOptions, WasiBody, WasiHttpCtx, WasiHttpCtxView, WasiHttpHooks, WasiHttpView};
+
+/// Packages that the linker implements.
+const LINKED: [&str; 7] =
+    ["wasi:cli/", "wasi:clocks/", "wasi:filesystem/", "wasi:http/", "wasi:io/", "wasi:random/", "wasi:sockets/"];
 
 /// Lifetime of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,27 +73,73 @@ impl WasiHttpView for State {
     }
 }
 
+/// A linked component of WASI 0.2 or 0.3.
+enum GuestPre {
+    Preview2(ProxyPre<State>),
+    Preview3(ServicePre<State>),
+}
+
+impl GuestPre {
+    fn new(linked: InstancePre<State>) -> Result<Self> {
+        ServicePre::new(linked.clone()).map(Self::Preview3).or_else(|_| ProxyPre::new(linked).map(Self::Preview2))
+    }
+
+    fn engine(&self) -> &Engine {
+        match self {
+            Self::Preview2(proxy) => proxy.engine(),
+            Self::Preview3(service) => service.engine(),
+        }
+    }
+}
+
+enum Guest {
+    Preview2(Proxy),
+    Preview3(Service),
+}
+
 /// A guest in its store.
 struct Instance {
     store: Store<State>,
-    proxy: Proxy,
+    guest: Guest,
 }
 
 impl Instance {
-    async fn new(component: &ProxyPre<State>) -> Result<Self> {
+    async fn new(component: &GuestPre) -> Result<Self> {
         let wasi = WasiCtx::builder().build();
         let state = State { wasi, http: WasiHttpCtx::new(), table: ResourceTable::new(), outgoing: DenyAll };
         let mut store = Store::new(component.engine(), state);
         // Compiled code is compatible with our workers' and checks epochs; here no thread increments them.
         store.set_epoch_deadline(1);
-        let proxy = component.instantiate_async(&mut store).await?;
-        Ok(Self { store, proxy })
+        let guest = match component {
+            GuestPre::Preview2(proxy) => Guest::Preview2(proxy.instantiate_async(&mut store).await?),
+            GuestPre::Preview3(service) => Guest::Preview3(service.instantiate_async(&mut store).await?),
+        };
+        Ok(Self { store, guest })
     }
 
     async fn handle(&mut self, request: http::Request<Incoming>, sender: oneshot::Sender<GuestResponse>) -> Result<()> {
-        let request = self.store.data_mut().http().new_incoming_request(Scheme::Http, request)?;
-        let response_outparam = self.store.data_mut().http().new_response_outparam(sender)?;
-        self.proxy.wasi_http_incoming_handler().call_handle(&mut self.store, request, response_outparam).await
+        let Self { store, guest } = self;
+        match guest {
+            Guest::Preview2(proxy) => {
+                let request = store.data_mut().http().new_incoming_request(Scheme::Http, request)?;
+                let response_outparam = store.data_mut().http().new_response_outparam(sender)?;
+                proxy.wasi_http_incoming_handler().call_handle(store, request, response_outparam).await
+            }
+            Guest::Preview3(service) => {
+                let (request, _received) =
+                    wasmtime_wasi_http::p3::Request::from_http(store.data_mut().http().hooks, request);
+                let handling = async |store: &Accessor<State>| {
+                    let response = service.handle(store, request).await??;
+                    let response = store.with(|store| response.into_http(store, async { Ok(()) }))?;
+                    // The guest writes its body only while this function runs.
+                    let (parts, body) = response.into_parts();
+                    let body = body.collect().await?.map_err(|never| match never {}).boxed_unsync();
+                    drop(sender.send(Ok(http::Response::from_parts(parts, body))));
+                    Ok(())
+                };
+                store.run_concurrent(handling).await?
+            }
+        }
     }
 }
 
@@ -96,7 +148,7 @@ type GuestResponse =
 
 /// Handles the requests of one connection.
 struct Connection {
-    component: Arc<ProxyPre<State>>,
+    component: Arc<GuestPre>,
     shared_instance: Option<Arc<Mutex<Instance>>>,
 }
 
@@ -121,7 +173,7 @@ impl Connection {
     }
 }
 
-async fn serve(component: Arc<ProxyPre<State>>, address: SocketAddr, lifetime: Lifetime) -> Result<()> {
+async fn serve(component: Arc<GuestPre>, address: SocketAddr, lifetime: Lifetime) -> Result<()> {
     let listener = TcpListener::bind(address).await?;
     println!("listening");
     loop {
@@ -159,7 +211,12 @@ fn main() -> Result<()> {
     let mut linker = Linker::new(&engine);
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
-    let component = Arc::new(ProxyPre::new(linker.instantiate_pre(&component)?)?);
+    wasmtime_wasi::p3::add_to_linker(&mut linker)?;
+    wasmtime_wasi_http::p3::add_to_linker(&mut linker)?;
+    // Components in Python and JavaScript import every interface of their SDK.
+    let is_linked = |name: &str| LINKED.iter().any(|package| name.starts_with(package)) && !name.contains("-rc-");
+    wasm::stub_imports(&mut linker, &component.component_type(), |name| !is_linked(name))?;
+    let component = Arc::new(GuestPre::new(linker.instantiate_pre(&component)?)?);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(serve(component, address.parse()?, lifetime))
 }

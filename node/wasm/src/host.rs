@@ -95,7 +95,7 @@ pub(crate) fn link(
 
     let mut linker = base.clone();
     needed.iter().try_for_each(|interface| (interface.link)(&mut linker))?;
-    unimplemented::link(&mut linker, &component_type)?;
+    unimplemented::stub_imports(&mut linker, &component_type, unimplemented::is_stubbed)?;
     linker.instantiate_pre(component)
 }
 

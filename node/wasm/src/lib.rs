@@ -45,6 +45,7 @@ pub use compile::{COMPILE_ROLE, CompileError, CompileLimits, child_main, compile
 pub use compose::{ComposeError, MAX_DEPENDENCIES, Part, compose};
 pub use engine::EngineKind;
 pub use grants::{AccessKind, BackendSettings, GrantSource, Grants};
+pub use host::unimplemented::stub_imports;
 pub use inspect::{
     Artifact, BinaryFormat, EntryPoint, InspectError, MissingImport, Unsupported, inspect, leading_imports,
     missing_imports, unimplemented_imports,

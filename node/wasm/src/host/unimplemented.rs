@@ -6,8 +6,6 @@
 use wasmtime::component::types::{self, ComponentFunc, ComponentItem};
 use wasmtime::component::{Linker, LinkerInstance, ResourceType, Type, Val};
 
-use crate::worker::ComponentState;
-
 /// Prefixes of the names of such interfaces.
 const PACKAGES: [&str; 10] = [
     "fermyon:spin/",
@@ -34,8 +32,15 @@ pub(crate) fn is_stubbed(import: &str) -> bool {
     (is_candidate || PACKAGES.iter().any(|prefix| import.starts_with(prefix))) && !super::is_implemented(import)
 }
 
-/// Links those imports of a component that are not implemented.
-pub(super) fn link(linker: &mut Linker<ComponentState>, component: &types::Component) -> wasmtime::Result<()> {
+/// Links those imports of a component that `is_stubbed` selects with functions that fail.
+///
+/// # Errors
+/// The linker already has one of these functions.
+pub fn stub_imports<T>(
+    linker: &mut Linker<T>,
+    component: &types::Component,
+    is_stubbed: impl Fn(&str) -> bool,
+) -> wasmtime::Result<()> {
     let engine = linker.engine().clone();
     let mut resources = Vec::new();
     for (interface, import) in component.imports(&engine) {
@@ -60,8 +65,8 @@ pub(super) fn link(linker: &mut Linker<ComponentState>, component: &types::Compo
     Ok(())
 }
 
-fn link_function(
-    stubs: &mut LinkerInstance<'_, ComponentState>,
+fn link_function<T>(
+    stubs: &mut LinkerInstance<'_, T>,
     interface: &str,
     name: &str,
     function: &ComponentFunc,
