@@ -38,9 +38,9 @@ pub const MAX_TABLE_ELEMENTS: usize = 10_000_000;
 /// Maximum size of an instance's metadata. The pool only compares it and reserves nothing.
 const MAX_INSTANCE_BYTES: usize = 1 << 30;
 
-/// Bytes of a linear memory that stay mapped when a pool slot is reset: zeroing a few pages is cheaper than unmapping
-/// and faulting them.
-const KEEP_RESIDENT: usize = 64 * 1024;
+/// Bytes of a table that stay mapped when a pool slot is reset: zeroing a few pages is cheaper than unmapping and faulting
+/// them. This does not hold for linear memory, whose first pages are usually the unused end of the stack.
+const TABLE_KEEP_RESIDENT: usize = 64 * 1024;
 
 /// Kind of engine. All kinds agree on everything that compiled code depends on, so that one compiled file works for
 /// commands and servers.
@@ -90,8 +90,7 @@ fn pool() -> PoolingAllocationConfig {
         .total_stacks(POOL_INSTANCES)
         .total_gc_heaps(POOL_INSTANCES)
         .table_elements(POOL_TABLE_ELEMENTS)
-        .linear_memory_keep_resident(KEEP_RESIDENT)
-        .table_keep_resident(KEEP_RESIDENT)
+        .table_keep_resident(TABLE_KEEP_RESIDENT)
         .max_unused_warm_slots(MAX_CONCURRENT_REQUESTS);
     pool
 }

@@ -9,6 +9,7 @@ mod call_channel;
 mod code;
 mod command;
 mod connection_limit;
+mod environment;
 mod files;
 mod guest;
 mod host_header;

@@ -141,8 +141,7 @@ impl LoadedPlugin {
         let network = Arc::clone(&self.network);
         let stores = StoreFactory::for_plugin(&worker_spec(&self.spec), &self.output, network);
         let stores = stores.map_err(|WorkerExit { message, .. }| CallError::NotCallable(message))?;
-        let store = stores.component_store_with(&self.engine, |context| repeatable(context, &clock));
-        let mut store = store.map_err(|error| CallError::NotCallable(format!("{error:#}")))?;
+        let mut store = stores.request_store_with(&self.engine, |context| repeatable(context, &clock));
         store.data_mut().settings = Arc::clone(&self.settings);
         let state = PluginState { cluster: self.cluster.clone(), details: Details::default() };
         store.data_mut().plugin = Some(Box::new(state));

@@ -134,7 +134,7 @@ impl CallHandler {
                     let output = format!("{MAX_FILE_COMMANDS} file commands run in this container, which is the limit");
                     return Some((call, CallAnswer::new(CODE_NOT_CALLABLE, output)));
                 };
-                let preopens = self.stores.preopens.clone();
+                let preopens = self.stores.environment.preopens.clone();
                 running
                     .tasks
                     .spawn(async move { (call, run_file_command(file_command, preopens, streams, permit).await) })

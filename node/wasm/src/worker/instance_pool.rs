@@ -124,7 +124,7 @@ impl InstancePool {
         if let Some(instance) = self.take_idle(connection, running) {
             return Ok(instance);
         }
-        let mut store = self.stores.component_store(self.component.engine())?;
+        let mut store = self.stores.request_store(self.component.engine());
         let server = self.component.instantiate(&mut store).await?;
         Ok(Instance { store, server, has_open_body: false, connection, request_count: 0 })
     }

@@ -2,8 +2,8 @@
 
 use wasmtime::{Engine, component};
 
-use super::service_sockets;
 use super::state::{ComponentState, ModuleState};
+use super::{environment, service_sockets};
 use crate::engine::{EngineError, EngineKind, config};
 
 /// Engines and linkers, created once in the zygote and inherited by every worker. Creating them starts no thread.
@@ -51,7 +51,11 @@ pub(crate) fn component_linker(engine: &Engine) -> wasmtime::Result<component::L
     wasmtime_wasi::p3::add_to_linker(&mut linker)?;
     wasmtime_wasi_http::p3::add_to_linker(&mut linker)?;
     crate::host::prelink(&mut linker)?;
+
+    linker.allow_shadowing(true);
+    environment::link(&mut linker)?;
     service_sockets::link(&mut linker)?;
+    linker.allow_shadowing(false);
     Ok(linker)
 }
 

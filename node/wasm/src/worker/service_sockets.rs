@@ -62,13 +62,10 @@ impl ComponentState {
     }
 }
 
-/// Replaces the functions that resolve names and connect.
+/// Replaces the functions that resolve names and connect. The linker must allow shadowing.
 pub(super) fn link(linker: &mut Linker<ComponentState>) -> wasmtime::Result<()> {
-    linker.allow_shadowing(true);
     link_preview2(linker)?;
-    link_preview3(linker)?;
-    linker.allow_shadowing(false);
-    Ok(())
+    link_preview3(linker)
 }
 
 fn link_preview2(linker: &mut Linker<ComponentState>) -> wasmtime::Result<()> {

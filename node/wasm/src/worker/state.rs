@@ -7,9 +7,10 @@ use bytes::Bytes;
 use wasmtime::component::ResourceTable;
 use wasmtime::{Engine, Store};
 use wasmtime_wasi::p1::WasiP1Ctx;
-use wasmtime_wasi::{FsPerms, WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView};
+use wasmtime_wasi::{WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
+use super::environment::Environment;
 use super::guest::SharedResources;
 use super::memory_budget::{MemoryBudget, StoreLimiter};
 use super::metrics::{Counters, WasmMetrics};
@@ -19,7 +20,7 @@ use super::service_sockets::RedirectedPeers;
 use super::socket_permissions::SocketPermissions;
 use super::spin_app::{ComponentGrants, ComponentRequests};
 use super::tracing::Tracer;
-use super::{Preopen, WorkerExit, WorkerSpec};
+use super::{WorkerExit, WorkerSpec};
 use crate::host::{self, AccessLog, HostContext};
 
 /// Most resources of one instance: files, streams, sockets, pollables, requests and their parts. They use the worker's
@@ -32,6 +33,8 @@ const MAX_HANDLES: usize = 100_000;
 /// State of a component's store.
 pub(crate) struct ComponentState {
     wasi: WasiCtx,
+    pub(super) environment: Arc<Environment>,
+    has_open_directories: bool,
     http: WasiHttpCtx,
     pub(crate) table: ResourceTable,
     /// Settings of a plugin; a container has none.
@@ -56,6 +59,20 @@ impl ComponentState {
     /// Whether a request for memory exceeded the limit.
     pub(crate) fn is_memory_refused(&self) -> bool {
         self.limiter.refused()
+    }
+
+    /// Opens the preopened directories, unless they are open.
+    pub(super) fn open_directories(&mut self) -> wasmtime::Result<()> {
+        if self.has_open_directories || self.environment.preopens.is_empty() {
+            return Ok(());
+        }
+
+        // Only a builder can open directories.
+        let mut context = WasiCtxBuilder::new();
+        self.environment.open_directories(&mut context)?;
+        std::mem::swap(self.wasi.filesystem(), context.build().filesystem());
+        self.has_open_directories = true;
+        Ok(())
     }
 
     /// Sends a request to a granted host, and reads the response.
@@ -85,8 +102,7 @@ impl WasiHttpView for ComponentState {
 #[derive(Clone)]
 pub(crate) struct StoreFactory {
     args: Vec<String>,
-    env: Vec<(String, String)>,
-    pub(super) preopens: Vec<Preopen>,
+    pub(super) environment: Arc<Environment>,
     network: SocketPermissions,
     outgoing: OutgoingHttp,
     pub(super) host: Arc<HostContext>,
@@ -131,8 +147,7 @@ impl StoreFactory {
 
         Ok(Self {
             args: spec.args.clone(),
-            env: spec.env.clone(),
-            preopens: spec.preopens.clone(),
+            environment: Arc::new(Environment::new(spec)),
             network: SocketPermissions::from_spec(spec)
                 .map_err(|error| WorkerExit::not_started("read the granted sockets", error))?,
             outgoing: OutgoingHttp::new(spec, egress, Arc::clone(&host.access))
@@ -158,8 +173,7 @@ impl StoreFactory {
 
         Ok(Self {
             args: spec.args.clone(),
-            env: spec.env.clone(),
-            preopens: spec.preopens.clone(),
+            environment: Arc::new(Environment::new(spec)),
             network: self.network.for_spin_component(&grants.hosts),
             host: Arc::new(host),
             ..self.clone()
@@ -199,17 +213,24 @@ impl StoreFactory {
         self.budget.set_reclaim(Box::new(reclaim));
     }
 
-    /// Creates a store for an instance of a component.
+    /// Creates a store for an instance of a component. Fails if one of its directories cannot be opened.
     pub(super) fn component_store(&self, engine: &Engine) -> wasmtime::Result<Store<ComponentState>> {
-        self.component_store_with(engine, |_| {})
+        let mut store = self.request_store(engine);
+        store.data_mut().open_directories()?;
+        Ok(store)
     }
 
-    /// Creates a store for an instance of a component, whose context is changed first.
-    pub(crate) fn component_store_with(
+    /// Creates a store for an instance that serves requests. Its directories are opened when it asks for them.
+    pub(super) fn request_store(&self, engine: &Engine) -> Store<ComponentState> {
+        self.request_store_with(engine, |_| {})
+    }
+
+    /// Creates such a store with a context that is changed first.
+    pub(crate) fn request_store_with(
         &self,
         engine: &Engine,
         change: impl FnOnce(&mut WasiCtxBuilder),
-    ) -> wasmtime::Result<Store<ComponentState>> {
+    ) -> Store<ComponentState> {
         if let Some(spin) = &self.outgoing.spin {
             spin.make_room(self.budget.instances().0);
         }
@@ -217,10 +238,12 @@ impl StoreFactory {
         let mut table = ResourceTable::new();
         table.set_max_capacity(MAX_RESOURCES);
         let redirected = RedirectedPeers::default();
-        let mut context = self.wasi_context(&redirected)?;
+        let mut context = self.wasi_context(&redirected);
         change(&mut context);
         let state = ComponentState {
             wasi: context.build(),
+            environment: Arc::clone(&self.environment),
+            has_open_directories: false,
             settings: Arc::default(),
             plugin: None,
             sockets: self.network.clone(),
@@ -236,37 +259,34 @@ impl StoreFactory {
         store.limiter(|state| &mut state.limiter);
         store.set_max_component_handles(MAX_HANDLES);
         yield_each_tick(&mut store);
-        Ok(store)
+        store
     }
 
     /// Creates a store for an instance of a module.
     pub(super) fn module_store(&self, engine: &Engine) -> wasmtime::Result<Store<ModuleState>> {
         // Modules cannot open connections.
-        let wasi = self.wasi_context(&RedirectedPeers::default())?.build_p1();
-        let state = ModuleState { wasi, limiter: StoreLimiter::new(&self.budget) };
+        let mut context = self.wasi_context(&RedirectedPeers::default());
+        context.envs(&self.environment.variables);
+        self.environment.open_directories(&mut context)?;
+
+        let state = ModuleState { wasi: context.build_p1(), limiter: StoreLimiter::new(&self.budget) };
         let mut store = Store::new(engine, state);
         store.limiter(|state| &mut state.limiter);
         yield_each_tick(&mut store);
         Ok(store)
     }
 
-    /// Returns a context with the guest's arguments, environment, directories, streams and network.
-    fn wasi_context(&self, redirected: &RedirectedPeers) -> wasmtime::Result<WasiCtxBuilder> {
+    /// Returns a context with the guest's arguments, working directory, streams and network.
+    fn wasi_context(&self, redirected: &RedirectedPeers) -> WasiCtxBuilder {
         let mut context = WasiCtxBuilder::new();
-        context.args(&self.args).envs(&self.env).stdout(self.output.stdout()).stderr(self.output.stderr());
+        context.args(&self.args).stdout(self.output.stdout()).stderr(self.output.stderr());
         // The process's standard input, which is empty if the container has none.
         context.inherit_stdin();
-        if let Some((_, directory)) = self.env.iter().find(|(name, _)| name == "PWD") {
+        if let Some(directory) = &self.environment.working_directory {
             context.initial_cwd(directory);
         }
-        for preopen in &self.preopens {
-            let permissions = if preopen.read_only { FsPerms::ReadOnly } else { FsPerms::ReadWrite };
-            context
-                .preopened_dir(&preopen.host, &preopen.guest, permissions)
-                .map_err(|error| error.context(format!("cannot open the directory {}", preopen.host.display())))?;
-        }
         self.network.apply(&mut context, redirected, &self.host.access);
-        Ok(context)
+        context
     }
 }
 
