@@ -1,6 +1,8 @@
-//! Requests and new connections a second through the proxy, beside nginx with the same upstream. Needs `nginx` and `wrk`:
-//! `cargo bench -- ingress`.
+//! Requests and new connections a second through the proxy, beside nginx and bare hyper with the same upstream. Needs
+//! `nginx` and `wrk`: `cargo bench -- ingress`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failure ends the benchmark")]
+
+mod bare_proxy;
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -31,35 +33,36 @@ struct Figures {
 
 /// Runs the benchmark.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
-    // The proxy runs in a process of its own, like nginx.
-    if let [mode, port, upstream] = arguments
-        && mode == "serve"
-    {
-        serve(port.parse()?, upstream.parse()?);
-        return Ok(());
+    // Each proxy runs in a process of its own, like nginx.
+    match arguments {
+        [mode, port, upstream] if mode == "serve" => serve(port.parse()?, upstream.parse()?),
+        [mode, port, upstream] if mode == "serve-bare" => bare_proxy::serve(port.parse()?, upstream.parse()?),
+        _ => return crate::without_options(arguments, compare),
     }
-    crate::without_options(arguments, compare)
+    Ok(())
 }
 
 fn compare() {
     let folder = std::env::temp_dir().join(format!("bireme-bench-{}", std::process::id()));
-    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let [direct, nginx, own] = listeners.map(|listener| listener.local_addr().unwrap().port());
-    let mut command = Command::new(std::env::current_exe().unwrap());
+    let listeners = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [direct, nginx, bare, own] = listeners.map(|listener| listener.local_addr().unwrap().port());
+    let start = |mode: &str, port: u16| {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.args(["ingress", mode, &port.to_string(), &direct.to_string()]);
+        Server { process: command.spawn().unwrap(), prefix: None }
+    };
     let servers = [
         start_nginx(&folder.join("upstream"), &upstream(direct)),
         start_nginx(&folder.join("proxy"), &reverse_proxy(nginx, direct)),
-        Server {
-            process: command.args(["ingress", "serve", &own.to_string(), &direct.to_string()]).spawn().unwrap(),
-            prefix: None,
-        },
+        start("serve-bare", bare),
+        start("serve", own),
     ];
-    [direct, nginx, own].into_iter().for_each(wait_for);
+    [direct, nginx, bare, own].into_iter().for_each(wait_for);
     let direct = measure(direct);
-    let rounds: Vec<[Figures; 2]> = (0..ROUNDS).map(|_| [nginx, own].map(measure)).collect();
+    let rounds: Vec<[Figures; 3]> = (0..ROUNDS).map(|_| [nginx, bare, own].map(measure)).collect();
     drop(servers);
     std::fs::remove_dir_all(&folder).unwrap();
-    let [nginx, own] = [0, 1].map(|nth| {
+    let [nginx, bare, own] = [0, 1, 2].map(|nth| {
         let median = |figure: fn(&Figures) -> f64| {
             let mut values: Vec<f64> = rounds.iter().map(|round| figure(&round[nth])).collect();
             values.sort_by(f64::total_cmp);
@@ -75,7 +78,8 @@ fn compare() {
         "{:<12} {:>10} {:>9} {:>9} {:>14} {:>9}",
         "proxy", "requests/s", "of nginx", "p99", "connections/s", "of nginx"
     );
-    for (name, Figures { requests, p99, connections }) in [("none", &direct), ("nginx", &nginx), ("bireme", &own)] {
+    let rows = [("none", &direct), ("nginx", &nginx), ("bare hyper", &bare), ("bireme", &own)];
+    for (name, Figures { requests, p99, connections }) in rows {
         let percent = [requests / nginx.requests, connections / nginx.connections].map(|ratio| 100.0 * ratio);
         println!(
             "{name:<12} {requests:>10.0} {:>7.0} % {p99:>6.2} ms {connections:>14.0} {:>7.0} %",

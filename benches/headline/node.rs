@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::figures::Unit;
+use super::figures::{Figures, Unit};
 use super::{Build, Containers, turns};
 use crate::common::cluster_dir::{Cluster, ClusterDir};
+use crate::common::cpu_time::MachineTime;
 use crate::common::pods::{Pods, State};
 use crate::common::table::progress;
 use crate::common::{cpu_time, memory};
@@ -100,8 +101,11 @@ pub(super) async fn many_pods(builds: &mut [Build], containers: &Containers) -> 
 
     progress("starting dense containers");
     for (_, at) in turns(DENSE_TURNS, builds.len()) {
+        let before = cpu_time::of_machine()?;
         let took = dense::start(&mut nodes[at].pods, &containers.guest, DENSE_CONTAINERS).await?;
-        builds[at].figures.add_rate(&format!("Start of {DENSE_CONTAINERS} dense containers"), DENSE_CONTAINERS, took);
+        let figures = &mut builds[at].figures;
+        figures.add_rate(&format!("Start of {DENSE_CONTAINERS} dense containers"), DENSE_CONTAINERS, took);
+        add_cpu_time(figures, "dense container", DENSE_CONTAINERS, &before)?;
         nodes[at].pods.delete_all(&dense::pod_names(DENSE_CONTAINERS)).await?;
     }
 
@@ -111,16 +115,10 @@ pub(super) async fn many_pods(builds: &mut [Build], containers: &Containers) -> 
         let batch: Vec<_> = numbers.clone().map(|number| containers.wasm.pod(&format!("pod-{number}"))).collect();
         let before = cpu_time::of_machine()?;
         let took = nodes[at].pods.create_all(&batch, State::Running).await?;
-        let after = cpu_time::of_machine()?;
 
         let figures = &mut builds[at].figures;
         figures.add_rate(&format!("Start of {IDLE_PODS} Wasm pods, {BATCH} at once"), BATCH, took);
-        let pods = u32::try_from(BATCH)?;
-        figures.add_time(
-            "CPU time of the machine per pod, in the kernel",
-            after.kernel.saturating_sub(before.kernel) / pods,
-        );
-        figures.add_time("The same in user space", after.user.saturating_sub(before.user) / pods);
+        add_cpu_time(figures, "pod", BATCH, &before)?;
         if numbers.end <= EDGE_PODS {
             figures.add_rate(&format!("The first {EDGE_PODS} of them"), BATCH, took);
         } else if numbers.start >= IDLE_PODS - EDGE_PODS {
@@ -128,6 +126,14 @@ pub(super) async fn many_pods(builds: &mut [Build], containers: &Containers) -> 
         }
     }
     idle_agents(builds, &nodes).await
+}
+
+/// Adds the CPU time that the machine has used since `before` for each of `count` items.
+fn add_cpu_time(figures: &mut Figures, item: &str, count: usize, before: &MachineTime) -> anyhow::Result<()> {
+    let (after, count) = (cpu_time::of_machine()?, u32::try_from(count)?);
+    figures.add_time(&format!("Kernel CPU time per {item}"), after.kernel.saturating_sub(before.kernel) / count);
+    figures.add_time(&format!("User CPU time per {item}"), after.user.saturating_sub(before.user) / count);
+    Ok(())
 }
 
 /// Measures what the pods of the nodes cost while they are idle.
