@@ -26,7 +26,7 @@ const DENSE_CONTAINERS: usize = 1000;
 const DENSE_TURNS: usize = 11;
 /// Time until a cluster is idle.
 const REST: Duration = Duration::from_secs(3);
-/// Time for which an idle agent is watched. It measures the disk usage of all pods once in that time.
+/// Time for which an idle agent is watched. The work that it does every five minutes is not included.
 const IDLE: Duration = Duration::from_mins(1);
 
 /// A running cluster of one node. The fields are dropped in this order.
