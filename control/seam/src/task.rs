@@ -1,6 +1,6 @@
 //! A background task and its handle.
 
-use futures::future::{AbortHandle, Abortable};
+use futures::future::{AbortHandle, Abortable, FutureExt};
 use tokio::sync::watch;
 
 /// Handle to a task that [`crate::Seam::spawn`] started. Dropping it leaves the task running.
@@ -19,12 +19,13 @@ impl Task {
     {
         let (abort, registration) = AbortHandle::new_pair();
         let (guard, ended) = watch::channel(());
-        let wrapped = async move {
-            if Abortable::new(future, registration).await.is_err() {
+        // An async block would need room for the future twice: where it is captured, and where it is awaited.
+        let wrapped = Abortable::new(future, registration).map(move |outcome| {
+            if outcome.is_err() {
                 tracing::debug!(task = name, "task aborted");
             }
             drop(guard);
-        };
+        });
         (Self { name, abort, ended }, wrapped)
     }
 
