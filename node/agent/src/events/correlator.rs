@@ -2,14 +2,16 @@
 
 use crate::time::{later, to_api_time};
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Event;
 use seam::Timestamp;
+use sha2::{Digest, Sha256};
 
 use super::{NewEvent, to_api_event};
 
-/// Remembered series of events. The oldest are forgotten first; their next event is written as a new one.
+/// Maximum number of remembered series of events. The next event of a forgotten series is written as a new one.
 const SERIES_MAX: usize = 4096;
 /// Time without an event after which a series ends.
 const SERIES_TTL: Duration = Duration::from_mins(10);
@@ -20,6 +22,23 @@ const COMBINED: &str = "(combined from similar events): ";
 /// Events per object in a row, and the time after which one more is allowed.
 const BURST: u32 = 25;
 const REFILL: Duration = Duration::from_mins(5);
+
+/// Hash that identifies an event. Every pod that starts has several events, and their text would take kilobytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct EventKey([u8; 32]);
+
+impl EventKey {
+    /// Returns the key that all events share which differ only in their message and field path.
+    fn of_similar(event: &NewEvent) -> Self {
+        let NewEvent { namespace, kind, name, uid, event_type, reason, field_path: _, message: _ } = event;
+        Self::of((namespace, kind, name, uid, event_type, reason))
+    }
+
+    /// Hashes the debug format, which quotes strings, so that different values have different text.
+    fn of(value: impl Debug) -> Self {
+        Self(Sha256::digest(format!("{value:?}")).into())
+    }
+}
 
 /// The Event object that counts equal events.
 #[derive(Debug)]
@@ -46,9 +65,9 @@ impl Series {
 #[derive(Debug)]
 pub(super) struct EventCorrelator {
     node: String,
-    series: BTreeMap<NewEvent, Series>,
-    /// Messages about a thing (an event without its message), and the time of the last one.
-    messages: BTreeMap<NewEvent, (Vec<String>, Timestamp)>,
+    series: BTreeMap<EventKey, Series>,
+    /// Messages of similar events, and the time of the last one.
+    messages: BTreeMap<EventKey, (Vec<String>, Timestamp)>,
     budgets: BTreeMap<String, (u32, Timestamp)>,
     /// The second in which expired entries were last removed.
     swept_at: i64,
@@ -97,22 +116,22 @@ impl EventCorrelator {
 
     /// The series of an event, and the event as it is written: one of many that differ only in their message stands for
     /// all of them.
-    fn aggregate(&mut self, new_event: NewEvent, now: Timestamp) -> (NewEvent, NewEvent) {
-        let thing = NewEvent { message: String::new(), field_path: None, ..new_event.clone() };
+    fn aggregate(&mut self, new_event: NewEvent, now: Timestamp) -> (EventKey, NewEvent) {
+        let similar = EventKey::of_similar(&new_event);
         if self.messages.len() >= SERIES_MAX {
             self.messages.pop_first();
         }
-        let (messages, last) = self.messages.entry(thing.clone()).or_insert_with(|| (Vec::new(), now));
+        let (messages, last) = self.messages.entry(similar).or_insert_with(|| (Vec::new(), now));
         *last = now;
         if messages.contains(&new_event.message) {
-            return (new_event.clone(), new_event);
+            return (EventKey::of(&new_event), new_event);
         }
         if messages.len() + 1 < SIMILAR_MAX {
             messages.push(new_event.message.clone());
-            return (new_event.clone(), new_event);
+            return (EventKey::of(&new_event), new_event);
         }
         let message = format!("{COMBINED}{}", new_event.message);
-        (thing, NewEvent { message, ..new_event })
+        (similar, NewEvent { message, ..new_event })
     }
 
     /// Takes one event from an object's budget.
