@@ -11,10 +11,10 @@ use anyhow::Context;
 
 use crate::common::cluster_dir::ClusterDir;
 use crate::common::disk;
+use crate::common::measured_binary;
 use crate::common::memory;
 use crate::common::pods::{Kind, Pods, State};
 use crate::common::table::{Table, load_average, progress};
-use crate::support;
 use crate::support::images::Images;
 
 /// Time until a cluster is idle and its memory is read.
@@ -107,7 +107,7 @@ async fn measure(workload: Workload, http: &str, kinds: &[Kind; 2]) -> anyhow::R
     table.times("connection to a Wasm Deployment without pods → first byte of the answer", &first, "50 ms");
     tokio::time::sleep(REST).await;
     table.memory(&memory, &with_pods, &memory::read(cluster.id())?);
-    table.binary(&std::fs::metadata(support::first_release()).context("cannot read the size of the binary")?);
+    table.binary(&std::fs::metadata(measured_binary()).context("cannot read the size of the binary")?);
     table.times(
         "4 KiB append + fdatasync on the same disk",
         &disk::measure_syncs(&cluster_dir.data(), workload.syncs)?,

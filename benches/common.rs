@@ -15,3 +15,10 @@ pub(crate) mod process;
 pub(crate) mod table;
 pub(crate) mod target;
 pub(crate) mod watchers;
+
+use std::path::PathBuf;
+
+/// Returns the binary that the benchmarks run: the one that `BIREME_MEASURED` names, or else that of this build.
+pub(crate) fn measured_binary() -> PathBuf {
+    std::env::var_os("BIREME_MEASURED").map_or_else(|| crate::support::BIREME.into(), PathBuf::from)
+}

@@ -4,6 +4,7 @@
 //! from minute to minute, so only measurements that are this close together can be compared.
 
 mod figures;
+mod ingress_node;
 mod node;
 mod requests;
 
@@ -11,12 +12,13 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 
+use crate::common::measured_binary;
 use crate::common::pods::Kind;
 use crate::common::table::{load_average, progress};
-use crate::support::BIREME;
 use crate::support::images::Images;
 use crate::workloads::SimulatedCluster;
 use figures::Figures;
+pub(crate) use ingress_node::IngressNode;
 
 /// Number of pods that are created and scheduled in a turn, and number of such turns.
 const PLACED_PODS: usize = 1000;
@@ -71,7 +73,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let containers = Containers { wasm: Kind::wasm(&guest), linux: Kind::linux(&images.busybox()), guest };
     let load_before = load_average()?;
 
-    let binaries = [BIREME.into()].into_iter().chain(against);
+    let binaries = [measured_binary()].into_iter().chain(against);
     let mut builds: Vec<Build> = binaries.map(|binary| Build { binary, figures: Figures::default() }).collect();
     for round in 1..=rounds {
         progress(&format!("round {round} of {rounds}"));

@@ -1,18 +1,19 @@
-//! Requests and new connections a second through the proxy, beside nginx and bare hyper with the same upstream. Needs
-//! `nginx` and `wrk`: `cargo bench -- ingress`.
+//! Requests and new connections a second through a node's Ingress proxy, beside nginx and bare hyper with the same
+//! upstream. Needs root, `nginx` and `wrk`: `cargo bench -- ingress`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failure ends the benchmark")]
 
 mod bare_proxy;
 
-use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
 use std::time::Duration;
 
-use ingress::{Activity, Metrics, Objects, Proxy, routing_tables};
-use serde_json::json;
+use crate::common::measured_binary;
+use crate::common::pods::Kind;
+use crate::common::process::free_address;
+use crate::headline::IngressNode;
+use crate::support::images::Images;
 
 /// Runs of each proxy, in turns, so that other load on the machine affects both.
 const ROUNDS: usize = 5;
@@ -33,35 +34,41 @@ struct Figures {
 
 /// Runs the benchmark.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
-    // Each proxy runs in a process of its own, like nginx.
     match arguments {
-        [mode, port, upstream] if mode == "serve" => serve(port.parse()?, upstream.parse()?),
-        [mode, port, upstream] if mode == "serve-bare" => bare_proxy::serve(port.parse()?, upstream.parse()?),
-        _ => return crate::without_options(arguments, compare),
+        [] => return compare(),
+        // Bare hyper runs in a process of its own, like the other proxies.
+        [mode, address, upstream] if mode == "serve-bare" => bare_proxy::serve(address.parse()?, upstream.parse()?),
+        _ => anyhow::bail!("unknown arguments {arguments:?}: this benchmark has no options"),
     }
     Ok(())
 }
 
-fn compare() {
-    let folder = std::env::temp_dir().join(format!("bireme-bench-{}", std::process::id()));
-    let listeners = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let [direct, nginx, bare, own] = listeners.map(|listener| listener.local_addr().unwrap().port());
-    let start = |mode: &str, port: u16| {
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["ingress", mode, &port.to_string(), &direct.to_string()]);
-        Server { process: command.spawn().unwrap(), prefix: None }
-    };
-    let servers = [
-        start_nginx(&folder.join("upstream"), &upstream(direct)),
-        start_nginx(&folder.join("proxy"), &reverse_proxy(nginx, direct)),
-        start("serve-bare", bare),
-        start("serve", own),
+fn compare() -> anyhow::Result<()> {
+    anyhow::ensure!(nix::unistd::geteuid().is_root(), "a node needs root: run the benchmark as root");
+    let images = Images::serve();
+    let tasks = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let node = tasks.block_on(IngressNode::start(&measured_binary(), &Kind::wasm(&images.guest("http-cases"))))?;
+
+    let folder = tempfile::Builder::new().prefix("bireme-bench-").tempdir()?;
+    let direct = TcpListener::bind((node.address, 0))?.local_addr()?;
+    let (nginx, bare) = (free_address()?, free_address()?);
+    let mut bare_command = Command::new(std::env::current_exe()?);
+    bare_command.args(["ingress", "serve-bare", &bare.to_string(), &direct.to_string()]);
+    let _servers = [
+        start_nginx(&folder.path().join("upstream"), &upstream(direct)),
+        start_nginx(&folder.path().join("proxy"), &reverse_proxy(nginx, direct)),
+        Server { process: bare_command.spawn()?, prefix: None },
     ];
-    [direct, nginx, bare, own].into_iter().for_each(wait_for);
+    [direct, nginx, bare].into_iter().for_each(wait_for);
+    tasks.block_on(node.route_to(direct))?;
+
     let direct = measure(direct);
-    let rounds: Vec<[Figures; 3]> = (0..ROUNDS).map(|_| [nginx, bare, own].map(measure)).collect();
-    drop(servers);
-    std::fs::remove_dir_all(&folder).unwrap();
+    let rounds: Vec<[Figures; 3]> = (0..ROUNDS).map(|_| [nginx, bare, node.proxy].map(measure)).collect();
+    print_table(&direct, &rounds);
+    Ok(())
+}
+
+fn print_table(direct: &Figures, rounds: &[[Figures; 3]]) {
     let [nginx, bare, own] = [0, 1, 2].map(|nth| {
         let median = |figure: fn(&Figures) -> f64| {
             let mut values: Vec<f64> = rounds.iter().map(|round| figure(&round[nth])).collect();
@@ -78,7 +85,7 @@ fn compare() {
         "{:<12} {:>10} {:>9} {:>9} {:>14} {:>9}",
         "proxy", "requests/s", "of nginx", "p99", "connections/s", "of nginx"
     );
-    let rows = [("none", &direct), ("nginx", &nginx), ("bare hyper", &bare), ("bireme", &own)];
+    let rows = [("none", direct), ("nginx", &nginx), ("bare hyper", &bare), ("bireme", &own)];
     for (name, Figures { requests, p99, connections }) in rows {
         let percent = [requests / nginx.requests, connections / nginx.connections].map(|ratio| 100.0 * ratio);
         println!(
@@ -107,38 +114,9 @@ impl Drop for Server {
     }
 }
 
-fn wait_for(port: u16) {
-    let is_up = |_| TcpStream::connect(("127.0.0.1", port)).inspect_err(|_| std::thread::sleep(START_RETRY)).is_ok();
-    assert!((0..START_TRIES).any(is_up), "no server has started at port {port}");
-}
-
-/// Serves everything from the upstream, as a node does.
-fn serve(port: u16, upstream: u16) {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    runtime.block_on(async {
-        let provider = rustls::crypto::ring::default_provider();
-        let tls = rustls::ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions();
-        let tls = tls.unwrap().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
-        let workers = std::thread::available_parallelism().unwrap().get();
-        let proxy = Proxy::start(workers, 443, &tls, &Activity::default()).unwrap();
-        let service = json!({"metadata": {}, "spec": {"ports": [{"port": 80}]}});
-        let slice = json!({"metadata": {}, "addressType": "IPv4", "endpoints": [{"addresses": ["127.0.0.1"]}],
-            "ports": [{"port": upstream}]});
-        let slices = vec![Arc::new(serde_json::from_value(slice).unwrap())];
-        let service = (Arc::new(serde_json::from_value(service).unwrap()), slices);
-        let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
-        let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
-        let ingress = json!({"metadata": {"name": "i", "namespace": "n"},
-            "spec": {"rules": [{"host": "127.0.0.1", "http": {"paths": paths}}]}});
-        let objects = Objects {
-            ingresses: vec![Arc::new(ingress)],
-            services: Arc::new(BTreeMap::from([(("n".to_owned(), "web".to_owned()), service)])),
-            ..Objects::default()
-        };
-        proxy.set_tables(routing_tables(&objects, &Metrics::default()));
-        let _listener = proxy.listen(SocketAddr::from(([127, 0, 0, 1], port)), 80, false).await.unwrap();
-        std::future::pending::<()>().await;
-    });
+fn wait_for(address: SocketAddr) {
+    let is_up = |_| TcpStream::connect(address).inspect_err(|_| std::thread::sleep(START_RETRY)).is_ok();
+    assert!((0..START_TRIES).any(is_up), "no server has started at {address}");
 }
 
 fn nginx_command(prefix: &Path) -> Command {
@@ -161,15 +139,15 @@ fn start_nginx(folder: &Path, server: &str) -> Server {
     Server { process: nginx_command(folder).spawn().expect("nginx is needed"), prefix: Some(folder.to_owned()) }
 }
 
-fn upstream(port: u16) -> String {
-    format!("server {{ listen 127.0.0.1:{port} reuseport backlog=4096; location / {{ return 200 'hello, world'; }} }}")
+fn upstream(address: SocketAddr) -> String {
+    format!("server {{ listen {address} reuseport backlog=4096; location / {{ return 200 'hello, world'; }} }}")
 }
 
 /// The configuration that ingress-nginx makes, without its Lua scripts and its access log.
-fn reverse_proxy(port: u16, upstream: u16) -> String {
+fn reverse_proxy(address: SocketAddr, upstream: SocketAddr) -> String {
     format!(
-        "upstream web {{ server 127.0.0.1:{upstream}; keepalive 320; keepalive_requests 1000000000; }}\n\
-         server {{ listen 127.0.0.1:{port} reuseport backlog=4096; location / {{\n\
+        "upstream web {{ server {upstream}; keepalive 320; keepalive_requests 1000000000; }}\n\
+         server {{ listen {address} reuseport backlog=4096; location / {{\n\
          proxy_pass http://web; proxy_http_version 1.1; proxy_set_header Connection ''; proxy_set_header Host $host;\n\
          proxy_set_header X-Real-IP $remote_addr; proxy_set_header X-Forwarded-For $remote_addr;\n\
          proxy_set_header X-Forwarded-Host $host; proxy_set_header X-Forwarded-Port $server_port;\n\
@@ -177,17 +155,17 @@ fn reverse_proxy(port: u16, upstream: u16) -> String {
     )
 }
 
-fn measure(port: u16) -> Figures {
-    let (requests, p99) = wrk(port, KEEP_ALIVE);
-    Figures { requests, p99, connections: wrk(port, NEW_CONNECTIONS).0 }
+fn measure(address: SocketAddr) -> Figures {
+    let (requests, p99) = wrk(address, KEEP_ALIVE);
+    Figures { requests, p99, connections: wrk(address, NEW_CONNECTIONS).0 }
 }
 
 /// Requests a second, and the 99th percentile of their latency in milliseconds.
-fn wrk(port: u16, options: &[&str]) -> (f64, f64) {
+fn wrk(address: SocketAddr, options: &[&str]) -> (f64, f64) {
     let output = Command::new("wrk")
         .args(["--threads", "2", "--connections", "64", "--latency"])
         .args(options)
-        .arg(format!("http://127.0.0.1:{port}/"))
+        .arg(format!("http://{address}/"))
         .stderr(Stdio::inherit())
         .output()
         .expect("wrk is needed");

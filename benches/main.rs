@@ -24,13 +24,14 @@ mod sandbox;
 mod scheduler;
 mod services;
 mod store;
+mod training;
 mod wasm;
 mod workloads;
 
 /// The entry point of a benchmark, which gets the arguments after its name.
 type Benchmark = fn(&[String]) -> anyhow::Result<()>;
 
-const BENCHMARKS: [(&str, Benchmark); 16] = [
+const BENCHMARKS: [(&str, Benchmark); 17] = [
     ("api", api::run),
     ("authorization", |options| without_options(options, authorization::run)),
     ("cluster", cluster::run),
@@ -45,6 +46,7 @@ const BENCHMARKS: [(&str, Benchmark); 16] = [
     ("scheduler", |options| without_options(options, scheduler::run)),
     ("services", |options| without_options(options, services::run)),
     ("store", store::run),
+    ("training", training::run),
     ("wasm", wasm::run),
     ("workloads", workloads::run),
 ];

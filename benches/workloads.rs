@@ -5,7 +5,7 @@
 //!
 //! `cargo bench -- workloads` takes some minutes and needs an otherwise idle machine: clients and servers share it.
 //! `--pods=1000 --nodes=100` is a short run, `--part=placing`, `plugin`, `rollout`, `scaling` or `dashboard` measures one
-//! part, and `BIREME_OLD` names the binary of another release to measure instead.
+//! part, and `BIREME_MEASURED` names another binary to measure instead.
 
 mod cluster;
 mod dashboard;
@@ -20,8 +20,8 @@ mod sizes;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::common::measured_binary;
 use crate::common::table::{Table, load_average, progress};
-use crate::support;
 use crate::support::control_plane::{ControlPlane, Member};
 use cluster::Cluster;
 use kubernetes_cluster::KubernetesCluster;
@@ -79,7 +79,7 @@ fn start(binary: &Path) -> ControlPlane {
 }
 
 fn measure_bireme(tasks: &tokio::runtime::Runtime, sizes: Sizes, table: &mut Table) -> anyhow::Result<()> {
-    let control_plane = start(&support::first_release());
+    let control_plane = start(&measured_binary());
     let member = &control_plane.members[0];
     tasks.block_on(async {
         let cluster = Cluster::of_member(member).await?;

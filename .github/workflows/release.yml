@@ -16,17 +16,20 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 240
     # A binary needs at most the glibc that it was built with, and the image's base is Debian 12.
     # Installing that base mounts file systems, which needs privileges.
     container:
       image: rust:1-bookworm
       options: --privileged
+      # The training runs pods below /tmp, whose overlay mounts cannot be on the container's own overlay.
+      volumes: [/tmp]
     steps:
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
     - run: rustup toolchain install
-    - run: cargo xtask release
+    - run: cargo xtask pgo
+    - run: cargo xtask release target/pgo/bireme
       env:
         BIREME_MAINTAINER: ${{ vars.BIREME_MAINTAINER }}
     - uses: actions/upload-artifact@v6

@@ -12,7 +12,7 @@ use kube::{Client, Config};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::support::first_release;
+use super::measured_binary;
 
 /// Longest wait until a cluster is ready. One that takes longer hangs.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -39,7 +39,7 @@ pub(crate) struct Cluster {
 
 impl ClusterDir {
     pub(crate) fn new() -> anyhow::Result<Self> {
-        Self::of(&first_release())
+        Self::of(&measured_binary())
     }
 
     /// Creates a directory for the clusters of this binary.

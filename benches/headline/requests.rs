@@ -1,19 +1,14 @@
 //! HTTP requests to a Wasm container, and through an Ingress.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::time::Duration;
+use std::net::SocketAddr;
 
-use anyhow::Context;
 use http::Method;
-use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use super::node::Node;
-use super::{Build, Containers, turns};
-use crate::common::load::{drive, send};
+use super::{Build, Containers, IngressNode, turns};
+use crate::common::load::drive;
 use crate::common::pods::{Kind, State};
-use crate::common::process::free_address;
 use crate::common::table::progress;
 use crate::common::target::{Request, Target, request};
 
@@ -26,25 +21,18 @@ const REQUESTS: usize = 5000;
 const TURNS: usize = 21;
 /// Instance lifetimes of the Wasm servers.
 const POLICIES: [&str; 2] = ["per-request", "per-connection"];
-/// Maximum number of attempts to reach the backend of a new Ingress, and the pause between them.
-const ATTEMPTS_MAX: usize = 200;
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) async fn measure(builds: &mut [Build], containers: &Containers) -> anyhow::Result<()> {
     progress("sending requests");
     let mut nodes = Vec::new();
-    let mut proxies = Vec::new();
     for build in &*builds {
-        let (proxy, tls_proxy) = (free_address()?, free_address()?);
-        let settings = format!("ingress: {{httpPort: {}, httpsPort: {}}}", proxy.port(), tls_proxy.port());
-        nodes.push(Node::start(&build.binary, &settings).await?);
-        proxies.push(Target::plain(proxy));
+        nodes.push(IngressNode::start(&build.binary, &containers.wasm).await?);
     }
 
     for policy in POLICIES {
         let pod = containers.wasm.annotated(policy, &[("wasm.bireme.dev/instances.main", policy)]);
         let mut servers = Vec::new();
-        for node in &mut nodes {
+        for IngressNode { node, .. } in &mut nodes {
             node.pods.create(&pod, State::Ready).await?;
             servers.push(Target::plain(SocketAddr::new(node.pods.address(policy).await?, Kind::WASM_PORT)));
         }
@@ -52,16 +40,13 @@ pub(super) async fn measure(builds: &mut [Build], containers: &Containers) -> an
     }
 
     let mut backends = JoinSet::new();
-    for (node, proxy) in nodes.iter().zip(&proxies) {
-        // The backend is this process. Endpoints cannot be on loopback, so it listens on the node's address among the pods.
-        let IpAddr::V4(pod) = node.pods.address(POLICIES[0]).await? else {
-            anyhow::bail!("the pod has no IPv4 address")
-        };
-        let listener = TcpListener::bind((Ipv4Addr::from_bits(pod.to_bits() & !0xff | 1), 0)).await?;
-        create_ingress(&Target::from_kubeconfig(&node.dir.kubeconfig()).await?, listener.local_addr()?).await?;
+    for node in &nodes {
+        let listener = TcpListener::bind((node.address, 0)).await?;
+        let backend = listener.local_addr()?;
         backends.spawn(axum::serve(listener, axum::Router::new().fallback(async || "hello")).into_future());
-        wait_for_route(proxy).await?;
+        node.route_to(backend).await?;
     }
+    let proxies: Vec<Target> = nodes.iter().map(|node| Target::plain(node.proxy)).collect();
     compare(builds, &proxies, "Requests through an Ingress").await
 }
 
@@ -78,36 +63,4 @@ async fn compare(builds: &mut [Build], servers: &[Target], name: &str) -> anyhow
 
 fn get(_number: usize) -> anyhow::Result<Request> {
     request(Method::GET, "/bench", "text/plain", String::new())
-}
-
-/// Routes all requests to a backend.
-async fn create_ingress(api: &Target, backend: SocketAddr) -> anyhow::Result<()> {
-    let metadata = json!({"name": "bench", "labels": {"kubernetes.io/service-name": "bench"}});
-    let service = json!({"metadata": metadata, "spec": {"ports": [{"port": 80}]}});
-    let slice = json!({
-        "metadata": metadata, "addressType": "IPv4",
-        "ports": [{"port": backend.port()}], "endpoints": [{"addresses": [backend.ip()]}],
-    });
-    let route = json!({"service": {"name": "bench", "port": {"number": 80}}});
-    let ingress = json!({"metadata": metadata, "spec": {"defaultBackend": route}});
-
-    let mut connection = api.connect_http1().await?;
-    for (path, object) in [
-        ("/api/v1/namespaces/default/services", service),
-        ("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", slice),
-        ("/apis/networking.k8s.io/v1/namespaces/default/ingresses", ingress),
-    ] {
-        send(&mut connection, request(Method::POST, path, "application/json", object.to_string())?).await?;
-    }
-    Ok(())
-}
-
-async fn wait_for_route(proxy: &Target) -> anyhow::Result<()> {
-    for _ in 1..ATTEMPTS_MAX {
-        if drive(proxy, 1, 1, get).await.is_ok() {
-            return Ok(());
-        }
-        tokio::time::sleep(RETRY_PAUSE).await;
-    }
-    drive(proxy, 1, 1, get).await.map(drop).context("the Ingress does not reach its backend")
 }

@@ -1,7 +1,7 @@
 //! The least that a proxy on hyper can do: it forwards each connection's requests over one connection to the upstream,
 //! without routes, headers, timeouts or metrics.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use hyper::service::service_fn;
@@ -14,9 +14,8 @@ use tokio::task::{LocalSet, spawn_local};
 /// Length of the queue of connections that are not accepted yet.
 const BACKLOG: u32 = 1024;
 
-/// Serves a port with one thread per CPU, until the process ends.
-pub(super) fn serve(port: u16, upstream: u16) {
-    let [address, upstream] = [port, upstream].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+/// Serves an address with one thread per CPU, until the process ends.
+pub(super) fn serve(address: SocketAddr, upstream: SocketAddr) {
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().unwrap().get() {
             scope.spawn(|| {

@@ -7,8 +7,9 @@ use std::time::Instant;
 use anyhow::Context;
 use wasm::{Cache, CompileLimits, Digest};
 
+use crate::common::measured_binary;
 use crate::common::table::{Table, progress};
-use crate::support::{first_release, repository};
+use crate::support::repository;
 
 /// Numbers of functions in generated modules, with about 60 bytes each.
 const FUNCTIONS: [usize; 3] = [1_000, 10_000, 40_000];
@@ -46,10 +47,10 @@ fn time(operation: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<std::t
 }
 
 /// Compiles an artifact or reads its code from the cache, as a node does after a pull.
-fn get_code(cache: &Cache, artifact: &Path) -> anyhow::Result<()> {
+pub(crate) fn get_code(cache: &Cache, artifact: &Path) -> anyhow::Result<()> {
     let digest = Digest::of(&std::fs::read(artifact)?);
     cache
-        .get_or_compile(&first_release(), artifact, digest, CompileLimits::default())
+        .get_or_compile(&measured_binary(), artifact, digest, CompileLimits::default())
         .with_context(|| format!("cannot compile {}", artifact.display()))?;
     Ok(())
 }

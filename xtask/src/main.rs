@@ -17,6 +17,7 @@ mod demo;
 mod test;
 mod fuzz;
 mod bench;
+mod pgo;
 mod s3;
 mod sdks;
 mod image;
@@ -41,6 +42,7 @@ usage: cargo xtask <command>
   package [binary] make a tarball, a Debian package and a container image in target/package, of a release build or of that binary
   bench [--against binary] [--rounds count]
                    measure the headline figures, and mark those that are over 10 % worse than the other binary's
+  pgo              build target/pgo/bireme with profile-guided optimization, for `release`
   release [binary] make all files of a release in target/dist: those of `package`, an RPM, SBOMs, install.sh and checksums
   test-release [binary]
                    install and run the files of a release of a debug build, or of that binary
@@ -77,6 +79,7 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
             }
             _ => fuzz::run(&workspace, rest.first().copied(), rest.get(1).copied()),
         },
+        ["pgo"] => pgo::run(&workspace).map(|()| ExitCode::SUCCESS),
         ["package"] => package::run(&workspace, None).map(|()| ExitCode::SUCCESS),
         ["package", binary] => package::run(&workspace, Some(binary)).map(|()| ExitCode::SUCCESS),
         ["release", binary @ ..] if binary.len() <= 1 => {
