@@ -173,10 +173,6 @@ fn a_node_joins_by_token_and_survives_the_loss_of_api_servers() {
     wait::poll(LIMIT, renewed).unwrap_or_else(|| panic!("not renewed\n{}", node.logs()));
     check_reach();
 
-    // The leader publishes new members at intervals, and an optimized build gets here before that.
-    let knows_all = || (agent::known_members(&node.data().join("node/pods")).len() == 3).then_some(());
-    wait::poll(LIMIT, knows_all).unwrap_or_else(|| panic!("the node does not know all members\n{}", node.logs()));
-
     // The API server that the node uses is killed.
     testbed.control_plane.members[0].crash();
     kubectl.create(&sleeps("came-later"));

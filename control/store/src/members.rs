@@ -119,6 +119,20 @@ impl Replica {
         }
     }
 
+    /// Returns the voters once they differ from `known`.
+    pub(crate) async fn wait_for_other_voters(&self, known: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
+        let mut metrics = self.raft.server_metrics();
+        loop {
+            let voters = voters::settled(metrics.borrow_watched().committed_membership_config.membership());
+            if voters != *known {
+                return voters;
+            }
+            if metrics.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
     /// Returns when this member has been removed from the cluster.
     pub(crate) async fn wait_until_removed(&self) {
         if self.removed.subscribe().wait_for(|removed| *removed).await.is_err() {

@@ -3,6 +3,7 @@
 mod open;
 mod startup;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -270,6 +271,11 @@ impl Store {
     /// All members known to this one, with their progress and latencies.
     pub async fn members(&self) -> Vec<MemberStatus> {
         self.member.replica.members().await
+    }
+
+    /// Returns the IDs of the voters once they differ from `known`; never if the store has stopped.
+    pub async fn wait_for_other_voters(&self, known: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
+        self.member.replica.wait_for_other_voters(known).await
     }
 
     /// Id of this member.

@@ -30,7 +30,8 @@ const SERVICE: (&str, &str) = ("kubernetes.io/service-name", "kubernetes");
 /// Maintains the slices until the server stops.
 pub(crate) async fn run(core: Arc<Core>, own: Vec<SocketAddr>, stop: CancellationToken) {
     let mut missed = BTreeMap::new();
-    while stop.run_until_cancelled(core.seam.sleep(INTERVAL)).await.is_some() {
+    let mut voters = BTreeSet::new();
+    while stop.run_until_cancelled(next_check(&core, &mut voters)).await.is_some() {
         if !core.is_leader() {
             missed.clear();
             continue;
@@ -42,6 +43,13 @@ pub(crate) async fn run(core: Arc<Core>, own: Vec<SocketAddr>, stop: Cancellatio
         if let Err(status) = write(&core, &addresses).await {
             tracing::debug!(%status, "cannot update the endpoints of the API; trying again");
         }
+    }
+}
+
+/// Waits for the end of an interval, or for a change of the voters: agents can fail over only to members that are published.
+async fn next_check(core: &Core, voters: &mut BTreeSet<MemberId>) {
+    if let Ok(changed) = core.seam.timeout(INTERVAL, core.store.wait_for_other_voters(voters)).await {
+        *voters = changed;
     }
 }
 

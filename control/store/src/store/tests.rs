@@ -1,5 +1,6 @@
 //! Tests of the whole store on the real disk.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::meta::{Epoch, Resource, Revision};
@@ -208,6 +209,13 @@ async fn three_members_agree_over_real_sockets_and_transfer_leadership() {
     let mut revisions = futures::future::join_all(writes).await;
     revisions.sort();
     assert_eq!(revisions, (1..=150).map(Revision).collect::<Vec<_>>());
+    let all: BTreeSet<_> = stores.iter().map(Store::id).collect();
+    let mut voters = BTreeSet::new();
+    while voters != all {
+        let changed = stores[0].wait_for_other_voters(&voters).await;
+        assert!(changed.is_superset(&voters) && changed.len() > voters.len(), "{voters:?} became {changed:?}");
+        voters = changed;
+    }
     // Two members are a majority only once the change of voters is complete.
     for store in &stores {
         while store.members().await.iter().any(|member| member.role == Role::Learner) || store.changes_voters() {
