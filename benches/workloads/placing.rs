@@ -9,7 +9,7 @@ use super::cluster::Cluster;
 use super::nodes::{Nodes, Starting};
 use super::pods::{PODS, create_pod, delete_all};
 use super::sizes::Sizes;
-use crate::common::load::drive;
+use crate::common::load::{Outcome, drive};
 use crate::common::plugin;
 use crate::common::table::{Table, progress};
 use crate::support::images::Images;
@@ -42,19 +42,19 @@ pub(crate) async fn measure_plugin(
     Ok(())
 }
 
-/// Creates the pods with these numbers; those with lower numbers must exist. Returns the times until all exist, and until
-/// all have a node.
+/// Creates the pods with these numbers; those with lower numbers must exist. Returns the measurements of the requests,
+/// and the time until all pods have a node.
 pub(super) async fn place(
     cluster: &Cluster,
     nodes: &Nodes,
     numbers: Range<usize>,
-) -> anyhow::Result<(Duration, Duration)> {
+) -> anyhow::Result<(Outcome, Duration)> {
     nodes.set_starting(Starting::Never);
     let started = Instant::now();
     let create = move |at| create_pod(&format!("pod-{:06}", numbers.start + at));
     let created = drive(&cluster.target, CLIENTS, numbers.len(), create).await?;
     nodes.wait_for("all pods to have a node", |pods| pods.bound == numbers.end).await?;
-    Ok((created.took, started.elapsed()))
+    Ok((created, started.elapsed()))
 }
 
 async fn measure_with(
@@ -71,7 +71,8 @@ async fn measure_with(
     let label =
         format!("{prefix}{} pods on {} nodes, from the first request until all have a node", sizes.pods, sizes.nodes);
     table.rate(&label, sizes.pods, took, goal);
-    table.rate(&format!("{prefix}- creating them alone"), sizes.pods, created, "");
+    table.rate(&format!("{prefix}- creating them alone"), sizes.pods, created.took, "");
+    table.times(&format!("{prefix}- one of these requests"), &created.times, "");
     cluster.add_expense(before, sizes.pods, nodes, table).await?;
     delete_all(cluster, PODS).await?;
     nodes.wait_for("all pods to be deleted", |pods| pods.existing == 0).await

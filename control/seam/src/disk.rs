@@ -3,9 +3,11 @@
 mod aligned;
 mod free_space;
 mod encrypted;
+mod sys;
 
 use std::fs;
 use std::io::{self, Read, Write};
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -365,6 +367,19 @@ impl File {
         match &self.handle {
             FileHandle::Real(file) | FileHandle::Direct(file) => self.free_space.retry_while_full(|| file.set_len(len)),
             FileHandle::Simulated(file) => file.set_len(len),
+        }
+    }
+
+    /// Sends the earlier writes in a range to the device, and waits for them. This shortens the next [`File::sync`], but
+    /// makes nothing durable.
+    ///
+    /// # Errors
+    /// Any I/O error. It counts as a failed sync, because the next one does not report it again.
+    pub fn write_back(&self, range: Range<u64>) -> io::Result<()> {
+        let header = if self.cipher.is_some() { encrypted::HEADER_SIZE } else { 0 };
+        match &self.handle {
+            FileHandle::Real(file) => sys::sync_file_range(file, range.start + header..range.end + header),
+            FileHandle::Direct(_) | FileHandle::Simulated(_) => Ok(()),
         }
     }
 

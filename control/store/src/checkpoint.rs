@@ -7,6 +7,7 @@ mod load;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -189,6 +190,8 @@ impl Checkpoint {
 
     fn write_history(&self, transaction: &WriteTransaction, events: &[Event]) -> io::Result<()> {
         let mut history = transaction.open_table(HISTORY).map_err(redb_error)?;
+        // Revisions only grow, and appending through a cursor needs no search for each row.
+        let mut end = history.upper_bound_mut(Bound::<(u64, u32)>::Unbounded).map_err(redb_error)?;
         let mut nth = 0;
         let mut revision = None;
         for event in events.iter().filter(|event| event.revision > self.summary.history_floor) {
@@ -198,9 +201,9 @@ impl Checkpoint {
             let before = event.before.as_deref().map(StoredRecord::new);
             let past = StoredPast { key: key.clone(), before };
             let row = (event.revision.0, nth);
-            history.insert(row, &*format::seal_at(format::PAST, &row_key(row), &past)?).map_err(redb_error)?;
+            end.insert_before(row, &*format::seal_at(format::PAST, &row_key(row), &past)?).map_err(redb_error)?;
         }
-        Ok(())
+        end.close().map_err(redb_error)
     }
 }
 

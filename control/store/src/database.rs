@@ -1,37 +1,16 @@
 //! redb databases in files of the seam.
 
+mod file_backend;
+
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use redb::{Builder, Database, StorageBackend};
-use seam::{Disk, File};
+use seam::Disk;
 
-#[derive(Debug)]
-struct FileBackend(File);
-
-impl StorageBackend for FileBackend {
-    fn len(&self) -> io::Result<u64> {
-        self.0.len()
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read_at(offset, out)
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync()
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write_at(offset, data)
-    }
-}
+use file_backend::FileBackend;
 
 /// A database in memory, before it is written to its file.
 #[derive(Clone, Debug, Default)]
@@ -89,7 +68,7 @@ pub(crate) fn create(disk: &Disk, path: &Path, fill: impl FnOnce(&Database) -> i
 
 /// Opens an existing database with a page cache of `cache` bytes. The directory lock ensures exclusive use.
 pub(crate) fn open(disk: &Disk, path: &Path, cache: usize) -> io::Result<Database> {
-    Builder::new().set_cache_size(cache).create_with_backend(FileBackend(disk.open(path)?)).map_err(redb_error)
+    Builder::new().set_cache_size(cache).create_with_backend(FileBackend::new(disk.open(path)?)).map_err(redb_error)
 }
 
 /// Converts an error of redb to an I/O error.

@@ -21,7 +21,7 @@ use crate::keys::{EncryptionKeys, FileKey};
 const SECTOR: usize = 512;
 
 /// Size of the header in bytes: a whole block, so that the content stays aligned to blocks.
-const HEADER_SIZE: u64 = BLOCK as u64;
+pub(super) const HEADER_SIZE: u64 = BLOCK as u64;
 
 /// First bytes of the header. The number is the format's version; the wrapped key follows.
 const MAGIC: &[u8; 16] = b"bireme sealed 1\n";
