@@ -36,6 +36,8 @@ pub(crate) struct FakeRuntime {
     receiver: Mutex<Option<mpsc::Receiver<RuntimeEvent>>>,
     /// Memory usage of every pod and every container, in bytes.
     pub(crate) memory: Mutex<u64>,
+    /// CPU time of every pod and every container, in nanoseconds.
+    pub(crate) cpu_nanos: Mutex<u64>,
     /// Every call that changed something, in order.
     pub(crate) calls: Mutex<Vec<String>>,
 }
@@ -50,6 +52,7 @@ impl FakeRuntime {
             events,
             receiver: Mutex::new(Some(receiver)),
             memory: Mutex::default(),
+            cpu_nanos: Mutex::default(),
             calls: Mutex::default(),
         })
     }
@@ -232,7 +235,8 @@ impl Runtime for FakeRuntime {
         Ok(DiskUsage::default())
     }
     async fn usage(&self, id: &SandboxId) -> Result<PodUsage> {
-        let usage = Usage { memory_working_set: *lock(&self.memory), ..Usage::default() };
+        let (memory_working_set, cpu_nanos) = (*lock(&self.memory), *lock(&self.cpu_nanos));
+        let usage = Usage { memory_working_set, cpu_nanos, ..Usage::default() };
         let containers = lock(&self.containers);
         let containers_of_pod = containers.values().filter(|container| container.sandbox == *id);
         let containers_of_pod = containers_of_pod.map(|container| ContainerUsage {
@@ -242,6 +246,11 @@ impl Runtime for FakeRuntime {
             usage,
         });
         Ok(PodUsage { total: usage, containers: containers_of_pod.collect() })
+    }
+    async fn cpu_times(&self) -> Vec<(SandboxId, u64)> {
+        let sandboxes = lock(&self.sandboxes);
+        let ready = sandboxes.iter().filter(|(_, sandbox)| sandbox.ready);
+        ready.map(|(id, _)| (id.clone(), *lock(&self.cpu_nanos))).collect()
     }
     async fn wasm_metrics(&self, id: &ContainerId) -> Result<WasmMetrics> {
         Err(RuntimeError::NotFound(id.0.to_string()))

@@ -511,7 +511,7 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
     /// returns an error.
     async fn usage(&self, id: &SandboxId) -> Result<PodUsage>;
 
-    /// Reads only the CPU time, in nanoseconds, of all pods for which that is much cheaper than [`Runtime::usage`].
+    /// Reads only the CPU time, in nanoseconds, of all ready pods for which that is much cheaper than [`Runtime::usage`].
     async fn cpu_times(&self) -> Vec<(SandboxId, u64)> {
         Vec::new()
     }

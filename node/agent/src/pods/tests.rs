@@ -20,6 +20,7 @@ use crate::spec::NodeFacts;
 
 mod reboot;
 mod resize;
+mod usage;
 
 /// Timeout for expected events.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::contract::{self, ContainerId, ContainerState, Sandbox, Usage};
+use runtime::contract::{self, ContainerId, ContainerState, Sandbox, SandboxId, Usage};
 use runtime::traffic;
 use seam::{Moment, Timestamp};
 
@@ -24,10 +24,16 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Measures at intervals, until it is dropped.
 pub(crate) async fn watch(context: Arc<Context>, pods: Arc<Pods>, usages: Arc<LatestUsage>) {
     loop {
-        let sampler = Sampler { context: &context, before: &usages.latest(), time: context.seam.now() };
-        let snapshot = sampler.measure(&pods).await;
-        usages.replace(snapshot);
+        usages.measure(&context, &pods).await;
         context.seam.sleep(INTERVAL).await;
+    }
+}
+
+impl LatestUsage {
+    /// Replaces the measurement by a new one.
+    pub(crate) async fn measure(&self, context: &Context, pods: &Pods) {
+        let sampler = Sampler { context, before: &self.latest(), time: context.seam.now() };
+        self.replace(sampler.measure(pods).await);
     }
 }
 
@@ -41,26 +47,28 @@ struct Sampler<'a> {
 impl Sampler<'_> {
     async fn measure(&self, pods: &Pods) -> UsageSnapshot {
         let mut snapshot = UsageSnapshot { node: self.node(), ..UsageSnapshot::default() };
+        let cpu_times = self.context.runtime.cpu_times().await;
+        snapshot.pods = cpu_times.into_iter().filter_map(|(id, cpu_nanos)| self.idle_pod(&id, cpu_nanos)).collect();
+
+        // The runtime's lists are copies of all its records, which a node with only idle pods does not need.
+        let mut others: Vec<_> = pods.all().iter().map(|handle| handle.pod()).collect();
+        others.retain(|pod| !snapshot.pods.contains_key(pod::uid(pod)));
+        if others.is_empty() {
+            return snapshot;
+        }
         let running = self.context.runtime.list_containers().await;
         let sandboxes = self.context.runtime.list_pod_sandboxes().await;
         let (Ok(running), Ok(sandboxes)) = (running, sandboxes) else {
-            snapshot.failures = 1;
+            snapshot.failures = others.len();
             return snapshot;
         };
         let containers: BTreeMap<ContainerId, contract::Container> =
             running.into_iter().map(|item| (item.id.clone(), item)).collect();
         let mut ready: BTreeMap<&str, &Sandbox> =
             sandboxes.iter().filter(|item| item.ready).map(|item| (&*item.config.id.0, item)).collect();
-        let cpu_times: BTreeMap<_, _> = self.context.runtime.cpu_times().await.into_iter().collect();
 
-        for handle in pods.all() {
-            let pod = handle.pod();
+        for pod in others {
             let Some(sandbox) = ready.remove(pod::uid(&pod)) else { continue };
-            let previous = self.before.pods.get(pod::uid(&pod)).zip(cpu_times.get(&sandbox.config.id));
-            if let Some(idle) = previous.and_then(|(stats, cpu)| stats.repeat_if_idle(*cpu, self.time, self.moment())) {
-                snapshot.pods.insert(pod::uid(&pod).to_owned(), idle);
-                continue;
-            }
             match self.pod(&pod, sandbox, &containers).await {
                 Ok(measured) => drop(snapshot.pods.insert(pod::uid(&pod).to_owned(), measured)),
                 Err(error) => {
@@ -70,6 +78,12 @@ impl Sampler<'_> {
             }
         }
         snapshot
+    }
+
+    /// The uid and the usage of a pod that has not run since the last round.
+    fn idle_pod(&self, id: &SandboxId, cpu_nanos: u64) -> Option<(String, PodStats)> {
+        let (uid, before) = self.before.pods.get_key_value(&*id.0)?;
+        Some((uid.clone(), before.repeat_if_idle(cpu_nanos, self.time, self.moment())?))
     }
 
     fn measurement(&self, usage: Usage, previous: Option<&Measurement>, started: Option<Timestamp>) -> Measurement {

@@ -117,11 +117,12 @@ pub(super) async fn usage(inner: &Arc<Inner>, id: &SandboxId) -> Result<PodUsage
     inner.groups.usage(id, qos, running).await
 }
 
-/// Reads the CPU times of the pods that have a cgroup. A pod whose counter cannot be read is left out.
+/// Reads the CPU times of the ready pods that have a cgroup. A pod whose counter cannot be read is left out.
 pub(super) async fn cpu_times(inner: &Arc<Inner>) -> Vec<(SandboxId, u64)> {
     let groups: Vec<_> = {
         let state = inner.state();
-        let pods = state.sandboxes.iter().filter(|(_, entry)| !entry.record.shared && !entry.record.config.dense);
+        let pods = state.sandboxes.iter().filter(|(_, entry)| entry.ready);
+        let pods = pods.filter(|(_, entry)| !entry.record.shared && !entry.record.config.dense);
         pods.filter_map(|(id, entry)| {
             Some((id.clone(), inner.group(&inner.layout.pod_cgroup(id, entry.record.config.qos)).ok()?))
         })

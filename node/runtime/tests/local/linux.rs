@@ -94,6 +94,12 @@ pub(crate) async fn exec_sync_returns_output_and_exit_code() {
         "{used:?}"
     );
     assert!(used.total.cpu_nanos >= usage.cpu_nanos && used.total.pids >= 1, "{used:?}");
+
+    let pod = node.sandbox_config("pod").id;
+    let times = node.runtime.cpu_times().await;
+    assert!(matches!(&times[..], [(id, nanos)] if *id == pod && *nanos >= used.total.cpu_nanos), "{times:?}");
+    node.runtime.stop_pod_sandbox(&pod).await.unwrap();
+    assert_eq!(node.runtime.cpu_times().await, [], "a stopped pod would stay in the metrics");
 }
 
 pub(crate) async fn a_pod_can_share_its_processes() {
