@@ -7,7 +7,7 @@ mod resizable;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use k8s_openapi::api::core::v1::Pod;
 use runtime::runfile::{self, RunFileError};
@@ -31,7 +31,7 @@ const FILE: &str = "allocation.json";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AllocationStatus {
     /// Allocated resources of the pod's containers.
-    pub resources: ResourcesByContainer,
+    pub resources: Arc<ResourcesByContainer>,
     /// Reason why the specification's resources are not allocated.
     pub pending: Option<PendingReason>,
 }

@@ -1,6 +1,5 @@
 //! Handle to a pod's worker: signals to it, and the pod's state that others may read.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -58,7 +57,8 @@ pub(crate) struct PodHandle {
     gone: AtomicBool,
     cleaned_up: AtomicBool,
     signals: Mutex<Vec<PodSignal>>,
-    logs: Mutex<BTreeMap<String, LogFiles>>,
+    /// By container name.
+    logs: Mutex<Box<[(String, LogFiles)]>>,
     wake: Notify,
 }
 
@@ -138,12 +138,12 @@ impl PodHandle {
     }
 
     /// Sets the paths of the logs.
-    pub(crate) fn set_logs(&self, logs: BTreeMap<String, LogFiles>) {
+    pub(crate) fn set_logs(&self, logs: Box<[(String, LogFiles)]>) {
         *lock(&self.logs) = logs;
     }
 
     /// Paths of a container's logs.
     pub(crate) fn logs(&self, container: &str) -> Option<LogFiles> {
-        lock(&self.logs).get(container).cloned()
+        lock(&self.logs).iter().find(|(name, _)| name == container).map(|(_, files)| files.clone())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
 use seam::Timestamp;
@@ -91,7 +92,8 @@ struct ResizePriority {
 /// The resources allocated to one pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PodAllocation {
-    allocated: ResourcesByContainer,
+    /// Shared with the pod's worker.
+    allocated: Arc<ResourcesByContainer>,
     /// Actual resources of containers that do not have the allocated ones yet.
     lagging: ResourcesByContainer,
     pub(super) claims: PodClaims,
@@ -108,7 +110,7 @@ impl PodAllocation {
     }
 
     pub(super) fn record(&self) -> AllocationRecord {
-        AllocationRecord { allocated: self.allocated.clone(), lagging: self.lagging.clone() }
+        AllocationRecord { allocated: self.allocated.as_ref().clone(), lagging: self.lagging.clone() }
     }
 
     /// Allocates other resources. A container keeps its old ones until they are applied.
@@ -119,7 +121,7 @@ impl PodAllocation {
             }
         }
         self.lagging.retain(|name, old| resources.get(name).is_some_and(|new| new != old));
-        (self.allocated, self.claims.amounts, self.pending) = (resources, requests, None);
+        (self.allocated, self.claims.amounts, self.pending) = (Arc::new(resources), requests, None);
     }
 }
 
@@ -153,11 +155,10 @@ impl AllocationState {
 
     /// Restores a stored allocation. The pod runs already, so it counts as the first to have arrived.
     pub(super) fn restore(&mut self, uid: &str, pod: &Pod, record: &AllocationRecord) {
-        let allocated_pod =
-            crate::allocation::with_allocated_resources(&std::sync::Arc::new(pod.clone()), &record.allocated);
+        let allocated_pod = crate::allocation::with_allocated_resources(&Arc::new(pod.clone()), &record.allocated);
         let AllocationRecord { allocated, lagging } = record.clone();
         let allocation = PodAllocation::of(pod, PodClaims::of(&allocated_pod), 0);
-        self.pods.insert(uid.to_owned(), PodAllocation { allocated, lagging, ..allocation });
+        self.pods.insert(uid.to_owned(), PodAllocation { allocated: Arc::new(allocated), lagging, ..allocation });
     }
 
     /// Notes that a pod will soon hold nothing any more.
@@ -196,7 +197,7 @@ impl AllocationState {
     pub(super) fn status(&self, uid: &str) -> AllocationStatus {
         let Some(allocation) = self.pods.get(uid) else { return AllocationStatus::default() };
         let pending = allocation.pending.as_ref().map(|resize| resize.reason.clone());
-        AllocationStatus { resources: allocation.allocated.clone(), pending }
+        AllocationStatus { resources: Arc::clone(&allocation.allocated), pending }
     }
 
     /// Requests the resources of a pod's specification. Returns the pods whose allocation changed by that.
@@ -206,10 +207,10 @@ impl AllocationState {
             // The pod was bound by the scheduler or ran under an earlier agent: both counted its resources.
             self.arrivals += 1;
             let allocation = PodAllocation::of(pod, PodClaims::of(pod), self.arrivals);
-            self.pods.insert(uid.to_owned(), PodAllocation { allocated: resources, ..allocation });
+            self.pods.insert(uid.to_owned(), PodAllocation { allocated: Arc::new(resources), ..allocation });
             return Vec::new();
         };
-        if allocation.allocated == resources {
+        if *allocation.allocated == resources {
             allocation.pending = None;
             return Vec::new();
         }

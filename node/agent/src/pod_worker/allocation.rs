@@ -20,13 +20,13 @@ pub(super) struct AllocatedPod {
     stored: Option<Arc<Pod>>,
     /// The same pod with its allocated resources.
     allocated: Arc<Pod>,
-    resources: ResourcesByContainer,
+    resources: Arc<ResourcesByContainer>,
     changes: watch::Receiver<()>,
 }
 
 impl AllocatedPod {
     pub(super) fn new(changes: watch::Receiver<()>) -> Self {
-        Self { stored: None, allocated: Arc::default(), resources: ResourcesByContainer::new(), changes }
+        Self { stored: None, allocated: Arc::default(), resources: Arc::default(), changes }
     }
 
     /// Waits until allocations of other pods have changed.
@@ -55,7 +55,7 @@ impl PodWorker {
         }
         let allocated = with_allocated_resources(pod, &resources);
         self.observed.resize.started_generation = (!lagging.is_empty()).then(|| generation(pod));
-        (self.allocated_pod.resources, self.allocated_pod.allocated) = (resources, allocated);
+        (self.allocated_pod.resources, self.allocated_pod.allocated) = (Arc::new(resources), allocated);
     }
 
     /// The pod with its allocated resources. All other code of the agent sees this form only.
