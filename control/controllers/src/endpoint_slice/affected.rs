@@ -5,6 +5,7 @@ use api::record::Record;
 use api::service_selector::{TOPOLOGY_MODE, selects};
 use api::view::{Event, View};
 
+use super::service_pods::has_no_address;
 use super::topology::{ZONE, capacity};
 
 /// Keys of the Service of the event, or of those behind which its pod is, or pods of its node are.
@@ -25,6 +26,9 @@ pub(crate) fn services(view: &View, event: &Event) -> Vec<Key> {
 }
 
 fn services_of(view: &View, pod: &Record) -> Vec<Key> {
+    if has_no_address(pod) {
+        return Vec::new();
+    }
     let services = view.list(&Resource::new("", "services"), Some(pod.key.namespace()));
     services.filter(|service| selects(service, pod)).map(|service| service.key.clone()).collect()
 }

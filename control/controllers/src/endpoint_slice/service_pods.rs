@@ -85,6 +85,11 @@ impl<'a> SelectingService<'a> {
     }
 }
 
+/// Whether the header of a pod shows that it has no address, so that it need not be decoded.
+pub(super) fn has_no_address(pod: &Record) -> bool {
+    pod.field("status.podIP") == Some("") && pod.field("status.podIPs") == Some("")
+}
+
 /// A pod that can be an endpoint.
 pub(crate) struct ServicePod<'a> {
     pub(crate) record: &'a Record,
@@ -132,7 +137,7 @@ struct PodAddresses {
 impl<'a> ServicePod<'a> {
     /// Reads a pod; `None` if it has ended or has no address yet.
     fn read(record: &'a Record) -> Result<Option<Self>, DecodeError> {
-        let facts = record.header.facts.pod().filter(|facts| !facts.phase.is_terminal());
+        let facts = record.header.facts.pod().filter(|facts| !facts.phase.is_terminal() && !has_no_address(record));
         let Some(facts) = facts else { return Ok(None) };
         let PodPart { spec, status } = decode(record)?;
         let listed = status.all.into_iter().flatten().map(|address| address.ip);

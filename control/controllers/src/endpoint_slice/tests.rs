@@ -165,3 +165,17 @@ fn a_pod_or_node_concerns_the_services_that_select_it() {
     assert_eq!(due(None, node.clone()), ["web"]);
     assert_eq!(due(node.clone(), node), [] as [&str; 0]);
 }
+
+#[test]
+fn a_pod_concerns_its_services_only_while_it_has_an_address() {
+    let mut pending = pod("pending", "", false, 8080);
+    pending["status"] = json!({"phase": "Pending"});
+    let view = view(vec![service(), pending, pod("running", "10.1.0.1", true, 8080)]);
+    let due = |before: &str, after: &str| {
+        let [before, after] = [before, after].map(|name| view.find("", "pods", "default", name).cloned());
+        !super::due(&view, &Event { revision: view.revision(), before, after }).is_empty()
+    };
+
+    assert!(!due("absent", "pending") && !due("pending", "absent"));
+    assert!(due("pending", "running") && due("running", "pending"));
+}
