@@ -152,6 +152,9 @@ impl Plugins {
                 (seen, term) = (Some(summaries), epoch);
                 follower.update(&view, epoch).await;
             }
+            // A view that is kept during the wait would keep the old versions of all objects that change.
+            drop(view);
+
             let idle = self.loaded.borrow().is_empty();
             let next_report = async {
                 match idle {

@@ -229,9 +229,9 @@ impl Core {
         preconditions: Vec<Precondition>,
         writes: Vec<Write>,
     ) -> Result<Result<AppliedCommand, FailedPrecondition>, Status> {
-        let command = Command { request: self.store.new_request_id(), epoch, preconditions, writes };
+        let command = Arc::new(Command { request: self.store.new_request_id(), epoch, preconditions, writes });
         for _ in 0..PROPOSAL_ATTEMPTS {
-            match self.store.propose(command.clone()).await {
+            match self.store.propose(Arc::clone(&command)).await {
                 Ok(applied) => return Ok(Ok(applied)),
                 Err(ProposeError::Refused(CommandError::Precondition { index, current })) => {
                     // The next decision must see at least this state; a follower may lag behind.

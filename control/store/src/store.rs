@@ -192,15 +192,15 @@ impl Store {
     ///
     /// # Errors
     /// See [`ProposeError`].
-    pub async fn propose(&self, command: Command) -> Result<AppliedCommand, ProposeError> {
+    pub async fn propose(&self, command: impl Into<Arc<Command>>) -> Result<AppliedCommand, ProposeError> {
         let started = self.member.seam.moment();
         let pending = self.member.metrics.begin_proposal();
-        let outcome = self.propose_unmeasured(command).await;
+        let outcome = self.propose_unmeasured(command.into()).await;
         pending.end(&outcome, started, self.member.seam.moment());
         outcome
     }
 
-    async fn propose_unmeasured(&self, command: Command) -> Result<AppliedCommand, ProposeError> {
+    async fn propose_unmeasured(&self, command: Arc<Command>) -> Result<AppliedCommand, ProposeError> {
         let proposal = Proposal::new(command).map_err(|error| ProposeError::Stopped { why: error.to_string() })?;
         let bytes = proposal.encoded.len();
         if bytes > COMMAND_BYTES_MAX {

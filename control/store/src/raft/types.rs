@@ -45,8 +45,8 @@ pub(crate) struct Proposal {
 }
 
 impl Proposal {
-    pub(crate) fn new(command: Command) -> Result<Self, FormatError> {
-        Ok(Self { encoded: format::encode_command(&command)?, command: Arc::new(command) })
+    pub(crate) fn new(command: Arc<Command>) -> Result<Self, FormatError> {
+        Ok(Self { encoded: format::encode_command(&command)?, command })
     }
 
     /// Decodes an encoded command.
