@@ -148,7 +148,7 @@ pub(crate) fn validate_annotations(annotations: &Field<'_>) -> Errors {
 
 /// Removes repeated owner references, and returns a warning about them.
 pub fn remove_duplicate_owners(object: &mut Value) -> Option<String> {
-    let owners = object.pointer_mut("/metadata/ownerReferences")?.as_array_mut()?;
+    let owners = json::nested_mut(object, &["metadata", "ownerReferences"])?.as_array_mut()?;
     let mut seen: Vec<Value> = Vec::new();
     let mut repeated = Vec::new();
     owners.retain(|owner| {

@@ -8,6 +8,7 @@ mod checks;
 mod existing;
 mod restricted;
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use api::field_error::FieldError;
@@ -99,8 +100,10 @@ impl Policy {
     /// Reads the policy from the labels of a namespace. With invalid labels there is one as well, as strict as they
     /// may have meant it.
     #[must_use]
-    pub fn of_labels<'l>(label: impl Fn(&str) -> Option<&'l str>) -> (Self, Vec<FieldError>) {
-        let read = |name: &str| label(&format!("{LABEL_PREFIX}{name}"));
+    pub fn of_labels<'l>(labels: impl Iterator<Item = (&'l str, &'l str)>) -> (Self, Vec<FieldError>) {
+        let labels: BTreeMap<&str, &str> =
+            labels.filter_map(|(key, value)| Some((key.strip_prefix(LABEL_PREFIX)?, value))).collect();
+        let read = |name: &str| labels.get(name).copied();
         let mut errors = Vec::new();
         let mut standard = |mode: &str, invalid_level: Level| {
             let level = read(mode).map_or(Level::Privileged, |text| {

@@ -56,10 +56,7 @@ pub(crate) fn validate_single_source<'a>(
     let mut errors = Errors::new();
     let mut has_source = false;
     for name in sources {
-        let source = volume.at(name);
-        if !source.is_set() {
-            continue;
-        }
+        let Some(source) = volume.get(name) else { continue };
         if has_source {
             errors.push(source.forbidden("may not specify more than 1 volume type"));
         } else {

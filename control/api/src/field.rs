@@ -55,6 +55,12 @@ impl<'a> Field<'a> {
         Self { path: self.path.field(name), value: self.value.get(name).unwrap_or(&NULL) }
     }
 
+    /// The field of that name, if it is set. This is faster than [`Field::at`] for fields that are usually absent.
+    pub fn get(&self, name: &str) -> Option<Self> {
+        let value = self.value.get(name).filter(|value| !value.is_null())?;
+        Some(Self { path: self.path.field(name), value })
+    }
+
     /// Returns this value with the path that it has in another API version.
     pub fn renamed(self, path: &str) -> Self {
         Self { path: FieldPath::new(path), value: self.value }

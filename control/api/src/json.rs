@@ -27,6 +27,11 @@ pub(crate) fn at<'a>(object: &'a Value, pointer: &str) -> Option<&'a Value> {
     }
 }
 
+/// Returns the value below nested fields, for changing it. Unlike [`Value::pointer_mut`], it allocates nothing.
+pub fn nested_mut<'a>(object: &'a mut Value, names: &[&str]) -> Option<&'a mut Value> {
+    names.iter().try_fold(object, |value, name| value.get_mut(name))
+}
+
 /// Returns the string at a JSON pointer.
 pub fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
     at(object, pointer).and_then(Value::as_str).unwrap_or_default()

@@ -202,8 +202,8 @@ pub fn qos_class(spec: &Value) -> QosClass {
     let containers = || items(spec, "/containers").iter().chain(items(spec, "/initContainers"));
     let containers: Vec<&Value> = if has_pod_level_resources(spec) { vec![spec] } else { containers().collect() };
     let quantity = |container: &Value, list: &str, resource: &str| {
-        let amount = quantity_at(container, &format!("/resources/{list}/{resource}"));
-        (amount > Quantity::ZERO).then_some(amount)
+        let amount = container["resources"][list].get(resource)?;
+        Quantity::from_value(amount).ok().filter(|amount| *amount > Quantity::ZERO)
     };
     let mut any = false;
     let mut all = true;

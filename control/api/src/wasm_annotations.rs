@@ -43,7 +43,7 @@ pub fn warnings(object: &Value) -> Vec<String> {
     }
 
     let template =
-        TEMPLATES.into_iter().find_map(|at| Some((at, object.pointer(at).filter(|pod| has_containers(pod))?)));
+        TEMPLATES.into_iter().find_map(|at| Some((at, json::at(object, at).filter(|pod| has_containers(pod))?)));
     let Some((at, template)) = template else {
         // An operator may copy the annotations of a custom resource to its pods.
         return if object["apiVersion"] == "v1" { misplaced(object, "", "annotations", "a pod") } else { Vec::new() };

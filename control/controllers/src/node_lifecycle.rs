@@ -39,7 +39,6 @@ const CONDITION_TAINTS: [(&str, &str); 4] = [
 ];
 
 pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
-    let nodes = Resource::new("", "nodes");
     let Some(key) = event.key() else { return Vec::new() };
     let lease = key.is_resource("coordination.k8s.io", "leases") && key.namespace() == LEASES;
     let name = if lease || key.is_resource("", "nodes") {
@@ -53,7 +52,7 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
         let is_tainted = |node: &&Arc<Record>| node.header.facts.node().is_some_and(|facts| facts.tainted);
         return node.filter(is_tainted).map(|node| node.key.clone()).into_iter().collect();
     };
-    name.and_then(|name| Key::new(&nodes, "", name).ok()).into_iter().collect()
+    name.and_then(|name| Key::new(&Resource::new("", "nodes"), "", name).ok()).into_iter().collect()
 }
 
 /// Health of a node.

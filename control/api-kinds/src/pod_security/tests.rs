@@ -48,7 +48,9 @@ fn newer_versions_take_the_own_users_of_a_pod_into_account() {
 }
 
 fn policy(labels: &Value) -> (String, Vec<String>) {
-    let (policy, errors) = Policy::of_labels(|name| labels[name.strip_prefix(LABEL_PREFIX)?].as_str());
+    let labels: Vec<_> =
+        api::json::entries(labels, "").map(|(name, value)| (format!("{LABEL_PREFIX}{name}"), value)).collect();
+    let (policy, errors) = Policy::of_labels(labels.iter().map(|(key, value)| (key.as_str(), value.as_str().unwrap())));
     let Policy { enforce, audit, warn } = policy;
     (format!("{enforce} {audit} {warn}"), errors.iter().map(ToString::to_string).collect())
 }

@@ -52,7 +52,8 @@ pub(super) fn validate(annotations: &Field<'_>, spec: &Field<'_>) -> Errors {
 
 /// Turns the annotations of a new pod for AppArmor into the fields that replaced them. Only those take effect.
 pub(crate) fn apply_app_armor_annotations(pod: &mut Value) {
-    if json::text(pod, "/spec/os/name") == "windows" {
+    let has_annotations = json::entries(pod, "/metadata/annotations").any(|(key, _)| key.starts_with(APP_ARMOR));
+    if !has_annotations || json::text(pod, "/spec/os/name") == "windows" {
         return;
     }
     let annotations = pod["metadata"]["annotations"].clone();
@@ -116,6 +117,10 @@ fn validate_seccomp(entry: &Field<'_>) -> Errors {
 
 /// Validates that annotations and fields agree.
 pub(super) fn validate_matches_fields(annotations: &Field<'_>, spec: &Field<'_>) -> Errors {
+    if annotations.is_empty() {
+        return Errors::new();
+    }
+
     let pod = spec.at("securityContext");
     let mut errors = Errors::new();
     errors.extend(validate_profile_match(&annotations.entry(SECCOMP_POD), &pod.at("seccompProfile"), "seccomp"));

@@ -1,6 +1,6 @@
 //! Defaults of a pod's spec, as the Kubernetes API defines them.
 
-use api::json::{boolean, items_mut, object_entry, set, set_default, set_default_number, text};
+use api::json::{boolean, items_mut, nested_mut, object_entry, set, set_default, set_default_number, text};
 use serde_json::{Value, json};
 
 use super::{CONTAINER_LISTS, image, pod_resources, resources, volume_defaults};
@@ -96,7 +96,7 @@ fn default_container(container: &mut Value) {
         }
     }
     for hook in ["postStart", "preStop"] {
-        if let Some(get) = container.pointer_mut(&format!("/lifecycle/{hook}/httpGet")) {
+        if let Some(get) = nested_mut(container, &["lifecycle", hook, "httpGet"]) {
             default_http_get(get);
         }
     }

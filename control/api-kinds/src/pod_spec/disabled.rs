@@ -1,17 +1,22 @@
 //! Fields of pods whose features are off by default in Kubernetes 1.34, which removes them from new objects.
 
-use api::json::items_mut;
+use api::json::{items_mut, nested_mut};
 use serde_json::Value;
 
 /// Pod specifications in objects of all kinds that have one.
-const SPECS: [&str; 4] = ["/spec", "/spec/template/spec", "/spec/jobTemplate/spec/template/spec", "/template/spec"];
+const SPECS: [&[&str]; 4] = [
+    &["spec"],
+    &["spec", "template", "spec"],
+    &["spec", "jobTemplate", "spec", "template", "spec"],
+    &["template", "spec"],
+];
 /// Sources of projected volumes.
 const SOURCES: [&str; 2] = ["clusterTrustBundle", "podCertificate"];
 
 /// Removes the fields from a new object. A source without its field stays, and has no files.
 pub fn drop_disabled_fields(object: &mut Value) {
     for spec in SPECS {
-        let Some(spec) = object.pointer_mut(spec).filter(|spec| spec["volumes"].is_array()) else { continue };
+        let Some(spec) = nested_mut(object, spec) else { continue };
         for volume in items_mut(spec, "volumes") {
             let Some(projected) = volume.get_mut("projected") else { continue };
             for source in items_mut(projected, "sources").iter_mut().filter_map(Value::as_object_mut) {

@@ -2,7 +2,7 @@
 //!
 //! The server adds them to the selectors, so that the scheduler only has to read these.
 
-use api::json::{items, items_mut, object_entry};
+use api::json::{items, items_mut, nested_mut, object_entry};
 use serde_json::{Value, json};
 
 /// Adds the pod's own labels to the selectors of its affinity and of its spread constraints.
@@ -13,7 +13,7 @@ pub(crate) fn add_own_labels(pod: &mut Value) {
         extend_selector(constraint, &labels);
     }
     for side in ["podAffinity", "podAntiAffinity"] {
-        let Some(affinity) = spec.pointer_mut(&format!("/affinity/{side}")) else { continue };
+        let Some(affinity) = nested_mut(spec, &["affinity", side]) else { continue };
         for term in items_mut(affinity, "requiredDuringSchedulingIgnoredDuringExecution") {
             extend_selector(term, &labels);
         }

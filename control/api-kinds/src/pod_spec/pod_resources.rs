@@ -18,7 +18,7 @@ const SUPPORTED: &[&str] = &["cpu", "hugepages-", "memory"];
 /// Sets the default requests of a pod with pod-level limits: the sum over its containers, or the limit if none has a
 /// request.
 pub(super) fn default_requests(spec: &mut Value) {
-    let limits = spec.pointer("/resources/limits").and_then(Value::as_object).filter(|limits| !limits.is_empty());
+    let limits = spec["resources"]["limits"].as_object().filter(|limits| !limits.is_empty());
     let Some(limits) = limits.cloned() else { return };
     let sums = ["cpu", "memory"].map(|name| (name, container_requests(spec, name)));
     let sums = sums.into_iter().filter(|(_, sum)| *sum > Quantity::ZERO);

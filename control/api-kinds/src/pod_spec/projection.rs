@@ -40,9 +40,8 @@ pub(super) fn validate_projected(source: &Field<'_>) -> Errors {
     for item in source.at("sources").items() {
         let kinds =
             ["secret", "configMap", "downwardAPI", "serviceAccountToken", "clusterTrustBundle", "podCertificate"];
-        let parts: Vec<Field<'_>> = kinds.iter().map(|kind| item.at(kind)).filter(Field::is_set).collect();
-        for part in &parts {
-            let kind = part.path().rsplit('.').next().unwrap_or_default();
+        let parts: Vec<_> = kinds.into_iter().filter_map(|kind| Some((kind, item.get(kind)?))).collect();
+        for &(kind, ref part) in &parts {
             errors.extend(validate_projection(kind, part, source));
             let object_name = part.at("name").text();
             for path in file_paths(kind, part).into_iter().filter(|path| !path.is_empty()) {

@@ -1,6 +1,6 @@
 //! Defaults of volumes.
 
-use api::json::{items_mut, object_entry, set_default, text};
+use api::json::{items_mut, nested_mut, object_entry, set_default, text};
 use serde_json::{Value, json};
 
 use super::defaults::default_downward_refs;
@@ -42,7 +42,7 @@ pub(super) fn default_volume(volume: &mut Value) {
     if let Some(memory) = volume.get_mut("emptyDir") {
         resources::canonicalize_amount(memory, "sizeLimit");
     }
-    if let Some(template) = volume.pointer_mut("/ephemeral/volumeClaimTemplate") {
+    if let Some(template) = nested_mut(volume, &["ephemeral", "volumeClaimTemplate"]) {
         object_entry(template, "metadata");
         if let Some(claim) = template.get_mut("spec") {
             set_default(claim, "volumeMode", "Filesystem");

@@ -87,8 +87,9 @@ fn common_warnings(pod: &Field<'_>, app_armor_warning: impl Fn(&Field<'_>) -> Op
         .extend(old.filter(|(entry, _)| entry.is_set()).map(|(entry, detail)| format!("{}: {detail}", entry.path())));
     for source in volumes.items() {
         warnings.extend(volume::deprecation_warnings(&source));
-        let claim = source.at("ephemeral").at("volumeClaimTemplate").at("spec");
-        warnings.extend(volume_claim_spec::warnings(&claim));
+        if let Some(ephemeral) = source.get("ephemeral") {
+            warnings.extend(volume_claim_spec::warnings(&ephemeral.at("volumeClaimTemplate").at("spec")));
+        }
     }
     warnings.extend(overlapping_paths::warnings(&volumes));
     warnings.extend(duplicate_warnings(&aliases, "ip"));
@@ -105,7 +106,9 @@ fn common_warnings(pod: &Field<'_>, app_armor_warning: impl Fn(&Field<'_>) -> Op
         let detail = "must be >= 0; negative values are invalid and will be treated as 1";
         warnings.push(format!("{}: {detail}", grace.path()));
     }
-    warnings.extend(pod_affinity_warnings(&spec.at("affinity")));
+    if let Some(affinity) = spec.get("affinity") {
+        warnings.extend(pod_affinity_warnings(&affinity));
+    }
     let servers = spec.at("dnsConfig").at("nameservers");
     warnings.extend(servers.items().filter_map(|server| network::non_canonical_warning(&server)));
     warnings.extend(aliases.items().filter_map(|alias| network::non_canonical_warning(&alias.at("ip"))));
@@ -124,7 +127,7 @@ fn common_warnings(pod: &Field<'_>, app_armor_warning: impl Fn(&Field<'_>) -> Op
 
 /// Warns about SELinux labels, which Kubernetes' nodes would set.
 fn se_linux_warning(owner: &Field<'_>) -> Option<String> {
-    let options = owner.at("securityContext").at("seLinuxOptions");
+    let options = owner.get("securityContext")?.get("seLinuxOptions")?;
     let is_set = options.entries().next().is_some();
     is_set.then(|| format!("{} is stored, but this server does not enforce it yet", options.path()))
 }

@@ -17,6 +17,6 @@ const SOURCES: &[(&str, &str, &str)] = &[
 
 /// Warnings about the source of a pod's volume, or of the `spec` of a PersistentVolume.
 pub(crate) fn deprecation_warnings(volume: &Field<'_>) -> impl Iterator<Item = String> {
-    let used = SOURCES.iter().filter(|(source, ..)| volume.at(source).is_set());
+    let used = SOURCES.iter().filter(|(source, ..)| volume.get(source).is_some());
     used.map(|(_, title, detail)| format!("{}: {detail}", volume.at(title).path()))
 }

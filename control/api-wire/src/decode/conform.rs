@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
 use super::go_type_errors::{TypeMismatch, json_type_name};
-use super::paths::{add_path, prefix_paths};
+use super::paths::{add_path, prefix_items, prefix_paths};
 
 /// Normalizes a value. Paths of unknown fields are added to `unknown`.
 pub(super) fn conform(value: &mut Value, shape: &Shape, unknown: &mut Vec<String>) -> Result<(), TypeMismatch> {
@@ -67,7 +67,7 @@ fn list(value: &mut Value, item: &Shape, shape: &Shape, unknown: &mut Vec<String
     for (index, item_value) in items.iter_mut().enumerate() {
         let reported = unknown.len();
         element(item_value, item, unknown)?;
-        prefix_paths(unknown, reported, &format!("[{index}]"));
+        prefix_items(unknown, reported, index);
     }
     Ok(())
 }

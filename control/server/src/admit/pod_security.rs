@@ -54,8 +54,7 @@ pub(super) fn check(review: &Review<'_>, object: &Value, result: &mut AdmissionR
 fn policy_of_namespace(review: &Review<'_>) -> Policy {
     let namespace = review.view.find("", "namespaces", "", review.request.namespace);
     let labels = namespace.map_or(&[][..], |namespace| &namespace.header.labels);
-    let value = |name: &str| labels.iter().find(|(key, _)| **key == *name).map(|(_, value)| &**value);
-    let (policy, errors) = Policy::of_labels(value);
+    let (policy, errors) = Policy::of_labels(labels.iter().map(|(key, value)| (&**key, &**value)));
     if !errors.is_empty() {
         let errors = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         annotate("pod-security.kubernetes.io/error", format!("Failed to parse policy: {errors}"));
@@ -101,7 +100,10 @@ fn has_new_image(spec: &Value, old: &Value) -> bool {
 
 /// Refuses invalid labels, and warns of pods that violate what the namespace now enforces.
 fn check_namespace(review: &Review<'_>, namespace: &Value, result: &mut AdmissionResult) -> Result<(), Status> {
-    let policy = |namespace: &Value| Policy::of_labels(|name| namespace["metadata"]["labels"][name].as_str());
+    let policy = |namespace: &Value| {
+        let labels = json::entries(namespace, "/metadata/labels");
+        Policy::of_labels(labels.filter_map(|(key, value)| Some((key, value.as_str()?))))
+    };
     let (new, errors) = policy(namespace);
     let old = review.old.map(policy);
     let has_old_errors = old.as_ref().is_some_and(|(_, old_errors)| *old_errors == errors);

@@ -12,7 +12,7 @@ const LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"]
 
 /// All containers of a pod.
 pub(super) fn all<'a>(spec: &Field<'a>) -> impl Iterator<Item = Field<'a>> {
-    LISTS.map(|list| spec.at(list)).into_iter().flat_map(|list| list.items())
+    LISTS.into_iter().filter_map(|list| spec.get(list)).flat_map(|list| list.items())
 }
 
 /// Warnings about one container.
@@ -44,7 +44,7 @@ pub(super) fn seccomp_warning(owner: &Field<'_>, annotation: &Field<'_>) -> Opti
 /// both is warned too.
 pub(super) fn app_armor_warnings(pod: &Field<'_>) -> Vec<String> {
     let warning = |container: Field<'_>| {
-        let (annotation, warning) = app_armor_annotation(pod, &container);
+        let (annotation, warning) = app_armor_annotation(pod, &container)?;
         let field = container.at("securityContext").at("appArmorProfile");
         let is_derived = app_armor_profile(annotation.text()).as_ref() == Some(field.value);
         if is_derived { Some(warning) } else { app_armor_warning(pod, &container) }
@@ -52,34 +52,35 @@ pub(super) fn app_armor_warnings(pod: &Field<'_>) -> Vec<String> {
     all(&pod.at("spec")).filter_map(warning).collect()
 }
 
-/// A container's annotation for AppArmor, and the warning about it.
-fn app_armor_annotation<'a>(pod: &Field<'a>, container: &Field<'_>) -> (Field<'a>, String) {
+/// A container's annotation for AppArmor, if it has one, and the warning about it.
+fn app_armor_annotation<'a>(pod: &Field<'a>, container: &Field<'_>) -> Option<(Field<'a>, String)> {
+    let annotations = pod.get("metadata")?.get("annotations")?;
     let name = format!("{APP_ARMOR}{}", container.at("name").text());
-    let annotation = pod.at("metadata").at("annotations").entry(&name);
+    let annotation = Some(annotations.entry(&name)).filter(Field::is_set)?;
     let detail = r#"deprecated since v1.30; use the "appArmorProfile" field instead"#;
     let warning = format!("{}: {detail}", annotation.path());
-    (annotation, warning)
+    Some((annotation, warning))
 }
 
 /// Warns about a container's annotation for AppArmor if neither the container nor its pod has the field.
 pub(super) fn app_armor_warning(pod: &Field<'_>, container: &Field<'_>) -> Option<String> {
-    let (annotation, warning) = app_armor_annotation(pod, container);
+    let (_, warning) = app_armor_annotation(pod, container)?;
     let owners = [&pod.at("spec"), container];
     let has_field = owners.iter().any(|owner| owner.at("securityContext").at("appArmorProfile").is_set());
-    (annotation.is_set() && !has_field).then_some(warning)
+    (!has_field).then_some(warning)
 }
 
 /// Warnings about variables that replace an earlier one without a reference to it, such as `PATH=/a:$(PATH)`.
 fn hidden_variable_warnings(variables: &Field<'_>) -> Vec<String> {
     let mut seen = BTreeSet::new();
-    let hides = variables.items().filter_map(|variable| {
+    let repeated = variables.items().filter(|variable| !seen.insert(variable.at("name").text()));
+    let hides = repeated.filter_map(|variable| {
         let name = variable.at("name").text();
-        let is_new = seen.insert(name);
         let value = variable.at("value").text();
         let reference = format!("$({name})");
         let extends = !variable.at("valueFrom").is_set() && value != reference && value.contains(&reference);
         let detail = format!("hides previous definition of {name:?}, which may be dropped when using apply");
-        (!is_new && !extends).then(|| format!("{}: {detail}", variable.path()))
+        (!extends).then(|| format!("{}: {detail}", variable.path()))
     });
     hides.collect()
 }

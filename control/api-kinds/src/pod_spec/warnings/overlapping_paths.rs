@@ -29,7 +29,7 @@ fn volume_warnings(volume: &Field<'_>) -> Vec<String> {
     let name = volume.at("name").text();
     let mut warnings = Vec::new();
     for (source, name_field, title) in [("configMap", "name", "ConfigMap"), ("secret", "secretName", "Secret")] {
-        let Some(source) = Some(volume.at(source)).filter(Field::is_set) else { continue };
+        let Some(source) = volume.get(source) else { continue };
         let description = format!("{title} {:?}", source.at(name_field).text());
         warnings.extend(overlaps(&mut Vec::new(), files(&source, None), name, &description));
     }
@@ -53,7 +53,7 @@ fn files<'a>(source: &Field<'a>, description: Option<&str>) -> Vec<File<'a>> {
 fn projected_files<'a>(source: &Field<'a>) -> Vec<File<'a>> {
     let mut all = Vec::new();
     for (field, title) in [("configMap", "ConfigMap"), ("secret", "Secret")] {
-        let Some(source) = Some(source.at(field)).filter(Field::is_set) else { continue };
+        let Some(source) = source.get(field) else { continue };
         all.extend(files(&source, Some(&format!("{title} {:?}", source.at("name").text()))));
     }
     all.extend(files(&source.at("downwardAPI"), Some("DownwardAPI")));
@@ -61,13 +61,15 @@ fn projected_files<'a>(source: &Field<'a>) -> Vec<File<'a>> {
         all.extend((!path.is_empty()).then(|| File { path: path.text(), source: Some(source.to_string()) }));
     };
     add(source.at("serviceAccountToken").at("path"), &"ServiceAccountToken");
-    let bundle = source.at("clusterTrustBundle");
-    let bundle_name = if bundle.at("name").is_set() { bundle.at("name") } else { bundle.at("signerName") };
-    add(bundle.at("path"), &format_args!("ClusterTrustBundle {:?}", bundle_name.text()));
-    let certificate = source.at("podCertificate");
-    add(certificate.at("certificateChainPath"), &"PodCertificate chain");
-    add(certificate.at("keyPath"), &"PodCertificate key");
-    add(certificate.at("credentialBundlePath"), &"PodCertificate credential bundle");
+    if let Some(bundle) = source.get("clusterTrustBundle") {
+        let name = bundle.get("name").unwrap_or_else(|| bundle.at("signerName"));
+        add(bundle.at("path"), &format_args!("ClusterTrustBundle {:?}", name.text()));
+    }
+    if let Some(certificate) = source.get("podCertificate") {
+        add(certificate.at("certificateChainPath"), &"PodCertificate chain");
+        add(certificate.at("keyPath"), &"PodCertificate key");
+        add(certificate.at("credentialBundlePath"), &"PodCertificate credential bundle");
+    }
     all
 }
 
