@@ -216,17 +216,13 @@ fn go_projects_build_and_run() {
 }
 
 #[test]
-fn python_projects_build_and_run() {
-    let author = Author::new();
-    check_command(&author, "python", "Python");
-    check_server(&author, "python", "Python");
+fn python_servers_build_and_run() {
+    check_server(&Author::new(), "python", "Python");
 }
 
 #[test]
-fn javascript_projects_build_and_run() {
-    let author = Author::new();
-    check_command(&author, "javascript", "JavaScript");
-    check_server(&author, "javascript", "JavaScript");
+fn javascript_servers_build_and_run() {
+    check_server(&Author::new(), "javascript", "JavaScript");
 }
 
 #[test]
@@ -266,4 +262,19 @@ fn unsuitable_folders_are_refused() {
     let (_, output) = tool.fails(&["new", dir]);
     assert!(output.contains("is not empty"), "{output}");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1, "a refused command wrote files");
+}
+
+/// Each of these projects contains an interpreter, which takes a minute to compile in a debug build.
+mod extended {
+    use super::{Author, check_command};
+
+    #[test]
+    fn python_commands_build_and_run() {
+        check_command(&Author::new(), "python", "Python");
+    }
+
+    #[test]
+    fn javascript_commands_build_and_run() {
+        check_command(&Author::new(), "javascript", "JavaScript");
+    }
 }

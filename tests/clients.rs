@@ -1,5 +1,5 @@
 //! Unmodified clients against the real binary: runs the transcripts in `tests/clients`. What all commands of kubectl rest
-//! on is tried with every version of it, and the rest with the oldest and the newest.
+//! on is tried with every version of it, and the rest with the oldest and the newest. Some of these are in [`extended`].
 
 mod controller;
 mod expectation;
@@ -9,7 +9,7 @@ mod fixture;
 mod transcript;
 
 use fixture::Fixture;
-use play::{Client, HELMS, KUBECTLS, OLDEST_AND_NEWEST, PYTHON};
+use play::{Client, HELMS, INTERMEDIATE, NEWEST, OLDEST, OLDEST_AND_NEWEST, PYTHON};
 pub(crate) use play::{Playground, SCENARIO_KUBECTL, play_on};
 
 /// Plays a transcript on the cluster that all of them share.
@@ -34,9 +34,31 @@ macro_rules! transcripts {
     };
 }
 
-transcripts! { &KUBECTLS; discovery get watch create create_more apply server_side change rollout delete describe }
-transcripts! { &OLDEST_AND_NEWEST; kinds older kustomize node explain component_status drain autoscale certificates print }
-transcripts! { &OLDEST_AND_NEWEST; debug tools wait events mistakes generators change_more rollout_more apply_more top ranges }
-transcripts! { &OLDEST_AND_NEWEST; sessions ports namespace_rules jobs access rollout_sets }
+/// Defines the tests of the transcripts that every version of kubectl plays.
+macro_rules! basic_transcripts {
+    ($clients:expr) => {
+        transcripts! { $clients; discovery get watch create create_more apply server_side change rollout delete describe }
+    };
+}
+
+/// Defines the tests of the other transcripts of kubectl.
+macro_rules! further_transcripts {
+    ($clients:expr) => {
+        transcripts! { $clients; kinds older kustomize node explain component_status drain autoscale certificates print }
+        transcripts! { $clients; debug tools wait events mistakes generators change_more rollout_more apply_more top ranges }
+        transcripts! { $clients; sessions ports namespace_rules jobs access rollout_sets }
+    };
+}
+
+basic_transcripts!(&OLDEST_AND_NEWEST);
+further_transcripts!(&[NEWEST]);
 transcripts! { &HELMS; helm charts hooks }
 transcripts! { &PYTHON; python }
+
+/// The remaining versions, which `cargo xtask test-extended` runs.
+mod extended {
+    use super::{INTERMEDIATE, OLDEST, play};
+
+    basic_transcripts!(&INTERMEDIATE);
+    further_transcripts!(&[OLDEST]);
+}

@@ -180,12 +180,6 @@ fn a_debian_package_runs_the_demo_on_a_clean_system_and_leaves_nothing() {
     assert!(log.ends_with("\nnothing is left\n"), "{log}");
 }
 
-#[test]
-fn the_tarball_runs_the_demo_on_a_clean_system() {
-    let log = run(FROM_TARBALL, &[("bireme.tar.gz", package(".tar.gz"))], &["sh", "/out/check"]);
-    assert!(log.starts_with("dashboard\n") && log.contains("hello from wasm; backend says: nonce="), "{log}");
-}
-
 /// Commands that unpack `usr/share/doc/bireme` of the package `$1` as `bireme`: for the tarball, Debian and the image.
 const UNPACK_DOCUMENTS: [(&str, &str); 3] = [
     (".tar.gz", r#"tar --extract --file "$1" --strip-components=4 --wildcards "*/usr/share/doc""#),
@@ -227,25 +221,6 @@ fn all_packages_contain_the_manual_and_the_licence_notices() {
 }
 
 #[test]
-fn the_image_runs_the_demo_in_a_privileged_container() {
-    let folder = tempfile::tempdir().unwrap();
-    let container = "{name: main, image: 'bireme:latest', imagePullPolicy: Never, args: [demo], securityContext: {privileged: true}}";
-    let job = format!(
-        "{{apiVersion: batch/v1, kind: Job, metadata: {{name: demo}},
-          spec: {{backoffLimit: 0, template: {{spec: {{restartPolicy: Never, containers: [{container}]}}}}}}}}"
-    );
-    std::fs::write(folder.path().join("job.yaml"), job).unwrap();
-    let mut command = Command::new(BIREME);
-    command.args(["ci", "--manifests", "job.yaml", "--image"]).arg(package("-image.tar"));
-    command.arg("--").arg(crate::support::kubectl::program()).args(["logs", "job/demo"]);
-    let output = command.current_dir(folder.path()).env("TMPDIR", folder.path()).output().unwrap();
-    let logs = std::fs::read_dir(folder.path().join("bireme-ci/pods")).into_iter().flatten();
-    let logs: Vec<String> = logs.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap()).collect();
-    let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(printed.contains("hello from wasm; backend says: nonce="), "{output:?}\n{}", logs.join("\n"));
-}
-
-#[test]
 fn pods_survive_an_upgrade_of_the_package_and_end_with_the_machine() {
     let masked = MASKED.map(|unit| format!("systemd.mask={unit}"));
     let mut program = vec!["env", "container=test", "/sbin/init", "systemd.run=\"/bin/sh /out/check\""];
@@ -258,4 +233,34 @@ fn pods_survive_an_upgrade_of_the_package_and_end_with_the_machine() {
         log.contains("the pod runs on\n") && log.ends_with("\nnothing is left\n"),
         "last line first: {end:#?}\n{log}"
     );
+}
+
+/// The demo from the other packages, each of which unpacks the large debug binary.
+mod extended {
+    use super::*;
+
+    #[test]
+    fn the_tarball_runs_the_demo_on_a_clean_system() {
+        let log = run(FROM_TARBALL, &[("bireme.tar.gz", package(".tar.gz"))], &["sh", "/out/check"]);
+        assert!(log.starts_with("dashboard\n") && log.contains("hello from wasm; backend says: nonce="), "{log}");
+    }
+
+    #[test]
+    fn the_image_runs_the_demo_in_a_privileged_container() {
+        let folder = tempfile::tempdir().unwrap();
+        let container = "{name: main, image: 'bireme:latest', imagePullPolicy: Never, args: [demo], securityContext: {privileged: true}}";
+        let job = format!(
+            "{{apiVersion: batch/v1, kind: Job, metadata: {{name: demo}},
+          spec: {{backoffLimit: 0, template: {{spec: {{restartPolicy: Never, containers: [{container}]}}}}}}}}"
+        );
+        std::fs::write(folder.path().join("job.yaml"), job).unwrap();
+        let mut command = Command::new(BIREME);
+        command.args(["ci", "--manifests", "job.yaml", "--image"]).arg(package("-image.tar"));
+        command.arg("--").arg(crate::support::kubectl::program()).args(["logs", "job/demo"]);
+        let output = command.current_dir(folder.path()).env("TMPDIR", folder.path()).output().unwrap();
+        let logs = std::fs::read_dir(folder.path().join("bireme-ci/pods")).into_iter().flatten();
+        let logs: Vec<String> = logs.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert!(printed.contains("hello from wasm; backend says: nonce="), "{output:?}\n{}", logs.join("\n"));
+    }
 }

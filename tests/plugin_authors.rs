@@ -50,20 +50,6 @@ fn plugins_in_go_are_built_tested_and_measured() {
 }
 
 #[test]
-fn plugins_in_python_are_built_and_tested() {
-    let author = Author::new();
-    make(&author, "python", "admission");
-    make(&author, "python", "cloud");
-}
-
-#[test]
-fn plugins_in_javascript_are_built_and_tested() {
-    let author = Author::new();
-    make(&author, "javascript", "scheduler");
-    make(&author, "javascript", "cloud");
-}
-
-#[test]
 fn a_case_that_fails_says_what_differs() {
     let author = Author::new();
     make(&author, "c", "scheduler");
@@ -123,4 +109,23 @@ fn the_page_leads_to_a_plugin_that_changes_where_pods_go() {
     // The page lists the pods twice: four placed by the first version, then these and two placed by the second.
     let placed = ["   rated-90\n", "   rated-10\n"].map(|node| text.matches(node).count());
     assert_eq!(placed, [8, 2], "{text}");
+}
+
+/// Each of these plugins contains an interpreter, which takes a minute to compile in a debug build.
+mod extended {
+    use super::{Author, make};
+
+    #[test]
+    fn plugins_in_python_are_built_and_tested() {
+        let author = Author::new();
+        make(&author, "python", "admission");
+        make(&author, "python", "cloud");
+    }
+
+    #[test]
+    fn plugins_in_javascript_are_built_and_tested() {
+        let author = Author::new();
+        make(&author, "javascript", "scheduler");
+        make(&author, "javascript", "cloud");
+    }
 }

@@ -309,50 +309,6 @@ fn pods_run_while_processes_are_killed_and_leave_nothing() {
     assert!(!after.exceed(&before), "something is left on the machine");
 }
 
-#[test]
-fn five_hundred_pods_start_at_once_and_leave_nothing() {
-    let images = Images::serve();
-    let mut cluster = Cluster::configured(|_| format!("node: {{maxPods: {}}}\n", 2 * CROWD + 10));
-    let kubectl = cluster.kubectl();
-    let containers = [
-        ("linux", format!("{{name: c, image: '{}', args: [sh, -c, 'sleep 100000']}}", images.busybox())),
-        ("wasm", format!("{{name: c, image: '{}', ports: [{{containerPort: 8080}}]}}", images.guest("http-cases"))),
-    ];
-    for (name, container) in &containers {
-        objects::create(&kubectl, &deployment(name, container, 1));
-    }
-    let running = |replicas: usize| {
-        // Listing hundreds of pods again and again would take the CPU time that starting them needs.
-        let counts = objects::field(&kubectl, "deployments", ".items[*].status.readyReplicas");
-        if counts != format!("{replicas} {replicas}") {
-            return None;
-        }
-        let current = pods(&kubectl);
-        let ready = current.iter().filter(|pod| pod["status"]["containerStatuses"][0]["ready"] == true).count();
-        (current.len() == 2 * replicas && ready == current.len()).then_some(current)
-    };
-    // The first pods create what stays for later ones.
-    let _first = cluster.wait_until("the first pods run", LIMIT, |_| running(1));
-    let before = baseline(&mut cluster);
-
-    let started = Instant::now();
-    let replicas = format!("--replicas={CROWD}");
-    kubectl.ok(&["scale", "deployment/linux", "deployment/wasm", &replicas]);
-    let all = cluster.wait_until("the crowd runs", CROWD_LIMIT, |_| running(CROWD));
-    println!("{} pods were ready after {} s", all.len(), started.elapsed().as_secs());
-    for pod in &all {
-        assert_eq!(pod["status"]["containerStatuses"][0]["restartCount"], 0, "{pod:#}");
-    }
-    let ready = ".status.conditions[?(@.type==\"Ready\")].status";
-    objects::wait_for_field(&cluster, &kubectl, "node/node", ready, "True");
-
-    kubectl.ok(&["scale", "deployment/linux", "deployment/wasm", "--replicas=1"]);
-    let _last = cluster.wait_until("the crowd is gone", CROWD_LIMIT, |_| running(1));
-    let after = settled(&cluster, Some(&before));
-    before.print(&after);
-    assert!(!after.exceed(&before), "something is left on the machine");
-}
-
 fn deployment(name: &str, container: &str, replicas: usize) -> String {
     format!(
         "{{apiVersion: apps/v1, kind: Deployment, metadata: {{name: {name}}}, spec: {{replicas: {replicas}, \
@@ -382,4 +338,53 @@ fn settled(cluster: &Cluster, expected: Option<&Resources>) -> Resources {
         println!("not settled within {LIMIT:?}");
     }
     last
+}
+
+/// This takes minutes with a debug build.
+mod extended {
+    use super::*;
+
+    #[test]
+    fn five_hundred_pods_start_at_once_and_leave_nothing() {
+        let images = Images::serve();
+        let mut cluster = Cluster::configured(|_| format!("node: {{maxPods: {}}}\n", 2 * CROWD + 10));
+        let kubectl = cluster.kubectl();
+        let containers = [
+            ("linux", format!("{{name: c, image: '{}', args: [sh, -c, 'sleep 100000']}}", images.busybox())),
+            ("wasm", format!("{{name: c, image: '{}', ports: [{{containerPort: 8080}}]}}", images.guest("http-cases"))),
+        ];
+        for (name, container) in &containers {
+            objects::create(&kubectl, &deployment(name, container, 1));
+        }
+        let running = |replicas: usize| {
+            // Listing hundreds of pods again and again would take the CPU time that starting them needs.
+            let counts = objects::field(&kubectl, "deployments", ".items[*].status.readyReplicas");
+            if counts != format!("{replicas} {replicas}") {
+                return None;
+            }
+            let current = pods(&kubectl);
+            let ready = current.iter().filter(|pod| pod["status"]["containerStatuses"][0]["ready"] == true).count();
+            (current.len() == 2 * replicas && ready == current.len()).then_some(current)
+        };
+        // The first pods create what stays for later ones.
+        let _first = cluster.wait_until("the first pods run", LIMIT, |_| running(1));
+        let before = baseline(&mut cluster);
+
+        let started = Instant::now();
+        let replicas = format!("--replicas={CROWD}");
+        kubectl.ok(&["scale", "deployment/linux", "deployment/wasm", &replicas]);
+        let all = cluster.wait_until("the crowd runs", CROWD_LIMIT, |_| running(CROWD));
+        println!("{} pods were ready after {} s", all.len(), started.elapsed().as_secs());
+        for pod in &all {
+            assert_eq!(pod["status"]["containerStatuses"][0]["restartCount"], 0, "{pod:#}");
+        }
+        let ready = ".status.conditions[?(@.type==\"Ready\")].status";
+        objects::wait_for_field(&cluster, &kubectl, "node/node", ready, "True");
+
+        kubectl.ok(&["scale", "deployment/linux", "deployment/wasm", "--replicas=1"]);
+        let _last = cluster.wait_until("the crowd is gone", CROWD_LIMIT, |_| running(1));
+        let after = settled(&cluster, Some(&before));
+        before.print(&after);
+        assert!(!after.exceed(&before), "something is left on the machine");
+    }
 }

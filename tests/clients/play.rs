@@ -44,18 +44,20 @@ impl Client {
     }
 }
 
-/// Supported versions of kubectl.
-pub(crate) const KUBECTLS: [Client; 5] = [
-    Client { name: "kubectl", version: Version(1, 20), tools: &["kubectl-1.20/kubectl"] },
+/// The oldest supported version of kubectl.
+pub(crate) const OLDEST: Client = Client { name: "kubectl", version: Version(1, 20), tools: &["kubectl-1.20/kubectl"] };
+/// The newest one.
+pub(crate) const NEWEST: Client = Client { name: "kubectl", version: Version(1, 37), tools: &["kubectl-1.37/kubectl"] };
+/// The ends of that range.
+pub(crate) const OLDEST_AND_NEWEST: [Client; 2] = [OLDEST, NEWEST];
+/// Tested versions between them.
+pub(crate) const INTERMEDIATE: [Client; 3] = [
     Client { name: "kubectl", version: Version(1, 28), tools: &["kubectl-1.28/kubectl"] },
     Client { name: "kubectl", version: Version(1, 30), tools: &["kubectl-1.30/kubectl"] },
     Client { name: "kubectl", version: Version(1, 33), tools: &["kubectl-1.33/kubectl"] },
-    Client { name: "kubectl", version: Version(1, 37), tools: &["kubectl-1.37/kubectl"] },
 ];
-/// The ends of that range.
-pub(crate) const OLDEST_AND_NEWEST: [Client; 2] = [KUBECTLS[0], KUBECTLS[4]];
 /// The version with which scenarios are played.
-pub(crate) const SCENARIO_KUBECTL: Client = KUBECTLS[3];
+pub(crate) const SCENARIO_KUBECTL: Client = INTERMEDIATE[2];
 /// Supported versions of helm.
 pub(crate) const HELMS: [Client; 2] = [
     Client { name: "helm", version: Version(3, 8), tools: &["helm-3.8/helm", "kubectl-1.37/kubectl"] },

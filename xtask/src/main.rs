@@ -34,8 +34,9 @@ const USAGE: &str = "\
 usage: cargo xtask <command>
 
   demo             set this machine up, build, and show one pod of a Linux process and a Wasm component
-  test [filter]    set this machine up and run all checks: format, lints, all tests;
+  test [filter]    set this machine up and check format and lints, and run all tests that have no command below;
                    with a filter only the tests whose names contain it
+  test-extended    run the long tests: further versions of kubectl, templates and packages, and 500 pods at once
   test-s3          install SeaweedFS with micromamba, and test backups and blobs in S3 against it
   test-docker      run the integration tests of Docker's Python SDK against the Docker Engine API
   test-sdks        install Spin's SDKs for Python and JavaScript, and run applications built with them on two nodes
@@ -68,6 +69,7 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         ["demo"] => demo::run(&workspace),
         ["test"] => test::run(&workspace, None),
         ["test", filter] => test::run(&workspace, Some(filter)),
+        ["test-extended"] => test::run(&workspace, Some(test::EXTENDED)),
         ["test-s3"] => s3::run(&workspace).map(|()| ExitCode::SUCCESS),
         ["test-docker"] => docker::run(&workspace).map(|()| ExitCode::SUCCESS),
         ["test-sdks"] => sdks::run(&workspace).map(|()| ExitCode::SUCCESS),

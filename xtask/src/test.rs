@@ -1,4 +1,4 @@
-//! `cargo xtask test`: checks the format, lints, and runs all tests of the workspace. It ends with the time of each phase and
+//! `cargo xtask test`: checks the format, lints, and runs the tests of the workspace. It ends with the time of each phase and
 //! test program, the messages of failed tests, and a line with the numbers of passed and failed tests.
 
 mod build;
@@ -15,6 +15,7 @@ use anyhow::Context;
 
 use crate::workspace::Workspace;
 use crate::{process, report, setup};
+pub(crate) use program::EXTENDED;
 use program::{Output, TestProgram};
 use tally::Tally;
 use timings::Timings;

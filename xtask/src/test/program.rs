@@ -12,6 +12,9 @@ use super::tally::Tally;
 const SEPARATE_TESTS: [&str; 3] =
     ["wasm_backends::sdks::", "blobs::s3::tests::objects_are_stored_in_a_real_server", "overhead::of_host_interfaces"];
 
+/// Part of the names of the long end-to-end tests that `test-extended` runs. Only a filter selects them.
+pub(crate) const EXTENDED: &str = "::extended::";
+
 /// The executable of a test target.
 #[derive(Debug)]
 pub(super) struct TestProgram {
@@ -53,6 +56,9 @@ impl TestProgram {
         command.args(filter).current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
         // One argument each, because programs with their own harness take every other word for a filter.
         command.args(SEPARATE_TESTS.map(|name| format!("--skip={name}")));
+        if filter.is_none() {
+            command.arg(format!("--skip={EXTENDED}"));
+        }
         if std::env::var_os("RUST_TEST_THREADS").is_none() {
             command.env("RUST_TEST_THREADS", threads.to_string());
         }
