@@ -29,8 +29,6 @@ pub(super) struct Table {
     pub(super) version: &'static str,
     pub(super) types: Vec<TypeEntry>,
     pub(super) fields: Vec<Field>,
-    /// The [`name_hash`] of each field. Those of a type fit into one or two cache lines, so a search reads little memory.
-    name_hashes: Vec<u16>,
     pub(super) kinds: Vec<(Gvk, Type)>,
     pub(super) problems: Vec<String>,
 }
@@ -44,12 +42,6 @@ pub(super) fn table() -> &'static Table {
 impl Table {
     pub(super) fn find(&self, name: &str) -> Option<Type> {
         self.types.binary_search_by(|of| of.name.cmp(name)).ok().map(Type::at)
-    }
-
-    pub(super) fn find_field(&self, ty: Type, name: &[u8]) -> Option<&Field> {
-        let (range, hash) = (&self.types[ty.index()].fields, name_hash(name));
-        let mut fields = self.fields[range.clone()].iter().zip(&self.name_hashes[range.clone()]);
-        fields.find(|(field, other)| **other == hash && field.name.as_bytes() == name).map(|(field, _)| field)
     }
 
     /// Reads types first, since fields can refer to types further down.
@@ -75,7 +67,6 @@ impl Table {
             let field = table.read_field(line, package_name);
             table.fields.push(field);
         }
-        table.name_hashes = table.fields.iter().map(|field| name_hash(field.name.as_bytes())).collect();
         table.kinds.sort_unstable();
         table
     }
@@ -159,11 +150,6 @@ impl Table {
     fn problem(&mut self, line: &str, problem: &str) {
         self.problems.push(format!("{problem}: {line}"));
     }
-}
-
-/// A hash of the length and the first byte, in which most fields of a type differ.
-fn name_hash(name: &[u8]) -> u16 {
-    u16::from_le_bytes([name.len().to_le_bytes()[0], name.first().copied().unwrap_or_default()])
 }
 
 fn package(name: &str) -> &str {
