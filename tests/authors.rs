@@ -216,16 +216,6 @@ fn go_projects_build_and_run() {
 }
 
 #[test]
-fn python_servers_build_and_run() {
-    check_server(&Author::new(), "python", "Python");
-}
-
-#[test]
-fn javascript_servers_build_and_run() {
-    check_server(&Author::new(), "javascript", "JavaScript");
-}
-
-#[test]
 fn a_missing_toolchain_is_named_with_its_install_command() {
     let empty = tempfile::tempdir().unwrap();
     let tool = WasmTool::new().with("PATH", empty.path());
@@ -266,7 +256,17 @@ fn unsuitable_folders_are_refused() {
 
 /// Each of these projects contains an interpreter, which takes a minute to compile in a debug build.
 mod extended {
-    use super::{Author, check_command};
+    use super::{Author, check_command, check_server};
+
+    #[test]
+    fn python_servers_build_and_run() {
+        check_server(&Author::new(), "python", "Python");
+    }
+
+    #[test]
+    fn javascript_servers_build_and_run() {
+        check_server(&Author::new(), "javascript", "JavaScript");
+    }
 
     #[test]
     fn python_commands_build_and_run() {

@@ -78,7 +78,7 @@ fn run_programs(programs: &[TestProgram], filter: Option<&str>, timings: &Timing
     let (end_to_end, others) = programs.iter().partition(|program| program.target == END_TO_END);
     let (total, others) = side_by_side(
         // More tests than CPUs, because they often wait for clusters. Even more would only slow each other down.
-        || run_each(end_to_end, cores + cores.div_ceil(2), Output::Streamed),
+        || run_each(end_to_end, 2 * cores, Output::Streamed),
         || run_each(others, cores, Output::Buffered),
     );
 
