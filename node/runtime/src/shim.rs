@@ -61,6 +61,9 @@ pub struct SandboxRecord {
     /// The protocol version of its shim (see [`crate::protocol`]).
     #[serde(default = "first_version")]
     pub protocol: u8,
+    /// Fingerprint of the compiled code that its shim can load; empty if the release did not record it.
+    #[serde(default)]
+    pub engine: String,
 }
 
 /// Protocol version of records without one.

@@ -17,6 +17,11 @@ impl ImageStore {
         self
     }
 
+    /// Returns the fingerprint of the engine that the code is compiled for.
+    pub(crate) fn engine(&self) -> &str {
+        self.cache.fingerprint()
+    }
+
     /// Returns the compiled code of an artifact of this store, and compiles it if necessary. Blocks.
     ///
     /// # Errors

@@ -12,7 +12,8 @@ use super::sandboxes::{self, remove_tree, shim_error};
 use super::shim_client::{self, ShimClientError};
 use super::state::ContainerRecord;
 use super::{
-    Inner, cgroup_error, image_volumes, run_blocking, shared_workers, system_error, wasm_rootfs, writable_layers,
+    Inner, cgroup_error, image_volumes, outdated_shims, run_blocking, shared_workers, system_error, wasm_rootfs,
+    writable_layers,
 };
 use crate::cgroup::Cgroup;
 use crate::contract::{
@@ -58,6 +59,10 @@ pub(super) async fn create(inner: &Arc<Inner>, config: ContainerConfig) -> Resul
     };
     let id = new_id().map_err(|cause| system_error("read random bytes for a container id", cause))?;
     let mut record = resolve(inner, &config, &image, &id)?;
+    if record.kind == SandboxKind::Wasm {
+        outdated_shims::replace_if_outdated(inner, &config.sandbox)?;
+    }
+
     if let Err(error) = prepare_and_record(inner, &mut record).await {
         inner.state().release_worker(&id);
         if let Err(cleanup_error) = remove_resources(inner, &config.sandbox, &id).await {

@@ -69,7 +69,8 @@ async fn create(inner: &Arc<Inner>, config: SandboxConfig, shared: bool) -> Resu
     let id = config.id.clone();
     let worker_uid = inner.state().reserve_uid(&id)?;
     let ids = if config.user_namespace { Some(inner.state().reserve_range(&id)?) } else { None };
-    let record = SandboxRecord { config, created_at: now(), worker_uid, ids, shared, protocol: inner.protocol.newest };
+    let (protocol, engine) = (inner.protocol.newest, inner.images.engine().to_owned());
+    let record = SandboxRecord { config, created_at: now(), worker_uid, ids, shared, protocol, engine };
     match start_sandbox(inner, &record).await {
         Ok(shim) => {
             let dense = record.config.dense;

@@ -32,7 +32,7 @@ const WEIGHT_MILLI: u64 = 1000;
 
 /// Assigns a container of a dense pod to a shared worker of its namespace.
 pub(super) async fn assign_worker(inner: &Arc<Inner>, pod: &SandboxConfig, id: &ContainerId) -> Result<SharedPlan> {
-    let existing = inner.state().assign_worker(&pod.namespace, id, MAX_GUESTS);
+    let existing = assign_existing_worker(inner, &pod.namespace, id);
     let worker = match existing {
         Some(worker) => worker,
         None => assign_new_worker(inner, &pod.namespace, id).await?,
@@ -45,16 +45,21 @@ pub(super) async fn assign_worker(inner: &Arc<Inner>, pod: &SandboxConfig, id: &
     })
 }
 
+/// A worker with the engine of another release gets no further containers, and is removed after its last one.
+fn assign_existing_worker(inner: &Inner, namespace: &str, id: &ContainerId) -> Option<SandboxId> {
+    inner.state().assign_worker(namespace, inner.images.engine(), id, MAX_GUESTS)
+}
+
 async fn assign_new_worker(inner: &Arc<Inner>, namespace: &str, id: &ContainerId) -> Result<SandboxId> {
     // Only one of several concurrent calls creates a worker; the others then use it.
     let _lock = inner.worker_creation.lock().await;
-    if let Some(worker) = inner.state().assign_worker(namespace, id, MAX_GUESTS) {
+    if let Some(worker) = assign_existing_worker(inner, namespace, id) {
         return Ok(worker);
     }
     let worker = unused_worker_id(&inner.state(), namespace);
     sandboxes::run_shared(inner, worker_config(inner, worker.clone(), namespace)).await?;
     spawn_idle_check(inner, &worker);
-    let assigned = inner.state().assign_worker(namespace, id, MAX_GUESTS);
+    let assigned = assign_existing_worker(inner, namespace, id);
     assigned.ok_or_else(|| system_error("assign a container to a new shared worker", io::ErrorKind::NotFound.into()))
 }
 

@@ -74,6 +74,8 @@ const CHECKS: &[Check] = &checks! {
         cleanup_removes_a_running_node;
     upgrades:
         shims_of_an_earlier_release_are_managed
+        a_pod_with_another_wasm_engine_gets_a_new_sandbox
+        a_shared_worker_with_another_wasm_engine_gets_no_containers
         shims_of_a_newer_release_are_left_alone;
     dense:
         dense_pods_share_a_process_but_no_network

@@ -4,7 +4,7 @@ use runtime::contract::{Runtime, SandboxId};
 use runtime::protocol::{VERSION, Versions};
 
 use crate::crashes::shim;
-use crate::node::{AWAIT_RELEASE, Node, TIMEOUT_MS, is_running, shell_config, wait_until};
+use crate::node::{AWAIT_RELEASE, Node, TIMEOUT_MS, default_config, is_running, shell_config, wait_until};
 
 const NEXT: Versions = Versions { oldest: VERSION, newest: VERSION + 1 };
 
@@ -75,6 +75,59 @@ pub(crate) async fn shims_of_a_newer_release_are_left_alone() {
     wait_until("end of the pod", || !is_running(shim) && !is_running(pid)).await;
     assert!(!node.config.run.join("pods/new").exists() && !node.config.state.join("containers").join(&*id.0).exists());
     node.run_sandbox("new").await;
+}
+
+pub(crate) async fn a_pod_with_another_wasm_engine_gets_a_new_sandbox() {
+    let mut node = Node::start().await;
+    let (spin, hello, busybox) = (node.pull("spin").await, node.pull("hello-module").await, node.pull("busybox").await);
+    node.run_sandbox("old").await;
+    let running = node.start_container(default_config("old", &spin)).await;
+    let pid = node.pid(&running).await;
+
+    // Running containers stay, and Linux containers need no engine.
+    restart_with_another_engine(&mut node).await;
+    let linux = node.start_container(named("linux", shell_config("old", &busybox, "exit 4"))).await;
+    assert_eq!(node.wait_for_exit(&linux).await.code, 4);
+    assert_eq!(node.pid(&running).await, pid);
+
+    let next = || named("next", default_config("old", &hello));
+    let error = node.runtime.create_container(next()).await.unwrap_err().to_string();
+    assert!(error.contains("Wasm engine of another release"), "{error}");
+    assert_eq!(node.wait_for_exit(&running).await.code, 143, "it was stopped by SIGTERM");
+    assert_eq!(node.wait_for_lost_sandbox().await, SandboxId("old".into()));
+
+    // The new sandbox is kept by the next agent.
+    node.run_sandbox("old").await;
+    node.restart(async {}).await;
+    let id = node.start_container(next()).await;
+    assert_eq!(node.wait_for_exit(&id).await.code, 3);
+}
+
+pub(crate) async fn a_shared_worker_with_another_wasm_engine_gets_no_containers() {
+    let mut node = Node::start().await;
+    let spin = node.pull("spin").await;
+    let _networks = [crate::dense::pod(&node, "a", "one").await, crate::dense::pod(&node, "b", "one").await];
+    let old = node.start_container(default_config("a", &spin)).await;
+    let pid = node.pid(&old).await;
+
+    restart_with_another_engine(&mut node).await;
+    let new = node.start_container(default_config("b", &spin)).await;
+    assert_ne!(node.pid(&new).await, pid);
+    assert_eq!(node.pid(&old).await, pid);
+}
+
+/// Restarts the runtime with the records of a release that did not name its engine.
+async fn restart_with_another_engine(node: &mut Node) {
+    let pods = node.config.run.join("pods");
+    node.restart(async move {
+        for pod in std::fs::read_dir(pods).unwrap() {
+            let path = pod.unwrap().path().join("sandbox.json");
+            let mut record: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+            record["body"].as_object_mut().unwrap().remove("engine").unwrap();
+            std::fs::write(path, record.to_string()).unwrap();
+        }
+    })
+    .await;
 }
 
 fn named(name: &str, config: runtime::contract::ContainerConfig) -> runtime::contract::ContainerConfig {
