@@ -42,6 +42,7 @@ mod wasm_rootfs;
 pub(crate) mod worker_root;
 
 pub use apparmor::{can_load_default_profile, load_default_profile};
+pub(crate) use capability::drop_sys_admin;
 pub use error::LaunchError;
 pub use exec::exec;
 pub use files::{Change, ChangeKind, ContainerFiles, FileStatus};

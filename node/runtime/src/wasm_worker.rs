@@ -211,6 +211,7 @@ impl WorkerLaunch<'_> {
             groups: &self.wasm.groups,
             bind_mounts: volumes.chain(files).chain(spin_files).collect(),
             namespaces: CloneFlags::empty(),
+            needs_page_map: self.wasm.spin.is_some() || self.wasm.entry == wasm::EntryPoint::Http,
         }
     }
 

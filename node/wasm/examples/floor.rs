@@ -196,6 +196,17 @@ async fn serve(component: Arc<GuestPre>, address: SocketAddr, lifetime: Lifetime
     }
 }
 
+/// Compiles a component for the engine that a busy worker would use.
+fn load(file: &str, lifetime: Lifetime) -> Result<Component> {
+    let component = Component::from_file(&Engine::new(&wasm::engine::config(wasm::EngineKind::PerRequest))?, file)?;
+    match wasm::engine::resident_config(&component) {
+        Some(config) if lifetime == Lifetime::Request && wasm::open_page_map() => {
+            Component::from_file(&Engine::new(&config)?, file)
+        }
+        _ => Ok(component),
+    }
+}
+
 fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [file, address, lifetime] = arguments.as_slice() else {
@@ -206,8 +217,8 @@ fn main() -> Result<()> {
         "connection" => Lifetime::Connection,
         other => return Err(Error::msg(format!("{other:?} is neither `request` nor `connection`"))),
     };
-    let engine = Engine::new(&wasm::engine::config(wasm::EngineKind::PerRequest))?;
-    let component = Component::from_file(&engine, file)?;
+    let component = load(file, lifetime)?;
+    let engine = component.engine().clone();
     let mut linker = Linker::new(&engine);
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;

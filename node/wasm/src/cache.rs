@@ -24,6 +24,7 @@ use rand::rngs::SysRng;
 use sha2::Sha256;
 
 pub use digest::{Digest, DigestError};
+pub(crate) use fingerprint::stable_hash;
 pub use signature::{PublicKey, PublicKeyError, Signer};
 
 use crate::compile::{CompileError, CompileLimits, compile};

@@ -3,9 +3,11 @@
 use wasmtime::component::Component;
 use wasmtime::component::types::ComponentItem;
 use wasmtime::{
-    Config, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig, ResourcesRequired, Strategy,
-    WasmBacktraceDetails,
+    Config, Enabled, InstanceAllocationStrategy, ModuleVersionStrategy, OptLevel, PoolingAllocationConfig,
+    ResourcesRequired, Strategy, WasmBacktraceDetails,
 };
+
+use crate::cache::stable_hash;
 
 /// Concurrent requests of one HTTP component. Each uses a slot of the pool; further ones wait.
 pub const MAX_CONCURRENT_REQUESTS: u32 = 64;
@@ -42,6 +44,20 @@ const MAX_INSTANCE_BYTES: usize = 1 << 30;
 /// them. This does not hold for linear memory, whose first pages are usually the unused end of the stack.
 const TABLE_KEEP_RESIDENT: usize = 64 * 1024;
 
+/// Size of a page of linear memory.
+const WASM_PAGE_SIZE: u64 = 64 * 1024;
+
+/// A slot of a resident pool keeps at most the initial memory divided by this. The memory limit bounds the sum of the
+/// initial memories, so the same fraction of the limit bounds what all slots keep.
+const RESIDENT_DIVISOR: u64 = 4;
+
+/// Maximum number of bytes that a slot of a resident pool keeps. They are restored after every request, even if only an
+/// earlier one has written them.
+const RESIDENT_MAX: usize = 4 << 20;
+
+/// Stacks of a resident pool for each instance of an asynchronous component. One part has a single task per request.
+const ASYNC_STACKS_PER_INSTANCE: u32 = 8;
+
 /// Kind of engine. All kinds agree on everything that compiled code depends on, so that one compiled file works for
 /// commands and servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,10 +85,47 @@ pub fn config(kind: EngineKind) -> Config {
         .epoch_interruption(true)
         .consume_fuel(false)
         .wasm_backtrace_details(WasmBacktraceDetails::Enable);
+    set_exact_version(&mut config);
     if kind == EngineKind::PerRequest {
         config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool()));
     }
     config
+}
+
+/// Makes an engine refuse the code of any other version of wasmtime. By default it compares only major versions, although
+/// patch releases change the layout of compiled code too, and a shim of an earlier release can be given today's code.
+#[expect(clippy::expect_used, reason = "only a version of more than 255 bytes is refused")]
+fn set_exact_version(config: &mut Config) {
+    // Only the hash of the default strategy has the whole version.
+    let version = stable_hash(&ModuleVersionStrategy::WasmtimeVersion);
+    config.module_version(ModuleVersionStrategy::Custom(version)).expect("the hash is short");
+}
+
+/// Returns the configuration of an engine for one HTTP component, whose pool restores written pages instead of releasing
+/// them; `None` if the component does not fit into such a pool.
+///
+/// The engine needs [`crate::open_page_map`], and must not be used after a fork.
+#[must_use]
+pub fn resident_config(component: &Component) -> Option<Config> {
+    let required = component.resources_required()?;
+    let capacity = capacity_for(&required)?;
+    let mut pool = pool();
+    if has_async_exports(component) {
+        // Several memories mean several parts, which can have any number of blocked calls to each other.
+        if required.num_memories > 1 || capacity < MAX_CONCURRENT_REQUESTS as usize {
+            return None;
+        }
+        // The component otherwise runs without a pool, and its limits must not depend on the load.
+        pool.total_stacks(POOL_INSTANCES * ASYNC_STACKS_PER_INSTANCE).table_elements(MAX_TABLE_ELEMENTS);
+    }
+
+    let memory = required.max_initial_memory_size.unwrap_or_default().saturating_mul(WASM_PAGE_SIZE);
+    let resident = usize::try_from(memory / RESIDENT_DIVISOR).map_or(RESIDENT_MAX, |bytes| bytes.min(RESIDENT_MAX));
+    pool.pagemap_scan(Enabled::Yes).linear_memory_keep_resident(resident);
+
+    let mut config = config(EngineKind::PerRequest);
+    config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool));
+    Some(config)
 }
 
 /// Returns the pool of an HTTP worker. It reserves address space, not memory.
@@ -145,6 +198,24 @@ mod tests {
             max_initial_table_size,
             max_initial_memory_size: None,
         })
+    }
+
+    #[test]
+    fn code_is_exchanged_only_with_the_same_patch_release() {
+        let own = wasmtime::Engine::new(&config(EngineKind::Single)).unwrap();
+        // As in earlier releases.
+        let mut by_major_version = config(EngineKind::Single);
+        by_major_version.module_version(ModuleVersionStrategy::WasmtimeVersion).unwrap();
+        let other = wasmtime::Engine::new(&by_major_version).unwrap();
+
+        let load = |compiler: &wasmtime::Engine, loader| {
+            let mut file = tempfile::tempfile().unwrap();
+            std::io::Write::write_all(&mut file, &compiler.precompile_module(b"\0asm\x01\0\0\0").unwrap()).unwrap();
+            crate::sys::load_module(loader, file).map(drop).map_err(|error| format!("{error:#}"))
+        };
+        assert_eq!(load(&own, &own), Ok(()));
+        assert!(load(&own, &other).unwrap_err().contains("incompatible version"));
+        assert!(load(&other, &own).unwrap_err().contains("incompatible version"));
     }
 
     #[test]

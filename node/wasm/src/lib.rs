@@ -58,4 +58,4 @@ pub use worker::metrics::{HttpRequestMetrics, LATENCY_BOUNDS, WasmMetrics};
 pub use worker::{
     ExitReason, PreloadedEngines, Preopen, Reuse, ReuseError, ServiceEndpoints, ServiceNames, WorkerExit, WorkerSpec,
 };
-pub use worker::{Program, SpinProgram};
+pub use worker::{Program, SpinProgram, open_page_map};

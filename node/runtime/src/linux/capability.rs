@@ -139,6 +139,11 @@ impl Capabilities {
     }
 }
 
+/// Removes `CAP_SYS_ADMIN` from the permitted and effective sets of this process.
+pub(crate) fn drop_sys_admin() -> Result<(), nix::errno::Errno> {
+    sys::set_capabilities(sys::permitted_capabilities()? & !bits(&["SYS_ADMIN"]))
+}
+
 fn number(name: &str) -> Option<u8> {
     let upper = name.to_ascii_uppercase();
     let plain = upper.strip_prefix("CAP_").unwrap_or(&upper);

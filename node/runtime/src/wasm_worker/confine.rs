@@ -36,6 +36,8 @@ pub(super) struct Confinement<'a> {
     pub(super) bind_mounts: Vec<BindMount>,
     /// Its own namespaces, in addition to the mount namespace.
     pub(super) namespaces: CloneFlags,
+    /// Whether it serves HTTP with a pool of instances, and so needs its own page map.
+    pub(super) needs_page_map: bool,
 }
 
 /// Confines the calling process, which was just forked from `shim`. The descriptors in `keep` stay open.
@@ -62,12 +64,21 @@ pub(super) fn confine(
     match confinement.privileges {
         Privileges::Root => {
             attempt("change the root", worker_root::enter(&confinement.bind_mounts, confinement.namespaces))?;
-            attempt("drop privileges", drop_privileges(confinement.uid, confinement.groups))?;
         }
         // Without a cgroup a worker of a dead shim could not be found.
         Privileges::None => attempt("tie the worker to its shim", die_with_parent(shim))?,
     }
     attempt("close the shim's descriptors", sys::close_all_but(keep))?;
+
+    if confinement.privileges == Privileges::Root {
+        if confinement.needs_page_map {
+            // Only root can open the page map of a non-dumpable process. With this capability, it would show physical
+            // addresses. Without a page map the worker is only slower.
+            attempt("drop CAP_SYS_ADMIN", linux::drop_sys_admin())?;
+            wasm::open_page_map();
+        }
+        attempt("drop privileges", drop_privileges(confinement.uid, confinement.groups))?;
+    }
     attempt("disable new privileges", nix::sys::prctl::set_no_new_privs())?;
     attempt("become non-dumpable", nix::sys::prctl::set_dumpable(false))?;
     // The last step: the filter forbids all of the above.

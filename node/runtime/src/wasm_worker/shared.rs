@@ -37,6 +37,7 @@ pub(crate) fn fork(
         groups: &[],
         bind_mounts: Vec::new(),
         namespaces: CloneFlags::CLONE_NEWNET,
+        needs_page_map: false,
     };
     let (link, worker_link) = Link::pair()?;
     let (stdio, worker_stdio) = StdioChannel::pair()?;

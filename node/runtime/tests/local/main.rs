@@ -18,6 +18,7 @@ mod linux;
 mod network;
 mod node;
 mod sessions;
+mod sys;
 mod upgrades;
 mod wasm;
 mod wasm_files;
@@ -56,6 +57,7 @@ const CHECKS: &[Check] = &checks! {
         a_trap_is_reported_with_a_backtrace
         missing_imports_are_reported
         a_wasm_container_serves_http
+        a_busy_wasm_server_resets_instances_by_its_own_page_map
         a_busy_wasm_container_can_be_stopped
         a_wasm_worker_is_unprivileged
         artifacts_are_compiled_again_after_an_upgrade

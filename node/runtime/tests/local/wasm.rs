@@ -1,11 +1,16 @@
 //! Tests of Wasm containers.
 
+use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr};
+use std::os::unix::fs::FileExt;
 
-use runtime::contract::{ContainerConfig, Runtime, RuntimeError, SandboxConfig, WasmConfig};
+use runtime::contract::{ContainerConfig, ContainerId, Runtime, RuntimeError, SandboxConfig, WasmConfig};
 
 use crate::network::Network;
 use crate::node::{Node, TIMEOUT_MS, default_config, wait_until};
+
+/// Port of the servers in these tests.
+const PORT: u16 = 8080;
 
 pub(crate) async fn a_wasm_container_prints_and_exits() {
     let mut node = Node::start().await;
@@ -54,21 +59,59 @@ pub(crate) async fn missing_imports_are_reported() {
     assert!(native.contains("never loaded from an image"), "{native}");
 }
 
-pub(crate) async fn a_wasm_container_serves_http() {
-    let mut node = Node::start().await;
+/// Starts a pod that serves `http-cases` at [`PORT`]; returns its network and its container.
+async fn start_server(node: &Node) -> (Network, ContainerId) {
     let image = node.pull("http-cases").await;
     let addresses = vec![IpAddr::V4(Ipv4Addr::LOCALHOST)];
     let network = Network::new(node.config.run.with_file_name("net-pod"));
     let config = SandboxConfig { addresses, netns: Some(network.0.clone()), ..node.sandbox_config("pod") };
     node.runtime.run_pod_sandbox(config).await.unwrap();
-    let port = 8080;
-    let wasm = WasmConfig { port: Some(port), ..WasmConfig::default() };
-    let id = node.start_container(ContainerConfig { wasm, ..default_config("pod", &image) }).await;
+    let wasm = WasmConfig { port: Some(PORT), ..WasmConfig::default() };
+    (network, node.start_container(ContainerConfig { wasm, ..default_config("pod", &image) }).await)
+}
+
+pub(crate) async fn a_wasm_container_serves_http() {
+    let mut node = Node::start().await;
+    let (network, id) = start_server(&node).await;
     // It listens once the start has returned.
-    let answer = network.get(port, "/");
+    let answer = network.get(PORT, "/");
     assert!(answer.starts_with("HTTP/1.1 "), "{answer}");
     node.runtime.stop_container(&id, TIMEOUT_MS).await.unwrap();
     assert_ne!(node.wait_for_exit(&id).await.signal, Some(9), "SIGTERM has ended it");
+}
+
+pub(crate) async fn a_busy_wasm_server_resets_instances_by_its_own_page_map() {
+    const BATCH: u64 = 20;
+    let node = Node::start().await;
+    let (network, id) = start_server(&node).await;
+    let pid = node.pid(&id).await;
+    let stat = |field: usize| -> u64 {
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
+        stat.rsplit_once(") ").unwrap().1.split(' ').nth(field - 3).unwrap().parse().unwrap()
+    };
+
+    let is_supported = wasm::open_page_map();
+    wait_until("requests without page faults", || {
+        let before = stat(10);
+        for _ in 0..BATCH {
+            let answer = network.get(PORT, "/count");
+            assert!(answer.ends_with("\r\n\r\n1\r\n1\r\n0\r\n\r\n"), "not a fresh instance: {answer}");
+        }
+        stat(10) - before < BATCH || !is_supported
+    })
+    .await;
+
+    let descriptors = std::fs::read_dir(format!("/proc/{pid}/fd")).unwrap().map(Result::unwrap);
+    let mut page_maps = descriptors.filter(|entry| entry.path().read_link().is_ok_and(|to| to.ends_with("pagemap")));
+    let number = page_maps.next().unwrap().file_name().to_str().unwrap().parse().unwrap();
+    let page_map = File::from(crate::sys::duplicate_from(pid, number));
+
+    // The entry of the first page of its stack has the bit for "present", and no page frame number.
+    let mut entry = [0; 8];
+    let page_size = u64::try_from(nix::unistd::sysconf(nix::unistd::SysconfVar::PAGE_SIZE).unwrap().unwrap()).unwrap();
+    page_map.read_exact_at(&mut entry, stat(28) / page_size * 8).unwrap();
+    let entry = u64::from_ne_bytes(entry);
+    assert_eq!((entry >> 63, entry & ((1 << 55) - 1)), (1, 0), "the worker can read physical addresses");
 }
 
 pub(crate) async fn a_busy_wasm_container_can_be_stopped() {

@@ -29,9 +29,14 @@ impl Hasher for StableHasher {
 /// processor, such as its vector extensions.
 pub(super) fn current() -> Result<String, EngineError> {
     let engine = Engine::new(&config(EngineKind::Compile)).map_err(EngineError)?;
+    Ok(stable_hash(&engine.precompile_compatibility_hash()))
+}
+
+/// Returns a hash in hexadecimal digits that is the same in every build.
+pub(crate) fn stable_hash(value: &impl Hash) -> String {
     let mut hasher = StableHasher::default();
-    engine.precompile_compatibility_hash().hash(&mut hasher);
+    value.hash(&mut hasher);
     let mut digits = hex::encode(hasher.0.finalize());
     digits.truncate(DIGITS);
-    Ok(digits)
+    digits
 }

@@ -8,7 +8,9 @@ use wasmtime::component::{self, Linker};
 
 use super::WorkerExit;
 use super::preloaded_engines::PreloadedEngines;
+use super::resident_pool::ResidentPool;
 use super::state::{ComponentState, ModuleState};
+use super::ticker::GuestScheduler;
 use crate::engine::{MAX_CONCURRENT_REQUESTS, pool_capacity};
 use crate::inspect::PREVIEW0;
 use crate::sys;
@@ -20,6 +22,16 @@ pub(super) enum LinkedProgram {
     Component(component::InstancePre<ComponentState>),
     /// Module.
     Module(wasmtime::InstancePre<ModuleState>),
+}
+
+/// The linked component of an HTTP server.
+#[derive(Clone)]
+pub(super) struct LinkedServer {
+    pub(super) component: component::InstancePre<ComponentState>,
+    /// Maximum number of instances.
+    pub(super) capacity: usize,
+    /// `None` in a shared worker.
+    pub(super) resident_pool: Option<Arc<ResidentPool>>,
 }
 
 /// Compiled code of a guest.
@@ -45,24 +57,35 @@ impl CompiledCode {
         Ok(linked)
     }
 
-    /// Returns the linked component of a server, and its maximum number of instances. They come from the pool if the
-    /// component fits into it.
+    /// Returns the linked component of a server. Its instances come from the pool if the component fits into it.
     pub(super) fn server(
         self,
         preloaded: &PreloadedEngines,
-    ) -> Result<(component::InstancePre<ComponentState>, usize), WorkerExit> {
-        // The pooled engine refuses to load what exceeds its slots. Any other error occurs again below.
-        let file = self.file.try_clone().ok();
-        let component = file.and_then(|file| sys::load_component(&preloaded.pooled_engine, file).ok());
-        if let Some(component) = component
-            && let Some(capacity) = pool_capacity(&component)
-        {
-            let linked = crate::host::link(&preloaded.server_linker, &component);
-            return Ok((linked.map_err(start_error("link the component"))?, capacity));
-        }
+        scheduler: &GuestScheduler,
+    ) -> Result<LinkedServer, WorkerExit> {
+        let copy = || self.file.try_clone().map_err(|error| WorkerExit::not_started("open the compiled code", error));
+        let resident_code = copy()?;
 
-        let linked = self.component(&preloaded.single_engine, &preloaded.command_linker)?;
-        Ok((linked, MAX_CONCURRENT_REQUESTS as usize))
+        // The pooled engine refuses to load what exceeds its slots. Any other error occurs again below.
+        let pooled = sys::load_component(&preloaded.pooled_engine, copy()?).ok();
+        let mut server = match pooled.and_then(|component| Some((pool_capacity(&component)?, component))) {
+            Some((capacity, component)) => {
+                let linked = crate::host::link(&preloaded.server_linker, &component);
+                let component = linked.map_err(start_error("link the component"))?;
+                LinkedServer { component, capacity, resident_pool: None }
+            }
+            None => self.unpooled_server(preloaded)?,
+        };
+
+        let component = server.component.component().clone();
+        server.resident_pool = Some(ResidentPool::new(resident_code, component, scheduler.clone()));
+        Ok(server)
+    }
+
+    /// Returns the linked component of a server whose instances are always allocated on demand.
+    pub(super) fn unpooled_server(self, preloaded: &PreloadedEngines) -> Result<LinkedServer, WorkerExit> {
+        let component = self.component(&preloaded.single_engine, &preloaded.command_linker)?;
+        Ok(LinkedServer { component, capacity: MAX_CONCURRENT_REQUESTS as usize, resident_pool: None })
     }
 
     /// Returns the linked module.

@@ -12,6 +12,7 @@ use wasmtime_wasi_http::p2::body::{HostFutureTrailers, HostIncomingBody, HostOut
 use wasmtime_wasi_http::p2::types::{HostIncomingRequest, HostResponseOutparam};
 
 use super::metrics::Counters;
+use super::resident_pool::ResidentPool;
 use super::state::{ComponentState, StoreFactory};
 use super::worlds::{Server, ServerPre};
 
@@ -83,6 +84,7 @@ impl Instance {
 /// Creates instances, and keeps reusable ones.
 pub(super) struct InstancePool {
     component: ServerPre,
+    resident_pool: Option<Arc<ResidentPool>>,
     pub(super) stores: Arc<StoreFactory>,
     reuse: Reuse,
     /// Instances that the engine's pool can hold.
@@ -93,10 +95,18 @@ pub(super) struct InstancePool {
 }
 
 impl InstancePool {
-    pub(super) fn new(component: ServerPre, stores: Arc<StoreFactory>, reuse: Reuse, capacity: usize) -> Arc<Self> {
+    pub(super) fn new(
+        component: ServerPre,
+        resident_pool: Option<Arc<ResidentPool>>,
+        stores: Arc<StoreFactory>,
+        reuse: Reuse,
+        capacity: usize,
+    ) -> Arc<Self> {
+        // An idle instance would keep that pool alive.
+        let resident_pool = resident_pool.filter(|_| reuse == Reuse::PerRequest);
         let idle = Mutex::default();
         let connections = AtomicU64::new(0);
-        let pool = Arc::new(Self { component, stores, reuse, capacity, idle, connections });
+        let pool = Arc::new(Self { component, resident_pool, stores, reuse, capacity, idle, connections });
         let weak = Arc::downgrade(&pool);
         pool.stores.on_memory_shortage(move || weak.upgrade().is_some_and(|pool| pool.drop_oldest()));
         pool
@@ -124,8 +134,11 @@ impl InstancePool {
         if let Some(instance) = self.take_idle(connection, running) {
             return Ok(instance);
         }
-        let mut store = self.stores.request_store(self.component.engine());
-        let server = self.component.instantiate(&mut store).await?;
+
+        let resident = self.resident_pool.as_ref().and_then(ResidentPool::component_for_request);
+        let component = resident.as_deref().unwrap_or(&self.component);
+        let mut store = self.stores.request_store(component.engine());
+        let server = component.instantiate(&mut store).await?;
         Ok(Instance { store, server, has_open_body: false, connection, request_count: 0 })
     }
 

@@ -14,10 +14,9 @@ use hyper_util::server::conn::auto;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use wasmtime::component::InstancePre;
 
 use super::call::ExportCalls;
-use super::code::{CompiledCode, LinkedProgram, start_error};
+use super::code::{CompiledCode, LinkedProgram, LinkedServer, start_error};
 use super::connection_limit::{ConnectionLimit, ConnectionPermit};
 use super::guest::{GuestContext, SharedResources, StopSource};
 use super::host_header::own_host;
@@ -27,7 +26,7 @@ use super::output::Output;
 use super::preloaded_engines::PreloadedEngines;
 use super::request::{Incoming, RequestHandler, RequestQueue, ResponseBody};
 use super::request_timeout::RequestTimeout;
-use super::state::{ComponentState, StoreFactory};
+use super::state::StoreFactory;
 use super::subscriptions::{self, MessageSettings, Subscriber};
 use super::tasks::GuestTasks;
 use super::worlds::ServerPre;
@@ -43,8 +42,7 @@ const MAX_STREAMS: u32 = 128;
 /// Longest wait for a request's head, so that silent clients do not hold their connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Concurrent requests, and idle instances, of one guest in a shared worker.
-const SHARED_WORKER_REQUESTS_MAX: usize = 64;
+/// Idle instances of one guest in a shared worker.
 const SHARED_WORKER_IDLE_MAX: usize = 4;
 
 /// Pause before accepting again if the process or the system has no file descriptors left.
@@ -176,30 +174,24 @@ fn prepare(
     shared: Option<&SharedResources>,
 ) -> Result<(RequestHandler, Option<Subscriber>), WorkerExit> {
     let stores = Arc::new(StoreFactory::new(spec, &output, shared)?);
-    let (linked, capacity, idle_limit) = match shared {
-        None => {
-            let (linked, capacity) = code.server(preloaded)?;
-            (linked, capacity, capacity)
-        }
+    let (linked, idle_limit) = match shared {
+        None => (code.server(preloaded, &export_calls.scheduler)?, usize::MAX),
         // The pool is too small for many guests.
-        Some(_) => (
-            code.component(&preloaded.single_engine, &preloaded.command_linker)?,
-            SHARED_WORKER_REQUESTS_MAX,
-            SHARED_WORKER_IDLE_MAX,
-        ),
+        Some(_) => (code.unpooled_server(preloaded)?, SHARED_WORKER_IDLE_MAX),
     };
+    let capacity = linked.capacity;
 
     // Messages get up to half of the instances.
     let mut messages = MessageSettings::new(spec, &output, &export_calls.scheduler, &export_calls.tasks, shared);
     messages.concurrency = messages.concurrency.min(capacity.div_ceil(2));
     let for_requests = (capacity - messages.concurrency).max(1);
-    let subscriber = subscriptions::subscriber(&linked, &stores, messages)?;
+    let subscriber = subscriptions::subscriber(&linked.component, &stores, messages)?;
     let capacity = if subscriber.is_some() { for_requests } else { capacity };
 
     let queue = RequestQueue::new(request_limit(spec, capacity), shared.map(|shared| Arc::clone(&shared.requests)));
     let factory = HandlerFactory { spec, port, output, export_calls: &export_calls };
     let handler = factory.handler(linked.clone(), Arc::clone(&stores), queue, idle_limit.min(capacity))?;
-    export_calls.serve(LinkedProgram::Component(linked), stores);
+    export_calls.serve(LinkedProgram::Component(linked.component), stores);
     Ok((handler, subscriber))
 }
 
@@ -220,15 +212,15 @@ pub(super) struct HandlerFactory<'a> {
 impl HandlerFactory<'_> {
     pub(super) fn handler(
         &self,
-        linked: InstancePre<ComponentState>,
+        linked: LinkedServer,
         stores: Arc<StoreFactory>,
         queue: RequestQueue,
         idle_limit: usize,
     ) -> Result<RequestHandler, WorkerExit> {
         let Self { spec, port, output, export_calls } = self;
-        let component = ServerPre::new(linked).map_err(start_error("find wasi:http/incoming-handler"))?;
+        let component = ServerPre::new(linked.component).map_err(start_error("find wasi:http/incoming-handler"))?;
         Ok(RequestHandler {
-            instances: InstancePool::new(component, stores, spec.reuse, idle_limit),
+            instances: InstancePool::new(component, linked.resident_pool, stores, spec.reuse, idle_limit),
             queue,
             own_host: own_host(&spec.addresses, *port),
             timeout: RequestTimeout::new(spec.request_timeout),

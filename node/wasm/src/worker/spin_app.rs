@@ -15,7 +15,6 @@ use std::sync::Arc;
 
 use spin::{Application, OutboundHosts};
 use tokio::sync::Semaphore;
-use wasmtime::component::InstancePre;
 
 pub(crate) use grants::ComponentGrants;
 use requests::ServerLink;
@@ -23,12 +22,12 @@ pub(super) use requests::{ComponentRequests, Destination};
 use server::SpinServer;
 use settings::Settings;
 
-use super::code::{CompiledCode, LinkedProgram};
+use super::code::{CompiledCode, LinkedProgram, LinkedServer};
 use super::guest::GuestContext;
 use super::listen::bind_listeners;
 use super::request::RequestQueue;
 use super::serve::{HandlerFactory, request_limit, serve_until_stopped};
-use super::state::{ComponentState, StoreFactory};
+use super::state::StoreFactory;
 use super::subscriptions::{MessageSettings, Subscriber, redis_trigger};
 use super::{PreloadedEngines, WorkerExit, WorkerSpec};
 
@@ -48,7 +47,7 @@ pub struct SpinProgram {
 
 /// A component that is ready to be instantiated.
 struct LinkedComponent {
-    linked: InstancePre<ComponentState>,
+    linked: LinkedServer,
     stores: StoreFactory,
     grants: Arc<ComponentGrants>,
 }
@@ -81,7 +80,7 @@ pub(super) async fn serve(
 
         // Probes and `exec` reach the first component.
         let first = application.components.first().ok_or_else(|| missing("a component"))?;
-        let exports = (LinkedProgram::Component(first.linked.clone()), application.stores(first, 0));
+        let exports = (LinkedProgram::Component(first.linked.component.clone()), application.stores(first, 0));
         Ok((settings, server, subscribers, exports))
     };
     let (Settings { spec, port, .. }, server, subscribers, (program, stores)) = match prepare() {
@@ -117,8 +116,8 @@ impl<'a> LinkedApplication<'a> {
         let mut capacity = usize::MAX;
         for (source, file) in sources.filter(|(source, _)| retained.contains(source)) {
             let code = CompiledCode { file, program: Arc::default() };
-            let (linked, instances) = code.server(preloaded)?;
-            capacity = capacity.min(instances);
+            let linked = code.server(preloaded, &context.export_calls.scheduler)?;
+            capacity = capacity.min(linked.capacity);
             binaries.insert(source, linked);
         }
 
@@ -157,7 +156,7 @@ impl<'a> LinkedApplication<'a> {
             // As in Spin, the host subscribes without a grant of the component. The pod's annotation still applies.
             let stores = self.stores(component, 0);
             stores.host.check_trigger_server(&address)?;
-            redis_trigger(&component.linked, &stores, &address, &channel, messages.clone())
+            redis_trigger(&component.linked.component, &stores, &address, &channel, messages.clone())
         });
         Ok((subscribers.collect::<Result<_, _>>()?, messages.concurrency))
     }
@@ -200,7 +199,7 @@ impl<'a> LinkedApplication<'a> {
 fn configure(
     settings: &Settings,
     component: &spin::Component,
-    linked: &InstancePre<ComponentState>,
+    linked: &LinkedServer,
     container: &StoreFactory,
     files: Option<&Path>,
     context: &GuestContext,

@@ -9,8 +9,8 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
-use wasmtime::Engine;
+use wasmtime::{Engine, EngineWeak};
 
 /// Longest turn of a guest before other requests and signals are handled.
 pub(super) const TICK: Duration = Duration::from_millis(10);
@@ -28,9 +28,9 @@ pub(super) const TICK: Duration = Duration::from_millis(10);
 const POSTPONE_INTERVAL: Duration = Duration::from_millis(5);
 
 /// State that the ticker and the guests share.
-#[derive(Debug)]
 struct TickerState {
     timer: TimerFd,
+    engines: Mutex<Vec<EngineWeak>>,
     created_at: Instant,
     /// Time of the last postponement, in nanoseconds since `created_at`.
     postponed_at: AtomicU64,
@@ -42,10 +42,17 @@ struct TickerState {
     ticks: AtomicU32,
 }
 
+impl std::fmt::Debug for TickerState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TickerState").field("ticks", &self.ticks).finish_non_exhaustive()
+    }
+}
+
 impl TickerState {
     fn new() -> io::Result<Self> {
         Ok(Self {
             timer: TimerFd::new(ClockId::CLOCK_MONOTONIC, TimerFlags::TFD_CLOEXEC)?,
+            engines: Mutex::default(),
             created_at: Instant::now(),
             postponed_at: AtomicU64::new(0),
             is_scheduled: AtomicBool::new(false),
@@ -53,6 +60,10 @@ impl TickerState {
             ended: AtomicBool::new(false),
             ticks: AtomicU32::new(0),
         })
+    }
+
+    fn engines(&self) -> MutexGuard<'_, Vec<EngineWeak>> {
+        self.engines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Makes sure that a tick follows.
@@ -127,13 +138,9 @@ impl Drop for GuestTurn<'_> {
 impl EpochTicker {
     pub(super) fn start(engines: &[&Engine]) -> io::Result<Self> {
         let shared = Arc::new(TickerState::new()?);
-        let engines: Vec<_> = engines.iter().map(|engine| engine.weak()).collect();
+        shared.engines().extend(engines.iter().map(|engine| engine.weak()));
         let state = Arc::clone(&shared);
-        let thread = thread::Builder::new().name("epoch".to_owned()).spawn(move || {
-            let tick =
-                || engines.iter().all(|engine| engine.upgrade().map(|engine| engine.increment_epoch()).is_some());
-            run_ticker(&state, tick);
-        })?;
+        let thread = thread::Builder::new().name("epoch".to_owned()).spawn(move || run_ticker(&state))?;
         Ok(Self { scheduler: GuestScheduler::new(shared), thread: Some(thread) })
     }
 
@@ -162,6 +169,13 @@ impl GuestScheduler {
     /// Returns a scheduler that adds a guest's time to `cpu_time`.
     pub(super) fn with_cpu_time(&self, cpu_time: &Arc<CpuTime>) -> Self {
         Self { cpu_time: Arc::clone(cpu_time), ..self.clone() }
+    }
+
+    /// Interrupts the guests of a further engine, for as long as it exists.
+    pub(super) fn add_engine(&self, engine: &Engine) {
+        let mut engines = self.shared.engines();
+        engines.retain(|engine| engine.upgrade().is_some());
+        engines.push(engine.weak());
     }
 
     /// Runs a guest. The ticker runs during its turns, and after a turn longer than a tick others go first. All turns
@@ -212,7 +226,7 @@ impl GuestScheduler {
 }
 
 /// Ticks whenever the timer expires, until the end. Runs on the ticker's thread.
-fn run_ticker(shared: &TickerState, tick: impl Fn() -> bool) {
+fn run_ticker(shared: &TickerState) {
     while !shared.ended.load(Ordering::SeqCst) {
         if let Err(error) = shared.timer.wait() {
             tracing::error!(%error, "cannot wait for the timer that interrupts guests");
@@ -221,9 +235,7 @@ fn run_ticker(shared: &TickerState, tick: impl Fn() -> bool) {
 
         shared.is_scheduled.store(false, Ordering::SeqCst);
         shared.ticks.fetch_add(1, Ordering::Relaxed);
-        if !tick() {
-            return;
-        }
+        shared.engines().iter().filter_map(EngineWeak::upgrade).for_each(|engine| engine.increment_epoch());
         // The turn can go on in an instance that is created after this tick.
         if shared.computing.load(Ordering::SeqCst) {
             shared.schedule_tick();

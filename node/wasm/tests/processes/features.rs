@@ -68,7 +68,7 @@ fn server_with(env: &TestEnv, fields: &str) -> String {
 }
 
 /// Checks that the maximum number of requests can be in progress at the same time.
-fn check_concurrent_requests(port: u16) {
+pub(crate) fn check_concurrent_requests(port: u16) {
     let start_request = |_| {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();

@@ -8,6 +8,7 @@
     reason = "tests assert, and the worker role reports on its standard output"
 )]
 
+mod busy;
 mod cache;
 mod calls;
 mod command;
@@ -49,8 +50,19 @@ fn main() -> ExitCode {
         _ => {}
     }
     let measurements = trials![overhead::of_host_interfaces].into_iter().map(|trial| trial.with_ignored_flag(true));
-    let trials = [compiler_trials(), worker_trials(), host_trials()].into_iter().flatten().chain(measurements);
+    let trials =
+        [busy_trials(), compiler_trials(), worker_trials(), host_trials()].into_iter().flatten().chain(measurements);
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
+}
+
+fn busy_trials() -> Vec<Trial> {
+    trials![
+        busy::requests_do_not_see_the_memory_of_earlier_ones,
+        busy::all_concurrent_requests_get_an_instance,
+        busy::spinning_requests_are_interrupted,
+        busy::the_memory_limit_applies,
+        busy::the_pool_is_released_without_load_and_created_again,
+    ]
 }
 
 fn host_trials() -> Vec<Trial> {

@@ -116,6 +116,22 @@ impl Worker {
         context_switches.sum()
     }
 
+    /// Returns the number of minor page faults so far.
+    pub(crate) fn page_faults(&self) -> u64 {
+        self.stat(10)
+    }
+
+    /// Returns the size of its address space in bytes.
+    pub(crate) fn address_space(&self) -> u64 {
+        self.stat(23)
+    }
+
+    /// Returns a field of `/proc/PID/stat`, numbered as in proc(5).
+    fn stat(&self, field: usize) -> u64 {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).unwrap();
+        stat.rsplit_once(") ").unwrap().1.split(' ').nth(field - 3).unwrap().parse().unwrap()
+    }
+
     /// Starts a worker as root, without waiting for it.
     pub(crate) fn start(spec: &WorkerSpec, code: File) -> Self {
         Self::start_as(0, spec, code)

@@ -156,6 +156,9 @@ const SOCKETS: &[&str] = &[
 /// Compares the low half of an argument, because the kernel reads only that of an `int`.
 const INT: Compare = Compare::Masked(0xffff_ffff);
 
+/// `PAGEMAP_SCAN` of `linux/fs.h`, with which the engine finds the pages that an instance has written.
+const PAGEMAP_SCAN: u64 = 0xc060_6610;
+
 /// System calls that are allowed only with certain values of one argument.
 fn conditional() -> Vec<(&'static str, u8, Compare, Vec<u64>)> {
     let int = |value: i32| u64::from(value.cast_unsigned());
@@ -168,7 +171,7 @@ fn conditional() -> Vec<(&'static str, u8, Compare, Vec<u64>)> {
     vec![
         ("clone", 0, Compare::Masked(thread), vec![thread]),
         ("prctl", 0, INT, names.to_vec()),
-        ("ioctl", 1, INT, requests.to_vec()),
+        ("ioctl", 1, INT, requests.into_iter().chain([PAGEMAP_SCAN]).collect()),
         // Only limits of this process.
         ("prlimit64", 0, INT, vec![0]),
         ("socket", 0, INT, [libc::AF_INET, libc::AF_INET6].map(int).to_vec()),

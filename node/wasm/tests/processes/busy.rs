@@ -1,0 +1,93 @@
+//! Busy servers, whose instances come from a resident pool if the kernel supports it.
+
+use std::time::{Duration, Instant};
+
+use crate::features::check_concurrent_requests;
+use crate::http::{TestServer, post, serve, serve_guest};
+use crate::instance_reuse::Client;
+
+/// A server of WASI 0.2, which has the ordinary pool otherwise, and one of WASI 0.3, which has none.
+const SERVERS: [&str; 2] = ["http-cases.wasm", "preview3-http.wasm"];
+
+/// Longest wait for a pool to be created or dropped.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Number of requests whose page faults are counted together.
+const BATCH: u64 = 20;
+
+/// Sends requests until they cause no page faults, and checks that each has a fresh instance.
+fn make_busy(server: &TestServer) {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let before = server.worker.page_faults();
+        for _ in 0..BATCH {
+            assert_eq!(post(server.port, "/count", ""), (200, "1".to_owned()));
+        }
+
+        // Without a resident pool, every instance faults at least its stack and its data in.
+        let faults = server.worker.page_faults() - before;
+        if faults < BATCH || !wasm::open_page_map() {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{BATCH} requests still cause {faults} page faults");
+    }
+}
+
+pub(crate) fn requests_do_not_see_the_memory_of_earlier_ones() {
+    // More than a slot keeps.
+    let body = "0123456789".repeat(30_000);
+    for guest in SERVERS {
+        let server = serve_guest(guest, |_| {});
+        make_busy(&server);
+
+        let path = if guest == SERVERS[0] { "/echo" } else { "/relay" };
+        assert_eq!(post(server.port, path, &body), (200, body.clone()));
+        assert_eq!(post(server.port, "/trap", "").0, 500);
+        make_busy(&server);
+    }
+}
+
+pub(crate) fn all_concurrent_requests_get_an_instance() {
+    for guest in SERVERS {
+        let server = serve_guest(guest, |_| {});
+        make_busy(&server);
+        check_concurrent_requests(server.port);
+    }
+}
+
+pub(crate) fn spinning_requests_are_interrupted() {
+    for guest in SERVERS {
+        let server = serve_guest(guest, |_| {});
+        make_busy(&server);
+
+        let mut spinning = Client::connect(server.port);
+        spinning.send("/spin");
+        for _ in 0..3 {
+            assert_eq!(post(server.port, "/after", ""), (200, "/after".to_owned()));
+        }
+    }
+}
+
+pub(crate) fn the_memory_limit_applies() {
+    let server = serve(|spec| spec.memory_limit = Some(32 << 20));
+    make_busy(&server);
+    assert_eq!(post(server.port, "/keep?16", "").1, "16");
+    assert_eq!(post(server.port, "/grow", "").1, "refused");
+}
+
+pub(crate) fn the_pool_is_released_without_load_and_created_again() {
+    let server = serve(|_| {});
+    assert_eq!(post(server.port, "/count", "").1, "1");
+    // A pool reserves far more address space than anything else, so a second one doubles it.
+    let limit = server.worker.address_space() * 3 / 2;
+
+    make_busy(&server);
+    assert_eq!(server.worker.address_space() > limit, wasm::open_page_map());
+
+    let deadline = Instant::now() + TIMEOUT;
+    while server.worker.address_space() > limit {
+        assert!(Instant::now() < deadline, "an idle server keeps its resident pool");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    make_busy(&server);
+}
