@@ -14,8 +14,8 @@ use network::policies::{DroppedPackets, PolicyRules};
 use runtime::contract::{
     Container, ContainerConfig, ContainerId, ContainerState, ContainerUsage, Credentials, DiskUsage, Duplex,
     ExecOutcome, Exit, Image, ImageFiles, ImageService, Limits, LinuxUser, PodUsage, PullProgress, Result, Runtime,
-    RuntimeError, RuntimeEvent, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session, StreamOptions, Usage,
-    WasmMetrics,
+    RuntimeError, RuntimeEvent, SANDBOX_OUTDATED, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session,
+    StreamOptions, Usage, WasmMetrics,
 };
 use tokio::sync::{mpsc, watch};
 
@@ -38,6 +38,8 @@ pub(crate) struct FakeRuntime {
     pub(crate) memory: Mutex<u64>,
     /// CPU time of every pod and every container, in nanoseconds.
     pub(crate) cpu_nanos: Mutex<u64>,
+    /// Whether Wasm containers are refused until the next sandbox is created.
+    pub(crate) outdated: Mutex<bool>,
     /// Every call that changed something, in order.
     pub(crate) calls: Mutex<Vec<String>>,
 }
@@ -53,6 +55,7 @@ impl FakeRuntime {
             receiver: Mutex::new(Some(receiver)),
             memory: Mutex::default(),
             cpu_nanos: Mutex::default(),
+            outdated: Mutex::default(),
             calls: Mutex::default(),
         })
     }
@@ -138,6 +141,7 @@ impl Runtime for FakeRuntime {
     }
     async fn run_pod_sandbox(&self, config: SandboxConfig) -> Result<()> {
         self.call("run sandbox");
+        *lock(&self.outdated) = false;
         let sandbox = Sandbox { config: config.clone(), ready: true, created_at: 0, shim: 1 };
         lock(&self.sandboxes).insert(config.id, sandbox);
         Ok(())
@@ -159,6 +163,9 @@ impl Runtime for FakeRuntime {
         Ok(lock(&self.sandboxes).values().cloned().collect())
     }
     async fn create_container(&self, config: ContainerConfig) -> Result<ContainerId> {
+        if *lock(&self.outdated) && config.image.contains("wasm") {
+            return Err(RuntimeError::Start { reason: SANDBOX_OUTDATED, message: "another engine".to_owned() });
+        }
         self.call(format!("create {}#{}", config.name, config.attempt));
         let id = ContainerId(format!("{}-{}-{}", config.sandbox.0, config.name, config.attempt).into());
         let container = Container {

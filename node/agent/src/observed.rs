@@ -296,6 +296,7 @@ impl ObservedPod {
         self.addresses.clear();
         for state in self.containers.values_mut() {
             state.of_earlier_sandbox = true;
+            state.creating.failure = None;
             state.stopping = None;
         }
         self.retire_earlier_containers(pod);

@@ -5,6 +5,7 @@
 
 mod terminate;
 mod run;
+mod replace_sandbox;
 pub(crate) mod restart_all;
 
 #[cfg(test)]
@@ -70,7 +71,7 @@ pub(crate) enum Step {
         /// Longest time for the hook.
         grace: Duration,
     },
-    /// Remove a sandbox whose shim died, so that another can be created.
+    /// Remove a sandbox whose shim died or is outdated, so that another can be created.
     RemoveLostSandbox,
     /// Restart all containers of the pod, beginning with the init containers.
     RestartAllContainers {
@@ -144,8 +145,10 @@ pub(crate) fn plan(pod: &Pod, observed: &ObservedPod, now: Timestamp) -> Plan {
             }
 
             // While all containers are being restarted, none may be started on its own.
-            let has_sandbox = observed.sandbox == SandboxState::Ready;
-            if !has_sandbox || !restart_all::plan(pod, spec, observed, now, &mut plan) {
+            let is_restarting = observed.sandbox == SandboxState::Ready
+                && (replace_sandbox::plan(spec, observed, now, &mut plan)
+                    || restart_all::plan(pod, spec, observed, now, &mut plan));
+            if !is_restarting {
                 run::plan(pod, spec, observed, now, &mut plan);
             }
         }

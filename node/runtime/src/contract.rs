@@ -292,7 +292,7 @@ pub struct Container {
 pub struct Sandbox {
     /// Its configuration.
     pub config: SandboxConfig,
-    /// Whether its shim is alive.
+    /// Whether its shim is alive. A CRI client's sandbox is also not ready after an error [`SANDBOX_OUTDATED`].
     pub ready: bool,
     /// Time of creation, nanoseconds since 1970.
     pub created_at: i64,
@@ -324,6 +324,9 @@ pub struct ExecOutcome {
     /// Output of both streams, or the return value of the export; at most 16 KiB.
     pub output: Vec<u8>,
 }
+
+/// Reason of [`RuntimeError::Start`] if the sandbox cannot run a Wasm container, and its owner has to replace it.
+pub const SANDBOX_OUTDATED: &str = "SandboxOutdated";
 
 /// Error of a runtime call. Messages say what was attempted and on what; users see them in pod status and events.
 #[derive(Debug, thiserror::Error)]

@@ -13,7 +13,6 @@ mod containers;
 mod dense;
 mod exec;
 mod image_volumes;
-mod outdated_shims;
 mod port_forward;
 mod pipes;
 mod images;

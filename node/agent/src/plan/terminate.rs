@@ -64,7 +64,13 @@ fn remaining_grace(spec: &PodSpec, verdict: &DesiredState, now: Timestamp) -> Du
 
 /// Stops running containers, sidecars only after all others and in reverse order (KEP-753). Hooks of sidecars run at
 /// once, as in the kubelet. Returns whether anything still runs.
-fn stop_containers(spec: &PodSpec, observed: &ObservedPod, grace: Duration, now: Timestamp, plan: &mut Plan) -> bool {
+pub(super) fn stop_containers(
+    spec: &PodSpec,
+    observed: &ObservedPod,
+    grace: Duration,
+    now: Timestamp,
+    plan: &mut Plan,
+) -> bool {
     let (sidecars, init): (Vec<_>, Vec<_>) = pod::init_containers(spec).iter().partition(|init| pod::is_sidecar(init));
     let mut running = false;
     let main = spec.containers.iter().chain(init).map(|container| &container.name);

@@ -12,6 +12,7 @@ use crate::backoff::{Backoff, BackoffPolicy};
 use crate::observed::{Attempt, ObservedContainer, ObservedPod, PreStop, ProbeStatus, SandboxState};
 use crate::time::{later, to_nanoseconds};
 
+mod outdated_sandbox;
 mod reboot;
 
 fn now() -> Timestamp {

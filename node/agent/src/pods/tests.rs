@@ -18,6 +18,7 @@ use crate::policies::PolicyWatch;
 use crate::service_watch::ServiceWatch;
 use crate::spec::NodeFacts;
 
+mod outdated_sandbox;
 mod reboot;
 mod resize;
 mod usage;

@@ -4,7 +4,7 @@ use std::io;
 
 use k8s_openapi::api::core::v1::Container as Spec;
 use runtime::contract::{
-    Container, ContainerConfig, ContainerId, ContainerState, Exit, Image, RuntimeError, SandboxKind,
+    Container, ContainerConfig, ContainerId, ContainerState, Exit, Image, RuntimeError, SANDBOX_OUTDATED, SandboxKind,
 };
 
 use super::default_store::WAITING;
@@ -69,7 +69,8 @@ impl StepRunner {
         let (made, durable_records) = futures::join!(create, self.durable_records_if_needed(name, attempt));
         let id = made.map_err(|error| {
             self.record_event(Some(name), EventType::Warning, "Failed", format!("Error: {error}"));
-            step_failure("CreateContainerError", error)
+            let is_outdated = matches!(error, RuntimeError::Start { reason: SANDBOX_OUTDATED, .. });
+            step_failure(if is_outdated { SANDBOX_OUTDATED } else { "CreateContainerError" }, error)
         })?;
 
         let logs = self.context.logs(&self.pod);

@@ -106,7 +106,7 @@ impl StepRunner {
         Ok(addresses)
     }
 
-    /// Removes what is left of a sandbox whose shim died.
+    /// Removes what is left of a sandbox whose shim died or is outdated.
     pub(crate) async fn remove_lost_sandbox(self) -> StepResult {
         let message = "Pod sandbox changed, it will be killed and re-created.";
         self.record_event(None, EventType::Normal, "SandboxChanged", message);

@@ -12,8 +12,7 @@ use super::sandboxes::{self, remove_tree, shim_error};
 use super::shim_client::{self, ShimClientError};
 use super::state::ContainerRecord;
 use super::{
-    Inner, cgroup_error, image_volumes, outdated_shims, run_blocking, shared_workers, system_error, wasm_rootfs,
-    writable_layers,
+    Inner, cgroup_error, image_volumes, run_blocking, shared_workers, system_error, wasm_rootfs, writable_layers,
 };
 use crate::cgroup::Cgroup;
 use crate::contract::{
@@ -60,7 +59,7 @@ pub(super) async fn create(inner: &Arc<Inner>, config: ContainerConfig) -> Resul
     let id = new_id().map_err(|cause| system_error("read random bytes for a container id", cause))?;
     let mut record = resolve(inner, &config, &image, &id)?;
     if record.kind == SandboxKind::Wasm {
-        outdated_shims::replace_if_outdated(inner, &config.sandbox)?;
+        inner.state().ready_sandbox(&config.sandbox)?.check_engine(inner.images.engine())?;
     }
 
     if let Err(error) = prepare_and_record(inner, &mut record).await {

@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 use super::id_allocation;
 use crate::contract::{
     Container, ContainerConfig, ContainerDetails, ContainerId, ContainerState, Exit, LinuxUser, Result, RuntimeError,
-    Sandbox, SandboxId, SandboxKind,
+    SANDBOX_OUTDATED, Sandbox, SandboxId, SandboxKind, SandboxOwner,
 };
 use crate::linux::IdRange;
 use crate::protocol::{PlannedSandbox, StartPlan, WasmPlan};
@@ -83,6 +83,8 @@ pub(super) struct SandboxEntry {
     pub(super) ready: bool,
     /// Whether it is being stopped, so that the end of its shim is expected.
     pub(super) stopping: bool,
+    /// Whether it is listed as not ready although its shim is alive, so that its CRI client replaces it.
+    outdated: bool,
     pub(super) shim: u32,
     pub(super) watcher: Option<JoinHandle<()>>,
     /// Boxed, because a node of the map has room for eleven entries, and most pods have one container.
@@ -92,7 +94,20 @@ pub(super) struct SandboxEntry {
 impl SandboxEntry {
     pub(super) fn new(record: SandboxRecord, shim: u32) -> SandboxEntry {
         let containers = BTreeMap::new();
-        SandboxEntry { record, ready: true, stopping: false, shim, watcher: None, containers }
+        SandboxEntry { record, ready: true, stopping: false, outdated: false, shim, watcher: None, containers }
+    }
+
+    /// Checks that the sandbox can load the code of `engine`. A shim keeps the engine of the release that started it.
+    pub(super) fn check_engine(&mut self, engine: &str) -> Result<()> {
+        // A dense pod has no shim of its own.
+        if self.record.config.dense || self.record.engine == engine {
+            return Ok(());
+        }
+
+        // The agent acts on the error. A kubelet only retries, until the sandbox is no longer ready.
+        self.outdated = self.record.config.owner != SandboxOwner::Agent;
+        let message = "the pod was started with the Wasm engine of another release, and must restart in a new sandbox";
+        Err(RuntimeError::Start { reason: SANDBOX_OUTDATED, message: message.to_owned() })
     }
 
     fn containers(&self) -> impl Iterator<Item = &ContainerEntry> {
@@ -101,7 +116,12 @@ impl SandboxEntry {
 
     fn to_sandbox(&self) -> Sandbox {
         let SandboxRecord { config, created_at, .. } = &self.record;
-        Sandbox { config: config.clone(), ready: self.ready, created_at: *created_at, shim: self.shim }
+        Sandbox {
+            config: config.clone(),
+            ready: self.ready && !self.outdated,
+            created_at: *created_at,
+            shim: self.shim,
+        }
     }
 }
 

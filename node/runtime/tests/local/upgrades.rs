@@ -1,6 +1,6 @@
 //! Tests of agents with shims of other releases: each shim has the protocol version of the agent that started it.
 
-use runtime::contract::{Runtime, SandboxId};
+use runtime::contract::{Runtime, RuntimeError, SANDBOX_OUTDATED, SandboxConfig, SandboxId, SandboxOwner};
 use runtime::protocol::{VERSION, Versions};
 
 use crate::crashes::shim;
@@ -91,16 +91,34 @@ pub(crate) async fn a_pod_with_another_wasm_engine_gets_a_new_sandbox() {
     assert_eq!(node.pid(&running).await, pid);
 
     let next = || named("next", default_config("old", &hello));
-    let error = node.runtime.create_container(next()).await.unwrap_err().to_string();
-    assert!(error.contains("Wasm engine of another release"), "{error}");
-    assert_eq!(node.wait_for_exit(&running).await.code, 143, "it was stopped by SIGTERM");
-    assert_eq!(node.wait_for_lost_sandbox().await, SandboxId("old".into()));
+    let error = node.runtime.create_container(next()).await.unwrap_err();
+    assert!(matches!(error, RuntimeError::Start { reason: SANDBOX_OUTDATED, .. }), "{error}");
+    assert_eq!(node.pid(&running).await, pid, "the agent stops the containers");
+    assert!(node.runtime.list_pod_sandboxes().await.unwrap()[0].ready);
 
     // The new sandbox is kept by the next agent.
+    node.runtime.stop_pod_sandbox(&SandboxId("old".into())).await.unwrap();
+    node.runtime.remove_pod_sandbox(&SandboxId("old".into())).await.unwrap();
     node.run_sandbox("old").await;
     node.restart(async {}).await;
     let id = node.start_container(next()).await;
     assert_eq!(node.wait_for_exit(&id).await.code, 3);
+}
+
+pub(crate) async fn a_cri_sandbox_with_another_wasm_engine_is_not_ready() {
+    let mut node = Node::start().await;
+    let (hello, busybox) = (node.pull("hello-module").await, node.pull("busybox").await);
+    let config = SandboxConfig { owner: SandboxOwner::Client(Box::default()), ..node.sandbox_config("old") };
+    node.runtime.run_pod_sandbox(config).await.unwrap();
+    let linux = node.start_container(named("linux", shell_config("old", &busybox, AWAIT_RELEASE))).await;
+
+    restart_with_another_engine(&mut node).await;
+    assert!(node.runtime.list_pod_sandboxes().await.unwrap()[0].ready);
+    node.runtime.create_container(default_config("old", &hello)).await.unwrap_err();
+    assert!(!node.runtime.list_pod_sandboxes().await.unwrap()[0].ready);
+
+    // The kubelet can still run a `preStop` hook.
+    node.release(&linux).await;
 }
 
 pub(crate) async fn a_shared_worker_with_another_wasm_engine_gets_no_containers() {

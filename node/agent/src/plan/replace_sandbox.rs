@@ -1,0 +1,41 @@
+//! Plans for a pod whose sandbox cannot run its next container, because another release of the node started it.
+
+use k8s_openapi::api::core::v1::PodSpec;
+use runtime::contract::SANDBOX_OUTDATED;
+use seam::Timestamp;
+
+use crate::history::UNKNOWN_EXIT_CODE;
+use crate::observed::ObservedPod;
+use crate::plan::run::step_if_due;
+use crate::plan::{Plan, Step, terminate};
+use crate::pod;
+
+/// Stops all containers as a deletion would, and then removes the sandbox. Returns whether such a replacement is under
+/// way. An ephemeral container does not cause one: debugging a pod must not restart it.
+pub(super) fn plan(spec: &PodSpec, observed: &ObservedPod, now: Timestamp, plan: &mut Plan) -> bool {
+    let mut is_needed = false;
+    for container in pod::init_containers(spec).iter().chain(&spec.containers) {
+        let failure = observed.containers.get(&container.name).and_then(|state| state.creating.failure.as_ref());
+        if let Some(failure) = failure.filter(|failure| failure.reason == SANDBOX_OUTDATED) {
+            plan.set_waiting(&container.name, &failure.reason, failure.message.clone());
+            is_needed = true;
+        }
+    }
+    if !is_needed {
+        return false;
+    }
+
+    terminate::stop_containers(spec, observed, pod::grace(spec), now, plan);
+    // A container that exits with code 0 on the stop signal has not completed its work.
+    for step in &mut plan.steps {
+        if let Step::Stop { container, replaced, .. } = step {
+            *replaced = pod::find_container(spec, container)
+                .is_some_and(|(role, container)| pod::should_restart(spec, role, &container, UNKNOWN_EXIT_CODE));
+        }
+    }
+
+    if !observed.containers.values().any(|state| state.alive()) {
+        step_if_due(&observed.removing, now, Step::RemoveLostSandbox, plan);
+    }
+    true
+}
