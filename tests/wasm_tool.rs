@@ -48,6 +48,37 @@ fn run_passes_arguments_and_directories_and_returns_the_exit_code() {
 }
 
 #[test]
+fn the_baseline_compiler_has_its_own_code_and_the_same_limits() {
+    let tool = WasmTool::new();
+    // Each compiler's code is loaded from the cache after the other has run.
+    for flags in [&["run", "--baseline"][..], &["run"]].repeat(2) {
+        let output = tool.ok(&[flags, &[&path("hello-cli.wasm"), "one"]].concat());
+        assert!(output.contains("arguments: hello-cli.wasm one"), "{flags:?}: {output}");
+    }
+
+    assert_eq!(tool.fails(&["run", "--baseline", "--memory", "1Mi", &path("grow.wasm")]).0, Some(7));
+    let (_, trap) = tool.fails(&["run", "--baseline", &path("trap.wasm")]);
+    assert!(trap.contains("divide_by_zero"), "{trap}");
+
+    let file = tool.folder.path().join("gc.wasm");
+    let module = r#"(module (type $s (struct)) (func (export "_start") (drop (struct.new $s))))"#;
+    std::fs::write(&file, wat::parse_str(module).unwrap()).unwrap();
+    let (_, error) = tool.fails(&["run", "--baseline", file.to_str().unwrap()]);
+    assert!(error.contains("try again without it"), "{error}");
+    tool.ok(&["run", file.to_str().unwrap()]);
+}
+
+#[test]
+fn invalid_code_is_reported_as_such() {
+    let tool = WasmTool::new();
+    let file = tool.folder.path().join("invalid.wasm");
+    std::fs::write(&file, wat::parse_str(r#"(module (func (export "_start") i32.add))"#).unwrap()).unwrap();
+
+    let (_, error) = tool.fails(&["run", file.to_str().unwrap()]);
+    assert!(error.contains("invalid.wasm: the artifact is not valid: ") && error.contains("type mismatch"), "{error}");
+}
+
+#[test]
 fn a_program_has_a_tmp_of_its_own() {
     let tool = WasmTool::new();
     for _ in 0..2 {

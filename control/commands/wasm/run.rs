@@ -9,7 +9,9 @@ use anyhow::Context;
 use api::quantity::Quantity;
 use cli::arguments::Run;
 use runtime::privileges::Privileges;
-use wasm::{BinaryFormat, Cache, Digest, EntryPoint, PreloadedEngines, Preopen, WorkerSpec};
+use wasm::{
+    BinaryFormat, Cache, CacheError, CompileError, Compiler, Digest, EntryPoint, PreloadedEngines, Preopen, WorkerSpec,
+};
 
 use super::artifact::{self, Artifact};
 use super::tmp::TmpDirectory;
@@ -18,6 +20,9 @@ use crate::roles::wasm_compiler::limits_from_environment;
 
 /// Maximum size of the compiled code that is kept from earlier runs. Each build of a program adds its own.
 const COMPILED_CODE_LIMIT: u64 = 1 << 30;
+
+/// Added to the error for an artifact that the baseline compiler refuses.
+const UNSUPPORTED_BY_BASELINE: &str = " with --baseline, which lacks some WebAssembly features (try again without it)";
 
 /// Runs an artifact until it exits. The process must have only one thread when the worker starts.
 pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitCode> {
@@ -40,15 +45,16 @@ pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitC
         unknown.join(", ")
     );
     let mut spec = spec(options, &dir, &file, &artifact)?;
+    let compiler = if options.baseline { Compiler::Baseline } else { Compiler::Optimizing };
     let code = match &file.spin {
-        Some(app) => app.program(options, &dir, &mut spec, |component| compiled(&dir, component))?,
-        None if options.variables.is_empty() => compiled(&dir, &file)?.into(),
+        Some(app) => app.program(options, &dir, &mut spec, |component| compiled(&dir, component, compiler))?,
+        None if options.variables.is_empty() => compiled(&dir, &file, compiler)?.into(),
         None => anyhow::bail!("--variable is only for Spin applications: use --config"),
     };
     // A Spin component sees only the files of its manifest.
     let imports = if file.spin.is_some() { &[][..] } else { &artifact.imports };
     let _tmp = TmpDirectory::add(&dir, imports, &mut spec.preopens).context("cannot create the program's /tmp")?;
-    let preloaded = PreloadedEngines::new()?;
+    let preloaded = PreloadedEngines::for_compiler(compiler)?;
 
     let is_command = spec.entry == EntryPoint::Command;
     let serves = spec.port.filter(|_| spec.entry == EntryPoint::Http);
@@ -108,17 +114,25 @@ fn resolve_port(port: u16) -> std::io::Result<u16> {
 }
 
 /// Returns the native code, from the cache or compiled now in a confined process as on a node.
-fn compiled(dir: &Path, file: &Artifact) -> anyhow::Result<std::fs::File> {
+fn compiled(dir: &Path, file: &Artifact, compiler: Compiler) -> anyhow::Result<std::fs::File> {
     let exe = std::env::current_exe().context("cannot find the running binary")?;
     let cache = Cache::open(&dir.join("compiled"))?;
     let digest = Digest::of(&file.bytes);
     let limits = limits_from_environment(|name| std::env::var(name).ok())?;
-    if !cache.contains(digest) {
+    if !cache.contains(if compiler == Compiler::Baseline { Cache::baseline_digest(digest) } else { digest }) {
         cache.shrink_to(COMPILED_CODE_LIMIT)?;
     }
 
     // The artifacts of different projects often have the same name.
     let program = std::env::current_dir().unwrap_or_default().join(&file.name);
-    let code = cache.get_or_recompile(&exe, &file.path, digest, limits, &program.to_string_lossy());
-    code.with_context(|| format!("cannot compile {}", file.name))
+    let code = match compiler {
+        Compiler::Optimizing => cache.get_or_recompile(&exe, &file.path, digest, limits, &program.to_string_lossy()),
+        Compiler::Baseline => cache.get_or_compile_baseline(&exe, &file.path, digest, limits),
+    };
+    code.map_err(|error| {
+        let may_be_unsupported =
+            compiler == Compiler::Baseline && matches!(error, CacheError::Compile(CompileError::Invalid(_)));
+        let advice = if may_be_unsupported { UNSUPPORTED_BY_BASELINE } else { "" };
+        anyhow::Error::new(error).context(format!("cannot compile {}{advice}", file.name))
+    })
 }

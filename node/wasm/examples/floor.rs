@@ -199,7 +199,7 @@ async fn serve(component: Arc<GuestPre>, address: SocketAddr, lifetime: Lifetime
 /// Compiles a component for the engine that a busy worker would use.
 fn load(file: &str, lifetime: Lifetime) -> Result<Component> {
     let component = Component::from_file(&Engine::new(&wasm::engine::config(wasm::EngineKind::PerRequest))?, file)?;
-    match wasm::engine::resident_config(&component) {
+    match wasm::engine::resident_config(&component, wasm::Compiler::Optimizing) {
         Some(config) if lifetime == Lifetime::Request && wasm::open_page_map() => {
             Component::from_file(&Engine::new(&config)?, file)
         }

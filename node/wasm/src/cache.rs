@@ -4,6 +4,7 @@
 //! that never leaves the node. A file is verified when it is first opened and then kept open, so that the verified file
 //! is the one that is mapped. Files are read-only in a directory that only its owner can enter.
 
+mod baseline;
 mod cleanup;
 mod digest;
 mod fingerprint;
@@ -27,7 +28,7 @@ pub use digest::{Digest, DigestError};
 pub(crate) use fingerprint::stable_hash;
 pub use signature::{PublicKey, PublicKeyError, Signer};
 
-use crate::compile::{CompileError, CompileLimits, compile};
+use crate::compile::{CompileError, CompileLimits, Method, compile_with};
 use crate::engine::EngineError;
 
 /// Length of the key, which is that of the hash.
@@ -169,7 +170,7 @@ impl Cache {
         Ok(file)
     }
 
-    /// Returns the compiled code of the artifact at `wasm`. `exe` compiles it (see [`compile`]) if it is missing.
+    /// Returns the compiled code of the artifact at `wasm`. `exe` compiles it (see [`crate::compile()`]) if it is missing.
     /// Blocks.
     ///
     /// # Errors
@@ -181,12 +182,23 @@ impl Cache {
         digest: Digest,
         limits: CompileLimits,
     ) -> Result<File, CacheError> {
+        self.get_or_compile_with(exe, wasm, digest, limits, Method::Full)
+    }
+
+    fn get_or_compile_with(
+        &self,
+        exe: &Path,
+        wasm: &Path,
+        digest: Digest,
+        limits: CompileLimits,
+        method: Method<'_>,
+    ) -> Result<File, CacheError> {
         if let Some(file) = self.get(digest) {
             return Ok(file);
         }
         let output = self.scratch();
-        let result =
-            compile(exe, wasm, &output, limits).map_err(CacheError::from).and_then(|()| self.insert(digest, &output));
+        let compiled = compile_with(exe, wasm, &output, limits, method).map_err(CacheError::from);
+        let result = compiled.and_then(|()| self.insert(digest, &output));
         remove_scratch(&output);
         result
     }

@@ -8,6 +8,7 @@ mod confine;
 mod functions;
 mod limits;
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Read;
 use std::os::fd::AsFd;
@@ -29,6 +30,32 @@ pub const COMPILE_ROLE: &str = "wasm-compile";
 
 /// Longest diagnostics of the child that are kept: enough for wasmtime's message.
 const MAX_DIAGNOSTICS: usize = 16 * 1024;
+
+/// Argument of the child, after its limits, that selects the baseline compiler.
+const BASELINE_ARGUMENT: &str = "--baseline";
+
+/// Method of a compilation.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Method<'a> {
+    /// The optimizing compiler, for all functions.
+    Full,
+    /// The optimizing compiler, for the functions that have changed.
+    Incremental(FunctionFiles<'a>),
+    /// The baseline compiler.
+    Baseline,
+}
+
+impl<'a> Method<'a> {
+    fn to_args(self) -> Vec<&'a OsStr> {
+        match self {
+            Self::Full => Vec::new(),
+            Self::Incremental(files) => {
+                std::iter::once(files.next).chain(files.previous).map(Path::as_os_str).collect()
+            }
+            Self::Baseline => vec![OsStr::new(BASELINE_ARGUMENT)],
+        }
+    }
+}
 
 /// Reason why an artifact was not compiled.
 #[derive(Debug, thiserror::Error)]
@@ -97,16 +124,16 @@ pub enum CompileError {
 /// # Errors
 /// [`CompileError`]; `output` is then unusable.
 pub fn compile(exe: &Path, input: &Path, output: &Path, limits: CompileLimits) -> Result<(), CompileError> {
-    compile_with(exe, input, output, limits, None)
+    compile_with(exe, input, output, limits, Method::Full)
 }
 
-/// Compiles like [`compile`], and incrementally if there are files for the functions.
+/// Compiles like [`compile`], with any method.
 pub(crate) fn compile_with(
     exe: &Path,
     input: &Path,
     output: &Path,
     limits: CompileLimits,
-    functions: Option<FunctionFiles<'_>>,
+    method: Method<'_>,
 ) -> Result<(), CompileError> {
     let error_at = |attempt, path: &Path| {
         let path = path.to_owned();
@@ -122,7 +149,7 @@ pub(crate) fn compile_with(
     let mut child = Command::new(exe)
         .arg(COMPILE_ROLE)
         .args(limits.to_args())
-        .args(functions.iter().flat_map(|files| [Some(files.next), files.previous]).flatten())
+        .args(method.to_args())
         .env_clear()
         .stdin(source)
         .stdout(target)

@@ -70,16 +70,35 @@ pub enum EngineKind {
     PerRequest,
 }
 
+/// Code generator. An engine loads only the code of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Compiler {
+    /// Cranelift, which nodes and plugins always use.
+    Optimizing,
+    /// Winch, which compiles several times as fast, but lacks some WebAssembly features and is less mature.
+    Baseline,
+}
+
+/// Returns the configuration of an engine for [`Compiler::Optimizing`].
+#[must_use]
+pub fn config(kind: EngineKind) -> Config {
+    config_for(kind, Compiler::Optimizing)
+}
+
 /// Returns the configuration of an engine.
 ///
 /// Epoch interruption is always on, so that a spinning guest cannot block its worker. Fuel is always off, because it
-/// slows every guest by a quarter. Code generation is Cranelift's. Memory reservations keep their defaults for every
-/// kind, because compiled code depends on them. So does the set of WebAssembly features.
-#[must_use]
-pub fn config(kind: EngineKind) -> Config {
+/// slows every guest by a quarter. Memory reservations keep their defaults for every kind, because compiled code depends
+/// on them. So does the set of WebAssembly features.
+pub(crate) fn config_for(kind: EngineKind, compiler: Compiler) -> Config {
+    let strategy = match compiler {
+        Compiler::Optimizing => Strategy::Cranelift,
+        Compiler::Baseline => Strategy::Winch,
+    };
+
     let mut config = Config::new();
     config
-        .strategy(Strategy::Cranelift)
+        .strategy(strategy)
         .cranelift_opt_level(OptLevel::Speed)
         .wasm_component_model(true)
         .epoch_interruption(true)
@@ -106,7 +125,7 @@ fn set_exact_version(config: &mut Config) {
 ///
 /// The engine needs [`crate::open_page_map`], and must not be used after a fork.
 #[must_use]
-pub fn resident_config(component: &Component) -> Option<Config> {
+pub fn resident_config(component: &Component, compiler: Compiler) -> Option<Config> {
     let required = component.resources_required()?;
     let capacity = capacity_for(&required)?;
     let mut pool = pool();
@@ -123,7 +142,7 @@ pub fn resident_config(component: &Component) -> Option<Config> {
     let resident = usize::try_from(memory / RESIDENT_DIVISOR).map_or(RESIDENT_MAX, |bytes| bytes.min(RESIDENT_MAX));
     pool.pagemap_scan(Enabled::Yes).linear_memory_keep_resident(resident);
 
-    let mut config = config(EngineKind::PerRequest);
+    let mut config = config_for(EngineKind::PerRequest, compiler);
     config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool));
     Some(config)
 }

@@ -43,7 +43,7 @@ pub use backends::default_store;
 pub use cache::{Cache, CacheError, Digest, PublicKey, Signer};
 pub use compile::{COMPILE_ROLE, CompileError, CompileLimits, child_main, compile};
 pub use compose::{ComposeError, MAX_DEPENDENCIES, Part, compose};
-pub use engine::EngineKind;
+pub use engine::{Compiler, EngineKind};
 pub use grants::{AccessKind, BackendSettings, GrantSource, Grants};
 pub use host::unimplemented::stub_imports;
 pub use inspect::{

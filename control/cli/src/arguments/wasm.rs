@@ -105,6 +105,9 @@ pub struct Run {
     /// Rebuild the project and restart the program whenever one of its files changes
     #[arg(long)]
     pub watch: bool,
+    /// Use the baseline compiler, which starts a new program several times sooner; only for programs that you trust
+    #[arg(long)]
+    pub baseline: bool,
     /// Allow outgoing HTTP requests to `HOST` or `*.DOMAIN`, with an optional `:PORT`, or to any host with `*`; can be
     /// repeated
     #[arg(long = "allow-http", value_name = "HOST")]

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::path::Path;
 
 use super::{Cache, CacheError, Digest, remove_scratch};
-use crate::compile::{CompileLimits, FunctionFiles, compile_with};
+use crate::compile::{CompileLimits, FunctionFiles, Method, compile_with};
 
 impl Cache {
     /// Like [`Cache::get_or_compile`], but reuses the functions of the last artifact that was compiled for `program`.
@@ -31,7 +31,8 @@ impl Cache {
         let (output, next) = (self.scratch(), self.scratch());
         let functions = FunctionFiles { previous: previous.as_deref(), next: &next };
 
-        let compiled = compile_with(exe, wasm, &output, limits, Some(functions)).map_err(CacheError::from);
+        let compiled =
+            compile_with(exe, wasm, &output, limits, Method::Incremental(functions)).map_err(CacheError::from);
         let result = compiled.and_then(|()| self.insert(key, &next)).and_then(|_| self.insert(digest, &output));
         remove_scratch(&output);
         remove_scratch(&next);

@@ -3,21 +3,21 @@
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{Read, Write};
-use std::process::ExitCode;
 use std::sync::Arc;
 
 use wasmtime::Engine;
 
+use super::BASELINE_ARGUMENT;
 use super::confine::{Limits, confine};
 use super::functions::FunctionCache;
-use crate::engine::{EngineKind, config};
+use crate::engine::{Compiler, EngineKind, config_for};
 use crate::inspect::{BinaryFormat, inspect};
 
 /// Exit code for an artifact that the compiler refuses; the reason is on standard error.
 pub(super) const INVALID: i32 = 3;
 
 /// Exit code of a child that could not open its files or confine itself.
-const UNPREPARED: u8 = 4;
+const UNPREPARED: i32 = 4;
 
 /// Number of arguments that are [`Limits`].
 const LIMIT_ARGUMENTS: usize = 4;
@@ -28,29 +28,33 @@ struct Incremental {
     output: File,
 }
 
-/// Main function of the role. The arguments after the role's name are [`Limits`]. For an incremental compilation, the
-/// paths of the next and, if there are any, the previous functions follow.
+/// Main function of the role. The arguments after the role's name are [`Limits`]. `--baseline` can follow. For an
+/// incremental compilation, the paths of the next and, if there are any, the previous functions follow.
+///
+/// Returns the exit code, from which the parent learns the kind of a failure.
 #[must_use]
-pub fn child_main() -> ExitCode {
-    let (limits, incremental) = match prepare() {
+pub fn child_main() -> i32 {
+    let (limits, compiler, incremental) = match prepare() {
         Ok(prepared) => prepared,
         Err(reason) => return fail_with(UNPREPARED, &reason),
     };
-    if let Err(reason) = compile_stdin(&limits, incremental.as_ref()) {
-        return fail_with(u8::try_from(INVALID).unwrap_or(1), &reason);
+    if let Err(reason) = compile_stdin(&limits, compiler, incremental.as_ref()) {
+        return fail_with(INVALID, &reason);
     }
 
     match incremental.map_or(Ok(()), |Incremental { functions, output }| functions.write(output)) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => 0,
         Err(error) => fail_with(1, &format!("cannot write the compiled functions: {error}")),
     }
 }
 
 /// Opens the files that the arguments name, and confines this process.
-fn prepare() -> Result<(Limits, Option<Incremental>), String> {
-    let mut arguments = std::env::args_os().skip(2);
+fn prepare() -> Result<(Limits, Compiler, Option<Incremental>), String> {
+    let mut arguments = std::env::args_os().skip(2).peekable();
     let numbers: Vec<String> = arguments.by_ref().take(LIMIT_ARGUMENTS).flat_map(OsString::into_string).collect();
     let limits = Limits::from_args(&numbers).ok_or("expected the compiler's limits as numbers")?;
+    let is_baseline = arguments.next_if(|argument| argument == BASELINE_ARGUMENT).is_some();
+    let compiler = if is_baseline { Compiler::Baseline } else { Compiler::Optimizing };
 
     let mut incremental = None;
     if let Some(next) = arguments.next() {
@@ -61,16 +65,16 @@ fn prepare() -> Result<(Limits, Option<Incremental>), String> {
     }
 
     confine(&limits).map_err(|error| format!("cannot confine the compiler: {error}"))?;
-    Ok((limits, incremental))
+    Ok((limits, compiler, incremental))
 }
 
 /// Compiles standard input to standard output.
-fn compile_stdin(limits: &Limits, incremental: Option<&Incremental>) -> Result<(), String> {
+fn compile_stdin(limits: &Limits, compiler: Compiler, incremental: Option<&Incremental>) -> Result<(), String> {
     let mut bytes = Vec::new();
     std::io::stdin().lock().take(limits.input).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
     let artifact = inspect(&bytes).map_err(|error| error.to_string())?;
 
-    let mut config = config(EngineKind::Compile);
+    let mut config = config_for(EngineKind::Compile, compiler);
     if let Some(Incremental { functions, .. }) = incremental {
         config
             .enable_incremental_compilation(Arc::<FunctionCache>::clone(functions))
@@ -88,8 +92,8 @@ fn compile_stdin(limits: &Limits, incremental: Option<&Incremental>) -> Result<(
 }
 
 /// Prints the reason to standard error. If that fails, the exit code still shows the error.
-fn fail_with(code: u8, reason: &str) -> ExitCode {
+fn fail_with(code: i32, reason: &str) -> i32 {
     match std::io::stderr().write_all(reason.as_bytes()) {
-        Ok(()) | Err(_) => ExitCode::from(code),
+        Ok(()) | Err(_) => code,
     }
 }

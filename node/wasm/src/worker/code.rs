@@ -78,7 +78,7 @@ impl CompiledCode {
         };
 
         let component = server.component.component().clone();
-        server.resident_pool = Some(ResidentPool::new(resident_code, component, scheduler.clone()));
+        server.resident_pool = Some(ResidentPool::new(resident_code, preloaded.compiler, component, scheduler.clone()));
         Ok(server)
     }
 

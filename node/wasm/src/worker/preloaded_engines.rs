@@ -4,10 +4,11 @@ use wasmtime::{Engine, component};
 
 use super::state::{ComponentState, ModuleState};
 use super::{environment, service_sockets};
-use crate::engine::{EngineError, EngineKind, config};
+use crate::engine::{Compiler, EngineError, EngineKind, config_for};
 
 /// Engines and linkers, created once in the zygote and inherited by every worker. Creating them starts no thread.
 pub struct PreloadedEngines {
+    pub(crate) compiler: Compiler,
     pub(crate) single_engine: Engine,
     pub(crate) command_linker: component::Linker<ComponentState>,
     pub(crate) module_linker: wasmtime::Linker<ModuleState>,
@@ -28,12 +29,22 @@ impl PreloadedEngines {
     /// The machine cannot run our code (an unknown processor, no address space). If only the pool does not fit, HTTP
     /// components are instantiated without one.
     pub fn new() -> Result<Self, EngineError> {
+        Self::for_compiler(Compiler::Optimizing)
+    }
+
+    /// Like [`PreloadedEngines::new`], for the code of any compiler.
+    ///
+    /// # Errors
+    /// As for [`PreloadedEngines::new`].
+    pub fn for_compiler(compiler: Compiler) -> Result<Self, EngineError> {
+        let config = |kind| config_for(kind, compiler);
         let single_engine = Engine::new(&config(EngineKind::Single)).map_err(EngineError)?;
         let pooled_engine = Engine::new(&config(EngineKind::PerRequest)).unwrap_or_else(|error| {
             tracing::warn!(%error, "not enough address space for the instance pool; HTTP components run without it");
             single_engine.clone()
         });
         Ok(Self {
+            compiler,
             command_linker: component_linker(&single_engine).map_err(EngineError)?,
             module_linker: module_linker(&single_engine).map_err(EngineError)?,
             server_linker: component_linker(&pooled_engine).map_err(EngineError)?,

@@ -17,7 +17,7 @@ use wasmtime::{Config, Engine, PoolingAllocationConfig};
 use super::preloaded_engines::component_linker;
 use super::ticker::GuestScheduler;
 use super::worlds::ServerPre;
-use crate::{engine, host, sys};
+use crate::{Compiler, engine, host, sys};
 
 /// The period in which requests are counted.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -41,6 +41,7 @@ pub fn open_page_map() -> bool {
 /// The resident pool of one component, which exists only while the component is busy.
 pub(super) struct ResidentPool {
     code: File,
+    compiler: Compiler,
     /// The component in the engine that it runs in otherwise.
     component: Component,
     scheduler: GuestScheduler,
@@ -61,8 +62,13 @@ impl State {
 
 impl ResidentPool {
     /// Prepares the pool of a component. `code` is the file that it was loaded from.
-    pub(super) fn new(code: File, component: Component, scheduler: GuestScheduler) -> Arc<Self> {
-        Arc::new(Self { code, component, scheduler, state: Mutex::new(State::quiet()) })
+    pub(super) fn new(code: File, compiler: Compiler, component: Component, scheduler: GuestScheduler) -> Arc<Self> {
+        Arc::new(Self { code, compiler, component, scheduler, state: Mutex::new(State::quiet()) })
+    }
+
+    /// Whether the pool exists now.
+    pub(super) fn is_active(&self) -> bool {
+        matches!(*self.lock(), State::Busy { .. })
     }
 
     /// Counts a request, and returns the component to instantiate for it if the server is busy.
@@ -82,7 +88,7 @@ impl ResidentPool {
     }
 
     fn start(self: &Arc<Self>) -> State {
-        let Some(config) = engine::resident_config(&self.component).filter(|_| open_page_map()) else {
+        let Some(config) = engine::resident_config(&self.component, self.compiler).filter(|_| open_page_map()) else {
             return State::Unavailable;
         };
 

@@ -44,7 +44,7 @@ macro_rules! trials {
 
 fn main() -> ExitCode {
     match std::env::args().nth(1).as_deref() {
-        Some(wasm::COMPILE_ROLE) => return wasm::child_main(),
+        Some(wasm::COMPILE_ROLE) => return ExitCode::from(u8::try_from(wasm::child_main()).unwrap()),
         Some(worker::ROLE) => return worker::role_main(),
         Some(shared::ROLE) => return shared::role_main(),
         _ => {}
