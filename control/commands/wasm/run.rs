@@ -94,6 +94,7 @@ fn spec(options: &Run, dir: &Path, file: &Artifact, artifact: &wasm::Artifact) -
         env: options.env.clone(),
         preopens: preopens.collect::<anyhow::Result<_>>()?,
         memory_limit: memory.transpose()?,
+        cpu_limit_milli: None,
         port: Some(resolve_port(options.port).context("--port: cannot find a free port")?),
         addresses: vec![IpAddr::V4(Ipv4Addr::LOCALHOST)],
         grants: access::grants(options)?,

@@ -381,7 +381,7 @@ pub struct WasmPlan {
     pub mounts: Vec<Mount>,
     /// Granted permissions and other settings.
     pub config: Box<WasmConfig>,
-    /// Limits, from which the worker gets its memory limit.
+    /// Limits, from which the worker gets its memory limit and its number of threads.
     pub limits: Limits,
     /// Settings of a container in a dense pod, which has no worker of its own. Sent only to shims of shared workers.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -233,7 +233,8 @@ impl WorkerLaunch<'_> {
             Some(directories) => directories.inherited_preopens(),
             None => preopens(self.wasm, host),
         };
-        worker_spec(self.plan, self.wasm, &self.sandbox.addresses, preopens)
+        let spec = worker_spec(self.plan, self.wasm, &self.sandbox.addresses, preopens);
+        wasm::WorkerSpec { cpu_limit_milli: spec.cpu_limit_milli.or(self.sandbox.limits.cpu_limit_milli), ..spec }
     }
 }
 
@@ -261,6 +262,7 @@ pub(crate) fn worker_spec(
         env: plan.env.clone(),
         preopens,
         memory_limit: wasm.limits.memory,
+        cpu_limit_milli: wasm.limits.cpu_limit_milli,
         port: wasm.config.port,
         addresses: addresses.to_vec(),
         grants: wasm.config.grants.clone(),

@@ -2,7 +2,7 @@
 //!
 //! [`run`] is called in a forked process, already in its pod's namespaces and without privileges, while it still has
 //! one thread. It uses three: the runtime's (the caller's own), the epoch ticker, and the writer of standard output and
-//! error.
+//! error. An HTTP server starts more for slow requests.
 
 mod call;
 mod call_channel;
@@ -23,6 +23,7 @@ mod output;
 mod preloaded_engines;
 mod process;
 mod request;
+mod request_threads;
 mod request_timeout;
 mod resident_pool;
 mod response_body;
@@ -109,6 +110,9 @@ pub struct WorkerSpec {
     pub preopens: Vec<Preopen>,
     /// Limit of linear memory for all instances of this worker together, in bytes.
     pub memory_limit: Option<u64>,
+    /// CPU limit of the container in thousandths of a core, which bounds the threads for requests.
+    #[serde(default)]
+    pub cpu_limit_milli: Option<u64>,
     /// Port on which an HTTP component is served.
     pub port: Option<u16>,
     /// Addresses of the pod, which determine the IP families to listen on. Both if empty.
@@ -146,6 +150,7 @@ impl WorkerSpec {
             env: Vec::new(),
             preopens: Vec::new(),
             memory_limit: None,
+            cpu_limit_milli: None,
             port: None,
             addresses: Vec::new(),
             grants: Grants::default(),

@@ -58,6 +58,7 @@ const CHECKS: &[Check] = &checks! {
         missing_imports_are_reported
         a_wasm_container_serves_http
         a_busy_wasm_server_resets_instances_by_its_own_page_map
+        a_confined_wasm_server_starts_threads_for_slow_requests
         a_busy_wasm_container_can_be_stopped
         a_wasm_worker_is_unprivileged
         artifacts_are_compiled_again_after_an_upgrade

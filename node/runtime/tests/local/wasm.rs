@@ -114,6 +114,27 @@ pub(crate) async fn a_busy_wasm_server_resets_instances_by_its_own_page_map() {
     assert_eq!((entry >> 63, entry & ((1 << 55) - 1)), (1, 0), "the worker can read physical addresses");
 }
 
+pub(crate) async fn a_confined_wasm_server_starts_threads_for_slow_requests() {
+    let node = Node::start().await;
+    let (network, id) = start_server(&node).await;
+    let tasks = format!("/proc/{}/task", node.pid(&id).await);
+    let has_thread = || {
+        let mut tasks = std::fs::read_dir(&tasks).unwrap().map(|task| task.unwrap().path().join("comm"));
+        tasks.any(|comm| std::fs::read_to_string(comm).is_ok_and(|name| name == "requests\n"))
+    };
+    let send_requests = || {
+        assert!(network.get(PORT, "/trap").starts_with("HTTP/1.1 500"));
+        assert!(network.get(PORT, "/count").ends_with("\r\n1\r\n1\r\n0\r\n\r\n"));
+    };
+
+    let is_supported = std::thread::available_parallelism().unwrap().get() > 1 && wasm::open_page_map();
+    wait_until("a further thread", || {
+        std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(send_requests))));
+        has_thread() || !is_supported
+    })
+    .await;
+}
+
 pub(crate) async fn a_busy_wasm_container_can_be_stopped() {
     let mut node = Node::start().await;
     let image = node.pull("spin").await;

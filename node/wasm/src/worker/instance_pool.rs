@@ -116,6 +116,11 @@ impl InstancePool {
         &self.stores.counters
     }
 
+    /// Whether new instances come from a resident pool.
+    pub(super) fn is_resident(&self) -> bool {
+        self.resident_pool.as_ref().is_some_and(|pool| pool.is_active())
+    }
+
     /// Drops the instance that has been idle longest, if any.
     pub(super) fn drop_oldest(&self) -> bool {
         let oldest = self.idle().pop_front();

@@ -18,6 +18,8 @@ const ELEMENT_BYTES: usize = size_of::<usize>();
 pub(super) struct MemoryBudget {
     limit: usize,
     used: AtomicUsize,
+    /// Most bytes that one instance has had.
+    largest_instance: AtomicUsize,
     reclaim: OnceLock<ReclaimFn>,
     /// Current and total number of instances.
     instances: AtomicU64,
@@ -37,9 +39,14 @@ impl MemoryBudget {
     /// Creates a budget of `limit` bytes, or an unlimited one.
     pub(super) fn new(limit: Option<u64>) -> Arc<Self> {
         let limit = limit.map_or(usize::MAX, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
-        let instances = AtomicU64::new(0);
-        let instances_created = AtomicU64::new(0);
-        Arc::new(Self { limit, used: AtomicUsize::new(0), reclaim: OnceLock::new(), instances, instances_created })
+        Arc::new(Self {
+            limit,
+            used: AtomicUsize::new(0),
+            largest_instance: AtomicUsize::new(0),
+            reclaim: OnceLock::new(),
+            instances: AtomicU64::new(0),
+            instances_created: AtomicU64::new(0),
+        })
     }
 
     pub(super) fn set_reclaim(&self, reclaim: ReclaimFn) {
@@ -54,6 +61,11 @@ impl MemoryBudget {
     /// Returns the current and the total number of instances.
     pub(super) fn instances(&self) -> (u64, u64) {
         (self.instances.load(Ordering::Relaxed), self.instances_created.load(Ordering::Relaxed))
+    }
+
+    /// Whether this many instances fit into the limit, if each is as large as the largest so far.
+    pub(super) fn has_room_for(&self, instances: usize) -> bool {
+        self.largest_instance.load(Ordering::Relaxed).saturating_mul(instances) <= self.limit
     }
 
     fn reserve(&self, bytes: usize) -> bool {
@@ -107,6 +119,7 @@ impl StoreLimiter {
         let granted = self.reserved.saturating_add(bytes) <= self.limit && self.budget.reserve(bytes);
         if granted {
             self.reserved += bytes;
+            self.budget.largest_instance.fetch_max(self.reserved, Ordering::Relaxed);
         }
         self.refused |= !granted;
         granted

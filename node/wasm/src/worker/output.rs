@@ -4,6 +4,8 @@
 //! and deadlines, nor lose data when the guest ends. So all writes go through one bounded queue to one thread, even
 //! those of a shared worker's many guests.
 
+mod unfinished_line;
+
 use std::collections::VecDeque;
 use std::fs::File;
 use std::future::poll_fn;
@@ -18,6 +20,8 @@ use bytes::Bytes;
 use tokio::io::AsyncWrite;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
+
+pub(super) use unfinished_line::LineBuffering;
 
 use super::shared::StdioChannel;
 
@@ -113,6 +117,7 @@ impl Output {
 
     /// Waits until all earlier output has been written.
     pub(super) async fn wait_written(&self) {
+        unfinished_line::flush();
         let queued = self.shared.lock().queued;
         poll_fn(|cx| {
             let mut queue = self.shared.lock();
@@ -208,9 +213,14 @@ impl Stream {
         if queue.reader_closed { 0 } else { MAX_QUEUED.saturating_sub(queue.bytes) }
     }
 
+    /// Writes bytes without waiting for room.
+    fn push(&self, bytes: Bytes) {
+        unfinished_line::write(self, bytes);
+    }
+
     /// Queues bytes. Several guests may have been granted the same room by `check_write`, so the queue can exceed its
     /// limit by one write per instance.
-    fn push(&self, bytes: Bytes) {
+    fn enqueue(&self, bytes: Bytes) {
         let mut queue = self.shared.lock();
         if !queue.reader_closed {
             queue.bytes += bytes.len();

@@ -28,8 +28,7 @@ impl WorkerProcess {
         result.map_err(|errno| WorkerExit::not_started("unblock signals", errno))?;
         limit_descriptors(descriptors)
             .map_err(|errno| WorkerExit::not_started("limit the worker's descriptors", errno))?;
-        let runtime = Builder::new_current_thread().max_io_events_per_tick(EVENTS_MAX).enable_all().build();
-        let runtime = runtime.map_err(|error| WorkerExit::not_started("start the worker's runtime", error))?;
+        let runtime = new_runtime().map_err(|error| WorkerExit::not_started("start the worker's runtime", error))?;
         let output = Output::start(sink).map_err(|error| WorkerExit::not_started("start the output thread", error))?;
         let ticker =
             EpochTicker::start(engines).map_err(|error| WorkerExit::not_started("start the epoch ticker", error))?;
@@ -44,6 +43,11 @@ impl WorkerProcess {
         drop(ticker);
         output.finish();
     }
+}
+
+/// Creates the runtime of one thread.
+pub(super) fn new_runtime() -> std::io::Result<Runtime> {
+    Builder::new_current_thread().max_io_events_per_tick(EVENTS_MAX).enable_all().build()
 }
 
 /// Lowers the limit of file descriptors, which is inherited from the agent.

@@ -17,10 +17,10 @@ use super::instance_pool::{ConnectionId, Instance, InstancePool};
 use super::metrics::{Counters, RequestOutcome};
 use super::outgoing::TraceContext;
 use super::output::Output;
+use super::request_threads::RequestExecutor;
 use super::request_timeout::{Deadline, RequestTimeout, WatchedBody};
 use super::response_body::ResponseState;
 use super::tasks::GuestTasks;
-use super::ticker::GuestScheduler;
 
 /// Body of a request from a client, or from another component of a Spin application.
 pub(super) type Incoming = wasmtime_wasi_http::WasiBody;
@@ -45,7 +45,7 @@ pub(super) struct RequestHandler {
     pub(super) own_host: HeaderValue,
     pub(super) timeout: RequestTimeout,
     pub(super) output: Output,
-    pub(super) scheduler: GuestScheduler,
+    pub(super) executor: RequestExecutor,
     pub(super) tasks: GuestTasks,
 }
 
@@ -177,7 +177,7 @@ impl RequestHandler {
         };
         // Boxed, because each of the wrappers below would copy this large future.
         let running = Box::pin(Arc::clone(&self).run_guest(guest_request, sender, permit, Arc::clone(&deadline)));
-        let task = self.tasks.spawn(self.scheduler.clone().run(running));
+        let task = self.executor.spawn(&self.tasks, self.instances.is_resident(), running);
         let mut task = AbortOnDrop(Some(task));
         let received = tokio::select! {
             biased;

@@ -25,6 +25,7 @@ use super::listen::bind_listeners;
 use super::output::Output;
 use super::preloaded_engines::PreloadedEngines;
 use super::request::{Incoming, RequestHandler, RequestQueue, ResponseBody};
+use super::request_threads::{RequestExecutor, RequestThreads, thread_limit};
 use super::request_timeout::RequestTimeout;
 use super::state::StoreFactory;
 use super::subscriptions::{self, MessageSettings, Subscriber};
@@ -189,7 +190,9 @@ fn prepare(
     let capacity = if subscriber.is_some() { for_requests } else { capacity };
 
     let queue = RequestQueue::new(request_limit(spec, capacity), shared.map(|shared| Arc::clone(&shared.requests)));
-    let factory = HandlerFactory { spec, port, output, export_calls: &export_calls };
+    let other_threads = if shared.is_some() { 0 } else { thread_limit(spec) };
+    let threads = RequestThreads::new(other_threads, &export_calls.scheduler, &stores.budget);
+    let factory = HandlerFactory { spec, port, output, export_calls: &export_calls, threads };
     let handler = factory.handler(linked.clone(), Arc::clone(&stores), queue, idle_limit.min(capacity))?;
     export_calls.serve(LinkedProgram::Component(linked.component), stores);
     Ok((handler, subscriber))
@@ -207,6 +210,7 @@ pub(super) struct HandlerFactory<'a> {
     pub(super) port: u16,
     pub(super) output: Output,
     pub(super) export_calls: &'a ExportCalls,
+    pub(super) threads: Arc<RequestThreads>,
 }
 
 impl HandlerFactory<'_> {
@@ -217,7 +221,7 @@ impl HandlerFactory<'_> {
         queue: RequestQueue,
         idle_limit: usize,
     ) -> Result<RequestHandler, WorkerExit> {
-        let Self { spec, port, output, export_calls } = self;
+        let Self { spec, port, output, export_calls, threads } = self;
         let component = ServerPre::new(linked.component).map_err(start_error("find wasi:http/incoming-handler"))?;
         Ok(RequestHandler {
             instances: InstancePool::new(component, linked.resident_pool, stores, spec.reuse, idle_limit),
@@ -225,7 +229,7 @@ impl HandlerFactory<'_> {
             own_host: own_host(&spec.addresses, *port),
             timeout: RequestTimeout::new(spec.request_timeout),
             output: output.clone(),
-            scheduler: export_calls.scheduler.clone(),
+            executor: RequestExecutor::new(threads),
             tasks: export_calls.tasks.clone(),
         })
     }

@@ -26,6 +26,7 @@ use super::code::{CompiledCode, LinkedProgram, LinkedServer};
 use super::guest::GuestContext;
 use super::listen::bind_listeners;
 use super::request::RequestQueue;
+use super::request_threads::{RequestThreads, thread_limit};
 use super::serve::{HandlerFactory, request_limit, serve_until_stopped};
 use super::state::StoreFactory;
 use super::subscriptions::{MessageSettings, Subscriber, redis_trigger};
@@ -169,7 +170,8 @@ impl<'a> LinkedApplication<'a> {
         let limits = if is_nested { split_by_depth(capacity) } else { vec![capacity] };
 
         let served: Vec<_> = self.components.iter().filter(|it| application.serves_http(&it.grants.id)).collect();
-        let factory = HandlerFactory { spec, port: *port, output: output.clone(), export_calls };
+        let threads = RequestThreads::new(thread_limit(spec), &export_calls.scheduler, &self.container.budget);
+        let factory = HandlerFactory { spec, port: *port, output: output.clone(), export_calls, threads };
         let levels = limits.into_iter().enumerate().map(|(depth, limit)| {
             let limit = if depth == 0 { request_limit(spec, limit) } else { limit };
             let permits = Arc::new(Semaphore::new(limit));

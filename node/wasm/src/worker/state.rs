@@ -106,7 +106,7 @@ pub(crate) struct StoreFactory {
     network: SocketPermissions,
     outgoing: OutgoingHttp,
     pub(super) host: Arc<HostContext>,
-    budget: Arc<MemoryBudget>,
+    pub(super) budget: Arc<MemoryBudget>,
     output: Output,
     pub(super) counters: Arc<Counters>,
     /// Maximum memory of one instance in bytes.

@@ -1,6 +1,7 @@
 //! Tasks of a guest: connections, requests and calls. They end with the guest, even in a shared worker.
 
 use hyper::rt::Executor;
+use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -19,8 +20,17 @@ impl GuestTasks {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
+        self.spawn_on(work, &Handle::current())
+    }
+
+    /// Like [`GuestTasks::spawn`], on the runtime of any thread.
+    pub(super) fn spawn_on<F>(&self, work: F, runtime: &Handle) -> JoinHandle<Option<F::Output>>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
         let cancelled = self.cancelled.clone();
-        self.tracker.spawn(async move {
+        let task = async move {
             tokio::select! {
                 // Cancellation first: if a connection polled its guest once more, the guest's end would look like the
                 // end of the response.
@@ -28,7 +38,8 @@ impl GuestTasks {
                 () = cancelled.cancelled() => None,
                 output = work => Some(output),
             }
-        })
+        };
+        self.tracker.spawn_on(task, runtime)
     }
 
     /// Cancels all tasks, and waits until their resources are released.

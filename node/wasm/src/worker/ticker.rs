@@ -20,6 +20,8 @@ use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 use wasmtime::{Engine, EngineWeak};
 
+use super::output::LineBuffering;
+
 /// Longest turn of a guest before other requests and signals are handled.
 pub(super) const TICK: Duration = Duration::from_millis(10);
 
@@ -36,7 +38,8 @@ struct TickerState {
     postponed_at: AtomicU64,
     /// Whether a tick will follow.
     is_scheduled: AtomicBool,
-    computing: AtomicBool,
+    /// Number of turns in progress, at most one for each thread.
+    turns: AtomicU32,
     ended: AtomicBool,
     /// Ticks so far, modulo 2^32.
     ticks: AtomicU32,
@@ -56,7 +59,7 @@ impl TickerState {
             created_at: Instant::now(),
             postponed_at: AtomicU64::new(0),
             is_scheduled: AtomicBool::new(false),
-            computing: AtomicBool::new(false),
+            turns: AtomicU32::new(0),
             ended: AtomicBool::new(false),
             ticks: AtomicU32::new(0),
         })
@@ -73,8 +76,12 @@ impl TickerState {
         }
     }
 
-    /// Moves the next tick into the future, unless that was just done.
+    /// Moves the next tick into the future, unless that was just done or a guest on another thread needs the tick.
     fn postpone_tick(&self) {
+        if self.turns.load(Ordering::SeqCst) > 0 {
+            return;
+        }
+
         let now = to_nanos(self.created_at.elapsed());
         if now >= self.postponed_at.load(Ordering::Relaxed).saturating_add(to_nanos(POSTPONE_INTERVAL)) {
             self.postponed_at.store(now, Ordering::Relaxed);
@@ -90,7 +97,7 @@ impl TickerState {
     }
 }
 
-fn to_nanos(duration: Duration) -> u64 {
+pub(super) fn to_nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
@@ -105,7 +112,7 @@ pub(crate) struct EpochTicker {
 #[derive(Clone, Debug)]
 pub(crate) struct GuestScheduler {
     shared: Arc<TickerState>,
-    /// Permit for guests whose last turn was longer than a tick; there is one.
+    /// Permit for guests whose last turn was longer than a tick; each thread has one.
     long_running: Arc<Semaphore>,
     /// CPU time of the turns.
     cpu_time: Arc<CpuTime>,
@@ -126,12 +133,13 @@ struct GuestTurn<'a> {
     shared: &'a TickerState,
     cpu_time: &'a CpuTime,
     started_at: Instant,
+    _line_buffering: LineBuffering,
 }
 
 impl Drop for GuestTurn<'_> {
     fn drop(&mut self) {
         self.cpu_time.0.fetch_add(to_nanos(self.started_at.elapsed()), Ordering::Relaxed);
-        self.shared.computing.store(false, Ordering::Relaxed);
+        self.shared.turns.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -171,6 +179,11 @@ impl GuestScheduler {
         Self { cpu_time: Arc::clone(cpu_time), ..self.clone() }
     }
 
+    /// Returns the scheduler for the guests of another thread.
+    pub(super) fn for_another_thread(&self) -> Self {
+        Self::new(Arc::clone(&self.shared)).with_cpu_time(&self.cpu_time)
+    }
+
     /// Interrupts the guests of a further engine, for as long as it exists.
     pub(super) fn add_engine(&self, engine: &Engine) {
         let mut engines = self.shared.engines();
@@ -179,17 +192,24 @@ impl GuestScheduler {
     }
 
     /// Runs a guest. The ticker runs during its turns, and after a turn longer than a tick others go first. All turns
-    /// of a worker are on one thread and never nested.
-    pub(crate) async fn run<F: Future>(self, work: F) -> F::Output {
+    /// of a scheduler are on one thread and never nested.
+    pub(crate) fn run<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
+        self.run_timed(work, |_| {})
+    }
+
+    /// Like [`GuestScheduler::run`], and reports the length of each turn.
+    pub(super) async fn run_timed<F: Future>(self, work: F, mut on_turn: impl FnMut(Duration)) -> F::Output {
         tokio::pin!(work);
         let mut permit = None;
         // Only a new guest may do this, because it shows that no other one keeps the thread.
         self.shared.postpone_tick();
         loop {
             let turn = poll_fn(|context| {
-                let _turn = self.turn();
+                let turn = self.turn();
                 let before = self.shared.ticks.load(Ordering::Relaxed);
-                match work.as_mut().poll(context) {
+                let poll = work.as_mut().poll(context);
+                on_turn(turn.started_at.elapsed());
+                match poll {
                     Poll::Ready(output) => Poll::Ready(Some(output)),
                     Poll::Pending if self.shared.ticks.load(Ordering::Relaxed) != before => Poll::Ready(None),
                     Poll::Pending => {
@@ -219,9 +239,14 @@ impl GuestScheduler {
 
     fn turn(&self) -> GuestTurn<'_> {
         // Both sides set their own flag before they read the other's, so at least one of them schedules a tick.
-        self.shared.computing.store(true, Ordering::SeqCst);
+        self.shared.turns.fetch_add(1, Ordering::SeqCst);
         self.shared.schedule_tick();
-        GuestTurn { shared: &self.shared, cpu_time: &self.cpu_time, started_at: Instant::now() }
+        GuestTurn {
+            shared: &self.shared,
+            cpu_time: &self.cpu_time,
+            started_at: Instant::now(),
+            _line_buffering: LineBuffering::start(),
+        }
     }
 }
 
@@ -237,7 +262,7 @@ fn run_ticker(shared: &TickerState) {
         shared.ticks.fetch_add(1, Ordering::Relaxed);
         shared.engines().iter().filter_map(EngineWeak::upgrade).for_each(|engine| engine.increment_epoch());
         // The turn can go on in an instance that is created after this tick.
-        if shared.computing.load(Ordering::SeqCst) {
+        if shared.turns.load(Ordering::SeqCst) > 0 {
             shared.schedule_tick();
         }
     }
@@ -288,6 +313,18 @@ mod tests {
             if shared.ticks.load(Ordering::Relaxed) > 20 { Poll::Ready(()) } else { Poll::Pending }
         });
         tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(scheduler.run(guest));
+    }
+
+    #[test]
+    fn new_guests_do_not_postpone_the_tick_of_another_thread() {
+        let ticker = EpochTicker::start(&[]).unwrap();
+        let scheduler = ticker.scheduler();
+        let _turn = scheduler.turn();
+
+        wait("the ticker ticks", || {
+            scheduler.shared.postpone_tick();
+            scheduler.shared.ticks.load(Ordering::Relaxed) > 20
+        });
     }
 
     #[test]

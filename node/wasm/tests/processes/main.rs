@@ -18,6 +18,7 @@ mod http;
 mod instance_reuse;
 mod messaging;
 mod overhead;
+mod parallel;
 mod postgres;
 mod postgres_server;
 mod preview3;
@@ -62,6 +63,9 @@ fn busy_trials() -> Vec<Trial> {
         busy::spinning_requests_are_interrupted,
         busy::the_memory_limit_applies,
         busy::the_pool_is_released_without_load_and_created_again,
+        parallel::very_slow_requests_use_all_allowed_cpus_and_time_out,
+        parallel::requests_of_a_busy_server_are_handled_alike_on_other_threads,
+        parallel::limits_and_reuse_keep_requests_on_one_thread,
     ]
 }
 

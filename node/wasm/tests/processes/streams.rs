@@ -90,7 +90,7 @@ pub(crate) fn pipelined_requests_are_answered_in_order() {
 }
 
 /// Sends a request over a new connection and reads until it closes.
-fn get(server: &TestServer, path: &str) -> String {
+pub(crate) fn get(server: &TestServer, path: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n").unwrap();
     read_to_close(&mut stream)

@@ -116,6 +116,12 @@ impl Worker {
         context_switches.sum()
     }
 
+    pub(crate) fn threads_named(&self, name: &str) -> usize {
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).unwrap();
+        let names = tasks.filter_map(|task| std::fs::read_to_string(task.unwrap().path().join("comm")).ok());
+        names.filter(|comm| comm.trim_end() == name).count()
+    }
+
     /// Returns the number of minor page faults so far.
     pub(crate) fn page_faults(&self) -> u64 {
         self.stat(10)

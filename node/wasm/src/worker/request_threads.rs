@@ -1,0 +1,206 @@
+//! Further threads of an HTTP server, on which slow requests run in parallel.
+//!
+//! Connections stay on the main thread. So do requests that are alone or fast: moving them would cost more than it saves.
+//!
+//! A thread is started when it is first needed. It lasts as long as the server, because the outgoing connections that
+//! its guests have opened belong to its runtime, and other requests reuse them.
+
+use std::io;
+use std::num::NonZeroUsize;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use super::memory_budget::MemoryBudget;
+use super::process::new_runtime;
+use super::tasks::GuestTasks;
+use super::ticker::{GuestScheduler, to_nanos};
+use super::{Reuse, WorkerSpec};
+
+/// Maximum number of threads. The main thread has to transfer the requests and responses of all of them.
+const MAX_THREADS: usize = 8;
+
+/// Stack size of a thread: the usual one of the main thread. It reserves only address space.
+const STACK_SIZE: usize = 8 << 20;
+
+/// Average CPU time of a request from which its component counts as slow, if it has a resident pool.
+const SLOW_IF_RESIDENT: Duration = Duration::from_micros(150);
+
+/// The same otherwise. Each instance then causes page faults, which interrupt the CPUs of all other threads.
+const SLOW_OTHERWISE: Duration = Duration::from_millis(10);
+
+/// Number of recent requests that dominate the average. With fewer, one preemption would make a fast component slow.
+const AVERAGED_REQUESTS: u64 = 128;
+
+/// Runs the requests of one component.
+pub(super) struct RequestExecutor {
+    threads: Arc<RequestThreads>,
+    /// Moving average of a request's CPU time, in nanoseconds.
+    average_cpu_time: Arc<AtomicU64>,
+}
+
+impl RequestExecutor {
+    pub(super) fn new(threads: &Arc<RequestThreads>) -> Self {
+        Self { threads: Arc::clone(threads), average_cpu_time: Arc::default() }
+    }
+
+    /// Spawns the guest of a request, whose instance may come from a resident pool. Its task returns `None` if the
+    /// container ends first.
+    pub(super) fn spawn<F>(&self, tasks: &GuestTasks, is_resident: bool, guest: F) -> JoinHandle<Option<F::Output>>
+    where
+        F: Future<Output: Send + 'static> + Send + 'static,
+    {
+        let threshold = if is_resident { SLOW_IF_RESIDENT } else { SLOW_OTHERWISE };
+        let is_slow = self.average_cpu_time.load(Ordering::Relaxed) >= to_nanos(threshold);
+        let RequestThread { runtime, scheduler, load } = self.threads.choose(is_slow);
+
+        let mut request = RunningRequest {
+            average_cpu_time: Arc::clone(&self.average_cpu_time),
+            cpu_time: Duration::ZERO,
+            _load: load,
+        };
+        tasks.spawn_on(scheduler.run_timed(guest, move |turn| request.add_turn(turn)), &runtime)
+    }
+}
+
+/// A request that counts as load of its thread. Its time enters the average when it is dropped, even if it was aborted.
+struct RunningRequest {
+    average_cpu_time: Arc<AtomicU64>,
+    cpu_time: Duration,
+    _load: Arc<()>,
+}
+
+impl RunningRequest {
+    fn add_turn(&mut self, length: Duration) {
+        self.cpu_time += length;
+    }
+}
+
+impl Drop for RunningRequest {
+    fn drop(&mut self) {
+        // A concurrent update can be lost, which only skips one sample.
+        let earlier = self.average_cpu_time.load(Ordering::Relaxed);
+        let average = earlier - earlier / AVERAGED_REQUESTS + to_nanos(self.cpu_time) / AVERAGED_REQUESTS;
+        self.average_cpu_time.store(average, Ordering::Relaxed);
+    }
+}
+
+/// The threads of a container, which all its components share.
+pub(super) struct RequestThreads {
+    main: RequestThread,
+    budget: Arc<MemoryBudget>,
+    others: Mutex<OtherThreads>,
+}
+
+struct OtherThreads {
+    /// Each with the sender whose drop stops it.
+    started: Vec<(RequestThread, oneshot::Sender<()>)>,
+    limit: usize,
+}
+
+/// A handle of a thread.
+#[derive(Clone)]
+struct RequestThread {
+    runtime: Handle,
+    scheduler: GuestScheduler,
+    /// Each of the thread's requests holds a reference.
+    load: Arc<()>,
+}
+
+impl RequestThreads {
+    /// Prepares at most `limit` threads in addition to the calling one, whose guests `scheduler` runs.
+    pub(super) fn new(limit: usize, scheduler: &GuestScheduler, budget: &Arc<MemoryBudget>) -> Arc<Self> {
+        let main = RequestThread { runtime: Handle::current(), scheduler: scheduler.clone(), load: Arc::default() };
+        let others = Mutex::new(OtherThreads { started: Vec::new(), limit });
+        Arc::new(Self { main, budget: Arc::clone(budget), others })
+    }
+
+    /// Returns the thread for a new request.
+    fn choose(&self, is_slow: bool) -> RequestThread {
+        is_slow.then(|| self.choose_other()).flatten().unwrap_or_else(|| self.main.clone())
+    }
+
+    fn choose_other(&self) -> Option<RequestThread> {
+        let mut others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+        let running = self.main.requests() + others.threads().map(RequestThread::requests).sum::<usize>();
+        // Requests that fit into the memory limit one after another must not fail because they run at once.
+        if running == 0 || !self.budget.has_room_for(running + others.limit) {
+            return None;
+        }
+
+        if others.started.len() < others.limit && others.threads().all(|thread| thread.requests() > 0) {
+            match RequestThread::start(self.main.scheduler.for_another_thread()) {
+                Ok(thread) => others.started.push(thread),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot start another thread for requests; continuing without it");
+                    others.limit = others.started.len();
+                }
+            }
+        }
+        others.threads().min_by_key(|thread| thread.requests()).cloned()
+    }
+}
+
+impl OtherThreads {
+    fn threads(&self) -> impl Iterator<Item = &RequestThread> {
+        self.started.iter().map(|(thread, _)| thread)
+    }
+}
+
+impl RequestThread {
+    fn start(scheduler: GuestScheduler) -> io::Result<(Self, oneshot::Sender<()>)> {
+        let (stop, stopped) = oneshot::channel();
+        let (created, runtime) = std::sync::mpsc::sync_channel(1);
+        // The thread creates its runtime. If it could not be started, this one would have to drop it, which panics.
+        thread::Builder::new().name("requests".to_owned()).stack_size(STACK_SIZE).spawn(move || {
+            match new_runtime() {
+                Ok(runtime) => {
+                    drop(created.send(Ok(runtime.handle().clone())));
+                    runtime.block_on(stopped).unwrap_or_default();
+                    runtime.shutdown_background();
+                }
+                Err(error) => drop(created.send(Err(error))),
+            }
+        })?;
+
+        let runtime = runtime.recv().map_err(io::Error::other)??;
+        Ok((Self { runtime, scheduler, load: Arc::default() }, stop))
+    }
+
+    /// Returns the number of its requests, whether they compute or wait.
+    fn requests(&self) -> usize {
+        Arc::strong_count(&self.load) - 1
+    }
+}
+
+/// Returns the maximum number of threads in addition to the main thread, for a container with its own worker.
+pub(super) fn thread_limit(spec: &WorkerSpec) -> usize {
+    limit_on(thread::available_parallelism().map_or(1, NonZeroUsize::get), spec)
+}
+
+fn limit_on(machine_cpus: usize, spec: &WorkerSpec) -> usize {
+    let allowed_cpus = spec.cpu_limit_milli.and_then(|milli| usize::try_from(milli.div_ceil(1000)).ok());
+    let cpus = allowed_cpus.map_or(machine_cpus, |allowed| allowed.min(machine_cpus));
+    // On another thread, an instance could still be in use when its client has the response and sends the next request.
+    if cpus < 2 || spec.reuse != Reuse::PerRequest { 0 } else { cpus.min(MAX_THREADS) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{BinaryFormat, EntryPoint};
+
+    #[test]
+    fn threads_follow_the_cpu_limit_and_the_machine() {
+        let spec = WorkerSpec::without_grants(BinaryFormat::Component, EntryPoint::Http, "test");
+        let limit = |cpus, cpu_limit_milli| limit_on(cpus, &WorkerSpec { cpu_limit_milli, ..spec.clone() });
+
+        assert_eq!([1, 2, 6, 64].map(|cpus| limit(cpus, None)), [0, 2, 6, MAX_THREADS]);
+        assert_eq!([100, 1000, 1500, 4000, 9000].map(|milli| limit(6, Some(milli))), [0, 0, 2, 4, 6]);
+    }
+}
