@@ -18,7 +18,7 @@ const ELEMENT_BYTES: usize = size_of::<usize>();
 pub(super) struct MemoryBudget {
     limit: usize,
     used: AtomicUsize,
-    /// Most bytes that one instance has had.
+    /// Peak memory of the largest instance so far, in bytes.
     largest_instance: AtomicUsize,
     reclaim: OnceLock<ReclaimFn>,
     /// Current and total number of instances.
