@@ -106,7 +106,8 @@ impl SandboxEntry {
 
         // The agent acts on the error. A kubelet only retries, until the sandbox is no longer ready.
         self.outdated = self.record.config.owner != SandboxOwner::Agent;
-        let message = "the pod was started with the Wasm engine of another release, and must restart in a new sandbox";
+        let message = "the pod was started with the Wasm engine of another release and needs a new sandbox: \
+                       if it does not restart by itself, delete it";
         Err(RuntimeError::Start { reason: SANDBOX_OUTDATED, message: message.to_owned() })
     }
 
