@@ -16,6 +16,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, oneshot};
+use wasm::Abi;
 use wasmtime::component::{Accessor, Component, InstancePre, Linker, ResourceTable};
 use wasmtime::{Engine, Error, Result, Store};
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
@@ -198,7 +199,9 @@ async fn serve(component: Arc<GuestPre>, address: SocketAddr, lifetime: Lifetime
 
 /// Compiles a component for the engine that a busy worker would use.
 fn load(file: &str, lifetime: Lifetime) -> Result<Component> {
-    let component = Component::from_file(&Engine::new(&wasm::engine::config(wasm::EngineKind::PerRequest))?, file)?;
+    let compile =
+        |abi| Component::from_file(&Engine::new(&wasm::engine::config(wasm::EngineKind::PerRequest, abi))?, file);
+    let component = compile(Abi::Sync).or_else(|_| compile(Abi::Async))?;
     match wasm::engine::resident_config(&component, wasm::Compiler::Optimizing) {
         Some(config) if lifetime == Lifetime::Request && wasm::open_page_map() => {
             Component::from_file(&Engine::new(&config)?, file)
@@ -222,8 +225,10 @@ fn main() -> Result<()> {
     let mut linker = Linker::new(&engine);
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
-    wasmtime_wasi::p3::add_to_linker(&mut linker)?;
-    wasmtime_wasi_http::p3::add_to_linker(&mut linker)?;
+    if Abi::of(&engine) == Abi::Async {
+        wasmtime_wasi::p3::add_to_linker(&mut linker)?;
+        wasmtime_wasi_http::p3::add_to_linker(&mut linker)?;
+    }
     // Components in Python and JavaScript import every interface of their SDK.
     let is_linked = |name: &str| LINKED.iter().any(|package| name.starts_with(package)) && !name.contains("-rc-");
     wasm::stub_imports(&mut linker, &component.component_type(), |name| !is_linked(name))?;

@@ -3,6 +3,7 @@
 //! [`compile`] starts the given executable in the role [`COMPILE_ROLE`] with the artifact as its standard input and the
 //! output file as its standard output; [`child_main`] is that role. The child confines itself before it reads a byte.
 
+mod abi;
 mod child;
 mod confine;
 mod functions;

@@ -3,7 +3,7 @@
 use wasmtime::component::Component;
 use wasmtime::component::types::ComponentItem;
 use wasmtime::{
-    Config, Enabled, InstanceAllocationStrategy, ModuleVersionStrategy, OptLevel, PoolingAllocationConfig,
+    Config, Enabled, Engine, InstanceAllocationStrategy, ModuleVersionStrategy, OptLevel, PoolingAllocationConfig,
     ResourcesRequired, Strategy, WasmBacktraceDetails,
 };
 
@@ -79,10 +79,30 @@ pub enum Compiler {
     Baseline,
 }
 
+/// The part of the component model's ABI that an engine supports. An engine loads only code that was compiled for its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Abi {
+    /// Only synchronous functions, as in WASI 0.2. Modules use it too.
+    Sync,
+    /// Also asynchronous functions, streams and futures. Wasmtime then tracks a task for every call between guest and host,
+    /// even for a synchronous one, which costs a short request a fifth of its time.
+    Async,
+}
+
+impl Abi {
+    pub(crate) const ALL: [Self; 2] = [Self::Sync, Self::Async];
+
+    /// Returns the ABI of an engine.
+    #[must_use]
+    pub fn of(engine: &Engine) -> Self {
+        if engine.get_concurrency_support() { Self::Async } else { Self::Sync }
+    }
+}
+
 /// Returns the configuration of an engine for [`Compiler::Optimizing`].
 #[must_use]
-pub fn config(kind: EngineKind) -> Config {
-    config_for(kind, Compiler::Optimizing)
+pub fn config(kind: EngineKind, abi: Abi) -> Config {
+    config_for(kind, Compiler::Optimizing, abi)
 }
 
 /// Returns the configuration of an engine.
@@ -90,7 +110,7 @@ pub fn config(kind: EngineKind) -> Config {
 /// Epoch interruption is always on, so that a spinning guest cannot block its worker. Fuel is always off, because it
 /// slows every guest by a quarter. Memory reservations keep their defaults for every kind, because compiled code depends
 /// on them. So does the set of WebAssembly features.
-pub(crate) fn config_for(kind: EngineKind, compiler: Compiler) -> Config {
+pub(crate) fn config_for(kind: EngineKind, compiler: Compiler, abi: Abi) -> Config {
     let strategy = match compiler {
         Compiler::Optimizing => Strategy::Cranelift,
         Compiler::Baseline => Strategy::Winch,
@@ -101,6 +121,7 @@ pub(crate) fn config_for(kind: EngineKind, compiler: Compiler) -> Config {
         .strategy(strategy)
         .cranelift_opt_level(OptLevel::Speed)
         .wasm_component_model(true)
+        .concurrency_support(abi == Abi::Async)
         .epoch_interruption(true)
         .consume_fuel(false)
         .wasm_backtrace_details(WasmBacktraceDetails::Enable);
@@ -142,7 +163,7 @@ pub fn resident_config(component: &Component, compiler: Compiler) -> Option<Conf
     let resident = usize::try_from(memory / RESIDENT_DIVISOR).map_or(RESIDENT_MAX, |bytes| bytes.min(RESIDENT_MAX));
     pool.pagemap_scan(Enabled::Yes).linear_memory_keep_resident(resident);
 
-    let mut config = config_for(EngineKind::PerRequest, compiler);
+    let mut config = config_for(EngineKind::PerRequest, compiler, Abi::of(component.engine()));
     config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool));
     Some(config)
 }
@@ -221,13 +242,13 @@ mod tests {
 
     #[test]
     fn code_is_exchanged_only_with_the_same_patch_release() {
-        let own = wasmtime::Engine::new(&config(EngineKind::Single)).unwrap();
+        let own = Engine::new(&config(EngineKind::Single, Abi::Sync)).unwrap();
         // As in earlier releases.
-        let mut by_major_version = config(EngineKind::Single);
+        let mut by_major_version = config(EngineKind::Single, Abi::Sync);
         by_major_version.module_version(ModuleVersionStrategy::WasmtimeVersion).unwrap();
-        let other = wasmtime::Engine::new(&by_major_version).unwrap();
+        let other = Engine::new(&by_major_version).unwrap();
 
-        let load = |compiler: &wasmtime::Engine, loader| {
+        let load = |compiler: &Engine, loader| {
             let mut file = tempfile::tempfile().unwrap();
             std::io::Write::write_all(&mut file, &compiler.precompile_module(b"\0asm\x01\0\0\0").unwrap()).unwrap();
             crate::sys::load_module(loader, file).map(drop).map_err(|error| format!("{error:#}"))

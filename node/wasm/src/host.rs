@@ -20,6 +20,7 @@ mod blobs;
 
 pub(crate) mod messaging;
 
+use wasmtime::Engine;
 use wasmtime::component::{Component, InstancePre, Linker};
 
 pub(crate) use access_log::AccessLog;
@@ -39,7 +40,8 @@ const PRELINKED: [HostInterface; 3] = [config::WASI_CONFIG, logging::WASI_LOGGIN
 
 /// Interfaces of containers that are linked on demand, so that they cost other containers nothing.
 const ON_DEMAND: &[&[HostInterface]] = &[
-    &[config::EARLIER_DRAFTS, logging::UNVERSIONED, secrets::VERSION_2, variables::SPIN_VARIABLES],
+    &[config::EARLIER_DRAFTS, logging::UNVERSIONED, secrets::VERSION_2],
+    &[variables::SPIN_VARIABLES, variables::SPIN_VARIABLES_3],
     key_value::INTERFACES,
     sql::INTERFACES,
     blobs::INTERFACES,
@@ -81,6 +83,13 @@ pub(crate) fn prelink(linker: &mut Linker<ComponentState>) -> wasmtime::Result<(
     PRELINKED.iter().try_for_each(|interface| (interface.link)(linker))
 }
 
+/// Whether an engine supports the on-demand interfaces among these imports. One for [`crate::Abi::Sync`] refuses an
+/// interface that has an asynchronous function, even if the component imports only its other functions.
+pub(crate) fn can_link(engine: &Engine, imports: &[String]) -> bool {
+    let mut needed = on_demand().filter(|interface| imports.iter().any(|name| interface.provides(name)));
+    needed.all(|interface| (interface.link)(&mut Linker::new(engine)).is_ok())
+}
+
 /// Links a container's component with `base` and with the further interfaces that it imports.
 pub(crate) fn link(
     base: &Linker<ComponentState>,
@@ -102,7 +111,7 @@ pub(crate) fn link(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::{EngineKind, config};
+    use crate::engine::{Abi, EngineKind, config};
     use crate::worker::component_linker;
 
     #[test]
@@ -116,7 +125,7 @@ mod tests {
 
     #[test]
     fn each_row_links_the_interfaces_that_it_names_and_no_two_collide() {
-        let engine = wasmtime::Engine::new(&config(EngineKind::Single)).unwrap();
+        let engine = Engine::new(&config(EngineKind::Single, Abi::Async)).unwrap();
         let mut linker = component_linker(&engine).unwrap();
         for interface in on_demand() {
             (interface.link)(&mut linker).unwrap();

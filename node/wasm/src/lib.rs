@@ -1,7 +1,7 @@
 //! Everything about Wasm: inspecting artifacts, compiling them to native code, and the worker that runs it.
 //!
 //! Reading order: [`inspect`] parses an artifact without compiling it; [`compile`] compiles it in a confined child
-//! process; [`cache`] stores the code and proves that this node compiled it; [`engine`] holds the one configuration
+//! process; [`cache`] stores the code and proves that this node compiled it; [`engine`] holds the configuration
 //! that compiler and workers share; [`worker`] runs code in a process of its own, and [`plugins`] the components that
 //! take part in the control plane.
 //!
@@ -28,6 +28,8 @@ mod host;
 
 mod isolation;
 
+mod linkers;
+
 pub mod plugins;
 
 mod secret;
@@ -43,7 +45,7 @@ pub use backends::default_store;
 pub use cache::{Cache, CacheError, Digest, PublicKey, Signer};
 pub use compile::{COMPILE_ROLE, CompileError, CompileLimits, child_main, compile};
 pub use compose::{ComposeError, MAX_DEPENDENCIES, Part, compose};
-pub use engine::{Compiler, EngineKind};
+pub use engine::{Abi, Compiler, EngineKind};
 pub use grants::{AccessKind, BackendSettings, GrantSource, Grants};
 pub use host::unimplemented::stub_imports;
 pub use inspect::{

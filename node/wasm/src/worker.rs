@@ -280,10 +280,7 @@ pub fn run(
     link: Option<Arc<Link>>,
     on_ready: impl FnOnce(),
 ) -> WorkerExit {
-    // A server runs in either engine, depending on whether it fits into the pool.
-    let engines = [&preloaded.single_engine, &preloaded.pooled_engine];
-    let engines = if spec.entry == EntryPoint::Command { &engines[..1] } else { &engines[..] };
-    let process = match WorkerProcess::start(engines, Sink::Own, MAX_DESCRIPTORS) {
+    let process = match WorkerProcess::start(&preloaded.unpooled.engines(), Sink::Own, MAX_DESCRIPTORS) {
         Ok(process) => process,
         Err(exit) => return exit,
     };

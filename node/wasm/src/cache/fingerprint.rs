@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 use sha2::{Digest, Sha256};
 use wasmtime::Engine;
 
-use crate::engine::{EngineError, EngineKind, config};
+use crate::engine::{Abi, EngineError, EngineKind, config};
 
 /// Hexadecimal digits of the fingerprint in file names.
 const DIGITS: usize = 32;
@@ -28,8 +28,9 @@ impl Hasher for StableHasher {
 /// Returns the fingerprint of this build on this processor. Wasmtime's hash includes settings that depend on the
 /// processor, such as its vector extensions.
 pub(super) fn current() -> Result<String, EngineError> {
-    let engine = Engine::new(&config(EngineKind::Compile)).map_err(EngineError)?;
-    Ok(stable_hash(&engine.precompile_compatibility_hash()))
+    let engine = |abi| Engine::new(&config(EngineKind::Compile, abi)).map_err(EngineError);
+    let engines = [engine(Abi::Sync)?, engine(Abi::Async)?];
+    Ok(stable_hash(&engines.each_ref().map(Engine::precompile_compatibility_hash)))
 }
 
 /// Returns a hash in hexadecimal digits that is the same in every build.

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use wasmtime::Engine;
 
 use super::BASELINE_ARGUMENT;
+use super::abi::precompile;
 use super::confine::{Limits, confine};
 use super::functions::FunctionCache;
 use crate::engine::{Compiler, EngineKind, config_for};
-use crate::inspect::{BinaryFormat, inspect};
+use crate::inspect::inspect;
 
 /// Exit code for an artifact that the compiler refuses; the reason is on standard error.
 pub(super) const INVALID: i32 = 3;
@@ -74,18 +75,14 @@ fn compile_stdin(limits: &Limits, compiler: Compiler, incremental: Option<&Incre
     std::io::stdin().lock().take(limits.input).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
     let artifact = inspect(&bytes).map_err(|error| error.to_string())?;
 
-    let mut config = config_for(EngineKind::Compile, compiler);
-    if let Some(Incremental { functions, .. }) = incremental {
-        config
-            .enable_incremental_compilation(Arc::<FunctionCache>::clone(functions))
-            .map_err(|error| format!("{error:#}"))?;
-    }
-    let engine = Engine::new(&config).map_err(|error| format!("{error:#}"))?;
-    let code = match artifact.form {
-        BinaryFormat::Module => engine.precompile_module(&bytes),
-        BinaryFormat::Component => engine.precompile_component(&bytes),
-    }
-    .map_err(|error| format!("{error:#}"))?;
+    let new_engine = |abi| {
+        let mut config = config_for(EngineKind::Compile, compiler, abi);
+        if let Some(Incremental { functions, .. }) = incremental {
+            config.enable_incremental_compilation(Arc::<FunctionCache>::clone(functions))?;
+        }
+        Engine::new(&config)
+    };
+    let code = precompile(&bytes, &artifact, new_engine).map_err(|error| format!("{error:#}"))?;
 
     let mut output = std::io::stdout().lock();
     output.write_all(&code).and_then(|()| output.flush()).map_err(|error| error.to_string())

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-pub(crate) use handler::{HandlerPre, is_handler};
+pub(crate) use handler::{HandlerPre, is_async_handler, is_handler};
 
 use super::HostInterface;
 

@@ -11,7 +11,10 @@ const VERSION_1: &str = "fermyon:spin/config";
 const VERSION_2: &str = "fermyon:spin/variables@2.0.0";
 const VERSION_3: &str = "spin:variables/variables@3.0.0";
 
-pub(super) const SPIN_VARIABLES: HostInterface = HostInterface { names: &[VERSION_1, VERSION_2, VERSION_3], link };
+pub(super) const SPIN_VARIABLES: HostInterface = HostInterface { names: &[VERSION_1, VERSION_2], link };
+
+/// Version 3 is asynchronous.
+pub(super) const SPIN_VARIABLES_3: HostInterface = HostInterface { names: &[VERSION_3], link: link_version_3 };
 
 /// Error of versions 2 and 3.
 #[derive(ComponentType, Lower)]
@@ -51,7 +54,10 @@ fn link(linker: &mut Linker<ComponentState>) -> wasmtime::Result<()> {
     })?;
     linker
         .instance(VERSION_2)?
-        .func_wrap("get", |store: Store<'_>, (name,): (String,)| Ok((get(&store.data().host, &name),)))?;
+        .func_wrap("get", |store: Store<'_>, (name,): (String,)| Ok((get(&store.data().host, &name),)))
+}
+
+fn link_version_3(linker: &mut Linker<ComponentState>) -> wasmtime::Result<()> {
     linker.instance(VERSION_3)?.func_wrap_concurrent("get", |store: &Accessor<ComponentState>, (name,): (String,)| {
         Box::pin(async move { Ok((store.with(|mut store| get(&store.data_mut().host, &name)),)) })
     })

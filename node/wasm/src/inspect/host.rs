@@ -115,7 +115,7 @@ fn is_wasi(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::{EngineKind, config};
+    use crate::engine::{Abi, EngineKind, config};
     use crate::worker::component_linker;
 
     /// Interfaces that other hosts provide.
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn known_interfaces_are_exactly_the_linked_ones() {
-        let engine = wasmtime::Engine::new(&config(EngineKind::Single)).unwrap();
+        let engine = wasmtime::Engine::new(&config(EngineKind::Single, Abi::Async)).unwrap();
         let linker = component_linker(&engine).unwrap();
         // Defining a name that is already linked fails.
         let linked = |name: &str| linker.clone().root().func_wrap(name, |_, (): ()| Ok(())).is_err();

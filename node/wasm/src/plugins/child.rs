@@ -12,8 +12,6 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::time::timeout;
-use wasmtime::Engine;
-use wasmtime::component::Linker;
 
 use super::cluster::{ClusterReader, PendingQueries};
 use super::confine::confine;
@@ -21,9 +19,10 @@ use super::frames::{FrameError, FrameReader, encode_frame};
 use super::loaded::{LoadedPlugin, linker};
 use super::protocol::{CallError, FromPlugins, ToPlugins};
 use super::server_network::{RequestedConnections, ServerNetwork};
-use crate::engine::{EngineKind, config};
+use crate::engine::Compiler;
+use crate::linkers::ComponentLinkers;
 use crate::worker::shared::StdioChannel;
-use crate::worker::{ComponentState, GuestScheduler, Output, Sink, WorkerProcess, prepare_tls};
+use crate::worker::{GuestScheduler, Output, Sink, WorkerProcess, prepare_tls};
 
 /// First argument of our own executable in this role.
 pub const CHILD_ROLE: &str = "plugins-role";
@@ -50,12 +49,11 @@ fn run() -> Result<(), String> {
     let [channel, output] = take_channels().map_err(|error| text(&error))?;
     prepare_tls();
     confine().map_err(|error| text(&error))?;
-    let engine = Engine::new(&config(EngineKind::Single)).map_err(|error| text(&error))?;
-    let linker = linker(&engine).map_err(|error| text(&error))?;
+    let linkers = ComponentLinkers::new(Compiler::Optimizing, linker).map_err(|error| text(&error))?;
     let sink = Sink::Shared(StdioChannel::from(output));
-    let process = WorkerProcess::start(&[&engine], sink, DESCRIPTORS_MAX).map_err(|exit| exit.message)?;
+    let process = WorkerProcess::start(&linkers.engines(), sink, DESCRIPTORS_MAX).map_err(|exit| exit.message)?;
     let plugins = Arc::new(PluginTable {
-        linker,
+        linkers,
         output: process.output.clone(),
         scheduler: process.ticker.scheduler(),
         loaded: Mutex::default(),
@@ -76,7 +74,7 @@ fn take_channels() -> io::Result<[OwnedFd; 2]> {
 
 /// The loaded plugins.
 struct PluginTable {
-    linker: Linker<ComponentState>,
+    linkers: ComponentLinkers,
     output: Output,
     scheduler: GuestScheduler,
     loaded: Mutex<HashMap<u64, Arc<LoadedPlugin>>>,
@@ -103,7 +101,7 @@ impl PluginTable {
                     let output = self.output.for_guest(plugin);
                     let network = ServerNetwork { connections: Arc::clone(&connections), plugin };
                     let cluster = ClusterReader { queries: Arc::clone(&queries), plugin };
-                    let loaded = LoadedPlugin::load(&self.linker, spec, File::from(code), output, network, cluster);
+                    let loaded = LoadedPlugin::load(&self.linkers, spec, File::from(code), output, network, cluster);
                     let result = loaded.map_err(|error| format!("{error:#}")).map(|loaded| {
                         self.lock().insert(plugin, Arc::new(loaded));
                     });

@@ -18,7 +18,7 @@ use super::protocol::{CallError, Details, PluginSpec};
 use super::server_network::ServerNetwork;
 use super::{PluginState, World};
 use crate::inspect::{BinaryFormat, EntryPoint};
-use crate::sys;
+use crate::linkers::ComponentLinkers;
 use crate::worker::{ComponentState, Output, StoreFactory, WorkerExit, WorkerSpec, component_linker};
 
 /// Instances of one plugin, and so its concurrent calls. Further calls wait.
@@ -84,15 +84,16 @@ pub(super) struct LoadedPlugin {
 
 impl LoadedPlugin {
     pub(super) fn load(
-        linker: &Linker<ComponentState>,
+        linkers: &ComponentLinkers,
         spec: PluginSpec,
         code: File,
         output: Output,
         network: ServerNetwork,
         cluster: ClusterReader,
     ) -> wasmtime::Result<Self> {
+        let (component, linker) = linkers.load(code)?;
         let engine = linker.engine().clone();
-        let linked = linker.instantiate_pre(&sys::load_component(&engine, code)?)?;
+        let linked = linker.instantiate_pre(&component)?;
         let code = match spec.world {
             World::Admission => LinkedWorld::Admission(admission_world::AdmissionPre::new(linked)?),
             World::Cloud => LinkedWorld::Cloud(cloud_world::CloudPre::new(linked)?),

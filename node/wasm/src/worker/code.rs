@@ -3,15 +3,14 @@
 use std::fs::File;
 use std::sync::{Arc, OnceLock};
 
-use wasmtime::Engine;
-use wasmtime::component::{self, Linker};
+use wasmtime::component;
 
 use super::WorkerExit;
 use super::preloaded_engines::PreloadedEngines;
 use super::resident_pool::ResidentPool;
 use super::state::{ComponentState, ModuleState};
 use super::ticker::GuestScheduler;
-use crate::engine::{MAX_CONCURRENT_REQUESTS, pool_capacity};
+use crate::engine::{Abi, MAX_CONCURRENT_REQUESTS, pool_capacity};
 use crate::inspect::PREVIEW0;
 use crate::sys;
 
@@ -45,13 +44,13 @@ impl CompiledCode {
     /// Returns the linked component.
     pub(super) fn component(
         self,
-        engine: &Engine,
-        linker: &Linker<ComponentState>,
+        preloaded: &PreloadedEngines,
     ) -> Result<component::InstancePre<ComponentState>, WorkerExit> {
         if let Some(LinkedProgram::Component(linked)) = self.program.get() {
             return Ok(linked.clone());
         }
-        let component = sys::load_component(engine, self.file).map_err(start_error("load the compiled component"))?;
+        let (component, linker) =
+            preloaded.unpooled.load(self.file).map_err(start_error("load the compiled component"))?;
         let linked = crate::host::link(linker, &component).map_err(start_error("link the component"))?;
         self.program.get_or_init(|| LinkedProgram::Component(linked.clone()));
         Ok(linked)
@@ -63,45 +62,58 @@ impl CompiledCode {
         preloaded: &PreloadedEngines,
         scheduler: &GuestScheduler,
     ) -> Result<LinkedServer, WorkerExit> {
-        let copy = || self.file.try_clone().map_err(|error| WorkerExit::not_started("open the compiled code", error));
-        let resident_code = copy()?;
+        let code = self.file.try_clone().map_err(|error| WorkerExit::not_started("open the compiled code", error))?;
+        let pooled = |abi| pooled_server(preloaded, abi, &code, scheduler);
 
-        // The pooled engine refuses to load what exceeds its slots. Any other error occurs again below.
-        let pooled = sys::load_component(&preloaded.pooled_engine, copy()?).ok();
-        let mut server = match pooled.and_then(|component| Some((pool_capacity(&component)?, component))) {
-            Some((capacity, component)) => {
-                let linked = crate::host::link(&preloaded.server_linker, &component);
-                let component = linked.map_err(start_error("link the component"))?;
-                LinkedServer { component, capacity, resident_pool: None }
+        let mut server = match pooled(Abi::Sync) {
+            Some(server) => server,
+            None => {
+                let unpooled = self.unpooled_server(preloaded)?;
+                let component = unpooled.component.component();
+                let fits = Abi::of(component.engine()) == Abi::Async && pool_capacity(component).is_some();
+                fits.then(|| pooled(Abi::Async)).flatten().unwrap_or(unpooled)
             }
-            None => self.unpooled_server(preloaded)?,
         };
 
         let component = server.component.component().clone();
-        server.resident_pool = Some(ResidentPool::new(resident_code, preloaded.compiler, component, scheduler.clone()));
+        server.resident_pool = Some(ResidentPool::new(code, preloaded.compiler, component, scheduler.clone()));
         Ok(server)
     }
 
     /// Returns the linked component of a server whose instances are always allocated on demand.
     pub(super) fn unpooled_server(self, preloaded: &PreloadedEngines) -> Result<LinkedServer, WorkerExit> {
-        let component = self.component(&preloaded.single_engine, &preloaded.command_linker)?;
+        let component = self.component(preloaded)?;
         Ok(LinkedServer { component, capacity: MAX_CONCURRENT_REQUESTS as usize, resident_pool: None })
     }
 
     /// Returns the linked module.
-    pub(super) fn module(
-        self,
-        engine: &Engine,
-        linker: &wasmtime::Linker<ModuleState>,
-    ) -> Result<wasmtime::InstancePre<ModuleState>, WorkerExit> {
+    pub(super) fn module(self, preloaded: &PreloadedEngines) -> Result<wasmtime::InstancePre<ModuleState>, WorkerExit> {
         if let Some(LinkedProgram::Module(linked)) = self.program.get() {
             return Ok(linked.clone());
         }
-        let module = sys::load_module(engine, self.file).map_err(start_error("load the compiled module"))?;
+        let linker = &preloaded.module_linker;
+        let module = sys::load_module(linker.engine(), self.file).map_err(start_error("load the compiled module"))?;
         let linked = link_module(linker, &module).map_err(start_error("link the module"))?;
         self.program.get_or_init(|| LinkedProgram::Module(linked.clone()));
         Ok(linked)
     }
+}
+
+/// Links a server in the pooled engine of an ABI; `None` if that fails. The engine refuses code of the other ABI, and what
+/// exceeds its slots. Any other error occurs without the pool too, and is reported there.
+fn pooled_server(
+    preloaded: &PreloadedEngines,
+    abi: Abi,
+    code: &File,
+    scheduler: &GuestScheduler,
+) -> Option<LinkedServer> {
+    let linker = preloaded.pooled(abi)?;
+    let component = sys::load_component(linker.engine(), code.try_clone().ok()?).ok()?;
+    let capacity = pool_capacity(&component)?;
+    let component = crate::host::link(linker, &component).ok()?;
+
+    scheduler.add_engine(linker.engine());
+    Some(LinkedServer { component, capacity, resident_pool: None })
 }
 
 /// Links a module. Preview 0 is rare, so it is added only for modules that import it.

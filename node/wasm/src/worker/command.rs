@@ -30,9 +30,9 @@ pub(super) async fn run_component(
     let starting = async {
         let stores = Arc::new(StoreFactory::new(spec, &output, shared.as_ref())?);
         factory.get_or_init(|| Arc::clone(&stores));
-        let linked = code.component(&preloaded.single_engine, &preloaded.command_linker)?;
+        let linked = code.component(preloaded)?;
         let command = CommandPre::new(linked.clone()).map_err(start_error("find wasi:cli/run"))?;
-        let mut store = stores.component_store(&preloaded.single_engine).map_err(start_error("prepare the guest"))?;
+        let mut store = stores.component_store(linked.engine()).map_err(start_error("prepare the guest"))?;
         let instance = command.instantiate(&mut store).await;
         let instance = instance.map_err(|error| instantiation_error(&store.data().limiter, &error))?;
         export_calls.serve(LinkedProgram::Component(linked), stores);
@@ -64,8 +64,8 @@ pub(super) async fn run_module(
     let GuestContext { output, export_calls, stop, shared, .. } = context;
     let starting = async {
         let stores = Arc::new(StoreFactory::new(spec, &output, shared.as_ref())?);
-        let linked = code.module(&preloaded.single_engine, &preloaded.module_linker)?;
-        let mut store = stores.module_store(&preloaded.single_engine).map_err(start_error("prepare the guest"))?;
+        let linked = code.module(preloaded)?;
+        let mut store = stores.module_store(linked.module().engine()).map_err(start_error("prepare the guest"))?;
         let instance = linked.instantiate_async(&mut store).await;
         let instance = instance.map_err(|error| instantiation_error(&store.data().limiter, &error))?;
         let entry = instance.get_typed_func::<(), ()>(&mut store, "_start").map_err(start_error("find _start"))?;

@@ -1,19 +1,23 @@
 //! Engines and linkers that the zygote creates for all workers.
 
+use std::sync::OnceLock;
+
 use wasmtime::{Engine, component};
 
 use super::state::{ComponentState, ModuleState};
 use super::{environment, service_sockets};
-use crate::engine::{Compiler, EngineError, EngineKind, config_for};
+use crate::engine::{Abi, Compiler, EngineError, EngineKind, config_for};
+use crate::linkers::ComponentLinkers;
 
 /// Engines and linkers, created once in the zygote and inherited by every worker. Creating them starts no thread.
 pub struct PreloadedEngines {
     pub(crate) compiler: Compiler,
-    pub(crate) single_engine: Engine,
-    pub(crate) command_linker: component::Linker<ComponentState>,
+    pub(crate) unpooled: ComponentLinkers,
     pub(crate) module_linker: wasmtime::Linker<ModuleState>,
-    pub(crate) pooled_engine: Engine,
-    pub(crate) server_linker: component::Linker<ComponentState>,
+    /// `None` if the pool does not fit into the address space.
+    sync_pool: Option<component::Linker<ComponentState>>,
+    /// Created by the few workers that need it, because every fork would copy the mappings of a second pool.
+    async_pool: OnceLock<Option<component::Linker<ComponentState>>>,
 }
 
 impl std::fmt::Debug for PreloadedEngines {
@@ -37,21 +41,27 @@ impl PreloadedEngines {
     /// # Errors
     /// As for [`PreloadedEngines::new`].
     pub fn for_compiler(compiler: Compiler) -> Result<Self, EngineError> {
-        let config = |kind| config_for(kind, compiler);
-        let single_engine = Engine::new(&config(EngineKind::Single)).map_err(EngineError)?;
-        let pooled_engine = Engine::new(&config(EngineKind::PerRequest)).unwrap_or_else(|error| {
-            tracing::warn!(%error, "not enough address space for the instance pool; HTTP components run without it");
-            single_engine.clone()
-        });
-        Ok(Self {
-            compiler,
-            command_linker: component_linker(&single_engine).map_err(EngineError)?,
-            module_linker: module_linker(&single_engine).map_err(EngineError)?,
-            server_linker: component_linker(&pooled_engine).map_err(EngineError)?,
-            single_engine,
-            pooled_engine,
-        })
+        let unpooled = ComponentLinkers::new(compiler, component_linker).map_err(EngineError)?;
+        let module_linker = module_linker(unpooled.engine(Abi::Sync)).map_err(EngineError)?;
+        let sync_pool = pooled_linker(compiler, Abi::Sync);
+        Ok(Self { compiler, unpooled, module_linker, sync_pool, async_pool: OnceLock::new() })
     }
+
+    /// Returns the linker of an engine with an instance pool, if the machine has room for one.
+    pub(super) fn pooled(&self, abi: Abi) -> Option<&component::Linker<ComponentState>> {
+        match abi {
+            Abi::Sync => self.sync_pool.as_ref(),
+            Abi::Async => self.async_pool.get_or_init(|| pooled_linker(self.compiler, abi)).as_ref(),
+        }
+    }
+}
+
+fn pooled_linker(compiler: Compiler, abi: Abi) -> Option<component::Linker<ComponentState>> {
+    let engine = Engine::new(&config_for(EngineKind::PerRequest, compiler, abi));
+    let linker = engine.and_then(|engine| component_linker(&engine));
+    linker
+        .inspect_err(|error| tracing::warn!(%error, "cannot create the instance pool; HTTP components run without it"))
+        .ok()
 }
 
 /// Returns a linker with WASI, and with the interfaces that plugins have too.
@@ -59,8 +69,10 @@ pub(crate) fn component_linker(engine: &Engine) -> wasmtime::Result<component::L
     let mut linker = component::Linker::new(engine);
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
-    wasmtime_wasi::p3::add_to_linker(&mut linker)?;
-    wasmtime_wasi_http::p3::add_to_linker(&mut linker)?;
+    if Abi::of(engine) == Abi::Async {
+        wasmtime_wasi::p3::add_to_linker(&mut linker)?;
+        wasmtime_wasi_http::p3::add_to_linker(&mut linker)?;
+    }
     crate::host::prelink(&mut linker)?;
 
     linker.allow_shadowing(true);

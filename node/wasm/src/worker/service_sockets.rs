@@ -20,6 +20,7 @@ use self::sockets3::ip_name_lookup::HostWithStore as _;
 use self::sockets3::types::HostTcpSocketWithStore as _;
 use super::socket_permissions::{NAME_LOOKUP, record_address};
 use super::state::ComponentState;
+use crate::engine::Abi;
 use crate::grants::AccessKind;
 
 /// Most endpoints that one instance may connect to instead of a Service.
@@ -65,7 +66,10 @@ impl ComponentState {
 /// Replaces the functions that resolve names and connect. The linker must allow shadowing.
 pub(super) fn link(linker: &mut Linker<ComponentState>) -> wasmtime::Result<()> {
     link_preview2(linker)?;
-    link_preview3(linker)
+    match Abi::of(linker.engine()) {
+        Abi::Sync => Ok(()),
+        Abi::Async => link_preview3(linker),
+    }
 }
 
 fn link_preview2(linker: &mut Linker<ComponentState>) -> wasmtime::Result<()> {

@@ -66,7 +66,7 @@ const IDLE_BEFORE_RELEASE: Duration = Duration::from_secs(1);
 /// # Errors
 /// The process cannot be set up.
 pub fn run(preloaded: &'static PreloadedEngines, link: Link, stdio: StdioChannel) -> Result<(), WorkerExit> {
-    let process = WorkerProcess::start(&[&preloaded.single_engine], Sink::Shared(stdio), MAX_DESCRIPTORS)?;
+    let process = WorkerProcess::start(&preloaded.unpooled.engines(), Sink::Shared(stdio), MAX_DESCRIPTORS)?;
     process.runtime.block_on(async {
         let link =
             sys::register_link(Arc::new(link)).map_err(|error| WorkerExit::not_started("wait for the shim", error))?;

@@ -45,7 +45,7 @@ pub(super) async fn run(
         let listeners = listen(spec)?;
 
         let stores = Arc::new(StoreFactory::new(spec, &output, None)?);
-        let placeholder = code.module(&preloaded.single_engine, &preloaded.module_linker)?;
+        let placeholder = code.module(preloaded)?;
         export_calls.serve(LinkedProgram::Module(placeholder), stores);
 
         let log = output.clone();

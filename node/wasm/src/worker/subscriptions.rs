@@ -77,7 +77,7 @@ pub(super) async fn run(
     let GuestContext { output, export_calls, tasks, stop, shared } = context;
     let prepare = || {
         let stores = Arc::new(StoreFactory::new(&spec, &output, shared.as_ref())?);
-        let linked = code.component(&preloaded.single_engine, &preloaded.command_linker)?;
+        let linked = code.component(preloaded)?;
         let settings = MessageSettings::new(&spec, &output, &export_calls.scheduler, &tasks, shared.as_ref());
         let subscriber = subscriber(&linked, &stores, settings)?.ok_or_else(no_handler)?;
         export_calls.serve(LinkedProgram::Component(linked), Arc::clone(&stores));

@@ -187,7 +187,7 @@ impl GuestScheduler {
     /// Interrupts the guests of a further engine, for as long as it exists.
     pub(super) fn add_engine(&self, engine: &Engine) {
         let mut engines = self.shared.engines();
-        engines.retain(|engine| engine.upgrade().is_some());
+        engines.retain(|known| known.upgrade().is_some_and(|known| !Engine::same(&known, engine)));
         engines.push(engine.weak());
     }
 

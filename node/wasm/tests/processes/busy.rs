@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::features::check_concurrent_requests;
+use crate::features::{check_concurrent_requests, check_interruption};
 use crate::http::{TestServer, post, serve, serve_guest};
-use crate::instance_reuse::Client;
 
 /// A server of WASI 0.2, which has the ordinary pool otherwise, and one of WASI 0.3, which has none.
 const SERVERS: [&str; 2] = ["http-cases.wasm", "preview3-http.wasm"];
@@ -59,12 +58,7 @@ pub(crate) fn spinning_requests_are_interrupted() {
     for guest in SERVERS {
         let server = serve_guest(guest, |_| {});
         make_busy(&server);
-
-        let mut spinning = Client::connect(server.port);
-        spinning.send("/spin");
-        for _ in 0..3 {
-            assert_eq!(post(server.port, "/after", ""), (200, "/after".to_owned()));
-        }
+        check_interruption(server.port);
     }
 }
 

@@ -8,7 +8,8 @@ use wasm::engine::MAX_CONCURRENT_REQUESTS;
 use wasm::{ExitReason, WorkerExit};
 use wasmparser::{Parser, Payload};
 
-use crate::http::{post, serve_guest};
+use crate::http::{post, serve, serve_guest};
+use crate::instance_reuse::Client;
 use crate::support::{TestEnv, fixture, spec};
 use crate::worker::Worker;
 
@@ -82,6 +83,15 @@ pub(crate) fn check_concurrent_requests(port: u16) {
     drop((0..MAX_CONCURRENT_REQUESTS).map(start_request).collect::<Vec<_>>());
 }
 
+/// Checks that a spinning request does not block the next one.
+pub(crate) fn check_interruption(port: u16) {
+    let mut spinning = Client::connect(port);
+    spinning.send("/spin");
+    for _ in 0..3 {
+        assert_eq!(post(port, "/after", ""), (200, "/after".to_owned()));
+    }
+}
+
 pub(crate) fn commands_use_the_engines_default_features() {
     for fields in [FEATURES, LARGE_TABLE] {
         let exit = run(&format!(r#"(module {fields} (func (export "_start")))"#), Some(16 << 20));
@@ -130,9 +140,17 @@ pub(crate) fn component_that_exceeds_the_pool_runs_without_it() {
     let guest = server_with(&env, &format!("(core module $m {LARGE_TABLE}) (core instance (instantiate $m))"));
     let server = serve_guest(&guest, |_| {});
     check_concurrent_requests(server.port);
+    check_interruption(server.port);
+}
 
-    // A spinning guest is interrupted in this engine too.
-    let mut spinning = crate::instance_reuse::Client::connect(server.port);
-    spinning.send("/spin");
-    assert_eq!(post(server.port, "/after", ""), (200, "/after".to_owned()));
+pub(crate) fn server_of_wasi_0_2_with_asynchronous_features_has_a_pool() {
+    let env = TestEnv::new();
+    let server = serve_guest(&server_with(&env, "(type (stream u8))"), |spec| spec.cpu_limit_milli = Some(1000));
+
+    // A pool reserves far more address space than anything else, and every worker inherits the synchronous one.
+    let ordinary = serve(|_| {});
+    assert!(server.worker.address_space() > ordinary.worker.address_space() * 3 / 2);
+
+    check_concurrent_requests(server.port);
+    check_interruption(server.port);
 }

@@ -124,6 +124,7 @@ fn worker_trials() -> Vec<Trial> {
         features::gc_heap_counts_against_the_memory_limit,
         features::pool_holds_all_requests_of_a_complex_component,
         features::component_that_exceeds_the_pool_runs_without_it,
+        features::server_of_wasi_0_2_with_asynchronous_features_has_a_pool,
         calls::arguments_and_results_are_converted,
         calls::invalid_calls_are_explained,
         calls::failed_call_leaves_the_container_running,

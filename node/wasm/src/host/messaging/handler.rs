@@ -21,6 +21,11 @@ pub(crate) fn is_handler(export: &str) -> bool {
     [WASMCLOUD_0_2, WASMCLOUD_0_3, SPIN_1, SPIN_3].contains(&compatibility_key(export))
 }
 
+/// Whether an export receives messages through an asynchronous function.
+pub(crate) fn is_async_handler(export: &str) -> bool {
+    [WASMCLOUD_0_3, SPIN_3].contains(&compatibility_key(export))
+}
+
 /// Linked component that handles messages.
 pub(crate) struct HandlerPre(Export);
 
