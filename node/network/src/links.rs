@@ -1,7 +1,7 @@
 //! Links, addresses and routes, by netlink.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 
 use futures::TryStreamExt;
@@ -44,16 +44,16 @@ pub(crate) async fn index(handle: &Handle, name: &str) -> Result<Option<u32>, Ne
     }
 }
 
-/// Connects a pinned namespace: creates the veth pair, and sets addresses and routes on both sides.
+/// Connects a namespace: creates the veth pair, and sets addresses and routes on both sides.
 pub(crate) async fn attach(
     handle: &Handle,
-    netns_path: &Path,
+    namespace: &OwnedFd,
     allocation: &Allocation,
     config: &NetworkConfig,
 ) -> Result<(), NetworkError> {
     let sources = config.node_addresses();
     let pod_address = pod_link_address(&allocation.addresses);
-    make_pair(handle, netns_path, &allocation.interface, pod_address, config.pod_mtu.unwrap_or(mtu::ETHERNET)).await?;
+    make_pair(handle, namespace, &allocation.interface, pod_address, config.pod_mtu.unwrap_or(mtu::ETHERNET)).await?;
     // Each side waits for a dozen replies of the kernel, and neither needs the other.
     let node = async {
         let link = configure_node(handle, allocation, &sources).await?;
@@ -62,7 +62,10 @@ pub(crate) async fn attach(
         }
         Ok(())
     };
-    let pod = async { configure_pod(&connect_inside(netns_path).await?, &allocation.addresses).await };
+    let pod = async {
+        let inside = connect_inside(&netns::descriptor_path(namespace)).await?;
+        configure_pod(&inside, &allocation.addresses).await
+    };
     futures::try_join!(node, pod)?;
     Ok(())
 }
@@ -196,17 +199,16 @@ async fn remove_address(handle: &Handle, index: u32, address: IpAddr) -> Result<
 /// Creates both ends with one message, the pod's directly in its namespace. (A request with the peer already up fails.)
 async fn make_pair(
     handle: &Handle,
-    netns_path: &Path,
+    namespace: &OwnedFd,
     name: &str,
     pod_address: LinkAddress,
     mtu: u32,
 ) -> Result<(), NetworkError> {
-    let netns = std::fs::File::open(netns_path).map_err(NetworkError::io(format!("open {}", netns_path.display())))?;
     let mut peer = LinkMessageBuilder::<LinkUnspec>::new()
         .name("eth0".to_owned())
         .address(pod_address.to_vec())
         .mtu(mtu)
-        .setns_by_fd(netns.as_raw_fd())
+        .setns_by_fd(namespace.as_raw_fd())
         .build();
     peer.header.index = POD_LINK;
     let message = LinkMessageBuilder::<LinkVeth>::new(name, "eth0")
@@ -218,7 +220,7 @@ async fn make_pair(
     handle.link().add(message).execute().await.map_err(NetworkError::netlink(format!("create link {name}")))
 }
 
-/// Opens a netlink socket in a pinned namespace. It can be used from any thread.
+/// Opens a netlink socket in the namespace at a path. It can be used from any thread.
 async fn connect_inside(netns_path: &Path) -> Result<Handle, NetworkError> {
     let runtime = tokio::runtime::Handle::current();
     let (connection, handle, _) = netns::within(netns_path, move || {

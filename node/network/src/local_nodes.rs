@@ -63,7 +63,7 @@ impl NodeBridge {
         let dir = dir(&self.config);
         fs::create_dir_all(&dir).map_err(NetworkError::io(format!("create {}", dir.display())))?;
         let path = dir.join(number.to_string());
-        netns::make(path.clone()).await?;
+        netns::make(&path).await?;
         let namespace = fs::File::open(&path).map_err(NetworkError::io(format!("open {}", path.display())))?;
         let peer =
             LinkMessageBuilder::<LinkUnspec>::new().name("eth0".to_owned()).setns_by_fd(namespace.as_raw_fd()).build();

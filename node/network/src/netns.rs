@@ -15,30 +15,36 @@ use tokio::sync::oneshot;
 
 use super::error::NetworkError;
 
-/// Creates a namespace and pins it at `path`.
-pub(crate) async fn make(path: PathBuf) -> Result<(), NetworkError> {
-    let attempt = format!("create network namespace {}", path.display());
-    let result = on_thread(move || {
+/// Creates a namespace. Unless it is pinned, it ends when the descriptor is closed.
+pub(crate) async fn create() -> Result<OwnedFd, NetworkError> {
+    let result = on_thread(|| {
         unshare(CloneFlags::CLONE_NEWNET)?;
-        File::create(&path)?;
-        mount(Some("/proc/thread-self/ns/net"), &path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
-        Ok(())
+        File::open("/proc/thread-self/ns/net").map(OwnedFd::from)
     });
-    result.await.map_err(NetworkError::io(attempt))
+    result.await.map_err(NetworkError::io("create a network namespace"))
+}
+
+/// Creates a namespace and pins it at `path`.
+pub(crate) async fn make(path: &Path) -> Result<(), NetworkError> {
+    pin(path, &create().await?)
+}
+
+/// Returns a path of a namespace that is valid while the descriptor is open.
+pub(crate) fn descriptor_path(namespace: &OwnedFd) -> PathBuf {
+    format!("/proc/thread-self/fd/{}", namespace.as_raw_fd()).into()
 }
 
 /// Pins an existing namespace.
 pub(crate) fn pin(path: &Path, namespace: &OwnedFd) -> Result<(), NetworkError> {
-    let source = format!("/proc/self/fd/{}", namespace.as_raw_fd());
     let pin_namespace = || -> io::Result<()> {
         File::create(path)?;
-        mount(Some(source.as_str()), path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
+        mount(Some(&descriptor_path(namespace)), path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
         Ok(())
     };
     pin_namespace().map_err(NetworkError::io::<io::Error>(format!("pin network namespace {}", path.display())))
 }
 
-/// Runs a function inside a pinned namespace. Sockets that it opens stay there.
+/// Runs a function inside the namespace at a path. Sockets that it opens stay there.
 pub(crate) async fn within<T: Send + 'static>(
     path: &Path,
     function: impl FnOnce() -> io::Result<T> + Send + 'static,

@@ -207,12 +207,18 @@ impl Network {
         if namespace.is_none() && link.is_some() && netns::is_pinned(&netns) {
             return Ok(pod_network);
         }
+
         self.tear_down(&netns, &allocation.interface).await?;
-        match namespace {
-            Some(namespace) => netns::pin(&netns, &namespace)?,
-            None => netns::make(netns.clone()).await?,
-        }
-        match links::attach(&self.handle, &netns, &allocation, &config).await {
+        let connect = async {
+            let namespace = match namespace {
+                Some(namespace) => namespace,
+                None => netns::create().await?,
+            };
+            links::attach(&self.handle, &namespace, &allocation, &config).await?;
+            // The pin comes last, because after an interruption it proves that the network is complete.
+            netns::pin(&netns, &namespace)
+        };
+        match connect.await {
             Ok(()) => Ok(pod_network),
             Err(error) => {
                 if let Err(cleanup_error) = self.tear_down(&netns, &allocation.interface).await {

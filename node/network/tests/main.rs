@@ -4,6 +4,7 @@
 
 mod common;
 
+mod attaching;
 mod firewalls;
 mod nodes;
 mod on_demand;

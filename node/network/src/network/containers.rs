@@ -35,7 +35,7 @@ impl Network {
     /// When the kernel refuses.
     pub async fn attach_loopback(&self, id: &str) -> Result<PathBuf, NetworkError> {
         let path = self.netns_path(id)?;
-        netns::make(path.clone()).await?;
+        netns::make(&path).await?;
         links::raise_loopback(&path).await?;
         Ok(path)
     }

@@ -1,0 +1,46 @@
+//! Tests an attach that is interrupted, as by the death of the agent.
+
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::task::Poll;
+
+use network::{Network, NetworkConfig};
+
+use crate::common::{on_node, request, serve};
+
+/// Polls a future at most `polls` times. Returns whether it has completed.
+async fn completes_within(mut polls: u32, future: impl Future) -> bool {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        // It is dropped only after a wake-up, so that no queued request names a closed descriptor.
+        let Some(remaining) = polls.checked_sub(1) else { return Poll::Ready(false) };
+        polls = remaining;
+        future.as_mut().poll(context).map(|_| true)
+    })
+    .await
+}
+
+/// Interrupts an attach at each of its waits in turn, and repeats it. `node` is the node's own address.
+async fn check_interruptions(config: NetworkConfig, node: &str) {
+    let network = Network::open(config).await.unwrap();
+    for polls in 1.. {
+        let uid = format!("pod-{polls}");
+        let is_complete = completes_within(polls, network.attach(&uid, None)).await;
+
+        let pod = network.attach(&uid, None).await.unwrap();
+        serve(&pod, "pod", 8080).await;
+        let response = request(None, SocketAddr::new(pod.addresses[0], 8080)).await;
+        assert_eq!(response, format!("pod {node}"), "interrupted after {polls} polls");
+        if is_complete {
+            break;
+        }
+    }
+    network.cleanup().await.unwrap();
+}
+
+#[test]
+fn an_interrupted_attach_is_completed_by_the_next_one() {
+    on_node(false, |config| check_interruptions(config, "10.1.0.1"));
+    on_node(true, |config| check_interruptions(config, "fd10:1::1"));
+}
