@@ -118,9 +118,10 @@ pub(crate) fn retain_removes_unused_code() {
 
 /// Compiles a version of a program with two functions, and returns its code.
 fn recompiled(env: &TestEnv, result: u32) -> Vec<u8> {
+    // An export would need a trampoline. Cranelift 0.135 leaves a trampoline's exception table in its context, where it
+    // becomes part of the next function's cache key. Which function is next depends on the timing of the threads.
     let path = env.artifact(&format!(
-        r#"(module (func (export "_start") (drop (call 1)) (drop (call 2)))
-            (func (result i32) (i32.const 0x11223344)) (func (result i32) (i32.const {result})))"#
+        "(module (func (result i32) (i32.const 0x11223344)) (func (result i32) (i32.const {result})))"
     ));
     let digest = Digest::of(&fs::read(&path).unwrap());
     let mut file = reopened(env).get_or_recompile(&exe(), &path, digest, CompileLimits::default(), "app").unwrap();
