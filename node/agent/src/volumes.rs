@@ -15,6 +15,7 @@ pub(crate) mod source;
 pub(crate) mod source_cache;
 mod sub_path;
 pub(crate) mod token_files;
+mod umask;
 mod writer;
 
 #[cfg(test)]
@@ -140,9 +141,15 @@ impl Volumes {
         self.dir.join("volumes").join(name)
     }
 
-    /// Whether a volume contains anything. Mounts are gone after a reboot.
+    /// Path of the file that exists while a volume is being created. No volume's name contains a dot.
+    fn incomplete_marker(&self, name: &str) -> PathBuf {
+        self.path(&format!("{name}.incomplete"))
+    }
+
+    /// Whether a volume is complete and contains anything. Mounts are gone after a reboot.
     pub(crate) fn has_files(&self, name: &str) -> bool {
-        fs::read_dir(self.path(name)).is_ok_and(|mut entries| entries.next().is_some())
+        !self.incomplete_marker(name).exists()
+            && fs::read_dir(self.path(name)).is_ok_and(|mut entries| entries.next().is_some())
     }
 
     /// Creates all volumes, or refreshes them. `stamp` is unique for this call.
@@ -164,19 +171,13 @@ impl Volumes {
                 volume.prepare(self.group)?;
                 fs::create_dir_all(&path).map_err(failed)
             }
-            VolumeSource::Image(files) => {
-                files.iter().try_for_each(|files| image::mount_image(&path, files)).map_err(failed)
+            VolumeSource::Image(None) => Ok(()),
+            VolumeSource::Image(Some(files)) => {
+                let mount = || remove_directory(&path).and_then(|()| image::mount_image(&path, files));
+                self.create_marked(&setup.name, mount).map_err(failed)
             }
             VolumeSource::EmptyDir { medium, limit, mode } => {
-                let is_new = !path.exists();
-                fs::create_dir_all(&path).map_err(failed)?;
-                let mounted = match *medium {
-                    Medium::Disk => Ok(false),
-                    Medium::Memory => mounts::tmpfs(&path, *limit),
-                    Medium::HugePages(size) => mounts::huge_pages(&path, size, *limit),
-                };
-                let mounted = mounted.map_err(failed)?;
-                if is_new || mounted { self.set_permissions(&path, *mode).map_err(failed) } else { Ok(()) }
+                self.prepare_empty_dir(&setup.name, *medium, *limit, *mode).map_err(failed)
             }
             VolumeSource::Files { secret, parts, .. } => {
                 fs::create_dir_all(&path).map_err(failed)?;
@@ -189,6 +190,34 @@ impl Volumes {
         }
     }
 
+    /// Creates a volume in several steps. Its marker remains if they fail or the agent dies, so that they are repeated.
+    fn create_marked(&self, name: &str, create: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let marker = self.incomplete_marker(name);
+        fs::create_dir_all(self.dir.join("volumes"))?;
+        File::create(&marker)?;
+        create()?;
+        fs::remove_file(marker)
+    }
+
+    /// Creates an `emptyDir`, or mounts it again after a reboot. Permissions that a container has changed are kept.
+    fn prepare_empty_dir(&self, name: &str, medium: Medium, limit: Option<u64>, mode: u32) -> io::Result<()> {
+        let path = self.path(name);
+        let is_new = !path.exists() || self.incomplete_marker(name).exists();
+        if !is_new && (medium == Medium::Disk || mounts::is_mount(&path)?) {
+            return Ok(());
+        }
+
+        self.create_marked(name, || {
+            fs::create_dir_all(&path)?;
+            let mounted = match medium {
+                Medium::Disk => false,
+                Medium::Memory => mounts::tmpfs(&path, limit)?,
+                Medium::HugePages(size) => mounts::huge_pages(&path, size, limit)?,
+            };
+            if is_new || mounted { self.set_permissions(&path, mode) } else { Ok(()) }
+        })
+    }
+
     fn write_files(&self, dir: &Path, parts: &[Projection], payload: &Payload, stamp: &str) -> io::Result<()> {
         let group = self.group.map(|group| group.id);
         let is_private = (self.user.is_some() || group.is_some()) && token_files::paths(parts).next().is_some();
@@ -198,7 +227,7 @@ impl Volumes {
         } else {
             Cow::Borrowed(payload)
         };
-        writer::write(dir, &payload, group, stamp).map(drop)
+        writer::write(dir, &payload, group, stamp)
     }
 
     /// Lets a Wasm container read the tokens in the volumes that it mounts. With `fsGroup`, it reads them as a member.

@@ -42,7 +42,7 @@ pub(super) fn huge_pages(path: &Path, size: u64, limit: Option<u64>) -> io::Resu
 }
 
 /// Whether something is mounted at this directory.
-fn is_mount(path: &Path) -> io::Result<bool> {
+pub(super) fn is_mount(path: &Path) -> io::Result<bool> {
     let Some(parent) = path.parent() else { return Ok(true) };
     Ok(fs::symlink_metadata(path)?.dev() != fs::symlink_metadata(parent)?.dev())
 }

@@ -1,7 +1,7 @@
 //! PersistentVolumes that are directories or files of the node.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs::{self, DirBuilder, Permissions};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use api::storage::{DIRECTORY_PROVISIONER, Volume, VolumeSource};
@@ -9,6 +9,7 @@ use api::storage::{DIRECTORY_PROVISIONER, Volume, VolumeSource};
 use crate::volumes::VolumeError;
 use crate::volumes::host_path::{self, HostPathKind};
 use crate::volumes::ownership::{self, FsGroup};
+use crate::volumes::umask::without_umask;
 
 /// Permissions of a directory that is created for a volume: any user of a container may write, as in an `emptyDir`.
 const MODE: u32 = 0o777;
@@ -87,9 +88,9 @@ impl LocalPersistentVolume {
 /// Creates a directory that containers may write to, inside one that other users of the machine cannot enter.
 fn create_directory(path: &Path) -> std::io::Result<()> {
     if let Some(root) = path.parent().filter(|root| !root.exists()) {
-        fs::create_dir_all(root)?;
-        fs::set_permissions(root, Permissions::from_mode(0o700))?;
+        root.parent().map_or(Ok(()), fs::create_dir_all)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(root)?;
     }
-    fs::create_dir(path)?;
+    without_umask(|| DirBuilder::new().mode(MODE).create(path))?;
     fs::set_permissions(path, Permissions::from_mode(MODE))
 }

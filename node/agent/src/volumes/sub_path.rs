@@ -14,6 +14,7 @@ use nix::unistd::geteuid;
 
 use crate::volumes::mounts;
 use crate::volumes::ownership::fd_path;
+use crate::volumes::umask::without_umask;
 
 /// Bits of its volume's mode that a new directory gets: the permissions, setgid and sticky.
 const INHERITED_BITS: u32 = 0o3777;
@@ -68,8 +69,8 @@ fn open_below(root: &Path, sub_path: &Path) -> io::Result<OwnedFd> {
 /// Creates a directory with the permissions of its volume, so that everybody who may write there may write here. An
 /// existing directory stays unchanged.
 fn create_directory(parent: &OwnedFd, name: &OsStr, mode: u32) -> io::Result<()> {
-    match mkdirat(parent, name, Mode::from_bits_truncate(mode)) {
-        Err(Errno::EEXIST) => return Ok(()),
+    match without_umask(|| Ok(mkdirat(parent, name, Mode::from_bits_truncate(mode))?)) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
         directory => directory?,
     }
     // The umask may have removed permissions. If a container has replaced the directory meanwhile, it stays unchanged:

@@ -5,7 +5,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
-use runtime::contract::Propagation;
+use runtime::contract::{ImageFiles, Propagation};
 
 use super::payload::FileContent;
 use super::*;
@@ -47,6 +47,73 @@ fn changed_files_are_exchanged_all_at_once() {
     assert!(!at.join("d").exists() && !at.join("..one").exists());
     volumes.remove_pod().unwrap();
     assert!(!dir.path().join("pod").exists());
+}
+
+#[test]
+fn an_interrupted_exchange_of_files_is_completed() {
+    let dir = tempfile::tempdir().unwrap();
+    let volumes = Volumes::new(dir.path().to_owned(), None);
+    let at = dir.path().join("volumes/v");
+    let setups = [files(false, &[("new", "1")])];
+    volumes.prepare(&setups, "two").unwrap();
+
+    // The state right after `..data` was exchanged.
+    fs::rename(at.join("new"), at.join("old")).unwrap();
+    fs::create_dir(at.join("..one")).unwrap();
+
+    volumes.prepare(&setups, "three").unwrap();
+    let mut names: Vec<_> = fs::read_dir(&at).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    names.sort();
+    assert_eq!(names, ["..data", "..two", "new"]);
+    assert_eq!(fs::read_to_string(at.join("new")).unwrap(), "1");
+}
+
+/// Leaves the volume `v` as an agent does that dies after the first steps of its creation.
+fn interrupt_creation(volumes: &Volumes, first_steps: impl FnOnce(&Path)) {
+    let interrupted = volumes.create_marked("v", || {
+        fs::create_dir(volumes.path("v"))?;
+        first_steps(&volumes.path("v"));
+        Err(io::ErrorKind::Interrupted.into())
+    });
+    assert_eq!(interrupted.unwrap_err().kind(), io::ErrorKind::Interrupted);
+}
+
+#[test]
+fn an_interrupted_empty_dir_gets_its_permissions_once() {
+    assert!(nix::unistd::geteuid().is_root(), "mounting tmpfs needs root");
+    for medium in [Medium::Disk, Medium::Memory] {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = Volumes::new(dir.path().join("pod"), Some(FsGroup { id: 2000, only_on_mismatch: false }));
+        let source = VolumeSource::EmptyDir { medium, limit: None, mode: 0o777 };
+        let setups = [VolumeSetup { name: "v".to_owned(), source, payload: BTreeMap::new() }];
+        interrupt_creation(&volumes, |path| assert!(medium == Medium::Disk || mounts::tmpfs(path, None).unwrap()));
+
+        volumes.prepare(&setups, "one").unwrap();
+        let completed = ownership_of(&volumes.path("v"));
+
+        // Like a database, which makes its directory private.
+        fs::set_permissions(volumes.path("v"), Permissions::from_mode(0o700)).unwrap();
+        volumes.prepare(&setups, "two").unwrap();
+        let refreshed = ownership_of(&volumes.path("v"));
+
+        volumes.remove_pod().unwrap();
+        assert_eq!([completed, refreshed], [(0o2777, 0, 2000), (0o700, 0, 2000)], "{medium:?}");
+    }
+}
+
+#[test]
+fn an_interrupted_image_volume_is_created_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let volumes = Volumes::new(dir.path().join("pod"), None);
+    let artifact = dir.path().join("artifact");
+    fs::write(&artifact, "complete").unwrap();
+    interrupt_creation(&volumes, |path| fs::write(path.join("a.wasm"), "comp").unwrap());
+    assert!(!volumes.has_files("v"));
+
+    let source = VolumeSource::Image(Some(ImageFiles::File { name: "a.wasm".to_owned(), path: artifact }));
+    volumes.prepare(&[VolumeSetup { name: "v".to_owned(), source, payload: BTreeMap::new() }], "one").unwrap();
+    assert!(volumes.has_files("v"));
+    assert_eq!(fs::read_to_string(volumes.path("v").join("a.wasm")).unwrap(), "complete");
 }
 
 /// Mode, owner and group of a file.

@@ -8,36 +8,33 @@ use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, symlink};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::volumes::payload::{FileContent, Payload};
 
 const DATA: &str = "..data";
 const DATA_NEXT: &str = "..data_tmp";
 
-/// Makes the directory contain exactly these files. `stamp` is unique for this call. Returns whether anything changed.
-pub(super) fn write(dir: &Path, payload: &Payload, group: Option<u32>, stamp: &str) -> io::Result<bool> {
-    let previous = fs::read_link(dir.join(DATA)).ok();
-    if let Some(previous) = &previous
-        && is_up_to_date(&dir.join(previous), payload, group)?
-    {
-        return Ok(false);
-    }
-    set_directory_permissions(dir, group)?;
-    let name = format!("..{stamp}");
-    let result = write_version(dir, &name, payload, group);
-    if result.is_err() {
-        // Free the disk from a partial write. Errors of the cleanup are ignored: the first error is returned.
-        fs::remove_dir_all(dir.join(&name)).unwrap_or_default();
-    }
-    result?;
+/// Makes the directory contain exactly these files. `stamp` is unique for this call.
+pub(super) fn write(dir: &Path, payload: &Payload, group: Option<u32>, stamp: &str) -> io::Result<()> {
+    let current = match fs::read_link(dir.join(DATA)) {
+        Ok(previous) if is_up_to_date(&dir.join(&previous), payload, group)? => previous,
+        _ => {
+            let name = PathBuf::from(format!("..{stamp}"));
+            set_directory_permissions(dir, group)?;
+            // Free the disk from a partial write. Errors of the cleanup are ignored: the first error is returned.
+            write_version(dir, &name, payload, group).inspect_err(|_| drop(fs::remove_dir_all(dir.join(&name))))?;
+            name
+        }
+    };
+
+    // Even if the files are up to date, because the write that exchanged them may have been interrupted here.
     update_links(dir, payload)?;
-    remove_old_versions(dir, &name)?;
-    Ok(true)
+    remove_old_versions(dir, &current)
 }
 
 /// Writes the files to a new directory, and makes `..data` point to it.
-fn write_version(dir: &Path, name: &str, payload: &Payload, group: Option<u32>) -> io::Result<()> {
+fn write_version(dir: &Path, name: &Path, payload: &Payload, group: Option<u32>) -> io::Result<()> {
     let new_dir = dir.join(name);
     fs::create_dir(&new_dir)?;
     set_directory_permissions(&new_dir, group)?;
@@ -57,7 +54,7 @@ fn set_directory_permissions(dir: &Path, group: Option<u32>) -> io::Result<()> {
 }
 
 /// Removes the directories of earlier writes, including interrupted ones.
-fn remove_old_versions(dir: &Path, current: &str) -> io::Result<()> {
+fn remove_old_versions(dir: &Path, current: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();
