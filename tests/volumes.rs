@@ -110,6 +110,37 @@ fn projected_volumes_have_the_requested_files_and_follow_changes() {
     kubectl.ok(&["delete", "pod", "shown", TIMEOUT]);
 }
 
+/// Kubernetes 1.34 runs the same mounts. The pod's token is mounted below `/var/run/secrets`.
+#[test]
+fn volumes_inside_a_config_map_or_secret_are_mounted_and_survive_updates() {
+    let fixture = fixture();
+    let kubectl = fixture.kubectl("nested");
+    create(
+        &kubectl,
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: map}\ndata: {a: one}\n---\n\
+         apiVersion: v1\nkind: Secret\nmetadata: {name: key}\nstringData: {k: secret}\n",
+    );
+    let volumes = "volumes: [{name: map, configMap: {name: map}}, {name: key, secret: {secretName: key}}]";
+    let mounts = "{name: map, mountPath: /app}, {name: key, mountPath: /app/tls/main}, \
+                  {name: key, mountPath: /var/run/secrets}";
+    let script = "while true; do \
+                  echo $(ls /app) $(cat /app/tls/main/k /var/run/secrets/kubernetes.io/serviceaccount/namespace); \
+                  sleep 0.2; done";
+    let guest = format!("- {}", fixture.guest("guest", "cat=/app/a, cat=/app/tls/main/k", mounts));
+    create(&kubectl, &pod("nested", &[&fixture.shell("shell", script, mounts)], &["initContainers:", &guest, volumes]));
+
+    let wait_for_line = |line: &str| {
+        let seen = wait::poll(LIMIT, || container_log(&kubectl, "nested", "shell").ends_with(line).then_some(()));
+        assert!(seen.is_some(), "{}\n{}", container_log(&kubectl, "nested", "shell"), fixture.cluster.logs());
+    };
+    wait_for_line("a tls secretnested");
+    assert_eq!(container_log(&kubectl, "nested", "guest"), "file: one\nfile: secret");
+
+    kubectl.ok(&["patch", "configmap", "map", "-p", "{\"data\": {\"a\": null, \"b\": \"two\"}}"]);
+    wait_for_line("b tls secretnested");
+    kubectl.ok(&["delete", "pod", "nested", TIMEOUT]);
+}
+
 #[test]
 fn a_token_is_private_to_the_user_of_its_pod_unless_a_wasm_container_mounts_it() {
     let fixture = fixture();

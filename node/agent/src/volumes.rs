@@ -7,6 +7,7 @@ pub(crate) mod host_path;
 mod huge_pages;
 mod image;
 pub(crate) mod metrics;
+mod mount_points;
 mod mounts;
 pub(crate) mod ownership;
 pub(crate) mod payload;
@@ -273,7 +274,10 @@ impl Volumes {
         container: &str,
         requests: &[MountRequest],
     ) -> Result<Vec<Mount>, VolumeError> {
-        requests.iter().enumerate().map(|(index, request)| self.mount(setups, container, index, request)).collect()
+        let mounts = requests.iter().enumerate().map(|(index, request)| self.mount(setups, container, index, request));
+        let mounts = mounts.collect::<Result<Vec<_>, _>>()?;
+        mount_points::create_nested(setups, requests, &mounts)?;
+        Ok(mounts)
     }
 
     fn mount(

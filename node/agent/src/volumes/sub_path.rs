@@ -43,8 +43,8 @@ pub(super) fn bind_sub_path(root: &Path, sub_path: &str, target: &Path) -> io::R
     }
 }
 
-/// Opens one component after another. The kernel refuses every step that leaves the volume.
-fn open_below(root: &Path, sub_path: &Path) -> io::Result<OwnedFd> {
+/// Opens or creates one component after another. The kernel refuses every step that leaves the volume.
+pub(super) fn open_below(root: &Path, sub_path: &Path) -> io::Result<OwnedFd> {
     let path = OFlag::O_PATH | OFlag::O_CLOEXEC;
     let root = OwnedFd::from(OpenOptions::new().read(true).custom_flags(path.bits()).open(root)?);
     let beneath = OpenHow::new().flags(path).resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);

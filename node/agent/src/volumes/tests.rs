@@ -184,6 +184,28 @@ fn a_new_sub_path_passes_the_group_on() {
 }
 
 #[test]
+fn mount_points_are_created_only_in_the_nearest_volume() {
+    let dir = tempfile::tempdir().unwrap();
+    let volumes = Volumes::new(dir.path().to_owned(), None);
+    let source = VolumeSource::EmptyDir { medium: Medium::Disk, limit: None, mode: 0o777 };
+    let setups = [files(false, &[("a", "1")]), VolumeSetup { name: "e".to_owned(), source, payload: BTreeMap::new() }];
+    volumes.prepare(&setups, "one").unwrap();
+
+    let inner = |path: &str| MountRequest { volume: "e".to_owned(), path: path.to_owned(), ..mount_request("") };
+    let paths = ["/v/x/y/", "/v/x/y/z", "v/relative", "/v/../outside", "/vv"];
+    let requests: Vec<_> = paths.map(inner).into_iter().chain([mount_request("")]).collect();
+    volumes.mounts(&setups, "c", &requests).unwrap();
+
+    let names = |path: &str| {
+        let entries = fs::read_dir(dir.path().join("volumes").join(path)).unwrap();
+        let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        names.sort();
+        names.join(" ")
+    };
+    assert_eq!(["", "v", "v/x", "v/x/y", "e"].map(names), ["e v", "..data ..one a relative x", "y", "", ""]);
+}
+
+#[test]
 fn a_full_disk_keeps_the_old_files() {
     assert!(nix::unistd::geteuid().is_root(), "mounting tmpfs needs root");
     let disk = tempfile::tempdir().unwrap();

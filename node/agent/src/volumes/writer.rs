@@ -122,10 +122,12 @@ fn file_mode(content: &FileContent, group: Option<u32>) -> u32 {
 fn update_links(dir: &Path, payload: &Payload) -> io::Result<()> {
     let names: BTreeSet<&str> = payload.keys().filter_map(|path| path.split('/').next()).collect();
     for entry in fs::read_dir(dir)? {
-        let name = entry?.file_name();
+        let entry = entry?;
+        let name = entry.file_name();
         let name = name.to_string_lossy();
-        if !name.starts_with("..") && !names.contains(name.as_ref()) {
-            remove_file(&dir.join(name.as_ref()))?;
+        // A directory is the mount point of another volume.
+        if entry.file_type()?.is_symlink() && !name.starts_with("..") && !names.contains(name.as_ref()) {
+            remove_file(&entry.path())?;
         }
     }
     for name in names {
