@@ -130,9 +130,7 @@ impl Type {
     /// The field of that name.
     #[must_use]
     pub fn field(self, name: &str) -> Option<&'static Field> {
-        let fields = self.fields();
-        // Names mostly differ in their first bytes, which takes less time to see than a call of `memcmp`.
-        fields.binary_search_by(|field| field.name.bytes().cmp(name.bytes())).ok().map(|index| &fields[index])
+        table().find_field(self, name.as_bytes())
     }
 
     /// The kinds with this type: usually one or none.

@@ -29,6 +29,8 @@ pub(super) struct Table {
     pub(super) version: &'static str,
     pub(super) types: Vec<TypeEntry>,
     pub(super) fields: Vec<Field>,
+    /// The hash of each field's name. Those of a type fit into one or two cache lines, unlike its fields and their names.
+    name_hashes: Vec<u8>,
     pub(super) kinds: Vec<(Gvk, Type)>,
     pub(super) problems: Vec<String>,
 }
@@ -42,6 +44,13 @@ pub(super) fn table() -> &'static Table {
 impl Table {
     pub(super) fn find(&self, name: &str) -> Option<Type> {
         self.types.binary_search_by(|of| of.name.cmp(name)).ok().map(Type::at)
+    }
+
+    /// Returns the field of that name among those of a type.
+    pub(super) fn find_field(&self, ty: Type, name: &[u8]) -> Option<&Field> {
+        let (range, hash) = (&self.types[ty.index()].fields, name_hash(name));
+        let mut fields = self.name_hashes[range.clone()].iter().zip(&self.fields[range.clone()]);
+        fields.find(|(candidate, field)| **candidate == hash && field.name.as_bytes() == name).map(|(_, field)| field)
     }
 
     /// Reads types first, since fields can refer to types further down.
@@ -65,6 +74,7 @@ impl Table {
         let packages = packages.iter().flat_map(|(name, count)| std::iter::repeat_n(package(name), *count));
         for (line, package_name) in fields.zip(packages) {
             let field = table.read_field(line, package_name);
+            table.name_hashes.push(name_hash(field.name.as_bytes()));
             table.fields.push(field);
         }
         table.kinds.sort_unstable();
@@ -150,6 +160,12 @@ impl Table {
     fn problem(&mut self, line: &str, problem: &str) {
         self.problems.push(format!("{problem}: {line}"));
     }
+}
+
+/// Hashes a name by its length and its outer bytes, which tell most fields of a type apart.
+fn name_hash(name: &[u8]) -> u8 {
+    let [first, .., last] = name else { return 0 };
+    first.rotate_left(3) ^ last ^ name.len().to_le_bytes()[0].rotate_left(5)
 }
 
 fn package(name: &str) -> &str {

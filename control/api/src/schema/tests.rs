@@ -11,6 +11,16 @@ fn the_whole_table_is_parsed() {
     assert!(Schema::types().all(|ty| ty.fields().is_sorted_by(|a, b| a.name < b.name)));
 }
 
+#[test]
+fn every_field_is_found_by_its_name_and_by_no_other() {
+    for (ty, field) in Schema::types().flat_map(|ty| ty.fields().iter().map(move |field| (ty, field))) {
+        assert!(ty.field(field.name).is_some_and(|found| std::ptr::eq(found, field)), "{ty:?}.{}", field.name);
+    }
+
+    let pod = Schema::find_kind("", "v1", "Pod").unwrap();
+    assert!(["", "s", "spac", "Spec", "specs"].iter().all(|name| pod.field(name).is_none()));
+}
+
 fn item(shape: &'static Shape) -> Option<Type> {
     match shape {
         Shape::List(item) => match item.as_ref() {

@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 
 use serde_json::{Map, Value};
 
+use super::table::table;
 use super::{Field, Scalar, Schema, Shape, Type, TypeDefinition};
 
 static TEXT: &str = include_str!("always_written.txt");
@@ -252,12 +253,12 @@ impl<'a> Scanner<'a> {
         while self.peek()? != b'}' {
             let (member_start, first_edit) = (self.offset, self.edits.len());
             let has_comma = self.eat(b',');
-            let name = std::str::from_utf8(self.name()?).ok()?;
-            let (start, field) = (self.offset, ty.field(name));
+            let name = self.name()?;
+            let (start, field) = (self.offset, table().find_field(ty, name));
             self.value(field.map_or(&Shape::Scalar(Scalar::Any), |field| &field.shape))?;
             let (end, text) = (self.offset, self.text.get(start..self.offset)?);
 
-            if let Some(index) = always.iter().position(|field| field.name == name) {
+            if let Some(index) = always.iter().position(|field| field.name.as_bytes() == name) {
                 present |= 1 << index;
                 let zero = always[index].zero_text();
                 let is_zero = text == b"null" || text == b"[]" && ty.short_name() != KEEPS_EMPTY_LISTS;
