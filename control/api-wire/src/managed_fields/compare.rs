@@ -68,78 +68,81 @@ fn compare_values(schema: MergeSchema, before: Option<&Value>, after: Option<&Va
     match (before, after) {
         (None, None) => Ok(Outcome::default()),
         (Some(before), Some(after)) if before == after => Ok(Outcome::default()),
-        (Some(value), None) | (None, Some(value)) => compare_as(schema.form(value), schema, before, after),
+        (Some(old), None) => {
+            Ok((Some(Difference::Removed), Comparison { removed: paths_below(schema, old)?, ..Comparison::default() }))
+        }
+        (None, Some(new)) => {
+            Ok((Some(Difference::Added), Comparison { added: paths_below(schema, new)?, ..Comparison::default() }))
+        }
         (Some(old), Some(new)) => {
             let old_form = schema.form(old);
             let new_form = schema.form(new);
-            let (change, below) = compare_as(new_form, schema, before, after)?;
+            let (change, below) = compare_as(new_form, schema, old, new)?;
             if old_form == new_form {
                 return Ok((change, below));
             }
             // An untyped field can change its form; then the old value is removed in its old form.
-            let (old_change, old_below) = compare_as(old_form, schema, before, after)?;
+            let (old_change, old_below) = compare_as(old_form, schema, old, new)?;
             Ok((change.or(old_change), below.union(&old_below)))
         }
     }
 }
 
-fn compare_as(
-    form: ValueForm,
-    schema: MergeSchema,
-    before: Option<&Value>,
-    after: Option<&Value>,
-) -> Result<Outcome, String> {
-    let below = match form {
-        _ if schema.is_leaf(form) => return Ok((compare_leaf(before, after), Comparison::default())),
-        ValueForm::Scalar => return Ok((compare_leaf(before, after), Comparison::default())),
-        ValueForm::Map => match (fields(before), fields(after)) {
-            (None, None) => return Ok((compare_leaf(before, after), Comparison::default())),
-            (old, new) => compare_maps(schema, old, new, before.is_some() && after.is_some())?,
-        },
-        ValueForm::List => match (items(before), items(after)) {
-            ([], []) => return Ok((compare_leaf(before, after), Comparison::default())),
-            (old, new) => compare_lists(schema, old, new)?,
+/// Compares two different values as having a form, which one of them may lack.
+fn compare_as(form: ValueForm, schema: MergeSchema, before: &Value, after: &Value) -> Result<Outcome, String> {
+    let below = match (form, fields(before), fields(after)) {
+        _ if schema.is_leaf(form) => None,
+        (ValueForm::Scalar, ..) | (ValueForm::Map, None, None) => None,
+        (ValueForm::Map, old, new) => Some(compare_maps(schema, old, new)?),
+        (ValueForm::List, ..) => match (items(before), items(after)) {
+            ([], []) => None,
+            (old, new) => Some(compare_lists(schema, old, new)?),
         },
     };
-    let change = match (before, after) {
-        (None, Some(_)) => Some(Difference::Added),
-        (Some(_), None) => Some(Difference::Removed),
-        _ => None,
-    };
-    Ok((change, below))
+    let is_modified = below.is_none() && !equal_values(before, after);
+    Ok((is_modified.then_some(Difference::Modified), below.unwrap_or_default()))
 }
 
-fn compare_leaf(before: Option<&Value>, after: Option<&Value>) -> Option<Difference> {
-    match (before, after) {
-        (None, None) => None,
-        (None, Some(_)) => Some(Difference::Added),
-        (Some(_), None) => Some(Difference::Removed),
-        (Some(before), Some(after)) => (!equal_values(before, after)).then_some(Difference::Modified),
+/// Returns all paths in a value that only one of the states has.
+fn paths_below(schema: MergeSchema, value: &Value) -> Result<FieldSet, String> {
+    let form = schema.form(value);
+    let mut nodes = Vec::new();
+    match (form, value) {
+        _ if schema.is_leaf(form) => return Ok(FieldSet::default()),
+        (ValueForm::Map, Value::Object(fields)) => {
+            nodes.reserve_exact(fields.len());
+            for (name, value) in fields {
+                let (schema, name) = schema.named_field(name);
+                let children = paths_below(schema, value)?;
+                nodes.push(SetNode { element: PathElement::Field(name), is_member: true, children });
+            }
+        }
+        (ValueForm::List, Value::Array(items)) => return Ok(compare_lists(schema, &[], items)?.added),
+        _ => {}
     }
+    Ok(nodes.into())
 }
 
 /// Returns the fields of an object that is not empty.
-fn fields(value: Option<&Value>) -> Option<&Map<String, Value>> {
-    value.and_then(Value::as_object).filter(|fields| !fields.is_empty())
+fn fields(value: &Value) -> Option<&Map<String, Value>> {
+    value.as_object().filter(|fields| !fields.is_empty())
 }
 
-fn items(value: Option<&Value>) -> &[Value] {
-    value.and_then(Value::as_array).map_or(&[], Vec::as_slice)
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// `both` says that both states have this object, even if it is empty.
+/// Compares an object that both states have; `None` stands for an empty one.
 fn compare_maps(
     schema: MergeSchema,
     before: Option<&Map<String, Value>>,
     after: Option<&Map<String, Value>>,
-    both: bool,
 ) -> Result<Comparison, String> {
     let added = after.map_or(0, Map::len).saturating_sub(before.map_or(0, Map::len));
     let mut comparison = ComparisonBuilder { added: Vec::with_capacity(added), ..ComparisonBuilder::default() };
-    let implied = |name: &str| if both { schema.implied_value(name) } else { None };
     let mut visit = |name: &str, old: Option<&Value>, new: Option<&Value>| {
-        let old = old.or_else(|| implied(name));
-        let new = new.or_else(|| implied(name).filter(|value| value.is_object()));
+        let old = old.or_else(|| schema.implied_value(name));
+        let new = new.or_else(|| schema.implied_value(name).filter(|value| value.is_object()));
         if old != new {
             let (schema, name) = schema.named_field(name);
             comparison.push(PathElement::Field(name), compare_values(schema, old, new)?);
