@@ -6,6 +6,7 @@
 
 mod call;
 mod call_channel;
+mod cancellation;
 mod code;
 mod command;
 mod connection_limit;

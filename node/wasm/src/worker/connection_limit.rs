@@ -4,17 +4,20 @@
 //! such connections would block all other clients for as long.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::cancellation::Cancellation;
 
 /// Limit of a server's open connections.
 #[derive(Debug)]
 pub(super) struct ConnectionLimit {
     permits: Arc<Semaphore>,
     /// Connections without a request so far, oldest first.
-    idle: Mutex<BTreeMap<u64, Arc<Notify>>>,
+    idle: Mutex<BTreeMap<u64, Arc<Cancellation>>>,
     next: AtomicU64,
 }
 
@@ -23,7 +26,7 @@ pub(super) struct ConnectionLimit {
 pub(super) struct ConnectionPermit {
     limit: Arc<ConnectionLimit>,
     number: u64,
-    evicted: Arc<Notify>,
+    eviction: Arc<Cancellation>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -38,18 +41,18 @@ impl ConnectionLimit {
             Ok(permit) => permit,
             Err(_) => {
                 if let Some((_, oldest)) = self.idle().pop_first() {
-                    oldest.notify_one();
+                    oldest.cancel();
                 }
                 Arc::clone(&self.permits).acquire_owned().await.ok()?
             }
         };
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let evicted = Arc::new(Notify::new());
-        self.idle().insert(number, Arc::clone(&evicted));
-        Some(ConnectionPermit { limit: Arc::clone(self), number, evicted, _permit: permit })
+        let eviction = Arc::new(Cancellation::default());
+        self.idle().insert(number, Arc::clone(&eviction));
+        Some(ConnectionPermit { limit: Arc::clone(self), number, eviction, _permit: permit })
     }
 
-    fn idle(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Notify>>> {
+    fn idle(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Cancellation>>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -60,9 +63,9 @@ impl ConnectionPermit {
         self.limit.idle().remove(&self.number);
     }
 
-    /// Waits until the connection is evicted.
-    pub(super) async fn wait_for_eviction(&self) {
-        self.evicted.notified().await;
+    /// Serves the connection; `None` if it is evicted.
+    pub(super) fn unless_evicted<F: Future>(&self, serving: Pin<&mut F>) -> impl Future<Output = Option<F::Output>> {
+        self.eviction.run(serving)
     }
 }
 
@@ -74,11 +77,18 @@ impl Drop for ConnectionPermit {
 
 #[cfg(test)]
 mod tests {
+    use std::future::pending;
+    use std::pin::pin;
+
     use super::*;
+
+    async fn wait_for_eviction(permit: &ConnectionPermit) {
+        permit.unless_evicted(pin!(pending::<()>())).await;
+    }
 
     /// Whether the connection is evicted.
     async fn is_evicted(permit: &ConnectionPermit) -> bool {
-        tokio::time::timeout(std::time::Duration::from_millis(10), permit.wait_for_eviction()).await.is_ok()
+        tokio::time::timeout(std::time::Duration::from_millis(10), wait_for_eviction(permit)).await.is_ok()
     }
 
     #[tokio::test]
@@ -92,7 +102,7 @@ mod tests {
             let limit = Arc::clone(&limit);
             async move { limit.acquire().await }
         });
-        second.wait_for_eviction().await;
+        wait_for_eviction(&second).await;
         assert!(!fourth.is_finished(), "a new connection waits until another one closes");
         drop(second);
         let fourth = fourth.await.unwrap().unwrap();

@@ -1,10 +1,12 @@
 //! Handling of one HTTP request.
 
+use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http::header::{HeaderValue, RETRY_AFTER};
-use http::{Request, Response, StatusCode};
+use http::uri::PathAndQuery;
+use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
@@ -76,9 +78,9 @@ impl RequestQueue {
     /// Waits for a permit until the deadline; `None` at the deadline, or at once if too many requests wait.
     async fn acquire(&self, deadline: Instant) -> Option<RequestPermit> {
         let admitted = Arc::clone(&self.admitted).try_acquire_owned().ok()?;
-        let running = timeout_at(deadline, Arc::clone(&self.running).acquire_owned()).await.ok()?.ok()?;
-        let shared = match self.shared.clone() {
-            Some(shared) => Some(timeout_at(deadline, shared.acquire_owned()).await.ok()?.ok()?),
+        let running = acquire_until(&self.running, deadline).await?;
+        let shared = match &self.shared {
+            Some(shared) => Some(acquire_until(shared, deadline).await?),
             None => None,
         };
         Some(RequestPermit { _running: running, _admitted: admitted, _shared: shared })
@@ -91,6 +93,14 @@ impl RequestQueue {
 
     fn running(&self) -> usize {
         self.limit.saturating_sub(self.running.available_permits())
+    }
+}
+
+/// Waits for a permit until the deadline. Most requests get one at once, and need no timer.
+async fn acquire_until(semaphore: &Arc<Semaphore>, deadline: Instant) -> Option<OwnedSemaphorePermit> {
+    match Arc::clone(semaphore).try_acquire_owned() {
+        Ok(permit) => Some(permit),
+        Err(_) => timeout_at(deadline, Arc::clone(semaphore).acquire_owned()).await.ok()?.ok(),
     }
 }
 
@@ -113,12 +123,24 @@ enum GuestOutcome {
     Abandoned,
 }
 
+/// Method and path of a request, for messages on standard error.
+#[derive(Clone)]
+struct RequestLine {
+    method: Method,
+    target: Option<PathAndQuery>,
+}
+
+impl fmt::Display for RequestLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.method, self.target.as_ref().map_or("", PathAndQuery::path))
+    }
+}
+
 /// Request for the guest.
 struct GuestRequest {
     connection: ConnectionId,
     request: Request<RequestBody>,
-    /// Method and path, for messages on standard error.
-    description: String,
+    description: RequestLine,
     response: Arc<ResponseState>,
 }
 
@@ -159,7 +181,8 @@ impl RequestHandler {
 
     async fn respond(self: Arc<Self>, connection: ConnectionId, request: Request<Incoming>) -> ClientResponse {
         let deadline = Deadline::start(self.timeout);
-        let description = format!("{} {}", request.method(), request.uri().path());
+        let description =
+            RequestLine { method: request.method().clone(), target: request.uri().path_and_query().cloned() };
         let Some(permit) = self.queue.acquire(deadline.at()).await else {
             self.output.write_message(&format!("{description}: all {} instances are busy", self.queue.limit));
             let mut response = error_response(StatusCode::SERVICE_UNAVAILABLE, "all instances are busy");
@@ -168,7 +191,6 @@ impl RequestHandler {
         };
         let (sender, guest_response) = oneshot::channel();
         let response_state = Arc::new(ResponseState::default());
-        let method = request.method().clone();
         let guest_request = GuestRequest {
             connection,
             request: request.map(|body| deadline.watch(body)),
@@ -189,7 +211,8 @@ impl RequestHandler {
                 // The guest may still be writing the body.
                 drop(task.0.take());
                 deadline.record_progress();
-                (RequestOutcome::Answered, response_state.start(&method, response.map(|body| deadline.watch(body))))
+                let response = response.map(|body| deadline.watch(body));
+                (RequestOutcome::Answered, response_state.start(&description.method, response))
             }
             Ok(Err(code)) => {
                 self.output.write_message(&format!("{description}: the guest responded with {code:?}"));
@@ -260,7 +283,7 @@ impl RequestHandler {
     async fn missing_response(
         &self,
         task: Option<JoinHandle<Option<GuestOutcome>>>,
-        description: &str,
+        description: &RequestLine,
     ) -> ClientResponse {
         let Some(task) = task else { return self.timed_out(description) };
         match task.await {
@@ -274,7 +297,7 @@ impl RequestHandler {
         guest_failed()
     }
 
-    fn timed_out(&self, description: &str) -> ClientResponse {
+    fn timed_out(&self, description: &RequestLine) -> ClientResponse {
         let limit = self.timeout.duration();
         self.output.write_message(&format!("{description}: no response within {limit:?}; the instance was stopped"));
         (RequestOutcome::Late, error_response(StatusCode::GATEWAY_TIMEOUT, "the guest did not respond in time"))

@@ -7,6 +7,7 @@
 
 use std::io;
 use std::num::NonZeroUsize;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
@@ -57,31 +58,28 @@ impl RequestExecutor {
     {
         let threshold = if is_resident { SLOW_IF_RESIDENT } else { SLOW_OTHERWISE };
         let is_slow = self.average_cpu_time.load(Ordering::Relaxed) >= to_nanos(threshold);
-        let RequestThread { runtime, scheduler, load } = self.threads.choose(is_slow);
+        let thread = self.threads.choose(is_slow);
+        let runtime = thread.runtime.clone();
 
-        let mut request = RunningRequest {
-            average_cpu_time: Arc::clone(&self.average_cpu_time),
-            cpu_time: Duration::ZERO,
-            _load: load,
-        };
-        tasks.spawn_on(scheduler.run_timed(guest, move |turn| request.add_turn(turn)), &runtime)
+        let mut timer = RequestTimer { average_cpu_time: Arc::clone(&self.average_cpu_time), cpu_time: Duration::ZERO };
+        let running = async move { thread.scheduler.run_timed(pin!(guest), move |turn| timer.add_turn(turn)).await };
+        tasks.spawn_on(running, &runtime)
     }
 }
 
-/// A request that counts as load of its thread. Its time enters the average when it is dropped, even if it was aborted.
-struct RunningRequest {
+/// The CPU time of a request. It enters the average when it is dropped, even if the request was aborted.
+struct RequestTimer {
     average_cpu_time: Arc<AtomicU64>,
     cpu_time: Duration,
-    _load: Arc<()>,
 }
 
-impl RunningRequest {
+impl RequestTimer {
     fn add_turn(&mut self, length: Duration) {
         self.cpu_time += length;
     }
 }
 
-impl Drop for RunningRequest {
+impl Drop for RequestTimer {
     fn drop(&mut self) {
         // A concurrent update can be lost, which only skips one sample.
         let earlier = self.average_cpu_time.load(Ordering::Relaxed);
@@ -92,40 +90,37 @@ impl Drop for RunningRequest {
 
 /// The threads of a container, which all its components share.
 pub(super) struct RequestThreads {
-    main: RequestThread,
+    main: Arc<RequestThread>,
     budget: Arc<MemoryBudget>,
     others: Mutex<OtherThreads>,
 }
 
 struct OtherThreads {
     /// Each with the sender whose drop stops it.
-    started: Vec<(RequestThread, oneshot::Sender<()>)>,
+    started: Vec<(Arc<RequestThread>, oneshot::Sender<()>)>,
     limit: usize,
 }
 
-/// A handle of a thread.
-#[derive(Clone)]
+/// A handle of a thread. Each of the thread's requests holds a reference to it.
 struct RequestThread {
     runtime: Handle,
     scheduler: GuestScheduler,
-    /// Each of the thread's requests holds a reference.
-    load: Arc<()>,
 }
 
 impl RequestThreads {
     /// Prepares at most `limit` threads in addition to the calling one, whose guests `scheduler` runs.
     pub(super) fn new(limit: usize, scheduler: &GuestScheduler, budget: &Arc<MemoryBudget>) -> Arc<Self> {
-        let main = RequestThread { runtime: Handle::current(), scheduler: scheduler.clone(), load: Arc::default() };
+        let main = Arc::new(RequestThread { runtime: Handle::current(), scheduler: scheduler.clone() });
         let others = Mutex::new(OtherThreads { started: Vec::new(), limit });
         Arc::new(Self { main, budget: Arc::clone(budget), others })
     }
 
     /// Returns the thread for a new request.
-    fn choose(&self, is_slow: bool) -> RequestThread {
-        is_slow.then(|| self.choose_other()).flatten().unwrap_or_else(|| self.main.clone())
+    fn choose(&self, is_slow: bool) -> Arc<RequestThread> {
+        is_slow.then(|| self.choose_other()).flatten().unwrap_or_else(|| Arc::clone(&self.main))
     }
 
-    fn choose_other(&self) -> Option<RequestThread> {
+    fn choose_other(&self) -> Option<Arc<RequestThread>> {
         let mut others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
         let running = self.main.requests() + others.threads().map(RequestThread::requests).sum::<usize>();
         // Requests that fit into the memory limit one after another must not fail because they run at once.
@@ -147,13 +142,13 @@ impl RequestThreads {
 }
 
 impl OtherThreads {
-    fn threads(&self) -> impl Iterator<Item = &RequestThread> {
+    fn threads(&self) -> impl Iterator<Item = &Arc<RequestThread>> {
         self.started.iter().map(|(thread, _)| thread)
     }
 }
 
 impl RequestThread {
-    fn start(scheduler: GuestScheduler) -> io::Result<(Self, oneshot::Sender<()>)> {
+    fn start(scheduler: GuestScheduler) -> io::Result<(Arc<Self>, oneshot::Sender<()>)> {
         let (stop, stopped) = oneshot::channel();
         let (created, runtime) = std::sync::mpsc::sync_channel(1);
         // The thread creates its runtime. If it could not be started, this one would have to drop it, which panics.
@@ -169,12 +164,12 @@ impl RequestThread {
         })?;
 
         let runtime = runtime.recv().map_err(io::Error::other)??;
-        Ok((Self { runtime, scheduler, load: Arc::default() }, stop))
+        Ok((Arc::new(Self { runtime, scheduler }), stop))
     }
 
     /// Returns the number of its requests, whether they compute or wait.
-    fn requests(&self) -> usize {
-        Arc::strong_count(&self.load) - 1
+    fn requests(self: &Arc<Self>) -> usize {
+        Arc::strong_count(self) - 1
     }
 }
 

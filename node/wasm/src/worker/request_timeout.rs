@@ -1,7 +1,8 @@
 //! Deadline of an HTTP request.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use http_body::{Body, Frame, SizeHint};
 use tokio::time::{Instant, sleep_until};
 
 use super::WorkerSpec;
+use super::ticker::to_nanos;
 
 /// Time limit of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,22 +38,24 @@ impl RequestTimeout {
 #[derive(Debug)]
 pub(super) struct Deadline {
     timeout: RequestTimeout,
-    at: Mutex<Instant>,
+    started_at: Instant,
+    /// Nanoseconds from the start until an idle timeout was last restarted.
+    restarted_after: AtomicU64,
 }
 
 impl Deadline {
     pub(super) fn start(timeout: RequestTimeout) -> Arc<Self> {
-        Arc::new(Self { timeout, at: Mutex::new(Instant::now() + timeout.duration()) })
+        Arc::new(Self { timeout, started_at: Instant::now(), restarted_after: AtomicU64::new(0) })
     }
 
     pub(super) fn at(&self) -> Instant {
-        *self.at.lock().unwrap_or_else(PoisonError::into_inner)
+        self.started_at + Duration::from_nanos(self.restarted_after.load(Ordering::Relaxed)) + self.timeout.duration()
     }
 
     /// Restarts an idle timeout.
     pub(super) fn record_progress(&self) {
-        if let RequestTimeout::Idle(duration) = self.timeout {
-            *self.at.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now() + duration;
+        if let RequestTimeout::Idle(_) = self.timeout {
+            self.restarted_after.store(to_nanos(self.started_at.elapsed()), Ordering::Relaxed);
         }
     }
 

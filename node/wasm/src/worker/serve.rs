@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -281,20 +282,16 @@ async fn serve_connection(
         let (handler, state) = (Arc::clone(&handler), Arc::clone(&state));
         async move { Ok::<_, Infallible>(span.end_after(handler.response(state, request).await)) }
     });
-    let connection = builder.serve_connection(TokioIo::new(stream), service);
-    tokio::pin!(connection);
-    let mut shutting_down = false;
-    let result = loop {
+
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    let serving = async {
         tokio::select! {
-            result = &mut connection => break result,
-            () = permit.wait_for_eviction() => return,
-            _ = stopping.changed(), if !shutting_down => {
-                shutting_down = true;
-                connection.as_mut().graceful_shutdown();
-            }
+            _ = stopping.changed() => connection.as_mut().graceful_shutdown(),
+            result = &mut connection => return result,
         }
+        connection.await
     };
-    if let Err(error) = result {
+    if let Some(Err(error)) = permit.unless_evicted(pin!(serving)).await {
         tracing::debug!(error, "HTTP connection failed");
     }
 }

@@ -1,16 +1,20 @@
 //! Tasks of a guest: connections, requests and calls. They end with the guest, even in a shared worker.
 
+use std::pin::pin;
+use std::sync::Arc;
+
 use hyper::rt::Executor;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+use super::cancellation::Cancellation;
 
 /// The tasks of one guest.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GuestTasks {
     tracker: TaskTracker,
-    cancelled: CancellationToken,
+    cancellation: Arc<Cancellation>,
 }
 
 impl GuestTasks {
@@ -29,22 +33,14 @@ impl GuestTasks {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        let cancelled = self.cancelled.clone();
-        let task = async move {
-            tokio::select! {
-                // Cancellation first: if a connection polled its guest once more, the guest's end would look like the
-                // end of the response.
-                biased;
-                () = cancelled.cancelled() => None,
-                output = work => Some(output),
-            }
-        };
-        self.tracker.spawn_on(task, runtime)
+        // A cancelled task must not be polled: to a connection, its guest's end would look like the end of the response.
+        let cancellation = Arc::clone(&self.cancellation);
+        self.tracker.spawn_on(async move { cancellation.run(pin!(work)).await }, runtime)
     }
 
     /// Cancels all tasks, and waits until their resources are released.
     pub(super) async fn cancel_all(self) {
-        self.cancelled.cancel();
+        self.cancellation.cancel();
         self.tracker.close();
         self.tracker.wait().await;
     }

@@ -9,6 +9,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
@@ -193,13 +194,16 @@ impl GuestScheduler {
 
     /// Runs a guest. The ticker runs during its turns, and after a turn longer than a tick others go first. All turns
     /// of a scheduler are on one thread and never nested.
-    pub(crate) fn run<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
-        self.run_timed(work, |_| {})
+    pub(crate) async fn run<F: Future>(self, work: F) -> F::Output {
+        self.run_timed(pin!(work), |_| {}).await
     }
 
     /// Like [`GuestScheduler::run`], and reports the length of each turn.
-    pub(super) async fn run_timed<F: Future>(self, work: F, mut on_turn: impl FnMut(Duration)) -> F::Output {
-        tokio::pin!(work);
+    pub(super) async fn run_timed<F: Future>(
+        &self,
+        mut work: Pin<&mut F>,
+        mut on_turn: impl FnMut(Duration),
+    ) -> F::Output {
         let mut permit = None;
         // Only a new guest may do this, because it shows that no other one keeps the thread.
         self.shared.postpone_tick();

@@ -18,8 +18,8 @@ pub(in crate::worker) struct TraceContext {
 impl TraceContext {
     /// Reads the context from a request's headers.
     pub(in crate::worker) fn extract(headers: &HeaderMap) -> Self {
-        let state = headers.get_all(TRACESTATE).into_iter().cloned().collect();
-        Self { parent: headers.get(TRACEPARENT).cloned(), state }
+        let Some(parent) = headers.get(TRACEPARENT) else { return Self::default() };
+        Self { parent: Some(parent.clone()), state: headers.get_all(TRACESTATE).into_iter().cloned().collect() }
     }
 
     /// Adds the context to an outgoing request that has none.
