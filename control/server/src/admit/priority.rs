@@ -13,8 +13,6 @@ use api::operation::Operation;
 const GROUP: &str = "scheduling.k8s.io";
 /// Resource of priority classes.
 const PLURAL: &str = "priorityclasses";
-/// Beginning of the names that are reserved for the system's classes.
-const SYSTEM_PREFIX: &str = "system-";
 /// Priority of pods without a class, if there is no global default.
 const DEFAULT_PRIORITY: i64 = 0;
 /// Preemption policy of such pods.
@@ -124,8 +122,7 @@ fn find_class(view: &View, name: &str) -> Result<Option<PriorityClass>, Status> 
 /// The global default class. If a race created several, the one with the lowest priority.
 fn global_default(view: &View) -> Result<Option<PriorityClass>, Status> {
     let mut lowest: Option<PriorityClass> = None;
-    // Most clusters have only the system classes, which cannot be the default.
-    for record in view.list(&classes(), None).filter(|record| !record.key.name().starts_with(SYSTEM_PREFIX)) {
+    for record in view.list(&classes(), None) {
         if record.decode::<DefaultMark>().map_err(invalid_class)?.global_default {
             let class = PriorityClass::of(&record.decode().map_err(invalid_class)?);
             lowest = lowest.filter(|current| current.value <= class.value).or(Some(class));
