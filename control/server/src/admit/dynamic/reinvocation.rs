@@ -13,7 +13,7 @@ pub(super) struct Reinvocation {
     interested: BTreeSet<String>,
     /// Links that run in the second round.
     repeated: BTreeSet<String>,
-    /// The object after the last link of the first round.
+    /// The object after the last link of the first round, if a link is interested in later changes.
     last_output: Value,
 }
 
@@ -39,7 +39,9 @@ impl Reinvocation {
 
     /// Called after the links of a round.
     pub(super) fn end(&mut self, object: &Value) {
-        self.last_output = object.clone();
+        if !self.is_second_round && !self.interested.is_empty() {
+            self.last_output = object.clone();
+        }
     }
 
     /// Whether a link runs in this round. In the second one, only links run that have seen an older object.
