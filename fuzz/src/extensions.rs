@@ -38,7 +38,7 @@ fn check_usable(object: &Value, target: Target<'_>) {
     yaml::write_json(table.as_bytes()).unwrap();
 }
 
-fn check_change(changed: &Value, object: &Value) {
+fn check_change(changed: Value, object: &Value) {
     if let Ok(accepted) = decode_returned(changed, object, target(object)) {
         check_usable(&accepted, target(object));
     }
@@ -48,7 +48,7 @@ fn check_change(changed: &Value, object: &Value) {
 pub(crate) fn mutation(data: &[u8]) {
     let Some((object, patch)) = object_and_answer(data) else { return };
     if let Ok(changed) = PatchType::Json.apply(&object, patch.as_bytes(), None) {
-        check_change(&changed, &object);
+        check_change(changed, &object);
     }
 }
 
@@ -69,14 +69,14 @@ pub(crate) fn effects(data: &[u8]) {
     }
 
     assert!(limits::depth(&changed) <= DEPTH_MAX.max(limits::depth(&object)));
-    check_change(&changed, &object);
+    check_change(changed, &object);
 }
 
 /// A new object of a controller plugin, or the node template of a cloud provider. It has the kind of the first line.
 pub(crate) fn new_object(data: &[u8]) {
     let Some((object, answer)) = object_and_answer(data) else { return };
     if let Ok(returned) = serde_json::from_str(&answer) {
-        check_change(&returned, &object);
+        check_change(returned, &object);
     }
 }
 
@@ -86,7 +86,7 @@ pub(crate) fn conversion(data: &[u8]) {
     let Ok(response) = serde_json::from_str(&response) else { return };
     let target = Target::of("a", "v2", "A");
     // Stored objects have been decoded.
-    let Ok(stored) = decode_returned(&object, &Value::Null, Target::of("a", "v1", "A")) else { return };
+    let Ok(stored) = decode_returned(object, &Value::Null, Target::of("a", "v1", "A")) else { return };
 
     let converted = conversion_review::converted_objects(&response, "1", target, std::slice::from_ref(&stored));
     for converted in converted.unwrap_or_default() {

@@ -53,7 +53,7 @@ fn check_identity(object: &Value, original: &Value, version: &str, index: usize)
 
 /// The converted object with the metadata of the original, except for labels and annotations.
 fn decode(object: &Value, original: &Value, target: Target<'_>) -> Result<Value, String> {
-    let mut object = decode_returned(object, original, target).map_err(|status| status.message)?;
+    let mut object = decode_returned(object.clone(), original, target).map_err(|status| status.message)?;
     let mut changed = std::mem::replace(&mut object["metadata"], original["metadata"].clone());
 
     let Some(metadata) = object["metadata"].as_object_mut() else { return Ok(object) };

@@ -98,15 +98,19 @@ fn decode_text(
     target: Target<'_>,
     findings: &mut Vec<StrictError>,
 ) -> Result<Value, Status> {
-    let unrecognized = |error: &dyn fmt::Display| unrecognized(target, error, &summary(body));
     let mut duplicates = Vec::new();
-    let mut object = read(body, &mut duplicates).map_err(|error| unrecognized(&error))?;
-    gvk::resolve_gvk(&mut object, target).map_err(|error| match error {
-        gvk::GvkError::NoTypeMeta(_) => unrecognized(&error),
-        gvk::GvkError::Other(message) => Status::bad_request(message),
-    })?;
+    let mut object = read(body, &mut duplicates).map_err(|error| unrecognized(target, &error, &summary(body)))?;
+    gvk::resolve_gvk(&mut object, target).map_err(|error| gvk_status(error, target, body))?;
     findings.extend(duplicates.into_iter().map(StrictError::Duplicate));
     Ok(object)
+}
+
+/// The response to a body whose `apiVersion` or `kind` the endpoint does not accept.
+fn gvk_status(error: gvk::GvkError, target: Target<'_>, body: &[u8]) -> Status {
+    match error {
+        gvk::GvkError::NoTypeMeta(_) => unrecognized(target, &error, &summary(body)),
+        gvk::GvkError::Other(message) => Status::bad_request(message),
+    }
 }
 
 /// A patch request, as the messages about its result need it.

@@ -1,5 +1,7 @@
 //! Limits of an object's size and depth. They are the same for clients, webhooks, policies and plugins.
 
+use std::io;
+
 use api::status::Status;
 use serde_json::Value;
 
@@ -46,17 +48,36 @@ pub fn check_depth(object: &Value, before: &Value) -> Result<(), Status> {
     }
 }
 
-/// Checks the depth and length of an object that did not arrive in a request body, and returns its JSON text.
+/// Checks the depth and length of an object that did not arrive in a request body.
 ///
 /// # Errors
 /// 413 if it is too deep or too long.
-pub fn check(object: &Value, before: &Value) -> Result<String, Status> {
+pub fn check(object: &Value, before: &Value) -> Result<(), Status> {
     check_depth(object, before)?;
-    let text = object.to_string();
-    if text.len() > LENGTH_MAX {
-        return Err(too_large(&format!("the object has {} bytes, but the limit is {LENGTH_MAX}", text.len())));
+    match json_length(object) {
+        ..=LENGTH_MAX => Ok(()),
+        length => Err(too_large(&format!("the object has {length} bytes, but the limit is {LENGTH_MAX}"))),
     }
-    Ok(text)
+}
+
+/// The length of a value's JSON text in bytes.
+fn json_length(value: &Value) -> usize {
+    let mut counter = ByteCounter(0);
+    serde_json::to_writer(&mut counter, value).map_or(usize::MAX, |()| counter.0)
+}
+
+/// A writer that counts its bytes instead of storing them.
+struct ByteCounter(usize);
+
+impl io::Write for ByteCounter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The number of nested objects and lists in JSON text, which is not parsed.
@@ -105,6 +126,16 @@ mod tests {
         let object = |levels| json!({"metadata": {"managedFields": [{"fieldsV1": nested(levels)}]}});
         assert_eq!(check_depth(&object(DEPTH_MAX + 1), &Value::Null), Ok(()));
         assert!(check_depth(&object(DEPTH_MAX + 2), &Value::Null).is_err());
+    }
+
+    #[test]
+    fn the_length_limit_is_that_of_the_json_text() {
+        // Ten bytes of JSON: an escaped control character, an escaped quote and a letter of two bytes.
+        let text = |padding: usize| format!("\u{1}\"é{}", "x".repeat(padding));
+        let fitting = LENGTH_MAX - r#"{"a":""}"#.len() - 10;
+        assert_eq!(check(&json!({"a": text(fitting)}), &Value::Null), Ok(()));
+        let refusal = check(&json!({"a": text(fitting + 1)}), &Value::Null).unwrap_err();
+        assert!(refusal.message.ends_with("the object has 3145729 bytes, but the limit is 3145728"), "{refusal}");
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub(crate) fn check(request: &ReviewedRequest<'_>, changed: &Value) -> Result<()
 
 /// The invalid fields of an object, or the error of decoding it.
 fn validate(kind: &Kind, object: &Value, old: &Value) -> Result<Vec<FieldError>, Status> {
-    let mut object = decode_returned(object, old, kind)?;
+    let mut object = decode_returned(object.clone(), old, kind)?;
     let strategy = &kind.strategy;
     strategy.set_defaults(&mut object);
     let mut errors = if old.is_null() {

@@ -60,7 +60,7 @@ pub(super) fn template(pool: &Pool) -> Result<Value, String> {
     if let Some(fields) = node.as_object_mut() {
         fields.retain(|name, _| name != "apiVersion" && name != "kind");
     }
-    decode_returned(&node, &Value::Null, Target::of("", "v1", "Node")).map_err(|status| status.message)
+    decode_returned(node, &Value::Null, Target::of("", "v1", "Node")).map_err(|status| status.message)
 }
 
 /// A scheduler that places pods on machines which do not exist yet.

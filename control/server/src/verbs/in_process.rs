@@ -148,7 +148,7 @@ impl InProcess {
         object["apiVersion"] = kind.api_version().into();
         object["kind"] = (&*kind.kind).into();
         if !actor.requester.user.starts_with(COMPONENT_PREFIX) {
-            object = decode_from_plugin(&kind, &object)?;
+            object = decode_from_plugin(&kind, object)?;
         }
 
         let namespace = system_fields::meta_text(&object, "namespace").to_owned();
@@ -221,9 +221,9 @@ impl InProcess {
 }
 
 /// Decodes a new object of a plugin like the body of a request.
-fn decode_from_plugin(kind: &Kind, object: &Value) -> Result<Value, Status> {
+fn decode_from_plugin(kind: &Kind, object: Value) -> Result<Value, Status> {
     // The plugin was authorized for that namespace, where a RoleBinding is enough.
-    if kind.scope == Scope::Cluster && !system_fields::meta_text(object, "namespace").is_empty() {
+    if kind.scope == Scope::Cluster && !system_fields::meta_text(&object, "namespace").is_empty() {
         let why = format!("cannot create a {} in a namespace, because the kind is cluster-scoped", kind.kind);
         return Err(Status::bad_request(why));
     }

@@ -84,7 +84,7 @@ impl<'a> Attributes<'a> {
     ///
     /// # Errors
     /// 500 if the object has a value of a wrong type, as in Kubernetes, or is too large or too deep.
-    pub(super) async fn replace(&self, kind: &Kind, object: &mut Value, changed: &Value) -> Result<(), Status> {
+    pub(super) async fn replace(&self, kind: &Kind, object: &mut Value, changed: Value) -> Result<(), Status> {
         let shown = self.kind_value(kind, object);
         let [group, version, name] = ["group", "version", "kind"].map(|part| shown[part].as_str().unwrap_or_default());
         let target = if self.has_own_kind() { Target::of(group, version, name) } else { kind.into() };

@@ -83,7 +83,7 @@ async fn patch(
     let patched = PatchType::Json.apply(&shown, &answer.patch, None);
     let patched = patched.map_err(|status| Refusal::Denied(super::internal(status.message)))?;
     let before = object.clone();
-    attributes.replace(kind, object, &patched).await.map_err(Refusal::Denied)?;
+    attributes.replace(kind, object, patched).await.map_err(Refusal::Denied)?;
     let note = json!({"configuration": webhook.configuration, "webhook": webhook.name, "patch": operations,
         "patchType": "JSONPatch"});
     request_notes::annotate(format!("{PATCH}{call}"), note.to_string());

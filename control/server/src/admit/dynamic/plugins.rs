@@ -94,7 +94,7 @@ pub(super) async fn review(attributes: &Attributes<'_>, object: &mut Value) -> R
             return Err(Status::new(403, "Forbidden", message));
         }
         if let Some(changed) = changed.filter(|_| super::has_object(review.operation)) {
-            attributes.replace(&kind, object, &changed).await?;
+            attributes.replace(&kind, object, changed).await?;
         }
     }
     Ok(())

@@ -110,7 +110,7 @@ async fn run_once(
         let mutation = policy.program.evaluate(index, &values.inputs(parameters, &authorizer));
         let changed = mutation.and_then(|mutation| apply(mutation, kind, &values.object)).map_err(Failure::Policy)?;
         if let Some(changed) = changed {
-            attributes.replace(kind, object, &changed).await.map_err(refused)?;
+            attributes.replace(kind, object, changed).await.map_err(refused)?;
             values.object = attributes.in_version(kind, object).await.map_err(refused)?;
         }
     }
