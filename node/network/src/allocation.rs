@@ -36,6 +36,9 @@ pub(crate) struct Allocations {
     /// reused, so that late packets and stale endpoints do not reach another pod.
     next: BTreeMap<String, u128>,
     pods: BTreeMap<String, Allocation>,
+    /// The addresses of all pods.
+    #[serde(skip)]
+    used: HashSet<IpAddr>,
     /// The last known ranges of the node, for a start without a connection to the cluster.
     #[serde(default)]
     pub(crate) ranges: Vec<IpRange>,
@@ -46,7 +49,14 @@ pub(crate) struct Allocations {
 
 impl Default for Allocations {
     fn default() -> Self {
-        Self { version: VERSION, next: BTreeMap::new(), pods: BTreeMap::new(), ranges: Vec::new(), is_modified: false }
+        Self {
+            version: VERSION,
+            next: BTreeMap::new(),
+            pods: BTreeMap::new(),
+            used: HashSet::new(),
+            ranges: Vec::new(),
+            is_modified: false,
+        }
     }
 }
 
@@ -61,13 +71,15 @@ impl Allocations {
             }
             result => result.and_then(|_| fs::read(path)).map_err(NetworkError::io(attempt))?,
         };
-        let allocations: Self = match serde_json::from_slice(&bytes) {
+        let mut allocations: Self = match serde_json::from_slice(&bytes) {
             Err(_) if is_of_an_earlier_boot(path) => Self::default(),
             allocations => allocations.map_err(|source| NetworkError::Damaged { path: path.to_owned(), source })?,
         };
         if allocations.version > VERSION {
             return Err(NetworkError::Version { path: path.to_owned(), found: allocations.version, known: VERSION });
         }
+
+        allocations.used = allocations.all().flat_map(|allocation| &allocation.addresses).copied().collect();
         Ok(allocations)
     }
 
@@ -110,7 +122,7 @@ impl Allocations {
 
     /// Whether a pod of this node has the address.
     pub(crate) fn has_address(&self, address: IpAddr) -> bool {
-        self.all().any(|allocation| allocation.addresses.contains(&address))
+        self.used.contains(&address)
     }
 
     pub(crate) fn interfaces(&self) -> impl Iterator<Item = &str> {
@@ -122,22 +134,29 @@ impl Allocations {
         if let Some(allocation) = self.pods.get(pod) {
             return Ok(allocation.clone());
         }
-        let used: HashSet<IpAddr> = self.pods.values().flat_map(|a| a.addresses.iter().copied()).collect();
+
         let mut next = self.next.clone();
         let mut addresses = Vec::new();
         for &range in &config.pod_cidrs {
             let cursor = next.entry(range.to_string()).or_insert(FIRST);
-            addresses.push(search(range, cursor, &used).ok_or_else(|| NetworkError::Exhausted(range.to_string()))?);
+            let address = search(range, cursor, &self.used);
+            addresses.push(address.ok_or_else(|| NetworkError::Exhausted(range.to_string()))?);
         }
+
         let allocation = Allocation { interface: self.interface_name(&config.name, pod), addresses };
         self.next = next;
+        self.used.extend(&allocation.addresses);
         self.pods.insert(pod.to_owned(), allocation.clone());
         self.is_modified = true;
         Ok(allocation)
     }
 
     pub(crate) fn release(&mut self, pod: &str) {
-        self.is_modified |= self.pods.remove(pod).is_some();
+        let Some(allocation) = self.pods.remove(pod) else { return };
+        for address in &allocation.addresses {
+            self.used.remove(address);
+        }
+        self.is_modified = true;
     }
 
     /// Returns an interface name that is derived from the pod's and is not in use.
@@ -262,6 +281,23 @@ mod tests {
         assert_eq!(saved_pods(&mut allocations), ["a", "b"]);
         allocations.release("a");
         assert_eq!(saved_pods(&mut allocations), ["b"]);
+    }
+
+    #[test]
+    fn after_a_restart_addresses_stay_taken_until_they_are_released() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, config) = (dir.path().join("allocations.json"), config("10.1.0.0/30"));
+        let mut before = Allocations::default();
+        let address = before.allocate(&config, "a").unwrap().addresses[0];
+        before.save(&path).unwrap();
+
+        let mut after = Allocations::load(&path).unwrap();
+        assert!(after.has_address(address));
+        assert!(matches!(after.allocate(&config, "b"), Err(NetworkError::Exhausted(_))));
+
+        after.release("a");
+        assert!(!after.has_address(address));
+        assert_eq!(after.allocate(&config, "b").unwrap().addresses, [address]);
     }
 
     #[test]

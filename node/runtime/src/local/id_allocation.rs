@@ -14,10 +14,10 @@ pub(super) const FIRST_UID: u32 = 1_900_000_000;
 pub(super) const UID_COUNT: u32 = 1 << 20;
 
 /// Returns an unused uid: the hash of the pod's id, or the next free one. `None` if all are taken.
-pub(super) fn choose_uid(id: &SandboxId, used: &BTreeSet<u32>) -> Option<u32> {
+pub(super) fn choose_uid(id: &SandboxId, is_taken: impl Fn(u32) -> bool) -> Option<u32> {
     let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&id.0);
     let start = u32::try_from(hash % u64::from(UID_COUNT)).unwrap_or(0);
-    (0..UID_COUNT).map(|step| FIRST_UID + (start + step) % UID_COUNT).find(|uid| !used.contains(uid))
+    (0..UID_COUNT).map(|step| FIRST_UID + (start + step) % UID_COUNT).find(|uid| !is_taken(*uid))
 }
 
 /// First id of the ranges: the first multiple of a range's size above the workers' uids.
@@ -53,8 +53,8 @@ mod tests {
     #[test]
     fn a_pod_gets_another_uid_if_its_own_is_taken() {
         let id = SandboxId("0c6d".into());
-        let first = choose_uid(&id, &BTreeSet::new()).unwrap();
-        let second = choose_uid(&id, &BTreeSet::from([first])).unwrap();
+        let first = choose_uid(&id, |_| false).unwrap();
+        let second = choose_uid(&id, |uid| uid == first).unwrap();
         assert_ne!(first, second);
         assert!([first, second].iter().all(|uid| (FIRST_UID..FIRST_UID + UID_COUNT).contains(uid)));
     }

@@ -155,8 +155,9 @@ impl State {
         if let Some(uid) = self.uids.get(id) {
             return Ok(*uid);
         }
-        let used: BTreeSet<u32> = self.uids.values().copied().collect();
-        let uid = id_allocation::choose_uid(id, &used).ok_or_else(|| RuntimeError::Start {
+        // The first candidate is almost always free, so a scan is much faster than building a set.
+        let is_taken = |uid| self.uids.values().any(|used| *used == uid);
+        let uid = id_allocation::choose_uid(id, is_taken).ok_or_else(|| RuntimeError::Start {
             reason: "FailedCreatePodSandBox",
             message: format!("all {} uids for Wasm workers are taken on this node", id_allocation::UID_COUNT),
         })?;
