@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 /// A SHA-256 content digest (OCI image specification, descriptor.md).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -71,8 +71,21 @@ impl fmt::Display for Digest {
 }
 
 /// Computes a digest piece by piece.
-#[derive(Clone, Debug, Default)]
-pub struct Hasher(Sha256);
+#[derive(Clone)]
+pub struct Hasher(Context);
+
+impl Default for Hasher {
+    fn default() -> Self {
+        // On CPUs without SHA instructions, ring is much faster than `sha2`.
+        Self(Context::new(&SHA256))
+    }
+}
+
+impl fmt::Debug for Hasher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Hasher").finish_non_exhaustive()
+    }
+}
 
 impl Hasher {
     /// Adds bytes.
@@ -83,13 +96,22 @@ impl Hasher {
     /// Returns the digest of all bytes.
     #[must_use]
     pub fn finish(self) -> Digest {
-        Digest(format!("{}{}", Digest::PREFIX, hex::encode(self.0.finalize())))
+        Digest(format!("{}{}", Digest::PREFIX, hex::encode(self.0.finish())))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_digest_is_the_sha256_of_all_pieces() {
+        let mut hasher = Hasher::default();
+        hasher.update(b"a");
+        hasher.update(b"bc");
+        let expected = "sha256:ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+        assert_eq!(hasher.finish().as_str(), expected);
+    }
 
     #[test]
     fn only_full_lower_case_sha256_digests_are_parsed() {

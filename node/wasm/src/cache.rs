@@ -19,10 +19,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use hmac::{Hmac, Mac};
 use rand::TryRng;
 use rand::rngs::SysRng;
-use sha2::Sha256;
+use ring::hmac;
 
 pub use digest::{Digest, DigestError};
 pub(crate) use fingerprint::stable_hash;
@@ -156,10 +155,10 @@ impl Cache {
         // file's own mode as the worker's user.
         fs::set_permissions(compiled, Permissions::from_mode(0o444)).map_err(io_at("restrict", compiled))?;
         file.sync_all().map_err(io_at("flush", compiled))?;
-        let mac = self.mac(digest, &mut file).map_err(io_at("read", compiled))?.finalize().into_bytes();
+        let mac = self.mac(digest, &mut file).map_err(io_at("read", compiled))?;
         let mac_file = self.scratch();
         let mut writer = create_private(&mac_file, 0o400).map_err(io_at("create", &mac_file))?;
-        writer.write_all(&mac).and_then(|()| writer.sync_all()).map_err(io_at("write", &mac_file))?;
+        writer.write_all(mac.as_ref()).and_then(|()| writer.sync_all()).map_err(io_at("write", &mac_file))?;
         let path = self.path(digest);
         // The MAC goes first: after a crash in between, a MAC without code remains, which is overwritten later.
         let destination = mac_path(&path);
@@ -224,18 +223,19 @@ impl Cache {
     fn is_authentic(&self, digest: Digest, file: &mut File) -> bool {
         let expected = fs::read(mac_path(&self.path(digest)));
         match (expected, self.mac(digest, file)) {
-            (Ok(expected), Ok(mac)) => mac.verify_slice(&expected).is_ok(),
+            // The time that a comparison of digests takes reveals nothing about the MAC.
+            (Ok(expected), Ok(mac)) => Digest::of(mac.as_ref()) == Digest::of(&expected),
             _ => false,
         }
     }
 
     /// Authenticates digest, fingerprint and content, so that files cannot be swapped.
-    fn mac(&self, digest: Digest, file: &mut File) -> io::Result<Hmac<Sha256>> {
-        let mut mac = Hmac::<Sha256>::new_from_slice(&self.key.0).map_err(io::Error::other)?;
+    fn mac(&self, digest: Digest, file: &mut File) -> io::Result<hmac::Tag> {
+        let mut mac = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, &self.key.0));
         mac.update(digest.as_bytes());
         mac.update(self.fingerprint.as_bytes());
         read_in_chunks(file, |chunk| mac.update(chunk))?;
-        Ok(mac)
+        Ok(mac.sign())
     }
 }
 
@@ -301,4 +301,22 @@ fn create_private(path: &Path, mode: u32) -> io::Result<File> {
 fn io_at(attempt: &'static str, path: &Path) -> impl FnOnce(io::Error) -> CacheError {
     let path = path.to_owned();
     move |cause| CacheError::Io { attempt, path, cause }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn code_with_the_mac_of_an_earlier_release_is_accepted() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("key"), [7; KEY_BYTES]).unwrap();
+        let cache = Cache { fingerprint: "0123".into(), ..Cache::open(dir.path()).unwrap() };
+        let digest = Digest::of(b"artifact");
+        let mac = hex::decode("445e45273e9974a9d8f52d0f51159935fd04ea5bc1ffe551b6d6e5375ff341a2").unwrap();
+
+        fs::write(cache.path(digest), "code").unwrap();
+        fs::write(mac_path(&cache.path(digest)), mac).unwrap();
+        assert!(cache.get(digest).is_some());
+    }
 }

@@ -9,9 +9,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use registry_client::digest::Hasher;
 use registry_client::manifest::{Document, media};
 use registry_client::{BlobStore, Digest, RepositoryStore};
-use sha2::{Digest as _, Sha256};
 
 /// Size up to which a blob is always read. Manifests and configs are smaller.
 const SMALL_BLOB_MAX: u64 = 256 << 10;
@@ -41,7 +41,7 @@ pub(super) fn remove_damaged_blobs(blobs: &BlobStore) -> io::Result<()> {
 
     for (digest, _) in large.iter().filter(|blob| !stated_lengths.contains(*blob)) {
         let path = blobs.path(digest);
-        if hex_digest(&path)? != digest.hex() {
+        if digest_of(&path)? != *digest {
             remove_damaged(&path)?;
         }
     }
@@ -78,11 +78,11 @@ fn remove_files_unless(dir: &Path, is_valid: impl Fn(&str) -> bool) -> io::Resul
     Ok(())
 }
 
-fn hex_digest(path: &Path) -> io::Result<String> {
-    let (mut file, mut hasher, mut chunk) = (File::open(path)?, Sha256::new(), vec![0; CHUNK_SIZE]);
+fn digest_of(path: &Path) -> io::Result<Digest> {
+    let (mut file, mut hasher, mut chunk) = (File::open(path)?, Hasher::default(), vec![0; CHUNK_SIZE]);
     loop {
         match io::Read::read(&mut file, &mut chunk)? {
-            0 => return Ok(hex::encode(hasher.finalize())),
+            0 => return Ok(hasher.finish()),
             length => hasher.update(&chunk[..length]),
         }
     }
