@@ -20,16 +20,21 @@ pub(crate) fn guests() -> PathBuf {
 pub(crate) struct Author {
     pub(crate) tool: WasmTool,
     projects: tempfile::TempDir,
+    /// A directory in `PATH`, with a link to the JavaScript toolchain.
+    _javascript: tempfile::TempDir,
 }
 
 impl Author {
     pub(crate) fn new() -> Self {
         let python = tool("componentize-py/bin/componentize-py");
         let python = python.parent().unwrap();
-        let javascript = tool("componentize-js/node_modules/.bin/componentize-js");
+        // Its own directory also has a `wasm-opt` in JavaScript, which clang would run for five seconds in each build.
+        let javascript = tempfile::tempdir().unwrap();
+        let program = tool("componentize-js/node_modules/.bin/componentize-js");
+        std::os::unix::fs::symlink(program, javascript.path().join("componentize-js")).unwrap();
         let path = std::env::var_os("PATH").unwrap();
         let go = tool("go/bin/go");
-        let own = [python, javascript.parent().unwrap(), go.parent().unwrap()].map(Path::to_owned);
+        let own = [python, javascript.path(), go.parent().unwrap()].map(Path::to_owned);
         let path = std::env::join_paths(own.into_iter().chain(std::env::split_paths(&path))).unwrap();
         let tool = WasmTool::new().with("PATH", path).with("PYTHONPATH", python.parent().unwrap());
         // Some toolchains have no standard library for guests; with one target directory it is built only once.
@@ -39,7 +44,7 @@ impl Author {
         let tool = tool.with("GOPROXY", format!("file://{}", modules.display())).with("GOSUMDB", "off");
         let tool = tool.with("GOMODCACHE", guests().join("go-modules")).with("GOCACHE", guests().join("go-cache"));
         let tool = tool.with("GOFLAGS", "-modcacherw").with("GOTOOLCHAIN", "local");
-        Self { tool, projects: tempfile::tempdir().unwrap() }
+        Self { tool, projects: tempfile::tempdir().unwrap(), _javascript: javascript }
     }
 
     pub(crate) fn folder(&self, name: &str) -> String {

@@ -10,6 +10,7 @@ mod absence;
 mod access;
 mod api_proxy;
 mod authors;
+mod autoscaling;
 mod backup;
 mod chaos;
 mod chart;

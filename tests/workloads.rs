@@ -1,17 +1,14 @@
-//! StatefulSets, DaemonSets and HorizontalPodAutoscalers with pods that run.
-
-use serde_json::{Value, json};
+//! StatefulSets, DaemonSets and other workloads with pods that run.
 
 use crate::scheduling::wait_until;
 use crate::support::control_plane::ControlPlane;
 use crate::support::fixture::fixture;
 use crate::support::objects::{TIMEOUT, create, field, wait_for_field, wait_for_field_where};
-use crate::support::recorded_events::wait_for_event;
 use crate::support::testbed::Testbed;
 use crate::support::wait::{self, LIMIT};
 
 /// Manifest of a workload named `web`; `fields` are YAML of one line each.
-fn workload(kind: &str, container: &str, fields: &[&str]) -> String {
+pub(crate) fn workload(kind: &str, container: &str, fields: &[&str]) -> String {
     format!(
         "apiVersion: apps/v1\nkind: {kind}\nmetadata: {{name: web}}\nspec:\n  selector: {{matchLabels: {{app: web}}}}\n  \
          {}\n  template:\n    metadata: {{labels: {{app: web}}}}\n    spec:\n      terminationGracePeriodSeconds: 1\n      \
@@ -79,42 +76,6 @@ fn a_daemon_set_runs_on_both_nodes_and_leaves_one_that_no_longer_matches() {
     kubectl.ok(&["label", "node", "node1", "disk-"]);
     let left = wait::poll(LIMIT, || (nodes() == ["node0"]).then_some(()));
     assert!(left.is_some(), "{:?}\n{}", nodes(), kubectl.ok(&["describe", "daemonset", "web"]));
-}
-
-#[test]
-fn an_autoscaler_follows_the_usage_of_pods_as_fast_as_its_behavior_allows() {
-    let fixture = fixture();
-    let kubectl = fixture.cluster.kubectl().in_new_namespace("scaled");
-    // A Wasm pod counts like any other.
-    let container = format!("image: '{}', ports: [{{containerPort: 8080}}]", fixture.images.guest("http-cases"));
-    create(&kubectl, &workload("Deployment", &container, &["replicas: 1"]));
-    kubectl.ok(&["rollout", "status", "deployment/web", TIMEOUT]);
-    let metric = "{type: Resource, resource: {name: memory, target: {type: AverageValue, averageValue: 1k}}}";
-    let target = "{apiVersion: apps/v1, kind: Deployment, name: web}";
-    create(
-        &kubectl,
-        &format!(
-            "apiVersion: autoscaling/v2\nkind: HorizontalPodAutoscaler\nmetadata: {{name: web}}\n\
-             spec: {{maxReplicas: 2, scaleTargetRef: {target}, metrics: [{metric}]}}\n"
-        ),
-    );
-    wait_for_field(&fixture.cluster, &kubectl, "deployment/web", ".status.readyReplicas", "2");
-    let rescaled = "Normal SuccessfulRescale New size: 2; reason: memory resource above target";
-    let events = wait_for_event(&kubectl, "web", rescaled);
-    assert_eq!(events.lines().filter(|line| line.contains("SuccessfulRescale")).collect::<Vec<_>>(), [rescaled]);
-    let limited = ".status.conditions[?(@.type==\"ScalingLimited\")].reason";
-    wait_for_field(&fixture.cluster, &kubectl, "hpa/web", limited, "TooManyReplicas");
-
-    let change = |spec: Value| kubectl.api().patch("hpa/web", &json!({"spec": spec}), &kubectl.namespace).unwrap();
-    let slowly = json!({"policies": [{"type": "Pods", "value": 1, "periodSeconds": 600}]});
-    change(json!({"maxReplicas": 9, "behavior": {"scaleUp": slowly}}));
-    wait_for_field(&fixture.cluster, &kubectl, "hpa/web", limited, "ScaleUpLimit");
-    let target = json!({"type": "AverageValue", "averageValue": "100Gi"});
-    change(json!({"metrics": [{"type": "Resource", "resource": {"name": "memory", "target": target}}]}));
-    let able = ".status.conditions[?(@.type==\"AbleToScale\")].reason";
-    wait_for_field(&fixture.cluster, &kubectl, "hpa/web", able, "ScaleDownStabilized");
-    change(json!({"behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}}));
-    wait_for_field(&fixture.cluster, &kubectl, "deployment/web", ".spec.replicas", "1");
 }
 
 #[test]

@@ -35,6 +35,11 @@ pub(super) fn with_lints(workspace: &Workspace) -> anyhow::Result<Vec<TestProgra
 }
 
 fn compile(cargo: &mut Command) -> anyhow::Result<Vec<TestProgram>> {
+    if std::env::var_os("MALLOC_CONF").is_none() {
+        // The compiler needs about 5 % less CPU time if its allocator, jemalloc, asks for huge pages.
+        cargo.env("MALLOC_CONF", "thp:always,metadata_thp:always");
+    }
+
     cargo.args(["--workspace", "--locked", "--message-format=json-render-diagnostics"]);
     let output = cargo.stderr(Stdio::inherit()).output().context("cannot start cargo")?;
     anyhow::ensure!(output.status.success(), "the tests do not compile: cargo ended with {}", output.status);
