@@ -54,6 +54,10 @@ pub(crate) async fn attach(
     let sources = config.node_addresses();
     let pod_address = pod_link_address(&allocation.addresses);
     make_pair(handle, namespace, &allocation.interface, pod_address, config.pod_mtu.unwrap_or(mtu::ETHERNET)).await?;
+    // The link gets a link-local address as soon as the pod's side is up. Removing that address again would make the kernel
+    // scan its whole table of tracked connections.
+    set_ipv6(allocation)?;
+
     // Each side waits for a dozen replies of the kernel, and neither needs the other.
     let node = async {
         let link = configure_node(handle, allocation, &sources).await?;
@@ -81,7 +85,6 @@ pub(crate) async fn configure_node(
     let link = index(handle, name)
         .await?
         .ok_or_else(|| NetworkError::netlink(format!("find link {name}"))(Error::RequestFailed))?;
-    set_ipv6(name, allocation.addresses.iter().any(IpAddr::is_ipv6))?;
     for address in &allocation.addresses {
         let gateway = gateway(*address);
         add_address(handle, link, gateway, host_length(gateway)).await?;
@@ -92,12 +95,13 @@ pub(crate) async fn configure_node(
     Ok(link)
 }
 
-/// Turns IPv6 on or off for the node's side of a pair.
+/// Turns IPv6 on for the node's side of a pair if the pod has an IPv6 address, and otherwise off.
 ///
 /// Every link with IPv6 adds a link-local and a multicast route. The kernel searches these linearly, so they make the
 /// start of each further pod slower.
-fn set_ipv6(name: &str, is_enabled: bool) -> Result<(), NetworkError> {
-    let path = format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6");
+fn set_ipv6(allocation: &Allocation) -> Result<(), NetworkError> {
+    let is_enabled = allocation.addresses.iter().any(IpAddr::is_ipv6);
+    let path = format!("/proc/sys/net/ipv6/conf/{}/disable_ipv6", allocation.interface);
     match std::fs::write(&path, if is_enabled { "0" } else { "1" }) {
         // The kernel has no IPv6, or the MTU is too small for it.
         Err(error) if !is_enabled && error.kind() == std::io::ErrorKind::NotFound => Ok(()),
@@ -125,6 +129,7 @@ pub(crate) async fn reconfigure(
     let link_address = settings.link_address.unwrap_or_else(|| pod_link_address(&allocation.addresses));
 
     let all = Allocation { interface: allocation.interface.clone(), addresses: addresses.clone() };
+    set_ipv6(&all)?;
     let link = configure_node(handle, &all, sources).await?;
     for address in &addresses {
         neighbours::add(handle, link, *address, link_address).await?;

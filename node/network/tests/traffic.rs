@@ -5,11 +5,14 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::{SocketAddr, SocketAddrV4, TcpListener};
+use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 use std::thread;
 
 use network::contract::{ExternalPolicy, Protocol, ServicePort, Services};
 use network::{Network, NetworkConfig, cleanup_blocking};
+use nix::errno::Errno;
+use nix::sys::socket::{AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockType, bind, recv, socket};
 
 use crate::common::sctp::{INIT, INIT_ACK, SctpPeer};
 use crate::common::{machine, on_node, port, request, run, run_inside, serve, services_with, two_pods, until};
@@ -61,6 +64,21 @@ fn ipv4_pods_add_no_ipv6_routes_to_the_node() {
         let (network, _a, _b) = two_pods(&config).await;
         let routes = String::from_utf8(ip(&["-6", "route", "show", "table", "all"])).unwrap();
         assert!(routes.lines().all(|route| route.contains(" dev lo ")), "{routes}");
+        network.cleanup().await.unwrap();
+    });
+}
+
+#[test]
+fn ipv4_pods_never_give_the_node_a_temporary_ipv6_address() {
+    on_node(false, |config| async move {
+        let network = Network::open(config).await.unwrap();
+        let changes = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, None).unwrap();
+        bind(changes.as_raw_fd(), &NetlinkAddr::new(0, libc::RTMGRP_IPV6_IFADDR.unsigned_abs())).unwrap();
+
+        let pods: Vec<String> = (0..20).map(|number| format!("pod-{number}")).collect();
+        futures::future::try_join_all(pods.iter().map(|pod| network.attach(pod, None))).await.unwrap();
+
+        assert_eq!(recv(changes.as_raw_fd(), &mut [0; 1024], MsgFlags::MSG_DONTWAIT), Err(Errno::EAGAIN));
         network.cleanup().await.unwrap();
     });
 }
