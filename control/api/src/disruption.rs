@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::meta::Timestamp;
+use crate::record::Record;
 use crate::selector::LabelSelector;
 use crate::{json, time};
 
@@ -14,6 +15,25 @@ pub const DELETION_TIMEOUT: Duration = Duration::from_secs(2 * 60);
 pub const DISRUPTION_ALLOWED: &str = "DisruptionAllowed";
 /// Reason of that condition if the budget could not be computed.
 pub const SYNC_FAILED: &str = "SyncFailed";
+/// Indexed field with a label that a budget's selector requires, such as `app=web`. It is not for clients.
+const REQUIRED_LABEL: &str = "required-label";
+
+/// Returns the indexed fields of a budget.
+#[must_use]
+pub fn fields(budget: &Value) -> Vec<(&'static str, String)> {
+    let selector = pod_selector(budget);
+    let label = selector.as_ref().and_then(LabelSelector::exact_value);
+    label.map(|(key, value)| (REQUIRED_LABEL, format!("{key}={value}"))).into_iter().collect()
+}
+
+/// Whether a stored budget protects a pod of its namespace. It is not decoded if the pod lacks its indexed label.
+#[must_use]
+pub fn protects(budget: &Record, pod: &Record) -> bool {
+    let required = budget.field(REQUIRED_LABEL).and_then(|label| label.split_once('='));
+    let selector = || pod_selector(&budget.decode().ok()?);
+    required.is_none_or(|(key, value)| pod.label(key) == Some(value))
+        && selector().is_some_and(|selector| selector.matches_record(pod))
+}
 
 /// Returns the selector of the pods that a budget protects. An empty one matches every pod of the namespace. `None` if
 /// the selector is absent or malformed, so that the budget protects no pod.

@@ -72,10 +72,9 @@ pub fn is_served(ingress: &Value, view: &View) -> bool {
 /// Whether a stored Ingress may have a string that ends with this name. This is much faster than decoding it.
 #[must_use]
 pub fn mentions(ingress: &Record, name: &str) -> bool {
-    let (_, members) = ingress.body.split_at_revision();
-    let Ok(text) = std::str::from_utf8(&members) else { return true };
     // The name of a Secret in an annotation may have spaces after it.
-    text.contains(name) && ['"', ' ', '\\'].into_iter().any(|end| text.contains(&format!("{name}{end}")))
+    ingress.body.contains(name)
+        && ['"', ' ', '\\'].into_iter().any(|end| ingress.body.contains(&format!("{name}{end}")))
 }
 
 /// The paths of all rules of an Ingress, each with its host, which is empty for all hosts.

@@ -178,6 +178,13 @@ impl Body {
         self.bytes.is_empty()
     }
 
+    /// Whether the JSON contains a text, which must need no escaping. This is much faster than decoding it, so a search
+    /// can skip the objects that do not mention a name.
+    #[must_use]
+    pub fn contains(&self, text: &str) -> bool {
+        memchr::memmem::find(&self.bytes, text.as_bytes()).is_some()
+    }
+
     /// Parses the stored bytes.
     ///
     /// # Errors

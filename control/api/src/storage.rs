@@ -5,7 +5,7 @@ mod class;
 mod directory;
 mod volume;
 
-pub use claim::{Claim, claims_of_pod, ephemeral_name, pods_using_claim};
+pub use claim::{Claim, claims_of_pod, ephemeral_name, may_have_claims, pods_using_claim, uses_claim};
 pub use class::{DEFAULT_CLASS_ANNOTATIONS, StorageClass};
 pub use directory::{
     DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, NODE_LABEL, RECYCLED_ANNOTATION, VOLUMES_DIRECTORY_ANNOTATION,

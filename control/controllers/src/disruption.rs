@@ -28,12 +28,7 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
         return Vec::new();
     }
     let states = [&event.before, &event.after];
-    let protects = |budget: &&Arc<Record>| {
-        let selector = decode::<Value>(budget).ok().and_then(|budget| disruption::pod_selector(&budget));
-        selector.is_some_and(|selector| {
-            states.iter().any(|state| state.as_ref().is_some_and(|pod| selector.matches_record(pod)))
-        })
-    };
+    let protects = |budget: &&Arc<Record>| states.into_iter().flatten().any(|pod| disruption::protects(budget, pod));
     let budgets = view.list(&Resource::new("policy", "poddisruptionbudgets"), Some(key.namespace()));
     budgets.filter(protects).map(|budget| budget.key.clone()).collect()
 }

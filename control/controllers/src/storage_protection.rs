@@ -59,16 +59,17 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
     let object: Value = decode(record)?;
+    // Users are searched only for an object that is being deleted, because the search takes long.
+    let is_deleting = record.header.deletion.is_some();
     let (protection, is_used) = if key.is_resource("", CLAIMS) {
-        (CLAIM_PROTECTION, pods_using_claim(view, key.namespace(), key.name()).next().is_some())
+        (CLAIM_PROTECTION, is_deleting && pods_using_claim(view, key.namespace(), key.name()).next().is_some())
     } else if key.is_resource("", VOLUMES) {
         (VOLUME_PROTECTION, object["status"]["phase"] == "Bound")
     } else {
-        (ATTRIBUTES_PROTECTION, record.header.deletion.is_some() && is_class_used(view, key.name())?)
+        (ATTRIBUTES_PROTECTION, is_deleting && is_class_used(view, key.name())?)
     };
     let finalizers = object["metadata"]["finalizers"].as_array().map_or(&[][..], Vec::as_slice);
     let is_protected = finalizers.iter().any(|finalizer| finalizer == protection);
-    let is_deleting = record.header.deletion.is_some();
     let mut next: Vec<Value> = finalizers.iter().filter(|finalizer| *finalizer != protection).cloned().collect();
     if is_deleting && is_protected && !is_used {
         decision.change(patch(record, None, json!({"metadata": {"finalizers": next}})));

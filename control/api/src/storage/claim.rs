@@ -130,6 +130,20 @@ pub fn claims_of_pod(pod: &Value) -> impl Iterator<Item = (String, bool)> + '_ {
     })
 }
 
+/// Whether a stored pod may have claims. Unlike [`claims_of_pod`], this does not need the decoded pod.
+#[must_use]
+pub fn may_have_claims(pod: &Record) -> bool {
+    pod.body.contains("\"persistentVolumeClaim\"") || pod.body.contains("\"ephemeral\"")
+}
+
+/// Whether a stored pod uses a claim. Only a pod that may do so is decoded.
+#[must_use]
+pub fn uses_claim(pod: &Record, claim: &str) -> bool {
+    // The name of the claim of an `ephemeral` volume is not in the pod.
+    (claim.starts_with(pod.key.name()) || pod.body.contains(claim))
+        && pod.decode::<Value>().is_ok_and(|pod| claims_of_pod(&pod).any(|(name, _)| name == claim))
+}
+
 /// Returns the scheduled pods that use a claim, including finished ones.
 pub fn pods_using_claim<'a>(
     view: &'a View,
@@ -140,8 +154,7 @@ pub fn pods_using_claim<'a>(
         // Pods with claims have the fact `constrained`.
         record.header.facts.pod().is_some_and(|facts| facts.constrained && facts.node.is_some())
     };
-    let uses_claim = move |record: &&Arc<Record>| {
-        record.decode::<Value>().is_ok_and(|pod| claims_of_pod(&pod).any(|(name, _)| name == claim))
-    };
-    view.list(&Resource::new("", "pods"), Some(namespace)).filter(is_scheduled).filter(uses_claim)
+    view.list(&Resource::new("", "pods"), Some(namespace))
+        .filter(is_scheduled)
+        .filter(move |pod| uses_claim(pod, claim))
 }

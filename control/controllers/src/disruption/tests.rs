@@ -157,3 +157,21 @@ fn a_pod_that_becomes_ready_affects_its_budgets() {
     let unchanged = Event { before: event.after.clone(), ..event };
     assert_eq!(due(&view, &unchanged), []);
 }
+
+#[test]
+fn a_pod_affects_exactly_the_budgets_that_select_it() {
+    let is_due = |selector: Value| {
+        let (mut budget, mut pod) = (budget(json!({}), json!({})), pod("a", Value::Null, true));
+        budget["spec"]["selector"] = selector;
+        pod["metadata"]["labels"] = json!({"app": "web", "tier": ""});
+        let view = view(vec![budget, pod]);
+        let after = view.get(&key("", "pods", "default", "a")).cloned();
+        !due(&view, &Event { revision: api::meta::Revision(9), before: None, after }).is_empty()
+    };
+    let expression = |operator: &str, values: &[&str]| json!({"matchExpressions": [{"key": "app", "operator": operator, "values": values}]});
+
+    assert!(is_due(json!({})) && !is_due(Value::Null));
+    assert!(is_due(json!({"matchLabels": {"tier": ""}})) && !is_due(json!({"matchLabels": {"app": "db"}})));
+    assert!(!is_due(json!({"matchLabels": {"app": "web", "tier": "back"}})));
+    assert!(is_due(expression("In", &["db", "web"])) && is_due(expression("NotIn", &["db"])));
+}

@@ -3,7 +3,8 @@
 //! Rules about the content of an object, such as a node's own labels, are checked when it is written, by
 //! [`crate::admit`].
 
-use api::storage::{NODE_LABEL, claims_of_pod};
+use api::record::Record;
+use api::storage::{NODE_LABEL, claims_of_pod, may_have_claims, uses_claim};
 use api::view::View;
 use api::{gateway, ingress};
 use serde_json::Value;
@@ -203,15 +204,18 @@ fn is_referenced(node: &str, attributes: &Attributes<'_>, view: &View) -> bool {
     if name.is_empty() || namespace.is_empty() {
         return false;
     }
-    view.on_node(node).any(|record| {
-        let is_local = record.key.namespace() == namespace;
-        if !is_local && resource != "secrets" {
-            return false;
-        }
-        let Ok(pod) = record.body.decode::<Value>() else { return false };
-        (is_local && references(&pod, resource, name))
-            || (resource == "secrets" && volumes_need_secret(&pod, record.key.namespace(), (namespace, name), view))
-    })
+
+    // A node asks this several times for each pod that it starts, so only pods that mention the name are decoded.
+    let refers = |pod: &Record| match resource {
+        "persistentvolumeclaims" => uses_claim(pod, name),
+        _ => pod.body.contains(name) && pod.decode().is_ok_and(|pod| references(&pod, resource, name)),
+    };
+    let mounts_with_secret = |pod: &Record| {
+        let needs_secret = |decoded| volumes_need_secret(&decoded, pod.key.namespace(), (namespace, name), view);
+        may_have_claims(pod) && pod.decode().is_ok_and(needs_secret)
+    };
+    view.on_node(node).any(|pod| pod.key.namespace() == namespace && refers(pod))
+        || (resource == "secrets" && view.on_node(node).any(|pod| mounts_with_secret(pod)))
 }
 
 /// Whether a volume of the pod's claims is mounted with the secret.

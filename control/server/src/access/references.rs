@@ -1,6 +1,5 @@
 //! References of a pod to other objects, by which its node may read them.
 
-use api::storage::claims_of_pod;
 use api::wasm_grants;
 use serde_json::Value;
 
@@ -10,12 +9,9 @@ pub(crate) fn references_any(pod: &Value, resource: &str) -> bool {
         || !wasm_grants::referenced_names(pod, resource).is_empty()
 }
 
-/// Whether a pod refers to the object. References to Secrets and ConfigMaps have known field names, or are in an
+/// Whether a pod refers to an object other than a PVC. References to Secrets and ConfigMaps have known field names, or are in an
 /// annotation that grants them to a Wasm container.
 pub(super) fn references(pod: &Value, resource: &str, name: &str) -> bool {
-    if resource == "persistentvolumeclaims" {
-        return claims_of_pod(pod).any(|(claim, _)| claim == name);
-    }
     // The status has the claims that were made from templates.
     has_reference(&pod["spec"], resource, &|value| value == name)
         || has_reference(&pod["status"]["resourceClaimStatuses"], resource, &|value| value == name)
@@ -64,8 +60,7 @@ mod tests {
             "imagePullSecrets": [{"name": "pull"}],
             "containers": [{"name": "container", "envFrom": [{"configMapRef": {"name": "env"}}],
                 "env": [{"valueFrom": {"secretKeyRef": {"name": "key"}}}]}],
-            "volumes": [{"secret": {"secretName": "vol"}}, {"projected": {"sources": [{"secret": {"name": "proj"}}]}},
-                {"persistentVolumeClaim": {"claimName": "data"}}, {"name": "own", "ephemeral": {}}],
+            "volumes": [{"secret": {"secretName": "vol"}}, {"projected": {"sources": [{"secret": {"name": "proj"}}]}}],
         });
         let annotations = json!({"wasm.bireme.dev/config.c": "granted", "wasm.bireme.dev/secrets.c": "n=by-name/k"});
         let pod = json!({"metadata": {"name": "p", "annotations": annotations}, "spec": spec});
@@ -74,9 +69,6 @@ mod tests {
         }
         assert!(references(&pod, "configmaps", "env") && references(&pod, "configmaps", "granted"));
         assert!(references(&pod, "serviceaccounts", "sa"));
-        assert!(
-            references(&pod, "persistentvolumeclaims", "data") && references(&pod, "persistentvolumeclaims", "p-own")
-        );
         assert!(!references(&pod, "secrets", "container"));
         assert!(!references(&pod, "configmaps", "key") && !references(&pod, "configmaps", "by-name"));
     }

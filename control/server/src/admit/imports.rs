@@ -101,10 +101,7 @@ fn docker_config(view: &View, namespace: &str, secret: &str) -> Option<Vec<u8>> 
 /// Whether a node reports the image. Image names need no escaping in JSON, so the text is searched.
 fn is_on_node(view: &View, image: PodImage<'_>) -> bool {
     let quoted = format!("\"{}\"", image.reference);
-    view.list(&Resource::new("", "nodes"), None).take(NODES_MAX).any(|node| {
-        let (_, body) = node.body.split_at_revision();
-        std::str::from_utf8(&body).is_ok_and(|body| body.contains(&quoted))
-    })
+    view.list(&Resource::new("", "nodes"), None).take(NODES_MAX).any(|node| node.body.contains(&quoted))
 }
 
 /// The error for a container whose image has missing imports.

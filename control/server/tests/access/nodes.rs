@@ -89,6 +89,60 @@ async fn a_node_touches_only_its_own_pods() {
 }
 
 #[tokio::test]
+async fn a_node_reads_what_its_pods_refer_to_and_nothing_that_they_only_mention() {
+    let cluster = Cluster::start().await;
+    let node = Client::of(&cluster.running.node_bundle("n1").unwrap().kubeconfig);
+    let create = async |path: &str, object: Value| {
+        let (code, answer) = cluster.admin.post(path, &object).await;
+        assert_eq!(code, 201, "{answer}");
+    };
+
+    let storage = json!({"storage": "1Gi"});
+    let mut claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": storage}});
+    let mut web = pod("web");
+    web["metadata"]["annotations"] = json!({"note": "mentioned"});
+    web["spec"]["nodeName"] = "n1".into();
+    web["spec"]["volumes"] = json!([
+        {"name": "a", "secret": {"secretName": "password"}},
+        {"name": "b", "configMap": {"name": "settings"}},
+        {"name": "c", "persistentVolumeClaim": {"claimName": "data"}},
+        {"name": "scratch", "ephemeral": {"volumeClaimTemplate": {"spec": claim}}},
+    ]);
+    create(PODS, web).await;
+
+    claim["volumeName"] = "disk".into();
+    let csi = json!({"driver": "example.com", "volumeHandle": "1", "nodeStageSecretRef": {"namespace": "kube-system", "name": "key"}});
+    let volume = json!({"accessModes": ["ReadWriteOnce"], "capacity": storage, "csi": csi});
+    create("/api/v1/persistentvolumes", json!({"metadata": {"name": "disk"}, "spec": volume})).await;
+    create("/api/v1/namespaces/default/persistentvolumeclaims", json!({"metadata": {"name": "data"}, "spec": claim}))
+        .await;
+
+    let is_allowed = async |object: &str| {
+        node.request(Method::GET, &format!("/api/v1/namespaces/{object}"), &[], String::new()).await.0 != 403
+    };
+    for object in [
+        "default/secrets/password",
+        "default/configmaps/settings",
+        "default/persistentvolumeclaims/data",
+        "default/persistentvolumeclaims/web-scratch",
+        "kube-system/secrets/key",
+    ] {
+        assert!(is_allowed(object).await, "{object}");
+    }
+    for object in [
+        "default/secrets/mentioned",
+        "default/secrets/pass",
+        "default/secrets/settings",
+        "default/secrets/key",
+        "default/persistentvolumeclaims/web-a",
+        "kube-system/secrets/password",
+    ] {
+        assert!(!is_allowed(object).await, "{object}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn a_static_pod_cannot_refer_to_secrets_and_a_token_needs_a_pod_on_the_node() {
     let cluster = Cluster::start().await;
     let node = Client::of(&cluster.running.node_bundle("n1").unwrap().kubeconfig);

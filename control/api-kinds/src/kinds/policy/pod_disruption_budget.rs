@@ -2,9 +2,9 @@
 
 use api::field::{Errors, Field};
 use api::field_error::FieldError;
-use api::json;
 use api::kind::{Column, Flags, Kind, Strategy, Subresource};
 use api::meta::Timestamp;
+use api::{disruption, json};
 use serde_json::{Value, json};
 
 use crate::kinds::{AGE, NAME, base, cells, column, names};
@@ -50,6 +50,10 @@ impl Strategy for PodDisruptionBudget {
         for name in COUNTS {
             status.entry(name).or_insert(json!(0));
         }
+    }
+
+    fn selectable_values(&self, object: &Value) -> Vec<(&'static str, String)> {
+        disruption::fields(object)
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
