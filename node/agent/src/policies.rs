@@ -9,6 +9,7 @@ pub(crate) mod rules;
 pub(crate) mod connection;
 pub(crate) mod objects;
 pub(crate) mod node_servers;
+mod selector_index;
 mod stream;
 
 use std::collections::BTreeMap;

@@ -40,7 +40,7 @@ impl<'a> ClusterPolicies<'a> {
         connection: Connection,
         pods: &[SelectablePod<'a>],
     ) -> Decision {
-        let names: Vec<_> = self.named(pod, direction).map(|(_, name, rules)| (name, rules)).collect();
+        let names: Vec<_> = self.named(pod, direction).collect();
         if names.is_empty() {
             return Decision::Unrestricted;
         }

@@ -14,6 +14,7 @@ use network::policies::{AllowedPeers, AllowedPorts, PeerGroup, PolicyRules, Port
 
 use super::blocks::{BlockRanges, wide_blocks};
 use super::policy::{NamespaceChoice, Peer, Policy, PolicyPort, Rule, protocol_number};
+use super::selector_index::SelectorIndex;
 
 /// Number of groups, and of port ranges, from which the ports of a peer are listed once instead of for each of its groups.
 const SHARED_MIN: usize = 8;
@@ -49,55 +50,62 @@ pub(crate) enum Direction {
 }
 
 /// Whether labels satisfy a selector.
-fn selects(selector: &LabelSelector, labels: &Labels) -> bool {
+pub(super) fn selects(selector: &LabelSelector, labels: &Labels) -> bool {
     selector.matches(|key| {
         let index = labels.binary_search_by(|(name, _)| (**name).cmp(key)).ok()?;
         labels.get(index).map(|(_, value)| &**value)
     })
 }
 
-impl<'a> ClusterPolicies<'a> {
-    /// The policies that apply to a pod in one direction.
-    fn applying_to(&self, pod: &SelectablePod<'a>, direction: Direction) -> impl Iterator<Item = (usize, &'a [Rule])> {
-        self.named(pod, direction).map(|(index, _, rules)| (index, rules))
+/// The rules of a policy for one direction, or `None` if it does not restrict that direction.
+fn rules_of(policy: &Policy, direction: Direction) -> Option<&[Rule]> {
+    match direction {
+        Direction::Ingress => policy.ingress.as_deref(),
+        Direction::Egress => policy.egress.as_deref(),
     }
+}
 
-    /// The same, with the names of the policies.
+impl<'a> ClusterPolicies<'a> {
+    /// The policies that apply to a pod in one direction, with their names.
     pub(crate) fn named(
         &self,
         pod: &SelectablePod<'a>,
         direction: Direction,
-    ) -> impl Iterator<Item = (usize, &'a str, &'a [Rule])> {
+    ) -> impl Iterator<Item = (&'a str, &'a [Rule])> {
         let start = (Arc::from(pod.namespace), Arc::from(""));
         let (namespace, labels) = (pod.namespace, pod.labels);
         let policies = self.policies.range(start..).take_while(move |((name, _), _)| **name == *namespace);
-        policies.enumerate().filter_map(move |(index, ((_, name), policy))| {
-            let rules = match direction {
-                Direction::Ingress => &policy.ingress,
-                Direction::Egress => &policy.egress,
-            };
-            rules.as_deref().filter(|_| selects(&policy.pods, labels)).map(|rules| (index, &**name, rules))
+        policies.filter_map(move |((_, name), policy)| {
+            rules_of(policy, direction).filter(|_| selects(&policy.pods, labels)).map(|rules| (&**name, rules))
         })
     }
 
     /// Whether a policy applies to the pod.
     pub(crate) fn restrict(&self, pod: &SelectablePod<'a>) -> bool {
-        [Direction::Ingress, Direction::Egress]
-            .iter()
-            .any(|direction| self.applying_to(pod, *direction).next().is_some())
+        [Direction::Ingress, Direction::Egress].iter().any(|direction| self.named(pod, *direction).next().is_some())
     }
 
     /// The rules for the pods of this node.
     pub(crate) fn rules(&self, pods: &[SelectablePod<'a>]) -> PolicyRules {
+        let mut index = SelectorIndex::new();
+        for (number, ((namespace, _), policy)) in self.policies.iter().enumerate() {
+            index.insert(namespace, &policy.pods, (number, policy));
+        }
+
         let mut restricted = Vec::new();
         for pod in pods.iter().filter(|pod| pod.is_local) {
+            let mut selecting = index.selecting(pod);
+            selecting.sort_unstable_by_key(|(number, _)| *number);
             for direction in [Direction::Ingress, Direction::Egress] {
-                let policies: Vec<_> = self.applying_to(pod, direction).collect();
+                let policies =
+                    selecting.iter().filter_map(|(number, policy)| Some((*number, rules_of(policy, direction)?)));
+                let policies: Vec<_> = policies.collect();
                 if !policies.is_empty() {
                     restricted.push((pod, direction, policies));
                 }
             }
         }
+
         let numbers = |policies: &[(usize, &[Rule])]| policies.iter().map(|(number, _)| *number).collect::<Vec<_>>();
         let mut seen = HashSet::new();
         let distinct = restricted
@@ -191,7 +199,7 @@ impl<'a> PeerGroups<'a> {
             let selection = Selection { peers: containing.to_vec(), ports: Vec::new() };
             groups.ranges.insert(range, numbers.number(selection));
         }
-        let pod_peers = PodPeers::of(&groups.peers, cluster);
+        let pod_peers = pod_peers(&groups.peers, cluster);
         let mut selections: BTreeMap<IpAddr, Selection<'a>> = BTreeMap::new();
         for pod in pods {
             let is_named = |port: &&NamedPort| named.contains(&(&*port.name, &*port.protocol));
@@ -298,33 +306,21 @@ fn resolve<'a>(ports: &[&PolicyPort], named: &(impl Iterator<Item = &'a NamedPor
     AllowedPorts::union([&AllowedPorts::Some(ranges)])
 }
 
-/// Selectors of pods, by the namespaces to which they apply.
-struct PodPeers<'a>(HashMap<&'a str, Vec<(usize, &'a LabelSelector)>>);
-
-impl<'a> PodPeers<'a> {
-    fn of(peers: &HashMap<&'a Peer, usize>, cluster: &ClusterPolicies<'a>) -> Self {
-        let mut by_namespace: HashMap<&str, Vec<_>> = HashMap::new();
-        for (peer, number) in peers {
-            match peer {
-                Peer::Pods(NamespaceChoice::Own(namespace), pods) => {
-                    by_namespace.entry(namespace).or_default().push((*number, pods));
+/// Indexes the numbers of the peers that select pods.
+fn pod_peers<'a>(peers: &HashMap<&'a Peer, usize>, cluster: &ClusterPolicies<'a>) -> SelectorIndex<'a, usize> {
+    let mut index = SelectorIndex::new();
+    for (peer, number) in peers {
+        match peer {
+            Peer::Pods(NamespaceChoice::Own(namespace), pods) => index.insert(namespace, pods, *number),
+            Peer::Pods(NamespaceChoice::Selected(selector), pods) => {
+                for (name, _) in cluster.namespaces.iter().filter(|(_, labels)| selects(selector, labels)) {
+                    index.insert(name, pods, *number);
                 }
-                Peer::Pods(NamespaceChoice::Selected(selector), pods) => {
-                    for (name, _) in cluster.namespaces.iter().filter(|(_, labels)| selects(selector, labels)) {
-                        by_namespace.entry(name).or_default().push((*number, pods));
-                    }
-                }
-                Peer::Block(_) => {}
             }
+            Peer::Block(_) => {}
         }
-        Self(by_namespace)
     }
-
-    /// The numbers of the peers that select a pod.
-    fn selecting(&self, pod: &SelectablePod<'_>) -> Vec<usize> {
-        let selectors = self.0.get(pod.namespace).into_iter().flatten();
-        selectors.filter(|(_, selector)| selects(selector, pod.labels)).map(|(number, _)| *number).collect()
-    }
+    index
 }
 
 /// Numbers of groups. They follow from the content of the peers, so that a change leaves other groups alone.
