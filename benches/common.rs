@@ -4,6 +4,7 @@ pub(crate) mod cluster_dir;
 pub(crate) mod cpu_time;
 pub(crate) mod credentials;
 pub(crate) mod disk;
+pub(crate) mod example;
 pub(crate) mod kubernetes;
 pub(crate) mod load;
 pub(crate) mod memory;

@@ -14,6 +14,7 @@ mod api;
 mod authorization;
 mod cluster;
 mod dns;
+mod floor;
 mod headline;
 mod images;
 mod ingress;
@@ -31,11 +32,12 @@ mod workloads;
 /// The entry point of a benchmark, which gets the arguments after its name.
 type Benchmark = fn(&[String]) -> anyhow::Result<()>;
 
-const BENCHMARKS: [(&str, Benchmark); 17] = [
+const BENCHMARKS: [(&str, Benchmark); 18] = [
     ("api", api::run),
     ("authorization", |options| without_options(options, authorization::run)),
     ("cluster", cluster::run),
     ("dns", |options| without_options(options, dns::run)),
+    ("floor", floor::run),
     ("headline", headline::run),
     ("images", images::run),
     ("ingress", ingress::run),

@@ -178,3 +178,11 @@ fn rollup(id: u32, name: &str) -> anyhow::Result<Option<u64>> {
     let numbers = lines.filter_map(|line| line.split_whitespace().nth(1)?.parse::<u64>().ok());
     Ok(numbers.reduce(|sum, number| sum + number))
 }
+
+/// Available memory of the machine, in bytes.
+pub(crate) fn available() -> anyhow::Result<u64> {
+    let text = fs::read_to_string("/proc/meminfo").context("cannot read /proc/meminfo")?;
+    let line = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
+    let number = line.and_then(|line| line.split_whitespace().next()).and_then(|number| number.parse::<u64>().ok());
+    Ok(number.context("/proc/meminfo has no MemAvailable")? * 1024)
+}

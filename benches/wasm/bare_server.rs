@@ -2,7 +2,6 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::Context;
@@ -16,22 +15,6 @@ pub(crate) const LIFETIMES: [&str; 2] = ["request", "connection"];
 pub(crate) struct BareServer {
     child: Child,
     pub(crate) address: SocketAddr,
-}
-
-/// Builds the example `floor` of crate `wasm`, because cargo does not build examples for a benchmark. The binary's package is
-/// named too, so that common dependencies have the same features and are built once.
-pub(crate) fn build() -> anyhow::Result<PathBuf> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let status = Command::new(cargo)
-        .args(["build", "--release", "--locked", "--quiet", "-p", "bireme", "-p", "wasm", "--example", "floor"])
-        .current_dir(repository(""))
-        .status()
-        .context("cannot start cargo")?;
-    anyhow::ensure!(status.success(), "cargo build of the example `floor` ended with {status}");
-    // The path of the benchmark is `TARGET/release/deps/benchmarks-HASH`.
-    let exe = std::env::current_exe()?;
-    let release = exe.ancestors().nth(2).context("the benchmark is not in a target directory")?;
-    Ok(release.join("examples/floor"))
 }
 
 impl BareServer {

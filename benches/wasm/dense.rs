@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::Workload;
-use super::idle_pods::{REST, available};
+use super::idle_pods::REST;
 use crate::common::cluster_dir::ClusterDir;
 use crate::common::cpu_time;
 use crate::common::memory;
@@ -53,13 +53,13 @@ pub(super) async fn measure(workload: Workload, guest: &str, table: &mut Table) 
     pods.create(&Kind::wasm(guest).pod("first"), State::Running).await?;
     pods.delete("first").await?;
     tokio::time::sleep(REST).await;
-    let free = available()?;
+    let free = memory::available()?;
     let count = workload.dense;
     progress(&format!("creating {count} dense containers"));
     let took = start(&mut pods, guest, count).await?;
     table.rate(&format!("{count} dense containers, {CONTAINERS_PER_POD} per pod: create → Ready"), count, took, "");
     tokio::time::sleep(REST).await;
-    let used_memory = free.saturating_sub(available()?) / u64::try_from(count)?;
+    let used_memory = free.saturating_sub(memory::available()?) / u64::try_from(count)?;
     let (workers, total) = memory::wasm_processes(cluster.id())?;
     table.size(
         &format!("PSS of {workers} shared workers and their shims, for each container"),

@@ -2,8 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
-
 use super::Workload;
 use crate::common::cluster_dir::ClusterDir;
 use crate::common::cpu_time;
@@ -24,7 +22,7 @@ pub(crate) async fn measure(workload: Workload, guest: &str, table: &mut Table) 
     let kind = Kind::wasm(guest);
     pods.create(&kind.pod("first"), State::Running).await?;
     tokio::time::sleep(REST).await;
-    let free = available()?;
+    let free = memory::available()?;
     let names: Vec<String> = (0..workload.idle_pods).map(|at| format!("pod-{at}")).collect();
     let started = Instant::now();
     for batch in names.chunks(BATCH) {
@@ -39,7 +37,7 @@ pub(crate) async fn measure(workload: Workload, guest: &str, table: &mut Table) 
     let count = workload.idle_pods;
     table.rate(&format!("{count} Wasm pods, {BATCH} at once: create → Running"), count, started.elapsed(), "");
     tokio::time::sleep(REST).await;
-    let used_memory = free.saturating_sub(available()?) / u64::try_from(count)?;
+    let used_memory = free.saturating_sub(memory::available()?) / u64::try_from(count)?;
     let memory = memory::read_wasm(cluster.id())?;
     table.size(
         &format!("PSS with {count} Wasm pods, shim and worker"),
@@ -60,12 +58,4 @@ pub(crate) async fn measure(workload: Workload, guest: &str, table: &mut Table) 
     let used = cpu_time::of_process(agent)?.saturating_sub(before).div_f64(started.elapsed().as_secs_f64());
     table.times(&format!("CPU time per second of the agent, {count} idle Wasm pods"), &[used], "");
     Ok(())
-}
-
-/// Available memory of the machine, in bytes.
-pub(crate) fn available() -> anyhow::Result<u64> {
-    let text = std::fs::read_to_string("/proc/meminfo").context("cannot read /proc/meminfo")?;
-    let line = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
-    let number = line.and_then(|line| line.split_whitespace().next()).and_then(|number| number.parse::<u64>().ok());
-    Ok(number.context("/proc/meminfo has no MemAvailable")? * 1024)
 }

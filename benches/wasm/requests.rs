@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use super::bare_server::{self, BareServer};
 use crate::common::cluster_dir::ClusterDir;
 use crate::common::cpu_time;
+use crate::common::example;
 use crate::common::load::drive;
 use crate::common::memory;
 use crate::common::pods::{Kind, Pods, State};
@@ -22,7 +23,7 @@ const WARM_UP_DIVISOR: usize = 10;
 const INSTANCES: &str = "wasm.bireme.dev/instances.main";
 
 pub(crate) async fn measure(requests: usize, guest: &str, table: &mut Table) -> anyhow::Result<()> {
-    let program = bare_server::build()?;
+    let program = example::build("wasm", "floor")?;
     let cluster_dir = ClusterDir::new()?;
     let cluster = cluster_dir.up().await?;
     let mut pods = Pods::watch(&cluster.client).await?;
