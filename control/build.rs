@@ -1,4 +1,4 @@
-//! Builds the Linux program of `bireme demo`, which the binary contains.
+//! Builds the Linux program of `bireme demo`, which the binary contains, and sets options of the linker.
 
 use std::error::Error;
 use std::path::Path;
@@ -24,6 +24,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={source}");
     println!("cargo::rerun-if-changed=control/build.rs");
     let variable = |name: &str| std::env::var_os(name).ok_or_else(|| format!("{name} is not set"));
+
+    if variable("PROFILE")? == "debug" {
+        // A debug build has almost a million relocations, which would take 15 ms in each of the tests' processes.
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
+
     let program = Path::new(&variable("OUT_DIR")?).join("backend");
     let mut rustc = Command::new(variable("RUSTC")?);
     rustc.args(OPTIONS).arg("--target").arg(variable("TARGET")?).arg(source).arg("-o").arg(&program);

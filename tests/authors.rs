@@ -210,17 +210,6 @@ fn the_readme_of_the_hello_sample_deploys_it() {
 }
 
 #[test]
-fn go_projects_build_and_run() {
-    let author = Author::new();
-    check_command(&author, "go", "Go");
-    check_server(&author, "go", "Go");
-    let source = author.projects.path().join("command/main.go");
-    std::fs::write(source, "package main\n\nfunc main() { noSuchThing() }\n").unwrap();
-    let (_, output) = author.tool.fails(&["build", &author.folder("command")]);
-    assert!(output.contains("main.go:3:") && output.contains("undefined: noSuchThing"), "{output}");
-}
-
-#[test]
 fn a_missing_toolchain_is_named_with_its_install_command() {
     let empty = tempfile::tempdir().unwrap();
     let tool = WasmTool::new().with("PATH", empty.path());
@@ -259,9 +248,20 @@ fn unsuitable_folders_are_refused() {
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1, "a refused command wrote files");
 }
 
-/// Each of these projects contains an interpreter, which takes a minute to compile in a debug build.
+/// Each of these projects contains its language's runtime, which is slow to build and to compile in a debug build.
 mod extended {
     use super::{Author, check_command, check_server};
+
+    #[test]
+    fn go_projects_build_and_run() {
+        let author = Author::new();
+        check_command(&author, "go", "Go");
+        check_server(&author, "go", "Go");
+        let source = author.projects.path().join("command/main.go");
+        std::fs::write(source, "package main\n\nfunc main() { noSuchThing() }\n").unwrap();
+        let (_, output) = author.tool.fails(&["build", &author.folder("command")]);
+        assert!(output.contains("main.go:3:") && output.contains("undefined: noSuchThing"), "{output}");
+    }
 
     #[test]
     fn python_servers_build_and_run() {

@@ -102,6 +102,22 @@ spec:
 
 #[test]
 fn a_cloud_plugin_adds_machines_for_waiting_pods_and_makes_load_balancers() {
+    check_provider("rust");
+}
+
+/// Go's standard library and runtime are slow to compile.
+mod extended {
+    #[test]
+    fn a_cloud_plugin_in_go_takes_over_from_one_in_rust() {
+        super::check_provider("go");
+    }
+}
+
+/// Checks the committed plugin, which has no routes yet, and replaces it halfway through with the sample in a language.
+fn check_provider(language: &str) {
+    let author = Author::new();
+    let successor = std::fs::read(make(&author, language, "cloud")).unwrap();
+
     let images = Images::serve();
     let cluster = Cluster::start();
     let kubectl = cluster.kubectl();
@@ -109,8 +125,6 @@ fn a_cloud_plugin_adds_machines_for_waiting_pods_and_makes_load_balancers() {
     let mut spec = spec(&images.guest("plugin-cloud"), &cloud);
     assert_eq!(apply(&kubectl, "provider", &spec), "False the Secret kube-system/cloud is missing");
     kubectl.ok(&["create", "secret", "generic", "cloud", "-n", "kube-system", "--from-literal=token=wrong"]);
-    let author = Author::new();
-    let in_go = std::fs::read(make(&author, "go", "cloud")).unwrap();
     wait_for_event(&kubectl, "provider Failed the cloud provider returned an error for ");
     kubectl.ok(&["patch", "secret", "cloud", "-n", "kube-system", "-p", r#"{"stringData": {"token": "sesame"}}"#]);
 
@@ -134,9 +148,8 @@ fn a_cloud_plugin_adds_machines_for_waiting_pods_and_makes_load_balancers() {
     let answered = wait::poll(LIMIT, || http::try_get(&address, 8080, "/").ok().filter(|text| text.contains("200 OK")));
     assert!(answered.is_some(), "{}", cluster.logs());
 
-    // The sample in Go takes over from the one in Rust.
-    let artifact = wasm_artifact(&images.blobs, &in_go, Some(WasmComponent::default())).unwrap();
-    spec["artifact"] = images.publish("go-cloud", &artifact).into();
+    let artifact = wasm_artifact(&images.blobs, &successor, Some(WasmComponent::default())).unwrap();
+    spec["artifact"] = images.publish("successor", &artifact).into();
     assert_eq!(apply(&kubectl, "provider", &spec), "True ");
     let route = format!("\"node\": [\"{}\"", field(&kubectl, "node/node", ".spec.podCIDR"));
     let routed = wait::poll(LIMIT, || cloud.get("/routes").contains(&route).then_some(()));

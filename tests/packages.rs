@@ -150,6 +150,8 @@ const MASKED: [&str; 5] = [
 fn package(ending: &str) -> PathBuf {
     static PRINTED: LazyLock<String> = LazyLock::new(|| {
         let mut command = Command::new(env!("CARGO"));
+        // The default level would take half a minute for the large debug binary.
+        command.env("GZIP", "-1");
         let packed = command.args(["xtask", "package", BIREME]).current_dir(repository("")).output().unwrap();
         String::from_utf8(packed.stderr).unwrap()
     });

@@ -38,18 +38,6 @@ fn plugins_in_c_are_built_tested_and_measured() {
 }
 
 #[test]
-fn plugins_in_go_are_built_tested_and_measured() {
-    let author = Author::new();
-    make(&author, "go", "controller");
-    for (world, measured) in [("admission", "review of a pod:"), ("scheduler", "1000 nodes:")] {
-        let component = make(&author, "go", world);
-        // Many calls, in whose arguments Go collects garbage.
-        let costs = author.tool.plugin(&["bench", &component]);
-        assert!(costs.contains(measured), "{costs}");
-    }
-}
-
-#[test]
 fn a_case_that_fails_says_what_differs() {
     let author = Author::new();
     make(&author, "c", "scheduler");
@@ -111,9 +99,21 @@ fn the_page_leads_to_a_plugin_that_changes_where_pods_go() {
     assert_eq!(placed, [8, 2], "{text}");
 }
 
-/// Each of these plugins contains an interpreter, which takes a minute to compile in a debug build.
+/// Each of these plugins contains its language's runtime, which is slow to build and to compile in a debug build.
 mod extended {
     use super::{Author, make};
+
+    #[test]
+    fn plugins_in_go_are_built_tested_and_measured() {
+        let author = Author::new();
+        make(&author, "go", "controller");
+        for (world, measured) in [("admission", "review of a pod:"), ("scheduler", "1000 nodes:")] {
+            let component = make(&author, "go", world);
+            // Many calls, in whose arguments Go collects garbage.
+            let costs = author.tool.plugin(&["bench", &component]);
+            assert!(costs.contains(measured), "{costs}");
+        }
+    }
 
     #[test]
     fn plugins_in_python_are_built_and_tested() {

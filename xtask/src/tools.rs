@@ -38,15 +38,13 @@ const PYTHON: [(&str, &str); 4] = [
     ("mypy", "mypy.txt"),
 ];
 /// Programs of Debian packages that would start services if they were installed: the package, the folder below `target/tools`,
-/// and the program.
-const SERVICES: [(&str, &str, &str); 7] = [
-    ("apparmor", "apparmor", "apparmor_parser"),
-    ("docker-registry", "docker-registry", "docker-registry"),
-    ("nats-server", "nats", "nats-server"),
-    ("docker.io", "docker", "docker"),
-    ("containerd", "containerd", "ctr"),
-    ("containerd", "containerd", "containerd"),
-    ("containerd", "containerd", "containerd-shim-runc-v2"),
+/// and the programs.
+const SERVICES: [(&str, &str, &[&str]); 5] = [
+    ("apparmor", "apparmor", &["apparmor_parser"]),
+    ("docker-registry", "docker-registry", &["docker-registry"]),
+    ("nats-server", "nats", &["nats-server"]),
+    ("docker.io", "docker", &["docker"]),
+    ("containerd", "containerd", &["ctr", "containerd", "containerd-shim-runc-v2"]),
 ];
 
 /// Debian package that depends on the newest kernel for virtual machines.
@@ -70,9 +68,9 @@ pub(crate) fn fetch(workspace: &Workspace) -> anyhow::Result<()> {
     fetch_npm_packages(workspace, "prettier", "xtask/tools/prettier.json", "prettier-lock.json")?;
     let (manifest, lock) = ("xtask/tools/javascript-checks.json", "javascript-checks-lock.json");
     fetch_npm_packages(workspace, "javascript-checks", manifest, lock)?;
-    for (package, folder, program) in SERVICES {
-        if !tools.join(folder).join(program).is_file() {
-            fetch_service(&tools, package, folder, program).with_context(|| format!("cannot fetch {program}"))?;
+    for (package, folder, programs) in SERVICES {
+        if programs.iter().any(|program| !tools.join(folder).join(program).is_file()) {
+            fetch_service(&tools, package, folder, programs).with_context(|| format!("cannot fetch {package}"))?;
         }
     }
     if !tools.join(redis::SERVER).is_file() {
@@ -176,15 +174,19 @@ fn pip(workspace: &Workspace, verb: &str, pins: &str) -> Command {
     pip
 }
 
-/// Downloads a Debian package and moves a program of it into a folder.
-fn fetch_service(tools: &Path, package: &str, folder: &str, program: &str) -> anyhow::Result<()> {
+/// Downloads a Debian package and moves programs of it into a folder.
+fn fetch_service(tools: &Path, package: &str, folder: &str, programs: &[&str]) -> anyhow::Result<()> {
     let unpacked = unpack(tools, &[package])?;
     let folder = tools.join(folder);
     fs::create_dir_all(&folder)?;
-    let programs = ["usr/bin", "usr/sbin", "sbin"].map(|place| unpacked.unpacked().join(place).join(program));
-    let found = programs.iter().find(|program| program.is_file());
-    let found = found.with_context(|| format!("package {package} has no program {program}"))?;
-    fs::rename(found, folder.join(program)).with_context(|| format!("cannot move {program} into the tools"))
+
+    for program in programs {
+        let paths = ["usr/bin", "usr/sbin", "sbin"].map(|place| unpacked.unpacked().join(place).join(program));
+        let found = paths.iter().find(|path| path.is_file());
+        let found = found.with_context(|| format!("package {package} has no program {program}"))?;
+        fs::rename(found, folder.join(program)).with_context(|| format!("cannot move {program} into the tools"))?;
+    }
+    Ok(())
 }
 
 /// Downloads Debian's newest kernel, and its module for overlayfs.

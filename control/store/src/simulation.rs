@@ -185,33 +185,38 @@ fn a_seed_determines_the_whole_run() {
     assert_ne!(runs[0], runs[2]);
 }
 
-/// Whether any of several seeds reveals the bug.
-fn is_found(bug: Bug) -> bool {
-    // redb may panic on a file with missing writes, which counts as a find too.
-    (0..12).any(|seed| match std::panic::catch_unwind(|| run(seed, 6, bug)) {
-        Ok(Ok(_)) => false,
-        Ok(Err(error)) => {
-            println!("{bug:?}: {error}");
-            true
-        }
-        Err(_) => {
-            println!("{bug:?}: seed {seed}: panic");
-            true
-        }
-    })
-}
+/// Tests of the simulation's own checks, which `cargo xtask test-extended` runs.
+mod extended {
+    use super::{Bug, run};
 
-#[test]
-fn every_deliberate_bug_is_detected() {
-    for bug in [
-        Bug::ReadsWithoutBarrier,
-        Bug::AcknowledgedInDoubt,
-        Bug::RetriesForgotten,
-        Bug::SyncsIgnored,
-        Bug::WallClocksTrusted,
-        Bug::EventsMissed,
-    ] {
-        assert!(is_found(bug), "{bug:?}");
+    /// Whether any of several seeds reveals the bug.
+    fn is_found(bug: Bug) -> bool {
+        // redb may panic on a file with missing writes, which counts as a find too.
+        (0..12).any(|seed| match std::panic::catch_unwind(|| run(seed, 6, bug)) {
+            Ok(Ok(_)) => false,
+            Ok(Err(error)) => {
+                println!("{bug:?}: {error}");
+                true
+            }
+            Err(_) => {
+                println!("{bug:?}: seed {seed}: panic");
+                true
+            }
+        })
+    }
+
+    #[test]
+    fn every_deliberate_bug_is_detected() {
+        for bug in [
+            Bug::ReadsWithoutBarrier,
+            Bug::AcknowledgedInDoubt,
+            Bug::RetriesForgotten,
+            Bug::SyncsIgnored,
+            Bug::WallClocksTrusted,
+            Bug::EventsMissed,
+        ] {
+            assert!(is_found(bug), "{bug:?}");
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use super::tally::Tally;
 const SEPARATE_TESTS: [&str; 3] =
     ["wasm_backends::sdks::", "blobs::s3::tests::objects_are_stored_in_a_real_server", "overhead::of_host_interfaces"];
 
-/// Part of the names of the long end-to-end tests that `test-extended` runs. Only a filter selects them.
+/// Part of the names of the long tests that `test-extended` runs. Only a filter selects them.
 pub(crate) const EXTENDED: &str = "::extended::";
 
 /// The executable of a test target.
