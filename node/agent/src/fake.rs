@@ -269,7 +269,10 @@ impl Runtime for FakeRuntime {
 
 /// A network that gives every pod the same address.
 #[derive(Debug, Default)]
-pub(crate) struct FakeNetwork;
+pub(crate) struct FakeNetwork {
+    /// All rules that were loaded, in order.
+    pub(crate) policies: Mutex<Vec<PolicyRules>>,
+}
 
 pub(crate) const POD_IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 1, 0, 5));
 
@@ -296,7 +299,8 @@ impl PodNetworking for FakeNetwork {
     fn other_node_addresses(&self) -> Vec<IpAddr> {
         Vec::new()
     }
-    async fn set_policies(&self, _: &PolicyRules) -> std::result::Result<(), NetworkError> {
+    async fn set_policies(&self, rules: &PolicyRules) -> std::result::Result<(), NetworkError> {
+        self.policies.lock().unwrap_or_else(PoisonError::into_inner).push(rules.clone());
         Ok(())
     }
     async fn isolate(&self, _: &[IpAddr]) -> std::result::Result<(), NetworkError> {

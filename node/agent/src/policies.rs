@@ -37,8 +37,13 @@ use crate::pod;
 use crate::service_watch::ServiceWatch;
 use crate::services::sync_metrics::SyncMetrics;
 
-/// Changes that come this close together are applied at once.
-const DEBOUNCE: Duration = Duration::from_millis(20);
+/// Minimum time for which changes are collected before they are applied together.
+const DEBOUNCE_MIN: Duration = Duration::from_millis(20);
+/// Maximum time for which changes are collected. Users can rely on a change to take effect within a second.
+const DEBOUNCE_MAX: Duration = Duration::from_millis(250);
+/// Between these limits, changes are collected this many times as long as the last rules took to compute. That time grows with
+/// the pods and policies of the cluster, and their changes must not keep every node busy.
+const DEBOUNCE_FACTOR: u32 = 20;
 /// Wait before refused rules are tried again.
 const RETRY: Duration = Duration::from_secs(1);
 /// Longest wait of a new pod for the cluster's policies. See [`PolicyWatch::admit`] for what follows.
@@ -75,6 +80,15 @@ struct PolicyCaches {
     local: BTreeMap<String, LocalPod>,
 }
 
+/// The rules that are in force.
+#[derive(Debug, Default)]
+struct LoadedRules {
+    /// They include all changes up to this version.
+    version: u64,
+    /// Time that it took to compute them.
+    cost: Duration,
+}
+
 /// The cluster's policies, and the pods of the node to which they apply.
 #[derive(Clone, Debug)]
 pub(crate) struct PolicyWatch {
@@ -86,7 +100,7 @@ pub(crate) struct PolicyWatch {
     caches: Arc<Mutex<PolicyCaches>>,
     version: Arc<watch::Sender<u64>>,
     /// Locked while rules are computed and loaded, so that older ones never replace newer ones.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    loaded: Arc<tokio::sync::Mutex<LoadedRules>>,
     /// Notifies that the stream is behind the pods, perhaps because its connection is dead.
     outdated: Arc<Notify>,
     dropped: Family<[(&'static str, &'static str); 1], Counter>,
@@ -99,14 +113,14 @@ impl PolicyWatch {
         let dropped = Family::default();
         let help = "Packets of connections that network policies forbid, by direction as seen from the pod";
         metrics.register("bireme_network_policy_dropped_packets", help, dropped.clone());
-        let (caches, version, turn, outdated) = Default::default();
+        let (caches, version, loaded, outdated) = Default::default();
         Self {
             network,
             api: Vec::new(),
             services: None,
             caches,
             version,
-            turn,
+            loaded,
             outdated,
             dropped,
             syncs: SyncMetrics::of_policies(metrics),
@@ -170,17 +184,21 @@ impl PolicyWatch {
                 |pod: &LocalPod, objects: &PolicyObjects| objects.policies().restrict(&pod.current(uid, objects));
             caches.objects.as_ref().map(|objects| caches.local.get(uid).is_some_and(|pod| is_restricted(pod, objects)))
         };
+
+        // Even if it is not restricted, others may have rules about this pod.
+        self.version.send_modify(|version| *version += 1);
+        let with_pod = *self.version.borrow();
         match is_restricted {
             None => {
                 tracing::warn!("network policies are unknown; the pod reaches only its node");
                 self.network.isolate(addresses).await
             }
-            Some(true) => self.apply(seam).await,
-            // Others may have rules about this pod.
-            Some(false) => {
-                self.version.send_modify(|version| *version += 1);
-                Ok(())
+            Some(true) => {
+                // Pods that start together share one load.
+                let mut loaded = self.loaded.lock().await;
+                if loaded.version < with_pod { self.apply(seam, &mut loaded).await } else { Ok(()) }
             }
+            Some(false) => Ok(()),
         }
     }
 
@@ -211,11 +229,15 @@ impl PolicyWatch {
             let changed = seam.timeout(CHECK_INTERVAL, version.changed()).await;
             match changed {
                 // The sender lives as long as `self`.
-                Ok(_) => seam.sleep(DEBOUNCE).await,
+                Ok(_) => {
+                    let cost = self.loaded.lock().await.cost;
+                    seam.sleep(cost.saturating_mul(DEBOUNCE_FACTOR).clamp(DEBOUNCE_MIN, DEBOUNCE_MAX)).await;
+                }
                 Err(_) => self.count_dropped().await,
             }
             version.borrow_and_update();
-            if let Err(error) = self.apply(&seam).await {
+            let result = self.apply(&seam, &mut *self.loaded.lock().await).await;
+            if let Err(error) = result {
                 tracing::warn!(%error, "cannot apply network policies; retrying");
                 seam.sleep(RETRY).await;
                 version.mark_changed();
@@ -224,17 +246,19 @@ impl PolicyWatch {
     }
 
     /// Loads the rules for the present state, unless they are loaded.
-    async fn apply(&self, seam: &Seam) -> Result<(), NetworkError> {
-        let _turn = self.turn.lock().await;
-        let started = seam.moment();
+    async fn apply(&self, seam: &Seam, loaded: &mut LoadedRules) -> Result<(), NetworkError> {
+        // The version is raised after each change, so the rules include at least this one.
+        let (started, version) = (seam.moment(), *self.version.borrow());
         let (node, others) = (self.network.node_addresses(), self.network.other_node_addresses());
         let rules = self.lock().rules(&node, &others);
         let Some(rules) = rules else { return Ok(()) };
         let relayed = self.services.iter().flat_map(ServiceWatch::api_addresses).chain(self.api.iter().copied());
         let rules = PolicyRules { relayed: relayed.collect(), ..rules };
+        let cost = seam.moment().since(started);
+
         let result = self.network.set_policies(&rules).await;
         self.syncs.count(seam, started, result.is_ok());
-        result
+        result.inspect(|()| *loaded = LoadedRules { version, cost })
     }
 
     /// Updates the metric of dropped packets.

@@ -1,6 +1,7 @@
 //! Pods and rules while the API server refuses the stream, or the stream is behind.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
 use axum::body::Body;
@@ -23,7 +24,7 @@ fn agent(dir: &Path, responses: Vec<Response<Body>>) -> PolicyStream {
         async move { Ok::<_, Infallible>(response) }
     });
     let seam = Seam::real();
-    let watch = PolicyWatch::new(Arc::new(FakeNetwork), seam.metrics());
+    let watch = PolicyWatch::new(Arc::new(FakeNetwork::default()), seam.metrics());
     PolicyStream::new(watch, seam, Client::new(server, "default"), "here".to_owned(), dir)
 }
 
@@ -90,4 +91,31 @@ async fn a_pod_that_is_newer_than_the_policies_starts_only_after_they_were_read_
     agent.follow_once().await;
     watch.admit(&seam, &of_api, &[POD_IP]).await.expect("the stream has ended, but it has shown the pod");
     assert!(watch.lock().rules(&[], &[]).unwrap().ingress.contains_key(&POD_IP));
+}
+
+#[tokio::test]
+async fn pods_that_start_together_share_one_load_of_their_rules() {
+    let (seam, network) = (Seam::real(), Arc::new(FakeNetwork::default()));
+    let watch = PolicyWatch::new(network.clone(), seam.metrics()).listed();
+    watch.change(|objects| objects.apply(serde_json::from_value(deny_all()).unwrap(), "here"));
+    let admit = async |number: u8| {
+        let (mut pod, address) = (pod(&json!({})), IpAddr::from([10, 1, 0, number]));
+        pod.metadata.uid = Some(number.to_string());
+        watch.admit(&seam, &pod, &[address]).await.unwrap();
+        assert!(
+            network.policies.lock().unwrap().last().unwrap().ingress.contains_key(&address),
+            "pod {number} is protected"
+        );
+    };
+
+    // All of them arrive while other rules are being loaded.
+    let other_load = watch.loaded.lock().await;
+    tokio::join!(futures::future::join_all((1..=20).map(&admit)), async {
+        tokio::task::yield_now().await;
+        drop(other_load);
+    });
+    assert_eq!(network.policies.lock().unwrap().len(), 1);
+
+    admit(21).await;
+    assert_eq!(network.policies.lock().unwrap().len(), 2);
 }
