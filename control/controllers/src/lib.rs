@@ -43,6 +43,7 @@ mod gateway;
 mod scale_from_zero;
 mod node_lifecycle;
 mod node_ipam;
+mod pod_backoff;
 mod pod_garbage;
 mod certificate_request;
 mod custom_resource_definition;

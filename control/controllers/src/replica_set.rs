@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use crate::adoption::{Adoption, selector};
 use crate::decision::{Decision, DecodeError, EventTemplate, FailureCondition};
 use crate::objects::{decode, delete, hash, name_with_suffix, patch, pod_from_template, pods_resource, removal_rank};
+use crate::pod_backoff;
 
 /// Maximum number of pods created or deleted by one decision; the rest follows when these are visible
 /// (kube-controller-manager's burst).
@@ -78,7 +79,11 @@ pub(crate) fn decide(kind: SetKind, view: &View, key: &Key, now: Timestamp) -> R
     let difference = active.len().abs_diff(replicas);
     if record.header.deletion.is_none() && decision.steps.is_empty() && difference > 0 {
         let reason = if active.len() < replicas {
-            create_pods(view, record, &set, kind, difference.min(BURST), &mut decision);
+            let pods = owned.iter().filter_map(|pod| pod.header.facts.pod());
+            match pod_backoff::creation_delayed_until(pods, replicas, now.as_second()) {
+                Some(time) => decision.requeue(time),
+                None => create_pods(view, record, &set, kind, difference.min(BURST), &mut decision),
+            }
             "FailedCreate"
         } else {
             delete_pods(view, record, active.clone(), difference.min(BURST), &mut decision);

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::observations::Timeline;
 use crate::decision::{Decision, DecodeError, EventTemplate};
 use crate::objects::{decode, delete, patch};
+use crate::pod_backoff;
 
 /// Decides about all pods of a node. If it is unreachable, they become not ready, so that Services send them no traffic;
 /// an agent that answers says itself which of its pods are ready. Pods that don't tolerate a `NoExecute` taint are
@@ -77,7 +78,8 @@ fn evicted_at(
     let arrived = timeline.pod_since(node.name(), &record.header.uid);
     let end =
         |taint: &&Taint| eviction_time(taint, &tolerations, timeline.tainted_since(node.name(), taint).max(arrived));
-    Ok(no_execute.iter().filter_map(end).min())
+    let kept = record.header.facts.pod().and_then(|facts| pod_backoff::kept_until(facts, timeline.now.as_second()));
+    Ok(no_execute.iter().filter_map(end).min().map(|end| kept.map_or(end, |kept| end.max(kept.as_second()))))
 }
 
 /// Time at which a pod with these tolerations is evicted because of the taint, in seconds since 1970; `None` for

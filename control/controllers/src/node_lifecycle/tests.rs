@@ -373,3 +373,19 @@ fn a_new_node_is_announced_once() {
     check(objects(0, "uid-n"), &[], Some(NOW + 50));
     check(objects(60, "of-its-predecessor"), &[], Some(NOW + 50));
 }
+
+#[test]
+fn a_pod_that_is_created_on_a_tainted_node_is_evicted_after_a_moment() {
+    let objects = |age: i64| {
+        let mut pod = pod("new", false, json!([]));
+        pod["metadata"]["creationTimestamp"] = time(NOW - age).into();
+        vec![
+            node("True", json!([{"key": "maintenance", "effect": "NoExecute", "timeAdded": time(NOW - 100)}])),
+            lease(1),
+            pod,
+        ]
+    };
+
+    check(objects(0), &[], Some(NOW + 2));
+    assert!(lines(&decide(objects(2))).contains(&"delete pods new Background".to_owned()));
+}

@@ -222,3 +222,29 @@ fn an_adopted_pod_names_its_owner_once() {
     let decision = super::decide(super::REPLICA_SET, &view, &key("apps", "replicasets", "default", "web"), at(NOW));
     assert_eq!(lines(&decision.unwrap())[0].matches("uid-web").count(), 1);
 }
+
+#[test]
+fn pods_that_keep_failing_at_once_are_replaced_with_a_growing_delay() {
+    // The failed pods were created `age` seconds ago. Returns the number of new pods, and the time of the next check.
+    let outcome = |replicas: i32, failed: usize, age: i64| {
+        let rejected = (0..failed).map(|nth| {
+            let mut pod = pod(&format!("web-{nth}"), Some("n"), None);
+            pod["metadata"]["creationTimestamp"] = time(NOW - age).into();
+            pod["status"] = json!({"phase": "Failed", "reason": "OutOfcpu"});
+            pod
+        });
+        let view = view(rejected.chain([set(replicas)]).collect());
+        let decision =
+            super::decide(super::REPLICA_SET, &view, &key("apps", "replicasets", "default", "web"), at(NOW)).unwrap();
+        let created = lines(&decision).iter().filter(|line| line.starts_with("create")).count();
+        (created, decision.requeue_at.map(|time| time.as_second() - NOW))
+    };
+
+    assert_eq!(outcome(1, 2, 0), (1, None));
+    assert_eq!(outcome(1, 3, 0), (0, Some(1)));
+    assert_eq!(outcome(1, 12, 4), (0, Some(6)));
+    assert_eq!(outcome(1, 12, 10), (1, None));
+    assert_eq!(outcome(1, 50, 0), (0, Some(30)));
+    assert_eq!(outcome(20, 40, 0), (20, None), "all pods of a large set may fail together");
+    assert_eq!(outcome(1, 50, -3600), (1, None), "the clock was set back");
+}

@@ -8,6 +8,7 @@ use super::claims::{self, ClaimState};
 use super::{Rollout, StatefulPod, StatefulSetInfo, identity};
 use crate::decision::{Decision, EventTemplate};
 use crate::objects::{delete, pods_resource, scaled_value};
+use crate::pod_backoff;
 
 /// Most changes of one decision; the rest follows when these are visible.
 const BURST: usize = 500;
@@ -37,8 +38,10 @@ pub(super) fn advance(set: &StatefulSetInfo<'_>, rollout: &Rollout<'_>, decision
 fn keep_pod(set: &StatefulSetInfo<'_>, pod: &StatefulPod<'_>, decision: &mut Decision) -> bool {
     if pod.facts.phase.is_terminal() {
         // Failed or evicted. Its successor is created once it is gone.
-        if !pod.is_terminating() {
-            delete_pod(set, pod, decision);
+        match pod_backoff::kept_until(pod.facts, set.now) {
+            _ if pod.is_terminating() => {}
+            Some(time) => decision.requeue(time),
+            None => delete_pod(set, pod, decision),
         }
         return false;
     }

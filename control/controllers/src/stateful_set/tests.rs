@@ -205,3 +205,12 @@ fn only_pods_with_a_fitting_name_are_adopted() {
     assert_eq!([owners("web-0"), owners("web-00"), owners("other")], [1, 0, 0]);
     assert_eq!(web.pod("web-0")["metadata"]["labels"]["statefulset.kubernetes.io/pod-name"], "web-0");
 }
+
+#[test]
+fn a_pod_that_fails_at_once_is_replaced_after_a_moment() {
+    let mut web = cluster(&json!({}));
+    web.run(0);
+    web.patch(&key("", "pods", "default", "web-0"), &json!({"status": {"phase": "Failed"}}));
+    assert_eq!(web.run(1), [] as [&str; 0]);
+    check(&mut web, &["delete web-0", "create web-0"]);
+}
