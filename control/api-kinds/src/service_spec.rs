@@ -1,6 +1,7 @@
 //! Properties of a Service that follow from its `spec`.
 
 pub mod ip_families;
+pub mod node_ports;
 
 use api::ip_address::HEADLESS;
 use api::json;

@@ -1,10 +1,12 @@
 //! CustomResourceDefinitions as decisions see them: by the fields in the headers of their records, without parsing.
 
+mod names;
 mod status;
 
 use std::sync::Arc;
 
-pub use status::{CLEANUP_FINALIZER, NamesInUse, is_established, mark_deleted, status};
+pub use names::{NamesInUse, may_wait_for_name, name_fields};
+pub use status::{CLEANUP_FINALIZER, is_established, mark_deleted, status};
 
 use crate::kind::Scope;
 use crate::meta::Resource;

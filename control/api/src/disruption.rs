@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::meta::Timestamp;
 use crate::record::Record;
-use crate::selector::LabelSelector;
+use crate::selector::{LabelSelector, required_label};
 use crate::{json, time};
 
 /// Time after which an evicted pod that still exists is no longer counted as disrupted, as in Kubernetes.
@@ -15,23 +15,12 @@ pub const DELETION_TIMEOUT: Duration = Duration::from_secs(2 * 60);
 pub const DISRUPTION_ALLOWED: &str = "DisruptionAllowed";
 /// Reason of that condition if the budget could not be computed.
 pub const SYNC_FAILED: &str = "SyncFailed";
-/// Indexed field with a label that a budget's selector requires, such as `app=web`. It is not for clients.
-const REQUIRED_LABEL: &str = "required-label";
-
-/// Returns the indexed fields of a budget.
-#[must_use]
-pub fn fields(budget: &Value) -> Vec<(&'static str, String)> {
-    let selector = pod_selector(budget);
-    let label = selector.as_ref().and_then(LabelSelector::exact_value);
-    label.map(|(key, value)| (REQUIRED_LABEL, format!("{key}={value}"))).into_iter().collect()
-}
 
 /// Whether a stored budget protects a pod of its namespace. It is not decoded if the pod lacks its indexed label.
 #[must_use]
 pub fn protects(budget: &Record, pod: &Record) -> bool {
-    let required = budget.field(REQUIRED_LABEL).and_then(|label| label.split_once('='));
     let selector = || pod_selector(&budget.decode().ok()?);
-    required.is_none_or(|(key, value)| pod.label(key) == Some(value))
+    required_label::may_select(budget, |key| pod.label(key))
         && selector().is_some_and(|selector| selector.matches_record(pod))
 }
 

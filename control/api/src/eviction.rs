@@ -24,7 +24,7 @@ pub enum BudgetUpdate {
     Required(usize, Box<Value>),
 }
 
-/// Checks a pod's eviction against every budget of its namespace.
+/// Checks a pod's eviction against budgets of its namespace, which must include all that protect it.
 ///
 /// # Errors
 /// 429 if a budget allows no disruption or its status is older than its spec, 403 if its status is invalid, 500 if

@@ -2,6 +2,7 @@
 
 mod editor;
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -351,6 +352,24 @@ impl Record {
     #[must_use]
     pub fn field(&self, name: &str) -> Option<&str> {
         self.header.fields.iter().find(|(one, _)| &**one == name).map(|(_, value)| &**value)
+    }
+
+    /// Returns the value of an indexed field. If the release that stored the object did not index it yet, the object is decoded
+    /// and `fields` computes it.
+    ///
+    /// # Errors
+    /// If the stored bytes are damaged.
+    pub fn field_or_decode(
+        &self,
+        name: &str,
+        fields: fn(&Value) -> Vec<(&'static str, String)>,
+    ) -> Result<Cow<'_, str>, serde_json::Error> {
+        if let Some(value) = self.field(name) {
+            return Ok(value.into());
+        }
+
+        let computed = fields(&self.decode()?).into_iter().find(|(one, _)| *one == name);
+        Ok(computed.map(|(_, value)| value).unwrap_or_default().into())
     }
 
     /// Returns the owner that manages this object.

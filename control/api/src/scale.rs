@@ -9,6 +9,9 @@ use crate::meta::Timestamp;
 use crate::selector::LabelSelector;
 use crate::{json, time};
 
+/// Indexed field with the workload of a HorizontalPodAutoscaler, such as `web/Deployment/apps/v1`. It is not for clients.
+pub const TARGET_FIELD: &str = "scale-target";
+
 /// Table columns of a Scale.
 pub const COLUMNS: &[Column] = &[
     Column::of("Name", "string", "", "Name of the workload.", 0),
@@ -40,7 +43,7 @@ pub fn from_workload<'p>(workload: &Value, paths: Option<&'p ScalePaths>) -> Res
         .collect();
     let (replicas, status) = match paths {
         None => {
-            let selector = selector(&workload["spec"]["selector"]).to_string();
+            let selector = LabelSelector::from_workload(&workload["spec"]["selector"]).to_string();
             let observed = json::integer(workload, "/status/replicas");
             (json::integer(workload, "/spec/replicas"), json!({"replicas": observed, "selector": selector}))
         }
@@ -64,14 +67,11 @@ pub fn from_workload<'p>(workload: &Value, paths: Option<&'p ScalePaths>) -> Res
     }))
 }
 
-/// Parses the selector of a workload. That of a `ReplicationController` is a plain map of labels, whose values are
-/// strings.
-fn selector(value: &Value) -> LabelSelector {
-    if value.as_object().is_some_and(|labels| labels.values().all(Value::is_string)) {
-        return LabelSelector::from_labels(value);
-    }
-    // Malformed selectors were refused when the workload was written.
-    LabelSelector::from_value(value).unwrap_or_default()
+/// Returns the indexed fields of a HorizontalPodAutoscaler.
+#[must_use]
+pub fn autoscaler_fields(autoscaler: &Value) -> Vec<(&'static str, String)> {
+    let reference = &autoscaler["spec"]["scaleTargetRef"];
+    vec![(TARGET_FIELD, ["/name", "/kind", "/apiVersion"].map(|part| json::text(reference, part)).join("/"))]
 }
 
 /// Sets an absent number to zero. Go would leave out a zero, but its writer must own the field.

@@ -33,31 +33,23 @@ pub fn balances_zones(service: &Value) -> bool {
     matches!(mode, Some("Auto" | "auto"))
 }
 
-/// Selector of a Service's pods; an empty one selects none. Only Services that an earlier release stored are decoded.
+/// Selector of a Service's pods; an empty one selects none.
 #[must_use]
 pub fn selector(service: &Record) -> LabelSelector {
-    match service.field(SELECTOR) {
-        Some(selector) => LabelSelector::parse(selector).unwrap_or_default(),
-        None => service
-            .decode()
-            .map(|service: Value| LabelSelector::from_labels(&service["spec"]["selector"]))
-            .unwrap_or_default(),
-    }
+    LabelSelector::parse(&service.field_or_decode(SELECTOR, fields).unwrap_or_default()).unwrap_or_default()
 }
 
-/// Whether a Service selects a pod. Only Services that an earlier release stored are decoded.
+/// Whether a Service selects a pod.
 #[must_use]
 pub fn selects(service: &Record, pod: &Record) -> bool {
-    let matches = |selector: &str| {
-        let mut pairs = selector.split(',').map(|pair| pair.split_once('='));
-        pairs.all(|pair| pair.is_some_and(|(key, value)| pod.label(key) == Some(value)))
-    };
-    match service.field(SELECTOR) {
-        Some(selector) => matches(selector),
-        None => service
-            .decode()
-            .is_ok_and(|service| fields(&service).iter().any(|(name, text)| *name == SELECTOR && matches(text))),
-    }
+    selects_labels(service, |key| pod.label(key))
+}
+
+/// Whether a Service selects pods with these labels. This is much faster than parsing its [`selector`].
+#[must_use]
+pub fn selects_labels<'a>(service: &Record, label: impl Fn(&str) -> Option<&'a str>) -> bool {
+    let has_pair = |pair: &str| pair.split_once('=').is_some_and(|(key, value)| label(key) == Some(value));
+    service.field_or_decode(SELECTOR, fields).is_ok_and(|selector| selector.split(',').all(has_pair))
 }
 
 #[cfg(test)]

@@ -3,15 +3,17 @@
 mod claim;
 mod class;
 mod directory;
+mod matching;
 mod volume;
 
 pub use claim::{Claim, claims_of_pod, ephemeral_name, may_have_claims, pods_using_claim, uses_claim};
 pub use class::{DEFAULT_CLASS_ANNOTATIONS, StorageClass};
 pub use directory::{
-    DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, NODE_LABEL, RECYCLED_ANNOTATION, VOLUMES_DIRECTORY_ANNOTATION,
-    may_remove_directory,
+    DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, DirectoryHost, HOSTNAME_LABEL, NODE_LABEL, RECYCLED_ANNOTATION,
+    VOLUMES_DIRECTORY_ANNOTATION, may_remove_directory,
 };
-pub use volume::{ClaimReference, ReclaimPolicy, Volume, VolumeSource, matching_volumes};
+pub use matching::{claim_fields, matching_volumes, may_take, volume_fields};
+pub use volume::{ClaimReference, ReclaimPolicy, Volume, VolumeSource};
 
 /// Annotation of a claim that has been bound. Such a claim never gets another volume.
 pub const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";

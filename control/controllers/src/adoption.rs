@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::change::Change;
 use api::meta::{Key, Resource};
 use api::record::Record;
-use api::selector::LabelSelector;
+use api::selector::{LabelSelector, required_label};
 use api::view::{Event, View};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ impl Adoption {
     /// Owners affected by an event, for one of the two states of its object: its controller, or else all owners in the
     /// namespace that select it.
     pub(crate) fn due(&self, view: &View, event: &Event, object: &Record) -> Vec<Key> {
-        // Reading the selectors of all owners is slow, and only a new orphan or new labels change what they adopt.
+        // The search visits all owners, and only a new orphan or new labels change what they adopt.
         let is_new_orphan = || {
             let is_known =
                 |before: &Record| before.controller().is_none() && before.header.labels == object.header.labels;
@@ -123,6 +123,11 @@ fn selects(owner: &Record, object: &Record) -> bool {
     struct Spec {
         selector: Value,
     }
+
+    if !required_label::may_select(owner, |key| object.label(key)) {
+        return false;
+    }
+
     let owner =
         decode(owner).ok().map(|Owner { kind, spec }| json!({"kind": kind, "spec": {"selector": spec.selector}}));
     owner.as_ref().and_then(selector).is_some_and(|selector| selector.matches_record(object))

@@ -1,7 +1,9 @@
 //! Fills ClusterRoles that collect the rules of others.
 
+use api::json::items;
 use api::meta::{Key, Resource, Timestamp};
 use api::rbac::{GROUP, aggregate};
+use api::selector::LabelSelector;
 use api::view::{Event, View};
 use serde_json::{Value, json};
 
@@ -20,6 +22,7 @@ pub(crate) fn all(view: &View) -> Vec<Key> {
     let is_aggregated = |role: &Value| !role["aggregationRule"].is_null();
     let roles = view.list(&Resource::new(GROUP, PLURAL), None);
     roles
+        .filter(|record| record.body.contains("aggregationRule"))
         .filter(|record| decode(record).is_ok_and(|role| is_aggregated(&role)))
         .map(|record| record.key.clone())
         .collect()
@@ -32,7 +35,13 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
     if role["aggregationRule"].is_null() {
         return Ok(decision);
     }
-    let others = view.list(&Resource::new(GROUP, PLURAL), None).map(|record| decode(record));
+
+    let selectors = items(&role, "/aggregationRule/clusterRoleSelectors").iter();
+    let selectors: Vec<_> = selectors.filter_map(|selector| LabelSelector::from_value(selector).ok()).collect();
+    let others = view.list(&Resource::new(GROUP, PLURAL), None);
+    let others = others
+        .filter(|other| selectors.iter().any(|selector| selector.matches_record(other)))
+        .map(|other| decode(other));
     let rules = Value::from(aggregate(&role, &others.collect::<Result<Vec<Value>, _>>()?));
     let is_empty = |rules: &Value| rules.as_array().is_none_or(Vec::is_empty);
     if role["rules"] != rules && !(is_empty(&role["rules"]) && is_empty(&rules)) {

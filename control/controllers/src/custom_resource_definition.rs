@@ -14,13 +14,14 @@ use crate::objects::{decode, delete, difference, patch};
 /// Most objects that one decision deletes; the rest follows when these are gone.
 const BATCH: usize = 500;
 
-/// A change of one definition may free names for all others of its group. The deletion of an object matters to a
+/// A change of one definition may free a name that another of its group waits for. The deletion of an object matters to a
 /// definition that waits for it.
 pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
     if key.is_resource(custom_definition::GROUP, custom_definition::PLURAL) {
         let group = custom_definition::split_name(key.name()).map_or("", |(_, group)| group);
-        return custom_definition::of_group(view, group).map(|record| record.key.clone()).collect();
+        let is_due = |record: &&Arc<Record>| record.key == *key || custom_definition::may_wait_for_name(record);
+        return custom_definition::of_group(view, group).filter(is_due).map(|record| record.key.clone()).collect();
     }
     if event.after.is_some() || key.group().is_empty() {
         return Vec::new();
@@ -38,11 +39,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         delete_objects(view, record, &definition, &mut decision);
         return Ok(decision);
     }
-    let group = custom_definition::split_name(key.name()).map_or("", |(_, group)| group);
-    let mut in_use = NamesInUse::default();
-    for other in custom_definition::of_group(view, group).filter(|other| other.key != *key) {
-        in_use.add(&decode(other)?);
-    }
+    let in_use = NamesInUse::by_others(view, key.name()).map_err(|cause| DecodeError { key: key.clone(), cause })?;
     let status = custom_definition::status(&definition, &in_use, now);
     if status != definition["status"] {
         decision.change(patch(record, Some("status"), json!({"status": difference(&definition["status"], &status)})));

@@ -28,14 +28,11 @@ use api::{custom_definition, ingress as ingresses, json};
 use serde_json::{Value, json};
 
 use self::nodes::ServingNode;
+use crate::batching;
 use crate::decision::{Decision, DecodeError};
 use crate::ingress;
 use crate::objects::{decode, patch};
 
-/// Time for which events are collected, per object that a decision covers.
-const BATCH_TIME_PER_OBJECT: Duration = Duration::from_micros(500);
-/// Maximum time for which events are collected.
-const BATCH_TIME_MAX: Duration = Duration::from_secs(5);
 /// Maximum number of changes in one decision. Their events lead to the next one.
 const CHANGES_MAX: usize = 1000;
 /// API versions of BackendTLSPolicy that nodes can read, the preferred one first.
@@ -77,8 +74,7 @@ pub(crate) fn all(view: &View) -> Vec<Key> {
 pub(crate) fn batch_time(view: &View) -> Duration {
     let resources = [GATEWAYS, ROUTES, GRPC_ROUTES, POLICIES].map(|plural| Resource::new(GROUP, plural));
     let ingresses = Resource::new(ingresses::GROUP, ingresses::PLURAL);
-    let count: usize = resources.iter().chain([&ingresses]).map(|resource| view.summary(resource).count).sum();
-    BATCH_TIME_PER_OBJECT.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX)).min(BATCH_TIME_MAX)
+    batching::time_for(resources.iter().chain([&ingresses]).map(|resource| view.summary(resource).count).sum())
 }
 
 fn definition<'a>(view: &'a View, plural: &str) -> Option<&'a Arc<Record>> {

@@ -45,6 +45,7 @@ mod node_lifecycle;
 mod node_ipam;
 mod pod_backoff;
 mod pod_garbage;
+mod batching;
 mod certificate_request;
 mod custom_resource_definition;
 mod api_registration;

@@ -9,12 +9,14 @@ mod assigning;
 pub(crate) mod pools;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::meta::{Key, Resource, Timestamp};
 use api::record::Record;
 use api::view::{Event, View};
 use api::{node_features, plugins};
 
+use crate::batching;
 use crate::decision::{Decision, DecodeError};
 use crate::endpoint_slice::SERVICE_NAME;
 use announcing::{Announcers, is_candidate};
@@ -49,6 +51,10 @@ pub(crate) fn all(view: &View) -> Vec<Key> {
     let others = view.list(&Resource::new("", "services"), None).filter(|service| !is_balanced(service));
     let former = others.filter(|service| BalancedService::read(service).is_ok_and(|service| service.is_marked()));
     pools::key().into_iter().chain(former.map(|service| service.key.clone())).collect()
+}
+
+pub(crate) fn batch_time(view: &View) -> Duration {
+    batching::time_for(view.list(&Resource::new("", "services"), None).filter(|service| is_balanced(service)).count())
 }
 
 /// Whether a cloud plugin makes the load balancers. One that was never loaded must not take the addresses of Services away.

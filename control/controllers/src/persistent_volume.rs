@@ -11,7 +11,7 @@ mod volume;
 use api::change::Change;
 use api::meta::{Key, Resource, Timestamp};
 use api::record::Record;
-use api::storage::{NODE_LABEL, Volume};
+use api::storage::{NODE_LABEL, Volume, may_take};
 use api::view::{Event, View};
 
 use crate::decision::{Decision, DecodeError};
@@ -81,14 +81,20 @@ fn volumes_of(view: &View, event: &Event, claim: &Key) -> Vec<Key> {
     volumes
 }
 
-/// The claims that a volume names, or that name it. For a free volume, also all claims without a volume.
+/// The claims that a volume names, or that name it. For a free volume, also the claims that could take it.
 fn claims_of(view: &View, event: &Event, volume: &Key) -> Vec<Key> {
     let named =
         [&event.before, &event.after].into_iter().flatten().filter_map(|record| counterpart(record)?.split_once('/'));
     let key = |(namespace, name)| Key::new(&Resource::new("", CLAIMS), namespace, name).ok();
     let mut claims: Vec<Key> = named.filter_map(key).collect();
     if event.after.as_ref().is_none_or(|after| counterpart(after).is_none()) {
-        let waits = |claim: &&std::sync::Arc<Record>| counterpart(claim).is_none_or(|name| name == volume.name());
+        // A claim may have just chosen a volume that is deleted now, and then has to choose again.
+        let latest = event.after.as_ref().or(event.before.as_ref());
+        let latest = latest.and_then(|record| decode(record).ok()).map(|object| Volume::of(&object));
+        let waits = |claim: &&std::sync::Arc<Record>| match counterpart(claim) {
+            Some(name) => name == volume.name(),
+            None => latest.as_ref().is_some_and(|latest| may_take(claim, latest)),
+        };
         claims.extend(records(view, CLAIMS).filter(waits).map(|claim| claim.key.clone()));
     }
     claims

@@ -47,8 +47,8 @@ pub struct Autoscaler {
     record: Arc<Record>,
     object: Value,
     target: Result<Target, String>,
-    /// Names of the other autoscalers in the namespace, and their workloads.
-    others: Vec<(String, Key)>,
+    /// The other autoscalers in the namespace, and their workloads.
+    others: Vec<(Key, Arc<Record>)>,
 }
 
 /// Proposal of one metric.
@@ -75,13 +75,14 @@ impl Autoscaler {
     /// If the stored object is damaged.
     pub fn find(view: &View, kinds: &[Arc<Kind>], key: &Key) -> Result<Option<Self>, DecodeError> {
         let Some(record) = view.get(key).filter(|record| record.header.deletion.is_none()) else { return Ok(None) };
-        let target = |object: &Value| Target::find(view, kinds, key.namespace(), &object["spec"]["scaleTargetRef"]);
-        let mut others = Vec::new();
-        for other in view.list(&autoscalers(), Some(key.namespace())).filter(|other| other.key != *key) {
-            others.extend(target(&decode(other)?).ok().map(|target| (other.key.name().to_owned(), target.key)));
-        }
         let object: Value = decode(record)?;
-        Ok(Some(Self { record: Arc::clone(record), target: target(&object), object, others }))
+        let target = Target::find(view, kinds, key.namespace(), &object["spec"]["scaleTargetRef"]);
+        Ok(Some(Self {
+            record: Arc::clone(record),
+            object,
+            target,
+            others: requests::other_workloads(view, kinds, key)?,
+        }))
     }
 
     /// The request for the scale of the workload.
@@ -182,12 +183,10 @@ impl Autoscaler {
         // Two autoscalers for the same pods would undo the decisions of each other, so neither scales.
         let load = PodLoad::read(view, self.record.key.namespace(), &selector, assessment.now())?;
         let mut autoscalers = vec![self.record.key.name()];
-        for (name, target) in &self.others {
-            let scale = view.get(target).map(|target| decode::<Value>(target)).transpose()?;
-            let scale = scale.and_then(|workload| api::scale::from_workload(&workload, None).ok());
-            let selector = scale.and_then(|scale| LabelSelector::parse(text(&scale, "/status/selector")).ok());
-            if selector.is_some_and(|selector| !selector.is_empty() && load.has_any(&selector)) {
-                autoscalers.push(name);
+        for (other, workload) in self.others.iter().filter(|(_, workload)| load.may_be_selected_by(workload)) {
+            let selector = LabelSelector::from_workload(&decode::<Value>(workload)?["spec"]["selector"]);
+            if !selector.is_empty() && load.has_any(&selector) {
+                autoscalers.push(other.name());
             }
         }
         if autoscalers.len() > 1 {

@@ -6,10 +6,11 @@ use std::time::Duration;
 use api::change::Change;
 use api::meta::{Key, Resource, Timestamp};
 use api::record::Record;
-use api::scale_from_zero::{ANNOTATION, Demand, SERVICE_LABEL, SERVICE_LABEL_VALUE, demands, quiet_time};
-use api::selector::LabelSelector;
+use api::scale_from_zero::{
+    ANNOTATION, DEMAND_ANNOTATION, Demand, SERVICE_LABEL, SERVICE_LABEL_VALUE, demands, quiet_time,
+};
 use api::view::{Event, View};
-use api::{json, time};
+use api::{json, service_selector, time};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError, EventTemplate};
@@ -22,42 +23,69 @@ fn deployments() -> Resource {
     Resource::new("apps", "deployments")
 }
 
+/// The keys are Deployments with the annotation, and Services with the label, which they lose when nobody starts their pods.
 pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
-    if key.is_resource("apps", "deployments") {
-        return vec![key.clone()];
+    match (key.group(), key.plural()) {
+        ("apps", "deployments") => due_for_deployment(view, event, key.namespace()),
+        ("", "services") => due_for_service(view, event),
+        ("", "nodes") => due_for_node(view, event),
+        _ => Vec::new(),
     }
-    let of_namespace = |namespace: &str| view.list(&deployments(), Some(namespace)).map(|record| record.key.clone());
-    if key.is_resource("", "services") && event.before.is_none() {
-        return of_namespace(key.namespace()).collect();
-    }
-    if !key.is_resource("", "nodes") {
-        return Vec::new();
-    }
-    let reported = |record: &Option<Arc<Record>>| {
-        let node = record.as_ref().and_then(|record| decode::<Value>(record).ok());
-        node.map(|node| demands(&node)).unwrap_or_default()
+}
+
+fn due_for_deployment(view: &View, event: &Event, namespace: &str) -> Vec<Key> {
+    let own = event.after.iter().filter(|after| after.body.contains(ANNOTATION));
+    let former = event.before.as_deref().and_then(started_labels);
+    let former = former.filter(|labels| event.after.as_deref().and_then(started_labels).as_ref() != Some(labels));
+    let left = former.iter().flat_map(|labels| services(view, namespace, labels));
+    own.chain(left).map(|record| record.key.clone()).collect()
+}
+
+fn due_for_service(view: &View, event: &Event) -> Vec<Key> {
+    let is_unchanged = |after: &Record| {
+        let before = event.before.as_deref();
+        before.is_some_and(|before| {
+            before.header.fields == after.header.fields && is_labelled(before) == is_labelled(after)
+        })
+    };
+    let Some(service) = event.after.as_ref().filter(|after| !is_unchanged(after)) else { return Vec::new() };
+    let own = is_labelled(service).then_some(service);
+    starters(view, service).chain(own).map(|record| record.key.clone()).collect()
+}
+
+fn due_for_node(view: &View, event: &Event) -> Vec<Key> {
+    let reported = |node: &Option<Arc<Record>>| {
+        let node = node.as_ref().filter(|node| node.body.contains(DEMAND_ANNOTATION));
+        node.and_then(|node| decode(node).ok()).map(|node| demands(&node)).unwrap_or_default()
     };
     let (before, after) = (reported(&event.before), reported(&event.after));
-    let changed = after.into_iter().filter(|(service, demand)| before.get(service) != Some(demand));
-    let mut namespaces: Vec<String> = changed.map(|((namespace, _), _)| namespace).collect();
-    namespaces.dedup();
-    namespaces.iter().flat_map(|namespace| of_namespace(namespace)).collect()
+    let changed = after.iter().filter(|(service, demand)| before.get(*service) != Some(*demand));
+    let services = changed.filter_map(|((namespace, name), _)| view.find("", "services", namespace, name));
+    services.flat_map(|service| starters(view, service)).map(|record| record.key.clone()).collect()
+}
+
+pub(crate) fn all(view: &View) -> Vec<Key> {
+    let annotated = view.list(&deployments(), None).filter(|deployment| deployment.body.contains(ANNOTATION));
+    let labelled = view.list(&Resource::new("", "services"), None).filter(|service| is_labelled(service));
+    annotated.chain(labelled).map(|record| record.key.clone()).collect()
 }
 
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
-    let Some(record) = view.get(key).filter(|record| record.header.deletion.is_none()) else {
-        release_services(view, key.namespace(), &mut decision)?;
+    let Some(record) = view.get(key).filter(|record| record.header.deletion.is_none()) else { return Ok(decision) };
+    if key.is_resource("", "services") {
+        // Without the label, its clients are refused at once.
+        if is_labelled(record) && starters(view, record).next().is_none() {
+            decision.change(patch(record, None, json!({"metadata": {"labels": {SERVICE_LABEL: null}}})));
+        }
         return Ok(decision);
-    };
+    }
+
     let deployment: Value = decode(record)?;
     let quiet = match quiet_time(&deployment) {
         Ok(Some(quiet)) => quiet,
-        Ok(None) => {
-            release_services(view, key.namespace(), &mut decision)?;
-            return Ok(decision);
-        }
+        Ok(None) => return Ok(decision),
         Err(message) => {
             let message = format!("annotation {ANNOTATION}: {message}");
             let (about, uid) = (record.key.clone(), record.header.uid.clone());
@@ -65,8 +93,8 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
             return Ok(decision);
         }
     };
-    let services = services(view, key.namespace(), &deployment["spec"]["template"]["metadata"]["labels"])?;
-    for service in services.iter().filter(|service| service.label(SERVICE_LABEL) != Some(SERVICE_LABEL_VALUE)) {
+    let services = services(view, key.namespace(), &deployment["spec"]["template"]["metadata"]["labels"]);
+    for service in services.iter().filter(|service| !is_labelled(service)) {
         let labels = json!({SERVICE_LABEL: SERVICE_LABEL_VALUE});
         decision.change(patch(service, None, json!({"metadata": {"labels": labels}})));
     }
@@ -106,37 +134,40 @@ fn scale(record: &Record, replicas: u32, message: String, decision: &mut Decisio
     decision.change_with_event(patch(record, None, json!({"spec": {"replicas": replicas}})), event);
 }
 
-/// Takes the label from Services whose pods nobody starts any more, so that their clients are refused at once.
-fn release_services(view: &View, namespace: &str, decision: &mut Decision) -> Result<(), DecodeError> {
-    let is_labelled = |service: &&Arc<Record>| service.label(SERVICE_LABEL) == Some(SERVICE_LABEL_VALUE);
-    let mut labelled: Vec<_> = view.list(&Resource::new("", "services"), Some(namespace)).filter(is_labelled).collect();
-    if labelled.is_empty() {
-        return Ok(());
+fn is_labelled(service: &Record) -> bool {
+    service.label(SERVICE_LABEL) == Some(SERVICE_LABEL_VALUE)
+}
+
+/// The labels of a Deployment's pods, if its clients start them.
+fn started_labels(record: &Record) -> Option<Value> {
+    if record.header.deletion.is_some() || !record.body.contains(ANNOTATION) {
+        return None;
     }
-    for record in view.list(&deployments(), Some(namespace)).filter(|record| record.header.deletion.is_none()) {
-        let deployment: Value = decode(record)?;
-        if quiet_time(&deployment).is_ok_and(|quiet| quiet.is_some()) {
-            let started = services(view, namespace, &deployment["spec"]["template"]["metadata"]["labels"])?;
-            labelled.retain(|service| !started.iter().any(|other| other.key == service.key));
-        }
-    }
-    for service in labelled {
-        decision.change(patch(service, None, json!({"metadata": {"labels": {SERVICE_LABEL: null}}})));
-    }
-    Ok(())
+
+    let deployment: Value = decode(record).ok()?;
+    quiet_time(&deployment).ok()??;
+    Some(deployment["spec"]["template"]["metadata"]["labels"].clone())
+}
+
+/// The Deployments that the clients of a Service start.
+fn starters<'v>(view: &'v View, service: &'v Record) -> impl Iterator<Item = &'v Arc<Record>> {
+    // Only Deployments whose JSON has a label of the selector are decoded. A Service without a selector has none.
+    let selector = service.field_or_decode(service_selector::SELECTOR, service_selector::fields).unwrap_or_default();
+    let label = selector.split(',').find_map(|pair| pair.split_once('='));
+    let label = label.map(|(key, value)| format!("\"{key}\":\"{value}\""));
+
+    let candidates = view.list(&deployments(), Some(service.key.namespace()));
+    let candidates = candidates.filter(move |record| label.as_ref().is_some_and(|label| record.body.contains(label)));
+    candidates.filter(move |record| started_labels(record).is_some_and(|labels| selects(service, &labels)))
 }
 
 /// Services that select pods with these labels.
-fn services<'v>(view: &'v View, namespace: &str, labels: &Value) -> Result<Vec<&'v Arc<Record>>, DecodeError> {
-    let mut found = Vec::new();
-    for record in view.list(&Resource::new("", "services"), Some(namespace)) {
-        let service: Value = decode(record)?;
-        let selector = LabelSelector::from_labels(&service["spec"]["selector"]);
-        if !selector.is_empty() && selector.matches_labels(labels) {
-            found.push(record);
-        }
-    }
-    Ok(found)
+fn services<'v>(view: &'v View, namespace: &str, labels: &Value) -> Vec<&'v Arc<Record>> {
+    view.list(&Resource::new("", "services"), Some(namespace)).filter(|service| selects(service, labels)).collect()
+}
+
+fn selects(service: &Record, labels: &Value) -> bool {
+    service_selector::selects_labels(service, |key| labels[key].as_str())
 }
 
 /// The strongest demand for any of the Services that a node reports, and whether every node that had clients was heard

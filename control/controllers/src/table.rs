@@ -143,7 +143,10 @@ fn network_controllers() -> [Controller; 8] {
             all_of("", "endpoints"),
             endpoint_slice_mirroring::decide,
         ),
-        Controller::new("load-balancer-controller", load_balancer::due, load_balancer::all, load_balancer::decide),
+        Controller {
+            batch_time: Some(load_balancer::batch_time),
+            ..Controller::new("load-balancer-controller", load_balancer::due, load_balancer::all, load_balancer::decide)
+        },
         Controller::new(
             "load-balancer-pool-controller",
             load_balancer::pools::due,
@@ -178,7 +181,7 @@ fn traffic_controllers() -> [Controller; 3] {
         Controller::new(
             "scale-from-zero-controller",
             scale_from_zero::due,
-            all_of("apps", "deployments"),
+            scale_from_zero::all,
             scale_from_zero::decide,
         ),
     ]

@@ -56,6 +56,17 @@ pub(crate) fn put(view: &mut View, mut object: Value, revision: u64) {
     view.put(Arc::new(Record { key, revision: Revision(revision), header, body }));
 }
 
+/// Returns the same objects without indexed fields, as an earlier release may have stored them.
+pub(crate) fn unindexed(view: &View) -> View {
+    let mut earlier = View::new();
+    for record in view.iter() {
+        let mut record = Record::clone(record);
+        record.header.fields = [].into();
+        earlier.put(Arc::new(record));
+    }
+    earlier
+}
+
 /// Adds a Plugin, which is a custom resource, and so has no built-in kind.
 pub(crate) fn put_plugin(view: &mut View, name: &str, spec: Value) {
     let object = json!({"apiVersion": "bireme.dev/v1", "kind": "Plugin", "metadata": {"name": name}, "spec": spec});

@@ -9,6 +9,7 @@ use api::json::{items, text};
 use api::meta::Key;
 use api::quantity::Quantity;
 use api::record::Record;
+use api::storage::DirectoryHost;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -29,6 +30,8 @@ pub(crate) struct NodeTraits {
     pub(crate) images: HashMap<String, u64>,
     /// Handlers of RuntimeClasses that the node has; empty if it does not report them.
     pub(crate) runtime_handlers: BTreeSet<String>,
+    /// Whether Bireme's own provisioner can create volumes on the node.
+    pub(crate) stores_volumes: bool,
     /// Annotations that plugins read.
     pub(crate) annotations: Annotations,
 }
@@ -36,17 +39,25 @@ pub(crate) struct NodeTraits {
 /// The decoded part of a stored node.
 #[derive(Deserialize)]
 struct StoredNode {
+    metadata: StoredMetadata,
     #[serde(default)]
     spec: Value,
     #[serde(default)]
     status: Value,
 }
 
+/// The decoded part of a node's metadata.
+#[derive(Deserialize)]
+struct StoredMetadata {
+    #[serde(default)]
+    annotations: Value,
+}
+
 impl NodeTraits {
     /// Decodes a stored node; `None` if it is damaged.
     pub(crate) fn of(record: &Record, plugins: &Plugins) -> Option<Self> {
         let facts = record.header.facts.node()?;
-        let StoredNode { spec, status } = record.decode().ok()?;
+        let StoredNode { metadata, spec, status } = record.decode().ok()?;
         let mut images = HashMap::new();
         for image in items(&status, "/images") {
             let size = image["sizeBytes"].as_u64().unwrap_or_default();
@@ -61,6 +72,7 @@ impl NodeTraits {
             taints: items(&spec, "/taints").to_vec(),
             images,
             runtime_handlers: handlers.collect(),
+            stores_volumes: DirectoryHost::of(record, &metadata.annotations).is_some(),
             annotations: annotations_of_node(plugins, record),
         })
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::change::Change;
 use api::meta::Key;
 use api::record::Record;
-use api::storage::{self, BOUND_BY_CONTROLLER, Claim, SELECTED_NODE, StorageClass, Volume};
+use api::storage::{self, BOUND_BY_CONTROLLER, Claim, DIRECTORY_PROVISIONER, SELECTED_NODE, StorageClass, Volume};
 use api::view::View;
 use serde_json::json;
 
@@ -101,7 +101,7 @@ impl<'v> PodClaims<'v> {
         }
         match StorageClass::find(view, claim.class_name())? {
             Some(class) if class.waits_for_consumer && claim.volume.is_empty() => {
-                let suitable = storage::matching_volumes(view, &claim)?;
+                let suitable = storage::matching_volumes(view, &claim)?.collect::<Result<_, _>>()?;
                 let capacity = StorageCapacity::of(view, &claim, &class)?;
                 self.unbound.push(UnboundClaim { record, claim, class, suitable, capacity });
                 Ok(())
@@ -198,6 +198,10 @@ impl<'v> PodClaims<'v> {
                     bindings.push(VolumeBinding::Existing(volume));
                 }
                 None if !claim.class.allows_node(&*node.record) => return Err(NO_VOLUME),
+                // The provisioner would hand the claim back, and the same node might be chosen again without end.
+                None if claim.class.provisioner == DIRECTORY_PROVISIONER && !node.traits.stores_volumes => {
+                    return Err(NO_VOLUME);
+                }
                 None if !claim.capacity.has_room_on(node) => return Err(NO_ROOM),
                 None => bindings.push(VolumeBinding::Provision),
             }

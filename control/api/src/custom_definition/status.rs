@@ -4,31 +4,13 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::NamesInUse;
 use crate::json;
 use crate::meta::Timestamp;
 use crate::time;
 
 /// Finalizer that keeps a definition until its objects are deleted.
 pub const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
-
-/// Names that no two definitions of a group share: plurals, singulars and short names in one set, kinds and the kinds
-/// of lists in another.
-#[derive(Clone, Debug, Default)]
-pub struct NamesInUse {
-    resources: BTreeSet<String>,
-    kinds: BTreeSet<String>,
-}
-
-impl NamesInUse {
-    /// Adds the accepted names of a definition.
-    pub fn add(&mut self, definition: &Value) {
-        let names = &definition["status"]["acceptedNames"];
-        let text = |field: &str| names[field].as_str().filter(|name| !name.is_empty()).map(str::to_owned);
-        let short_names = json::items(names, "/shortNames").iter().filter_map(Value::as_str).map(str::to_owned);
-        self.resources.extend(text("plural").into_iter().chain(text("singular")).chain(short_names));
-        self.kinds.extend(text("kind").into_iter().chain(text("listKind")));
-    }
-}
 
 /// Returns the status of a definition, given the names that others in its group use. Conditions keep their time unless
 /// they change.
@@ -184,7 +166,7 @@ mod tests {
         let mut in_use = NamesInUse::default();
         let mut ships = definition("ships", "Ship");
         ships["status"] = status(&ships, &in_use, Timestamp::UNIX_EPOCH);
-        in_use.add(&ships);
+        in_use.add(&super::super::name_fields(&ships)[0].1);
         let mut boats = definition("boats", "Ship");
         boats["spec"]["names"]["singular"] = "boat".into();
         boats["status"] = status(&boats, &in_use, Timestamp::UNIX_EPOCH);

@@ -110,6 +110,17 @@ impl LabelSelector {
         Self { requirements: equal.collect() }
     }
 
+    /// Reads `spec.selector` of a workload. That of a `ReplicationController` is a plain map of labels, whose values are
+    /// strings.
+    #[must_use]
+    pub fn from_workload(selector: &Value) -> Self {
+        if selector.as_object().is_some_and(|labels| labels.values().all(Value::is_string)) {
+            return Self::from_labels(selector);
+        }
+        // Malformed selectors were refused when the workload was written.
+        Self::from_value(selector).unwrap_or_default()
+    }
+
     /// Whether labels, given by a lookup function, satisfy every requirement.
     pub fn matches<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.requirements.iter().all(|requirement| requirement.matches(label(&requirement.key)))

@@ -7,7 +7,10 @@
 
 use std::path::{Component, Path};
 
+use serde_json::Value;
+
 use super::{Volume, VolumeSource};
+use crate::record::Record;
 
 /// Name of the provisioner in storage classes.
 pub const DIRECTORY_PROVISIONER: &str = "bireme.dev/directories";
@@ -19,10 +22,32 @@ pub const NODE_LABEL: &str = "bireme.dev/node";
 pub const DIRECTORY_FINALIZER: &str = "bireme.dev/directory";
 /// Annotation of a volume that has been emptied, with the uid of its former claim.
 pub const RECYCLED_ANNOTATION: &str = "bireme.dev/recycled";
+/// The label that ties volumes to a node, as used by all provisioners of local volumes.
+pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
 /// Directory in which volumes without a provisioner may be removed, as by Kubernetes' own deleter of `hostPath`
 /// volumes.
 const TEMPORARY: &str = "/tmp";
+
+/// A node that stores volumes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DirectoryHost {
+    /// Name of the node.
+    pub node: String,
+    /// Value of its label [`HOSTNAME_LABEL`].
+    pub hostname: String,
+    /// Directory that holds the volumes.
+    pub root: String,
+}
+
+impl DirectoryHost {
+    /// Reads a stored Node, given its annotations. `None` if it stores no volumes, like a kubelet or a simulated node.
+    #[must_use]
+    pub fn of(node: &Record, annotations: &Value) -> Option<Self> {
+        let root = annotations[VOLUMES_DIRECTORY_ANNOTATION].as_str()?.to_owned();
+        Some(Self { node: node.key.name().to_owned(), hostname: node.label(HOSTNAME_LABEL)?.to_owned(), root })
+    }
+}
 
 /// Whether the directory of a volume may be removed with it: it was created for the volume, or is below `/tmp`.
 #[must_use]

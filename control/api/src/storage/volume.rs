@@ -6,11 +6,8 @@ use serde_json::Value;
 
 use super::{BOUND_BY_CONTROLLER, CLASS_ANNOTATION, Claim, PROVISIONED_BY};
 use crate::json::{items, text};
-use crate::meta::Resource;
 use crate::node_affinity::{self, NodeLabels};
 use crate::quantity::Quantity;
-use crate::record::Record;
-use crate::view::View;
 
 /// `persistentVolumeReclaimPolicy`: the treatment of a volume whose claim was deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -160,7 +157,7 @@ impl Volume {
     }
 
     /// Whether a claim that requests no particular volume can have this one.
-    fn matches(&self, claim: &Claim) -> bool {
+    pub(super) fn matches(&self, claim: &Claim) -> bool {
         let is_sufficient =
             self.size >= claim.size && self.block == claim.block && self.modes.is_superset(&claim.modes);
         let is_available = self.claim.is_none() && self.phase == "Available";
@@ -168,23 +165,4 @@ impl Volume {
             && is_sufficient
             && (self.is_for(claim) || is_available && self.refusal(claim).is_none() && claim.selects(&self.labels))
     }
-}
-
-/// Returns the volumes for a claim that requests no particular one: first any that is reserved for it, then by size.
-///
-/// # Errors
-/// If a stored object cannot be parsed.
-pub fn matching_volumes<'v>(view: &'v View, claim: &Claim) -> Result<Vec<(&'v Record, Volume)>, serde_json::Error> {
-    let path = claim.path();
-    let may_match = |record: &&std::sync::Arc<Record>| {
-        // Facts of earlier releases lack the claim.
-        let bound_claim = record.header.facts.storage().and_then(|facts| facts.other.as_deref());
-        bound_claim.is_none_or(|bound_claim| bound_claim == path)
-    };
-    let records = view.list(&Resource::new("", "persistentvolumes"), None).filter(may_match);
-    let volumes = records.map(|record| Ok((&**record, Volume::of(&record.decode()?))));
-    let mut suitable = volumes.collect::<Result<Vec<_>, serde_json::Error>>()?;
-    suitable.retain(|(_, volume)| volume.matches(claim));
-    suitable.sort_by(|(_, a), (_, b)| (a.claim.is_none(), a.size, &a.name).cmp(&(b.claim.is_none(), b.size, &b.name)));
-    Ok(suitable)
 }

@@ -1,8 +1,9 @@
 //! Headers of objects of the built-in kinds.
 
-use api::header::extract;
+use api::header::{extract, unstored_record};
 use api::meta::Uid;
-use serde_json::json;
+use api::selector::required_label;
+use serde_json::{Value, json};
 
 #[test]
 fn a_header_has_uid_labels_owners_and_deletion() {
@@ -27,4 +28,25 @@ fn every_selectable_field_of_every_kind_has_a_value() {
         let names = header.fields.iter().map(|(name, _)| name).filter(|name| kind.selectable_fields.contains(name));
         assert_eq!(names.collect::<Vec<_>>(), kind.selectable_fields.iter().collect::<Vec<_>>(), "{}", kind.kind);
     }
+}
+
+#[test]
+fn a_workload_is_ruled_out_only_by_a_label_that_its_selector_requires() {
+    let may_select = |group: &str, kind: &str, selector: Value| {
+        let object = json!({"metadata": {"namespace": "default", "name": "a"}, "spec": {"selector": selector}});
+        let record = unstored_record(api_kinds::find_by_kind(group, "v1", kind).unwrap(), &object).unwrap();
+        required_label::may_select(&record, |key| (key == "app").then_some("web"))
+    };
+    let expression = |operator: &str, values: &[&str]| json!({"matchExpressions": [{"key": "app", "operator": operator, "values": values}]});
+
+    let apps = ["Deployment", "ReplicaSet", "StatefulSet", "DaemonSet"].map(|kind| ("apps", kind));
+    for (group, kind) in apps.into_iter().chain([("batch", "Job"), ("policy", "PodDisruptionBudget")]) {
+        assert!(may_select(group, kind, json!({"matchLabels": {"app": "web"}})), "{kind}");
+        assert!(!may_select(group, kind, json!({"matchLabels": {"app": "db"}})), "{kind}");
+        assert!(may_select(group, kind, expression("In", &["db", "web"])), "{kind}");
+        assert!(may_select(group, kind, expression("NotIn", &["db"])), "{kind}");
+        assert!(may_select(group, kind, json!({})), "{kind}");
+    }
+    assert!(may_select("", "ReplicationController", json!({"app": "web"})));
+    assert!(!may_select("", "ReplicationController", json!({"app": "db"})));
 }

@@ -7,7 +7,7 @@ use api::record::{Body, Header};
 use serde_json::json;
 
 use super::*;
-use crate::test_support::{NOW, at, key, lines, time, view};
+use crate::test_support::{NOW, at, key, lines, put, time, unindexed, view};
 
 pub(crate) fn definition(plural: &str, kind: &str) -> Value {
     json!({
@@ -64,4 +64,21 @@ fn objects_are_deleted_before_their_definition() {
     view.remove(&ship("s1").key, Revision(10));
     let last = "patch customresourcedefinitions ships.example.com {\"metadata\":{\"finalizers\":[\"other\"]}}";
     assert_eq!(decide_about(&view, "ships"), [last]);
+}
+
+#[test]
+fn a_deletion_concerns_only_the_definitions_that_wait_for_a_name() {
+    let mut view = View::new();
+    for (revision, (plural, kind)) in (1..).zip([("ships", "Ship"), ("boats", "Ship"), ("rafts", "Raft")]) {
+        let mut object = definition(plural, kind);
+        let in_use = NamesInUse::by_others(&view, &format!("{plural}.example.com")).unwrap();
+        object["status"] = custom_definition::status(&object, &in_use, at(NOW));
+        put(&mut view, object, revision);
+    }
+    assert_eq!(decide_about(&unindexed(&view), "boats"), [] as [&str; 0], "the name is still taken");
+
+    let ships = key(custom_definition::GROUP, custom_definition::PLURAL, "", "ships.example.com");
+    let event = Event { revision: Revision(9), before: view.remove(&ships, Revision(9)), after: None };
+    assert_eq!(due(&view, &event).iter().map(Key::name).collect::<Vec<_>>(), ["boats.example.com"]);
+    assert_eq!(due(&unindexed(&view), &event).len(), 2, "the header does not tell which of them waits");
 }

@@ -56,8 +56,9 @@ fn sync_unbound_claim(view: &View, record: &Record, claim: &Claim, decision: &mu
     let class = StorageClass::find(view, claim.class_name()).map_err(damaged)?;
     let is_delayed = class.as_ref().is_some_and(|class| class.waits_for_consumer);
     // With delayed binding, only volumes reserved for the claim are bound here: the scheduler chooses the others.
-    let mut suitable = storage::matching_volumes(view, claim).map_err(damaged)?.into_iter();
-    if let Some((volume_record, volume)) = suitable.find(|(_, volume)| volume.claim.is_some() || !is_delayed) {
+    let best =
+        storage::matching_volumes(view, claim).and_then(|mut volumes| volumes.next().transpose()).map_err(damaged)?;
+    if let Some((volume_record, volume)) = best.filter(|(_, volume)| volume.claim.is_some() || !is_delayed) {
         bind(volume_record, &volume, record, claim, decision);
         return Ok(());
     }

@@ -4,8 +4,8 @@ use api::change::Change;
 use api::meta::Resource;
 use api::record::Record;
 use api::storage::{
-    Claim, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, NODE_LABEL, PROVISIONED_BY, PROVISIONER_ANNOTATIONS,
-    SELECTED_NODE, StorageClass, VOLUMES_DIRECTORY_ANNOTATION,
+    Claim, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, DirectoryHost, HOSTNAME_LABEL, NODE_LABEL, PROVISIONED_BY,
+    PROVISIONER_ANNOTATIONS, SELECTED_NODE, StorageClass, VOLUMES_DIRECTORY_ANNOTATION,
 };
 use api::view::View;
 use serde_json::{Value, json};
@@ -16,8 +16,6 @@ use crate::objects::{decode, patch};
 
 /// Reason of all events about failed provisioning.
 const FAILED: &str = "ProvisioningFailed";
-/// The label that ties volumes to a node, as used by all provisioners of local volumes.
-const HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// A claim for which no existing volume matches.
 pub(super) struct ProvisionRequest<'a> {
@@ -25,15 +23,6 @@ pub(super) struct ProvisionRequest<'a> {
     pub(super) record: &'a Record,
     pub(super) claim: &'a Claim,
     pub(super) class: &'a StorageClass,
-}
-
-/// A node that stores volumes.
-struct Host<'a> {
-    node: &'a str,
-    /// Value of its label [`HOSTNAME`].
-    hostname: String,
-    /// Directory that holds the volumes.
-    root: String,
 }
 
 impl ProvisionRequest<'_> {
@@ -102,7 +91,7 @@ impl ProvisionRequest<'_> {
             on_failure: Some((FAILED, "Error creating provisioned PV object".into())),
         };
         decision.change_with_event(change, event);
-        self.warn_if_shared(host.node, decision);
+        self.warn_if_shared(&host.node, decision);
         Ok(())
     }
 
@@ -121,22 +110,20 @@ impl ProvisionRequest<'_> {
     }
 
     /// The node that will store the volume.
-    fn host(&self) -> Result<Option<Host<'_>>, DecodeError> {
+    fn host(&self) -> Result<Option<DirectoryHost>, DecodeError> {
+        let host_of = |node: &Record| Ok(DirectoryHost::of(node, &decode::<Value>(node)?["metadata"]["annotations"]));
         let node = match &self.claim.node {
             Some(name) => self.view.find("", "nodes", "", name).map(|node| &**node),
-            None => first_ready_node(self.view, |node| self.class.allows_node(node)),
+            None => {
+                first_ready_node(self.view, |node| self.class.allows_node(node) && !matches!(host_of(node), Ok(None)))
+            }
         };
-        let Some(node) = node else { return Ok(None) };
-        let object: Value = decode(node)?;
-        let value = |field: &str, name: &str| object["metadata"][field][name].as_str().map(str::to_owned);
-        let root = value("annotations", VOLUMES_DIRECTORY_ANNOTATION);
-        let hostname = value("labels", HOSTNAME);
-        Ok(root.zip(hostname).map(|(root, hostname)| Host { node: node.key.name(), hostname, root }))
+        node.map_or(Ok(None), host_of)
     }
 
-    fn volume(&self, name: &str, host: &Host<'_>) -> Value {
+    fn volume(&self, name: &str, host: &DirectoryHost) -> Value {
         let Self { record, claim, class, .. } = self;
-        let affinity = json!({"key": HOSTNAME, "operator": "In", "values": [host.hostname]});
+        let affinity = json!({"key": HOSTNAME_LABEL, "operator": "In", "values": [host.hostname]});
         json!({
             "metadata": {
                 "name": name, "labels": {NODE_LABEL: host.node}, "annotations": {PROVISIONED_BY: DIRECTORY_PROVISIONER},

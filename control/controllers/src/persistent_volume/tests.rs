@@ -8,7 +8,7 @@ use expect_test::{Expect, expect};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::test_support::{NOW, at, key, lines, time, view};
+use crate::test_support::{NOW, at, key, lines, time, unindexed, view};
 
 fn merged(mut object: Value, change: Value) -> Value {
     merge(&mut object, change);
@@ -343,4 +343,53 @@ fn changes_affect_volumes_and_their_claims() {
     assert_eq!(due_after("", VOLUMES, "", "v", false), "v c");
     assert_eq!(due_after("", VOLUMES, "", "free", false), "free c");
     assert_eq!(due_after("", CLAIMS, "default", "c", true), "v");
+}
+
+#[test]
+fn a_free_volume_concerns_only_the_claims_that_can_have_it() {
+    let named = |name: &str, spec: Value| claim(json!({"metadata": {"name": name}, "spec": spec}));
+    let view = view(vec![
+        named("fits", json!({})),
+        named("large", json!({"resources": {"requests": {"storage": "9Gi"}}})),
+        named("classed", json!({"storageClassName": "std"})),
+        named("requests-it", json!({"storageClassName": "std", "volumeName": "v"})),
+        volume("v", "3Gi", json!({})),
+    ]);
+
+    for view in [unindexed(&view), view] {
+        let volume = view.get(&key("", VOLUMES, "", "v")).cloned();
+        let names = |before, after| {
+            let keys = due(&view, &Event { revision: view.revision(), before, after });
+            keys.iter().map(Key::name).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(names(None, volume.clone()), "v fits requests-it");
+        assert_eq!(names(volume, None), "fits requests-it");
+    }
+}
+
+#[test]
+fn volumes_of_an_earlier_release_are_chosen_in_the_same_order() {
+    let reserved = json!({"spec": {"claimRef": {"namespace": "default", "name": "c"}}});
+    let claim = api::storage::Claim::of(&claim(json!({})));
+    let view = view(vec![
+        volume("a-large", "10Gi", json!({})),
+        volume("b-fits", "3072Mi", json!({})),
+        volume("c-fits", "3Gi", json!({})),
+        volume("d-small", "2G", json!({})),
+        volume("e-reserved", "20Gi", merged(reserved, json!({"spec": {"storageClassName": "std"}}))),
+        volume("f-taken", "2Gi", claimed_by("another")),
+    ]);
+
+    for view in [unindexed(&view), view] {
+        let volumes = api::storage::matching_volumes(&view, &claim).unwrap().map(|volume| volume.unwrap().1.name);
+        assert_eq!(volumes.collect::<Vec<_>>(), ["e-reserved", "b-fits", "c-fits", "a-large"]);
+    }
+}
+
+#[test]
+fn an_immediate_volume_is_created_on_a_node_that_stores_volumes() {
+    let kubelet = merged(node(), json!({"metadata": {"name": "a-kubelet", "annotations": null}}));
+    let immediate = class(DIRECTORY_PROVISIONER, "Immediate", json!({}));
+    let objects = vec![claim(json!({"spec": {"storageClassName": "std"}})), immediate, kubelet, node()];
+    check_claim(objects, &expect!["create persistentvolumes pvc-uid"]);
 }

@@ -8,7 +8,7 @@ use api::json::{items, text};
 use api::meta::Timestamp;
 use api::quantity::Quantity;
 use api::record::Record;
-use api::selector::LabelSelector;
+use api::selector::{LabelSelector, required_label};
 use api::time;
 use api::view::View;
 use serde_json::Value;
@@ -99,6 +99,11 @@ impl PodLoad {
             pods.push(LoadedPod { name, record: Arc::clone(record), facts, object });
         }
         Ok(Self { pods, now: now.as_second() })
+    }
+
+    /// Whether a workload can select any of the pods, as far as its header tells.
+    pub(super) fn may_be_selected_by(&self, workload: &Record) -> bool {
+        self.pods.iter().any(|pod| required_label::may_select(workload, |key| pod.record.label(key)))
     }
 
     /// Whether a selector matches any of the pods.

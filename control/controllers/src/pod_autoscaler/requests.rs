@@ -1,15 +1,20 @@
 //! The requests of an autoscaler: for the scale of its workload, and for the metrics.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::custom_definition;
 use api::json::text;
 use api::kind::{Kind, Scope};
 use api::meta::{Key, Resource};
+use api::record::Record;
 use api::selector::LabelSelector;
 use api::verbs::ReadRequest;
 use api::view::View;
-use serde_json::Value;
+use api::{custom_definition, scale};
+use serde_json::{Value, json};
+
+use super::autoscalers;
+use crate::decision::DecodeError;
 
 /// A group of metrics that another server may serve.
 struct MetricGroup {
@@ -52,6 +57,32 @@ impl Target {
         let rest = [&*self.version, "namespaces", self.key.namespace(), self.key.plural(), self.key.name(), "scale"];
         request(&[start, &rest].concat(), Vec::new())
     }
+}
+
+/// Returns the other autoscalers in the namespace of this one whose workloads exist, and these workloads.
+pub(super) fn other_workloads(
+    view: &View,
+    kinds: &[Arc<Kind>],
+    own: &Key,
+) -> Result<Vec<(Key, Arc<Record>)>, DecodeError> {
+    // By `KIND/API_VERSION`. A namespace can have thousands of autoscalers, but they scale few kinds.
+    let mut resources: BTreeMap<String, Option<Resource>> = BTreeMap::new();
+    let mut found = Vec::new();
+    for other in view.list(&autoscalers(), Some(own.namespace())).filter(|other| other.key != *own) {
+        let target = other.field_or_decode(scale::TARGET_FIELD, scale::autoscaler_fields);
+        let target = target.map_err(|cause| DecodeError { key: other.key.clone(), cause })?;
+        let Some((name, type_name)) = target.split_once('/') else { continue };
+
+        let resource = resources.entry(type_name.to_owned()).or_insert_with(|| {
+            let (kind, api_version) = type_name.split_once('/')?;
+            let (resource, ..) = find_kind(view, kinds, &json!({"kind": kind, "apiVersion": api_version})).ok()?;
+            Some(resource)
+        });
+        let workload =
+            resource.as_ref().and_then(|resource| view.find(&resource.group, &resource.plural, own.namespace(), name));
+        found.extend(workload.map(|workload| (other.key.clone(), Arc::clone(workload))));
+    }
+    Ok(found)
 }
 
 /// Resource, version and scope of the kind that a reference names.

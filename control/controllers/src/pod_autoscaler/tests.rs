@@ -5,7 +5,7 @@ use api::view::View;
 use serde_json::{Value, json};
 
 use super::{Assessment, Autoscaler, ReadResult, ScalingHistory};
-use crate::test_support::{NOW, at, key, merge, time, view};
+use crate::test_support::{NOW, at, key, merge, time, unindexed, view};
 
 /// An autoscaler of a Deployment with running pods, which request 100m CPU each.
 struct Case {
@@ -338,5 +338,32 @@ fn the_summary_of_failures_names_the_metric() {
     ] {
         let metric = json!({"type": kind, kind.to_lowercase(): {"metric": {"name": "m"}, "target": target}});
         assert_eq!(super::metrics::describe_failure(&metric, "why"), expected);
+    }
+}
+
+#[test]
+fn autoscalers_that_select_the_same_pods_do_not_scale() {
+    let conditions = |selector: Value, stored: fn(&View) -> View| {
+        let mut web = Case::new(2, &json!({}));
+        let metadata = json!({"name": "other", "namespace": "default"});
+        let target = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "other"});
+        web.pods.extend([
+            json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": {"selector": selector}}),
+            json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": metadata,
+                "spec": {"maxReplicas": 3, "scaleTargetRef": target}}),
+        ]);
+        let view = stored(&web.view());
+        let assessment = web.autoscaler(&view).assess(&view, &Ok(web.scale()), &[], &mut web.history, at(NOW)).unwrap();
+        web.conclude(assessment).join("\n")
+    };
+
+    let conflict = "pods by selector app=web are controlled by multiple HPAs: [default/other default/web]";
+    for stored in [View::clone, unindexed] {
+        assert!(conditions(json!({"matchLabels": {"app": "web"}}), stored).contains(conflict));
+        assert!(
+            conditions(json!({"matchExpressions": [{"key": "app", "operator": "Exists"}]}), stored).contains(conflict)
+        );
+        assert!(!conditions(json!({"matchLabels": {"app": "db"}}), stored).contains("Ambiguous"));
+        assert!(!conditions(json!({"matchLabels": {"app": "web", "tier": "back"}}), stored).contains("Ambiguous"));
     }
 }

@@ -179,10 +179,8 @@ fn default_constraints(needs: &PodNeeds, view: &View) -> Vec<SpreadConstraint> {
 fn default_selector(needs: &PodNeeds, view: &View) -> LabelSelector {
     let mut all = LabelSelector::default();
     let services = view.list(&api::meta::Resource::new("", "services"), Some(&needs.namespace));
-    for selector in services.map(|service| service_selector::selector(service)) {
-        if !selector.is_empty() && selector.matches(|key| needs.label(key)) {
-            all.requirements.extend(selector.requirements);
-        }
+    for service in services.filter(|service| service_selector::selects_labels(service, |key| needs.label(key))) {
+        all.requirements.extend(service_selector::selector(service).requirements);
     }
     let Some((kind, name)) = &needs.controller else { return all };
     let owner = |group: &str, plural: &str| {

@@ -1,9 +1,9 @@
 //! Pods with claims.
 
-use api::storage::{BIND_COMPLETED, SELECTED_NODE};
+use api::storage::{BIND_COMPLETED, DIRECTORY_PROVISIONER, SELECTED_NODE, VOLUMES_DIRECTORY_ANNOTATION};
 use serde_json::{Value, json};
 
-use super::{check, merge, node, pod};
+use super::{World, check, merge, node, pod};
 
 /// A pod with a claim, and the claim.
 fn pod_with_claim(pod_name: &str, claim: &str, class: &str, change: Value) -> [Value; 2] {
@@ -133,4 +133,17 @@ fn a_pod_stays_in_the_zones_of_its_volume() {
     volume["spec"].as_object_mut().unwrap().remove("nodeAffinity");
     let nodes = vec![node("a", "4", zone("south")), node("b", "1", zone("east"))];
     check([nodes, pod_with_claim("p", "c", "manual", bound).to_vec(), vec![volume]].concat(), &["p on b"]);
+}
+
+#[test]
+fn a_directory_volume_is_requested_only_from_a_node_that_stores_volumes() {
+    let directories = class("local-path", DIRECTORY_PROVISIONER, "WaitForFirstConsumer");
+    let nodes = [node("a", "4", json!({})), node("b", "1", json!({}))];
+    let mut world =
+        World::new([directories].into_iter().chain(nodes).chain(pod_with_claim("p", "c", "local-path", json!({}))));
+    let none = "p: 0/2 nodes are available: 2 node(s) didn't find available persistent volumes to bind.";
+    assert_eq!(world.place(), [none]);
+
+    world.put(node("b", "1", json!({"metadata": {"annotations": {VOLUMES_DIRECTORY_ANNOTATION: "/var/volumes"}}})));
+    assert_eq!(world.place(), ["p after c on \"b\""]);
 }

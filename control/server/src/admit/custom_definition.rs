@@ -5,7 +5,6 @@ use api::status::Status;
 use serde_json::Value;
 
 use super::{AdmissionResult, Review};
-use crate::core::decode_record;
 use crate::system_fields;
 
 /// Sets accepted names, conditions and stored versions.
@@ -13,12 +12,9 @@ pub(super) fn set_status(review: &Review<'_>, object: &mut Value, _: &mut Admiss
     if !review.is_about(custom_definition::GROUP, custom_definition::PLURAL) || !review.writes_object() {
         return Ok(());
     }
-    let name = system_fields::meta_text(object, "name").to_owned();
-    let group = object["spec"]["group"].as_str().unwrap_or_default().to_owned();
-    let mut in_use = NamesInUse::default();
-    for other in custom_definition::of_group(review.view, &group).filter(|other| other.key.name() != name) {
-        in_use.add(&decode_record(other)?);
-    }
+    let in_use = NamesInUse::by_others(review.view, system_fields::meta_text(object, "name")).map_err(|error| {
+        Status::internal(format!("cannot read another CustomResourceDefinition of the group: {error}"))
+    })?;
     object["status"] = custom_definition::status(object, &in_use, review.core.seam.now());
     Ok(())
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api::eviction::{self, BudgetUpdate, Disruption};
 use api::meta::Resource;
 use api::record::Record;
+use api::selector::required_label;
 use api::status::Status;
 use api::view::View;
 use api_wire::decode::{FieldValidation, Target};
@@ -55,8 +56,10 @@ impl Core {
     /// See [`eviction::check_budgets`] and [`Core::delete`].
     pub(crate) async fn evict(&self, request: &WriteRequest<'_>, options: &DeleteOptions) -> Result<(), Status> {
         let mark = |view: &View, pod: &Value| {
+            let label = |key: &str| pod["metadata"]["labels"][key].as_str();
+            let records = view.list(&Resource::new(GROUP, BUDGETS), Some(request.namespace));
             let records: Vec<&Arc<Record>> =
-                view.list(&Resource::new(GROUP, BUDGETS), Some(request.namespace)).collect();
+                records.filter(|budget| required_label::may_select(budget, label)).collect();
             let budgets: Vec<Value> = records.iter().map(|record| decode_record(record)).collect::<Result<_, _>>()?;
             let mut evicted = pod.clone();
             eviction::set_disruption_target(&mut evicted, Disruption::Eviction, self.seam.now());

@@ -1,6 +1,6 @@
 //! CustomResourceDefinition: defines a kind of custom resources.
 
-use api::custom_definition::{GROUP, KIND_FIELD, PLURAL, SCOPE_FIELD, VERSIONS_FIELD};
+use api::custom_definition::{GROUP, KIND_FIELD, PLURAL, SCOPE_FIELD, VERSIONS_FIELD, name_fields};
 use api::field::{Errors, Field};
 use api::field_error::FieldError;
 use api::json;
@@ -127,11 +127,13 @@ impl Strategy for CustomResourceDefinition {
         let value = |pointer: &str| json::text(object, pointer).to_owned();
         let versions = json::items(object, "/spec/versions").iter().filter(|version| version["served"] == true);
         let versions: Vec<&str> = versions.map(|version| json::text(version, "/name")).collect();
-        vec![
+        let mut values = vec![
             (KIND_FIELD, value("/spec/names/kind")),
             (SCOPE_FIELD, value("/spec/scope")),
             (VERSIONS_FIELD, versions.join(",")),
-        ]
+        ];
+        values.extend(name_fields(object));
+        values
     }
 
     fn cells(&self, object: &Value, _now: Timestamp) -> Vec<Value> {

@@ -5,6 +5,7 @@ use api::field_error::FieldError;
 use api::json;
 use api::kind::{Column, Kind, Strategy, Subresource};
 use api::meta::Timestamp;
+use api::selector::required_label;
 use serde_json::{Value, json};
 
 use crate::int_or_percent::IntOrPercent;
@@ -116,6 +117,10 @@ impl Strategy for DaemonSet {
 
     fn update_warnings(&self, object: &Value, old: &Value) -> Vec<String> {
         if object["spec"]["template"] == old["spec"]["template"] { Vec::new() } else { self.warnings(object) }
+    }
+
+    fn selectable_values(&self, object: &Value) -> Vec<(&'static str, String)> {
+        required_label::field(object).into_iter().collect()
     }
 
     fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {

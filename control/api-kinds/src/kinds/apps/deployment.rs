@@ -5,6 +5,7 @@ use api::field_error::FieldError;
 use api::json;
 use api::kind::{Column, Flags, Kind, PreservedMetadata, Strategy, Subresource};
 use api::meta::Timestamp;
+use api::selector::required_label;
 use serde_json::{Value, json};
 
 use crate::int_or_percent::IntOrPercent;
@@ -109,6 +110,10 @@ impl Strategy for Deployment {
 
     fn validate_update(&self, object: &Value, old: &Value) -> Vec<FieldError> {
         Field::root(object).at("spec").at("selector").unchanged(&old["spec"]["selector"]).into_iter().collect()
+    }
+
+    fn selectable_values(&self, object: &Value) -> Vec<(&'static str, String)> {
+        required_label::field(object).into_iter().collect()
     }
 
     fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {

@@ -6,6 +6,7 @@ use api::field_error::FieldError;
 use api::json;
 use api::kind::{Column, Kind, Strategy, Subresource};
 use api::meta::Timestamp;
+use api::selector::required_label;
 use serde_json::{Value, json};
 
 use crate::kinds::{AGE, NAME, base, cells, column, names, wide};
@@ -92,7 +93,8 @@ impl Strategy for ReplicaSet {
     }
 
     fn selectable_values(&self, object: &Value) -> Vec<(&'static str, String)> {
-        vec![("status.replicas", json::integer(object, "/status/replicas").to_string())]
+        let replicas = ("status.replicas", json::integer(object, "/status/replicas").to_string());
+        [replicas].into_iter().chain(required_label::field(object)).collect()
     }
 
     fn facts(&self, object: &Value) -> Facts {

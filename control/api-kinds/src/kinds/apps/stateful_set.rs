@@ -4,7 +4,7 @@ use api::field::{Errors, Field};
 use api::field_error::FieldError;
 use api::kind::{Column, Kind, Strategy, Subresource};
 use api::meta::Timestamp;
-use api::selector::LabelSelector;
+use api::selector::{LabelSelector, required_label};
 use api::{json, name};
 use serde_json::{Map, Value, json};
 
@@ -153,6 +153,10 @@ impl Strategy for StatefulSet {
         let mut warnings = pod_spec::workload_update_warnings(object, old);
         warnings.extend(own_warnings(object));
         warnings
+    }
+
+    fn selectable_values(&self, object: &Value) -> Vec<(&'static str, String)> {
+        required_label::field(object).into_iter().collect()
     }
 
     fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {

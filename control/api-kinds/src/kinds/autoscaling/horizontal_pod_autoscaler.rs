@@ -4,7 +4,7 @@ use api::field::{Errors, Field};
 use api::field_error::FieldError;
 use api::kind::{Column, Flags, Generation, Kind, Strategy, Subresource};
 use api::meta::Timestamp;
-use api::{json, name};
+use api::{json, name, scale};
 use serde_json::{Value, json};
 
 use super::{metric, targets};
@@ -110,6 +110,10 @@ impl Strategy for HorizontalPodAutoscaler {
 
     fn validate_status(&self, object: &Value, _old: &Value) -> Vec<FieldError> {
         Field::root(object).at("status").none_negative(&["currentReplicas", "desiredReplicas"])
+    }
+
+    fn selectable_values(&self, object: &Value) -> Vec<(&'static str, String)> {
+        scale::autoscaler_fields(object)
     }
 
     fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {

@@ -4,7 +4,7 @@ use api::field::{Errors, Field};
 use api::field_error::FieldError;
 use api::kind::{Column, Flags, Kind, Strategy, Subresource};
 use api::meta::Timestamp;
-use api::selector::LabelSelector;
+use api::selector::{LabelSelector, required_label};
 use api::{json, name, time};
 use serde_json::{Map, Value, json};
 
@@ -126,7 +126,8 @@ impl Strategy for Job {
     }
 
     fn selectable_values(&self, object: &Value) -> Vec<(&'static str, String)> {
-        vec![("status.successful", json::integer(object, "/status/succeeded").to_string())]
+        let successful = ("status.successful", json::integer(object, "/status/succeeded").to_string());
+        [successful].into_iter().chain(required_label::field(object)).collect()
     }
 }
 

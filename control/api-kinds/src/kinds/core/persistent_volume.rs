@@ -5,6 +5,7 @@ use api::field::{Errors, Field};
 use api::field_error::FieldError;
 use api::kind::{Column, Flags, Kind, Scope, Strategy, Subresource};
 use api::meta::Timestamp;
+use api::storage::volume_fields;
 use api::{json, name};
 use serde_json::{Map, Value, json};
 
@@ -146,6 +147,10 @@ impl Strategy for PersistentVolume {
         let claim = &object["spec"]["claimRef"];
         let path = format!("{}/{}", json::text(claim, "/namespace"), json::text(claim, "/name"));
         Facts::Storage(StorageFacts { other: (!claim.is_null()).then(|| path.into()) })
+    }
+
+    fn selectable_values(&self, object: &Value) -> Vec<(&'static str, String)> {
+        volume_fields(object)
     }
 
     fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {

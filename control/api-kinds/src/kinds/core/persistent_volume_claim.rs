@@ -6,7 +6,7 @@ use api::field_error::FieldError;
 use api::kind::{Column, Flags, Kind, Strategy, Subresource};
 use api::meta::Timestamp;
 use api::quantity::Quantity;
-use api::storage::CLASS_ANNOTATION;
+use api::storage::{CLASS_ANNOTATION, claim_fields};
 use api::{json, name};
 use serde_json::{Map, Value, json};
 
@@ -133,6 +133,10 @@ impl Strategy for PersistentVolumeClaim {
     fn facts(&self, object: &Value) -> Facts {
         let volume = json::text(object, "/spec/volumeName");
         Facts::Storage(StorageFacts { other: (!volume.is_empty()).then(|| volume.into()) })
+    }
+
+    fn selectable_values(&self, object: &Value) -> Vec<(&'static str, String)> {
+        claim_fields(object)
     }
 
     fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {

@@ -5,7 +5,7 @@ use api::field_error::FieldError;
 use api::json;
 use api::kind::{Column, Flags, Kind, Strategy, Subresource};
 use api::meta::Timestamp;
-use api::selector::LabelSelector;
+use api::selector::{LabelSelector, required_label};
 use serde_json::{Value, json};
 
 use crate::kinds::apps::status;
@@ -111,7 +111,8 @@ impl Strategy for ReplicationController {
     }
 
     fn selectable_values(&self, object: &Value) -> Vec<(&'static str, String)> {
-        vec![("status.replicas", json::integer(object, "/status/replicas").to_string())]
+        let replicas = ("status.replicas", json::integer(object, "/status/replicas").to_string());
+        [replicas].into_iter().chain(required_label::field(object)).collect()
     }
 }
 

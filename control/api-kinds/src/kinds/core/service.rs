@@ -8,7 +8,7 @@ use api::{json, name, service_selector};
 use serde_json::{Value, json};
 
 use crate::kinds::{AGE, NAME, base, cells, column, names, wide};
-use crate::service_spec::{self, ip_families};
+use crate::service_spec::{self, ip_families, node_ports};
 
 mod allocated;
 mod rules;
@@ -104,6 +104,7 @@ impl Strategy for Service {
         let field = |pointer| json::text(object, pointer).to_owned();
         let mut values = vec![("spec.clusterIP", field("/spec/clusterIP")), ("spec.type", field("/spec/type"))];
         values.extend(service_selector::fields(object));
+        values.extend(node_ports::fields(object));
         values
     }
 }

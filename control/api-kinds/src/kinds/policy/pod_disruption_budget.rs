@@ -2,9 +2,10 @@
 
 use api::field::{Errors, Field};
 use api::field_error::FieldError;
+use api::json;
 use api::kind::{Column, Flags, Kind, Strategy, Subresource};
 use api::meta::Timestamp;
-use api::{disruption, json};
+use api::selector::required_label;
 use serde_json::{Value, json};
 
 use crate::kinds::{AGE, NAME, base, cells, column, names};
@@ -53,7 +54,7 @@ impl Strategy for PodDisruptionBudget {
     }
 
     fn selectable_values(&self, object: &Value) -> Vec<(&'static str, String)> {
-        disruption::fields(object)
+        required_label::field(object).into_iter().collect()
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {

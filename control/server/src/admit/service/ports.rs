@@ -1,13 +1,10 @@
 //! Node ports of Services.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use api::field_error::FieldError;
-use api::meta::Resource;
 use api::status::Status;
-use api::view::View;
-use api_kinds::service_spec::{allocates_node_ports, may_use_node_ports, needs_health_check};
+use api_kinds::service_spec::{allocates_node_ports, may_use_node_ports, needs_health_check, node_ports};
 use serde_json::Value;
 
 use super::{PortAllocation, Review, invalid_service};
@@ -21,7 +18,7 @@ pub(super) fn allocate(review: &Review<'_>, service: &mut Value) -> Result<PortA
     let mut pool = NodePorts {
         review,
         used: None,
-        own: old_spec.map(node_ports).unwrap_or_default(),
+        own: old_spec.map(node_ports::of_spec).unwrap_or_default(),
         allocation: PortAllocation::Unchanged,
     };
     if may_use_node_ports(&service["spec"]) {
@@ -94,7 +91,7 @@ struct NodePorts<'a> {
 impl NodePorts<'_> {
     fn used(&mut self) -> &BTreeSet<i64> {
         let view = self.review.view;
-        self.used.get_or_insert_with(|| used_ports(view))
+        self.used.get_or_insert_with(|| node_ports::in_use(view))
     }
 
     fn take(&mut self, number: u16) -> u16 {
@@ -136,26 +133,4 @@ impl NodePorts<'_> {
 
 fn number(value: &Value) -> i64 {
     value.as_i64().unwrap_or_default()
-}
-
-/// All node ports of a Service.
-fn node_ports(spec: &Value) -> BTreeSet<i64> {
-    let ports = spec["ports"].as_array().into_iter().flatten().map(|port| number(&port["nodePort"]));
-    ports.chain([number(&spec["healthCheckNodePort"])]).filter(|number| *number != 0).collect()
-}
-
-/// The node ports of all stored Services.
-fn used_ports(view: &View) -> BTreeSet<i64> {
-    let has_node_ports = |fields: &[(Arc<str>, Arc<str>)]| {
-        fields.iter().any(|(name, value)| &**name == "spec.type" && matches!(&**value, "NodePort" | "LoadBalancer"))
-    };
-    let mut used = BTreeSet::new();
-    for service in view.list(&Resource::new("", "services"), None) {
-        if has_node_ports(&service.header.fields)
-            && let Ok(object) = service.body.decode::<Value>()
-        {
-            used.extend(node_ports(&object["spec"]));
-        }
-    }
-    used
 }
