@@ -15,6 +15,7 @@ mod authorization;
 mod cluster;
 mod dns;
 mod floor;
+mod growth;
 mod headline;
 mod images;
 mod ingress;
@@ -32,12 +33,13 @@ mod workloads;
 /// The entry point of a benchmark, which gets the arguments after its name.
 type Benchmark = fn(&[String]) -> anyhow::Result<()>;
 
-const BENCHMARKS: [(&str, Benchmark); 18] = [
+const BENCHMARKS: [(&str, Benchmark); 19] = [
     ("api", api::run),
     ("authorization", |options| without_options(options, authorization::run)),
     ("cluster", cluster::run),
     ("dns", |options| without_options(options, dns::run)),
     ("floor", floor::run),
+    ("growth", growth::run),
     ("headline", headline::run),
     ("images", images::run),
     ("ingress", ingress::run),
