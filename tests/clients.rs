@@ -9,7 +9,7 @@ mod fixture;
 mod transcript;
 
 use fixture::Fixture;
-use play::{Client, HELMS, INTERMEDIATE, NEWEST, OLDEST, OLDEST_AND_NEWEST, PYTHON};
+use play::{Client, INTERMEDIATE, NEWEST, NEWEST_HELM, OLDEST, OLDEST_HELM, PYTHON};
 pub(crate) use play::{Playground, SCENARIO_KUBECTL, play_on};
 
 /// Plays a transcript on the cluster that all of them share.
@@ -34,31 +34,35 @@ macro_rules! transcripts {
     };
 }
 
-/// Defines the tests of the transcripts that every version of kubectl plays.
+/// Defines the tests of the transcripts, besides `discovery`, that every version of kubectl plays.
 macro_rules! basic_transcripts {
     ($clients:expr) => {
-        transcripts! { $clients; discovery get watch create create_more apply server_side change rollout delete describe }
+        transcripts! { $clients; get watch create create_more apply server_side change rollout delete describe }
     };
 }
 
 /// Defines the tests of the other transcripts of kubectl.
 macro_rules! further_transcripts {
     ($clients:expr) => {
-        transcripts! { $clients; kinds older kustomize node explain component_status drain autoscale certificates print }
+        transcripts! { $clients; kinds older kustomize node component_status drain autoscale certificates print }
         transcripts! { $clients; debug tools wait events mistakes generators change_more rollout_more apply_more top ranges }
         transcripts! { $clients; sessions ports namespace_rules jobs access rollout_sets }
     };
 }
 
-basic_transcripts!(&OLDEST_AND_NEWEST);
+// The oldest kubectl reads older forms of discovery and OpenAPI than the newest.
+transcripts! { &[OLDEST, NEWEST]; discovery explain }
+basic_transcripts!(&[NEWEST]);
 further_transcripts!(&[NEWEST]);
-transcripts! { &HELMS; helm charts hooks }
+transcripts! { &[NEWEST_HELM]; helm charts hooks }
 transcripts! { &PYTHON; python }
 
 /// The remaining versions, which `cargo xtask test-extended` runs.
 mod extended {
-    use super::{INTERMEDIATE, OLDEST, play};
+    use super::{INTERMEDIATE, OLDEST, OLDEST_HELM, play};
 
-    basic_transcripts!(&INTERMEDIATE);
+    transcripts! { &INTERMEDIATE; discovery }
+    basic_transcripts!(&[[OLDEST].as_slice(), &INTERMEDIATE].concat());
     further_transcripts!(&[OLDEST]);
+    transcripts! { &[OLDEST_HELM]; helm charts hooks }
 }

@@ -48,8 +48,6 @@ impl Client {
 pub(crate) const OLDEST: Client = Client { name: "kubectl", version: Version(1, 20), tools: &["kubectl-1.20/kubectl"] };
 /// The newest one.
 pub(crate) const NEWEST: Client = Client { name: "kubectl", version: Version(1, 37), tools: &["kubectl-1.37/kubectl"] };
-/// The ends of that range.
-pub(crate) const OLDEST_AND_NEWEST: [Client; 2] = [OLDEST, NEWEST];
 /// Tested versions between them.
 pub(crate) const INTERMEDIATE: [Client; 3] = [
     Client { name: "kubectl", version: Version(1, 28), tools: &["kubectl-1.28/kubectl"] },
@@ -58,11 +56,12 @@ pub(crate) const INTERMEDIATE: [Client; 3] = [
 ];
 /// The version with which scenarios are played.
 pub(crate) const SCENARIO_KUBECTL: Client = INTERMEDIATE[2];
-/// Supported versions of helm.
-pub(crate) const HELMS: [Client; 2] = [
-    Client { name: "helm", version: Version(3, 8), tools: &["helm-3.8/helm", "kubectl-1.37/kubectl"] },
-    Client { name: "helm", version: Version(4, 3), tools: &["helm-4.3/helm", "kubectl-1.37/kubectl"] },
-];
+/// The oldest supported version of helm.
+pub(crate) const OLDEST_HELM: Client =
+    Client { name: "helm", version: Version(3, 8), tools: &["helm-3.8/helm", "kubectl-1.37/kubectl"] };
+/// The newest one.
+pub(crate) const NEWEST_HELM: Client =
+    Client { name: "helm", version: Version(4, 3), tools: &["helm-4.3/helm", "kubectl-1.37/kubectl"] };
 /// The Python client.
 pub(crate) const PYTHON: [Client; 1] = [Client { name: "python", version: Version(37, 0), tools: &[] }];
 /// A file of the installed client.

@@ -36,7 +36,7 @@ usage: cargo xtask <command>
   demo             set this machine up, build, and show one pod of a Linux process and a Wasm component
   test [filter]    set this machine up and check format and lints, and run all tests that have no command below;
                    with a filter only the tests whose names contain it
-  test-extended    run the long tests: further versions of kubectl, templates and packages, 500 pods at once,
+  test-extended    run the long tests: older versions of kubectl and Helm, templates and packages, 500 pods at once,
                    and the deliberate bugs of the store's simulation
   test-s3          install SeaweedFS with micromamba, and test backups and blobs in S3 against it
   test-docker      run the integration tests of Docker's Python SDK against the Docker Engine API
