@@ -262,3 +262,13 @@ fn pools_that_overlap_with_the_cluster_are_reported() {
     ];
     assert_eq!(events, expected);
 }
+
+#[test]
+fn events_are_collected_for_longer_only_if_there_are_many_load_balancers() {
+    let batch_time = |kind: &str, count: usize| {
+        batch_time(&view((0..count).map(|number| service(&format!("s{number}"), json!({"type": kind}))).collect()))
+    };
+    assert_eq!(batch_time("LoadBalancer", 2), Duration::from_millis(1));
+    assert_eq!(batch_time("LoadBalancer", 200), Duration::from_millis(100));
+    assert_eq!(batch_time("ClusterIP", 200), Duration::ZERO);
+}
