@@ -316,6 +316,7 @@ pub trait Strategy: Send + Sync + std::fmt::Debug {
     }
 
     /// Returns the values of [`Kind::selectable_fields`]: one for every name there, empty if the field is not set.
+    /// Further values are indexed for the server's own searches, and clients cannot select on them.
     fn selectable_values(&self, _object: &Value) -> Vec<(&str, String)> {
         Vec::new()
     }

@@ -54,6 +54,17 @@ pub enum EncodeError {
     TooLong(usize),
 }
 
+/// A stored object can't be decoded. This is unexpected, because every write was validated.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read stored object {key}: {cause}")]
+pub struct DecodeError {
+    /// The object.
+    pub key: Key,
+    /// The cause.
+    #[source]
+    pub cause: serde_json::Error,
+}
+
 /// Fields that name the type of an object.
 const TYPE_META: [&str; 2] = ["apiVersion", "kind"];
 
@@ -330,16 +341,20 @@ impl Record {
     ///
     /// # Errors
     /// If the stored bytes do not fit the type.
-    pub fn decode<T: for<'de> Deserialize<'de>>(&self) -> Result<T, serde_json::Error> {
-        self.body.decode()
+    pub fn decode<T: for<'de> Deserialize<'de>>(&self) -> Result<T, DecodeError> {
+        self.body.decode().map_err(|cause| self.error(cause))
     }
 
     /// Parses the object without some fields, and without its resource version.
     ///
     /// # Errors
     /// If the stored bytes are damaged.
-    pub fn decode_without(&self, omitted: Omitted) -> Result<Value, serde_json::Error> {
-        omitted.parse(&self.body.bytes)
+    pub fn decode_without(&self, omitted: Omitted) -> Result<Value, DecodeError> {
+        omitted.parse(&self.body.bytes).map_err(|cause| self.error(cause))
+    }
+
+    fn error(&self, cause: serde_json::Error) -> DecodeError {
+        DecodeError { key: self.key.clone(), cause }
     }
 
     /// Returns the value of a label.
@@ -363,7 +378,7 @@ impl Record {
         &self,
         name: &str,
         fields: fn(&Value) -> Vec<(&'static str, String)>,
-    ) -> Result<Cow<'_, str>, serde_json::Error> {
+    ) -> Result<Cow<'_, str>, DecodeError> {
         if let Some(value) = self.field(name) {
             return Ok(value.into());
         }

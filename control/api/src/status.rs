@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::field_error::FieldError;
 use crate::meta::Resource;
+use crate::record::DecodeError;
 
 /// The possible reactions to an error; every error of ours has one of these classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +92,12 @@ pub struct Status {
 struct ListMeta {
     #[serde(rename = "continue", skip_serializing_if = "Option::is_none")]
     next: Option<Box<str>>,
+}
+
+impl From<DecodeError> for Status {
+    fn from(error: DecodeError) -> Self {
+        Self::internal(error.to_string())
+    }
 }
 
 impl Status {

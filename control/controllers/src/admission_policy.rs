@@ -19,7 +19,7 @@ pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
 pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    let policy: Value = record.decode().map_err(|cause| DecodeError { key: key.clone(), cause })?;
+    let policy: Value = record.decode()?;
     let generation = &policy["metadata"]["generation"];
     if policy["status"]["observedGeneration"] == *generation {
         return Ok(decision);

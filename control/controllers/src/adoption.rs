@@ -12,8 +12,7 @@ use serde_json::{Value, json};
 
 use crate::decision::Decision;
 use crate::objects::{
-    controller_key, controller_reference, decode, managed_by, owner_references, patch, selectable_objects,
-    split_finalizers,
+    controller_key, controller_reference, managed_by, owner_references, patch, selectable_objects, split_finalizers,
 };
 
 /// The kinds of owner and dependents, like `ControllerRefManager` in Kubernetes.
@@ -129,6 +128,6 @@ fn selects(owner: &Record, object: &Record) -> bool {
     }
 
     let owner =
-        decode(owner).ok().map(|Owner { kind, spec }| json!({"kind": kind, "spec": {"selector": spec.selector}}));
+        owner.decode().ok().map(|Owner { kind, spec }| json!({"kind": kind, "spec": {"selector": spec.selector}}));
     owner.as_ref().and_then(selector).is_some_and(|selector| selector.matches_record(object))
 }

@@ -7,7 +7,7 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, delete, patch};
+use crate::objects::{delete, patch};
 
 /// Lifetime of decided and of pending requests, in seconds; as in Kubernetes.
 const DECIDED_SECONDS: i64 = 3600;
@@ -24,7 +24,7 @@ pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    let request: Value = decode(record)?;
+    let request: Value = record.decode()?;
     match expires_at(&request) {
         Some(end) if end <= now => decision.change(delete(record)),
         Some(end) => decision.requeue(end),

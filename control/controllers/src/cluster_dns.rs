@@ -11,7 +11,6 @@ use api::{ip_address, json};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::decode;
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "kube-dns";
@@ -36,7 +35,7 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
     let range = view.find(service_cidr::GROUP, service_cidr::PLURAL, "", service_cidr::DEFAULT_NAME);
     // Without ranges, Services have no addresses.
     let (None, Some(range)) = (view.get(key), range) else { return Ok(decision) };
-    let range = ServiceRange::of(&decode::<Value>(range)?);
+    let range = ServiceRange::of(&range.decode::<Value>()?);
     if range.is_allocatable && !range.pools.is_empty() {
         decision.change(Change::Create { resource: key.resource(), object: service(view, &range.pools) });
     }

@@ -8,7 +8,7 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, patch};
+use crate::objects::patch;
 
 const PLURAL: &str = "clusterroles";
 
@@ -23,7 +23,7 @@ pub(crate) fn all(view: &View) -> Vec<Key> {
     let roles = view.list(&Resource::new(GROUP, PLURAL), None);
     roles
         .filter(|record| record.body.contains("aggregationRule"))
-        .filter(|record| decode(record).is_ok_and(|role| is_aggregated(&role)))
+        .filter(|record| record.decode().is_ok_and(|role| is_aggregated(&role)))
         .map(|record| record.key.clone())
         .collect()
 }
@@ -31,7 +31,7 @@ pub(crate) fn all(view: &View) -> Vec<Key> {
 pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    let role: Value = decode(record)?;
+    let role: Value = record.decode()?;
     if role["aggregationRule"].is_null() {
         return Ok(decision);
     }
@@ -41,7 +41,7 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
     let others = view.list(&Resource::new(GROUP, PLURAL), None);
     let others = others
         .filter(|other| selectors.iter().any(|selector| selector.matches_record(other)))
-        .map(|other| decode(other));
+        .map(|other| other.decode());
     let rules = Value::from(aggregate(&role, &others.collect::<Result<Vec<Value>, _>>()?));
     let is_empty = |rules: &Value| rules.as_array().is_none_or(Vec::is_empty);
     if role["rules"] != rules && !(is_empty(&role["rules"]) && is_empty(&rules)) {

@@ -19,7 +19,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{controller_key, controller_reference, decode, difference, managed_by, patch};
+use crate::objects::{controller_key, controller_reference, difference, managed_by, patch};
 use schedule::{DueTime, Schedule};
 
 /// Annotation of a Job with the time at which it was due.
@@ -54,7 +54,7 @@ struct ScheduledJob<'a> {
 
 impl<'a> ScheduledJob<'a> {
     fn read(record: &'a Arc<Record>) -> Result<Self, DecodeError> {
-        let job: Job = decode(record)?;
+        let job: Job = record.decode()?;
         let status = job.status.unwrap_or_default();
         let annotations = job.metadata.annotations.unwrap_or_default();
         let mut conditions = status.conditions.into_iter().flatten();
@@ -76,7 +76,7 @@ impl<'a> ScheduledJob<'a> {
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    let CronJob { spec, status, metadata } = decode(record)?;
+    let CronJob { spec, status, metadata } = record.decode()?;
     let status = status.unwrap_or_default();
     let jobs = Resource::new("batch", "jobs");
     let jobs: Vec<ScheduledJob<'_>> =
@@ -236,7 +236,7 @@ fn start(
         Some("Replace") => active.iter().for_each(|job| delete(record, job, decision)),
         _ => {}
     }
-    let object: Value = decode(record)?;
+    let object: Value = record.decode()?;
     let template = &object["spec"]["jobTemplate"];
     let mut metadata = json!({
         "name": name,

@@ -9,7 +9,7 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, delete, difference, patch};
+use crate::objects::{delete, difference, patch};
 
 /// Most objects that one decision deletes; the rest follows when these are gone.
 const BATCH: usize = 500;
@@ -34,12 +34,12 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    let definition: Value = decode(record)?;
+    let definition: Value = record.decode()?;
     if record.header.deletion.is_some() {
         delete_objects(view, record, &definition, &mut decision);
         return Ok(decision);
     }
-    let in_use = NamesInUse::by_others(view, key.name()).map_err(|cause| DecodeError { key: key.clone(), cause })?;
+    let in_use = NamesInUse::by_others(view, key.name())?;
     let status = custom_definition::status(&definition, &in_use, now);
     if status != definition["status"] {
         decision.change(patch(record, Some("status"), json!({"status": difference(&definition["status"], &status)})));

@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use crate::adoption::{Adoption, selector};
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, pods_resource};
+use crate::objects::pods_resource;
 use crate::template_history::{TemplateHistory, controller_revisions};
 use nodes::DaemonNode;
 
@@ -65,8 +65,8 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
     let mut decision = Decision::nothing();
     // The revisions of a DaemonSet that is being deleted may be gone already.
     let Some(record) = view.get(key).filter(|record| record.header.deletion.is_none()) else { return Ok(decision) };
-    let object: Value = decode(record)?;
-    let DaemonSet { spec, .. } = decode(record)?;
+    let object: Value = record.decode()?;
+    let DaemonSet { spec, .. } = record.decode()?;
     let Some(selector) = selector(&object) else { return Ok(decision) };
     let [pods, revisions] = [pods_resource(), controller_revisions()].map(adoption);
     let pods = pods.claim_objects(view, record, &selector, &mut decision);

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use api::change::Change;
 use api::meta::{Key, Timestamp, Uid};
+pub use api::record::DecodeError;
 use serde_json::Value;
 
 /// A Kubernetes event about a change, created once the result of the change is known.
@@ -73,15 +74,4 @@ impl Decision {
     pub(crate) fn requeue(&mut self, at: Timestamp) {
         self.requeue_at = Some(self.requeue_at.map_or(at, |earlier| earlier.min(at)));
     }
-}
-
-/// A stored object can't be decoded. This is unexpected, because every write was validated.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot read stored object {key}")]
-pub struct DecodeError {
-    /// The object.
-    pub key: Key,
-    /// The cause.
-    #[source]
-    pub cause: serde_json::Error,
 }

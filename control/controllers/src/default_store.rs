@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{decode, pods_resource};
+use crate::objects::pods_resource;
 
 /// Name of the StatefulSet, the Service and the Secret.
 const NAME: &str = "bireme-store";
@@ -108,7 +108,7 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
 /// Returns a pod of the namespace that needs the store.
 fn first_user<'a>(view: &'a View, namespace: &str) -> Result<Option<&'a Record>, DecodeError> {
     for pod in view.list(&pods_resource(), Some(namespace)).filter(|pod| is_active(pod) && mentions_condition(pod)) {
-        if json::items(&decode(pod)?, "/status/conditions").iter().any(|condition| condition["type"] == CONDITION) {
+        if json::items(&pod.decode()?, "/status/conditions").iter().any(|condition| condition["type"] == CONDITION) {
             return Ok(Some(pod));
         }
     }
@@ -120,7 +120,7 @@ fn first_user<'a>(view: &'a View, namespace: &str) -> Result<Option<&'a Record>,
 fn free_port(view: &View, namespace: &Record) -> Result<u16, DecodeError> {
     let mut used = BTreeSet::new();
     for set in view.list(&Resource::new("apps", "statefulsets"), None).filter(|set| set.key.name() == NAME) {
-        used.insert(json::integer(&decode(set)?, "/spec/template/spec/containers/0/ports/0/containerPort"));
+        used.insert(json::integer(&set.decode()?, "/spec/template/spec/containers/0/ports/0/containerPort"));
     }
 
     let hash = Sha256::digest(namespace.header.uid.as_str());

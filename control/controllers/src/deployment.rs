@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use crate::adoption::{Adoption, selector};
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{controller_key, decode, patch};
+use crate::objects::{controller_key, patch};
 use replica_sets::{ReplicaSetInfo, ReplicaSets};
 
 /// Annotation with the revision number of the template in the rollout history.
@@ -78,11 +78,11 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
 
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let Some(record) = view.get(key) else { return Ok(Decision::nothing()) };
-    let object: Deployment = decode(record)?;
+    let object: Deployment = record.decode()?;
     let replicas = object.spec.replicas.unwrap_or(1);
     let deployment = DeploymentInfo { record, object, replicas };
     let mut decision = Decision::nothing();
-    let Some(selector) = selector(&decode(record)?) else { return Ok(decision) };
+    let Some(selector) = selector(&record.decode()?) else { return Ok(decision) };
     let adoption = adoption();
     let sets = adoption.claim_objects(view, record, &selector, &mut decision);
     if !decision.steps.is_empty() {

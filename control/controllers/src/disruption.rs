@@ -15,7 +15,7 @@ use api::view::{Event, View};
 use serde_json::{Map, Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, patch, pods_resource, selectable_objects};
+use crate::objects::{patch, pods_resource, selectable_objects};
 
 pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
@@ -42,7 +42,7 @@ fn relevant_state(pod: &Record) -> impl PartialEq + '_ {
 pub(crate) fn decide(view: &View, kinds: &[Arc<Kind>], key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    let budget: Value = decode(record)?;
+    let budget: Value = record.decode()?;
     let selector = disruption::pod_selector(&budget);
     let pods = protected_pods(view, record, selector.as_ref());
     let status = match expected::expected_pods(view, kinds, &budget, &pods)? {

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use crate::decision::{Decision, DecodeError};
 use crate::endpoint_slice::{MANAGED_BY, SERVICE_NAME, TRIGGER_TIME};
 use crate::endpoints::LEADER;
-use crate::objects::{controller_reference, decode, delete, difference, hash, name_with_suffix, patch};
+use crate::objects::{controller_reference, delete, difference, hash, name_with_suffix, patch};
 
 const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
 /// Label of Endpoints that are not mirrored, if its value is `true`.
@@ -48,7 +48,7 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
     let stored = view.with_label(&slices, key.namespace(), SERVICE_NAME, key.name());
     let mut stored = stored.filter(|slice| slice.label(MANAGED_BY) == Some(MANAGER)).collect::<Vec<_>>();
     if let Some(record) = view.get(key).filter(|record| record.header.deletion.is_none()) {
-        let endpoints: Value = decode(record)?;
+        let endpoints: Value = record.decode()?;
         if is_mirrored(view, record, &endpoints)? {
             let (contents, skipped) = contents(&endpoints);
             for ((family, ports), list) in contents {
@@ -75,7 +75,7 @@ fn is_mirrored(view: &View, record: &Record, endpoints: &Value) -> Result<bool, 
     let is_lock = annotations.is_some_and(|annotations| annotations.get(LEADER).is_some());
     let service = view.find("", "services", record.key.namespace(), record.key.name());
     let (Some(service), false) = (service, is_lock || record.label(SKIP) == Some("true")) else { return Ok(false) };
-    let service: Value = decode(service)?;
+    let service: Value = service.decode()?;
     Ok(json::entries(&service, "/spec/selector").next().is_none())
 }
 
@@ -148,7 +148,7 @@ fn slice(record: &Record, endpoints: &Value, family: &str, ports: &str, list: &[
 
 /// The patch that makes a stored slice equal; `None` if it is.
 fn update(record: &Record, slice: &Value) -> Result<Option<Change>, DecodeError> {
-    let stored: Value = decode(record)?;
+    let stored: Value = record.decode()?;
     let compared = |slice: &Value| {
         let map = |field: &str| slice["metadata"].get(field).cloned().unwrap_or_else(|| json!({}));
         let metadata = json!({"labels": map("labels"), "annotations": map("annotations")});

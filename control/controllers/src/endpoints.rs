@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use crate::decision::{Decision, DecodeError};
 use crate::endpoint_slice::{SelectingService, ServicePod, TRIGGER_TIME, affected_services};
-use crate::objects::{decode, delete, difference, patch};
+use crate::objects::{delete, difference, patch};
 
 /// Maximum number of addresses.
 const ADDRESSES_MAX: usize = 1000;
@@ -53,7 +53,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
     let stored = view.find("", "endpoints", key.namespace(), key.name());
     if view.get(key).is_none() {
         if let Some(stored) = stored
-            && !has_annotation(&decode(stored)?, LEADER)
+            && !has_annotation(&stored.decode()?, LEADER)
         {
             decision.change(delete(stored));
         }
@@ -68,7 +68,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         decision.change(create(&service, &labels, &subsets, is_truncated));
         return Ok(decision);
     };
-    let old: Endpoints = decode(record)?;
+    let old: Endpoints = record.decode()?;
     if let Some(change) = update(&service, (record, &old), &labels, &subsets, is_truncated) {
         match pause_end(&old, now).filter(|_| service.pods.len() >= LARGE_SERVICE) {
             Some(end) => decision.requeue(end),

@@ -7,7 +7,7 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{controller_key, controller_reference, decode, pods_resource};
+use crate::objects::{controller_key, controller_reference, pods_resource};
 
 const CLAIMS: &str = "persistentvolumeclaims";
 
@@ -35,7 +35,7 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
     let Some(record) = view.get(key).filter(|pod| pod.header.deletion.is_none() && !is_finished(pod)) else {
         return Ok(decision);
     };
-    let pod: Value = decode(record)?;
+    let pod: Value = record.decode()?;
     for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
         let template = &volume["ephemeral"]["volumeClaimTemplate"];
         let name = ephemeral_name(key.name(), volume["name"].as_str().unwrap_or_default());

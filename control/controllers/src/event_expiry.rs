@@ -6,7 +6,7 @@ use api::view::{Event, View};
 use serde_json::Value;
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode_without, delete, last_written};
+use crate::objects::{delete, last_written};
 
 /// Lifetime of an Event after its last write, in seconds; `--event-ttl` of kube-apiserver.
 const TTL_SECONDS: i64 = 3600;
@@ -25,7 +25,7 @@ pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    match expires_at(&decode_without(record, UNREAD)?) {
+    match expires_at(&record.decode_without(UNREAD)?) {
         Some(end) if end <= now => decision.change(delete(record)),
         Some(end) => decision.requeue(end),
         None => {}

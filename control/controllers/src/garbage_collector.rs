@@ -12,7 +12,7 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, find_kind, owner_references, patch};
+use crate::objects::{find_kind, owner_references, patch};
 
 /// Finalizer of an object whose deletion waits for its dependents.
 const FOREGROUND: &str = "foregroundDeletion";
@@ -111,7 +111,7 @@ fn finalizers(record: &Record) -> Result<Vec<String>, DecodeError> {
     if !record.header.finalizers {
         return Ok(Vec::new());
     }
-    let object: Value = decode(record)?;
+    let object: Value = record.decode()?;
     let list = object.pointer("/metadata/finalizers").cloned().unwrap_or_default();
     Ok(serde_json::from_value(list).unwrap_or_default())
 }

@@ -31,7 +31,7 @@ use self::nodes::ServingNode;
 use crate::batching;
 use crate::decision::{Decision, DecodeError};
 use crate::ingress;
-use crate::objects::{decode, patch};
+use crate::objects::patch;
 
 /// Maximum number of changes in one decision. Their events lead to the next one.
 const CHANGES_MAX: usize = 1000;
@@ -142,7 +142,7 @@ impl<'a> Snapshot<'a> {
 
         let records = view.list(&Resource::new(ingresses::GROUP, ingresses::PLURAL), None);
         let mut served: Vec<Arc<Value>> =
-            records.map(|record| decode(record).map(Arc::new)).collect::<Result<_, _>>()?;
+            records.map(|record| record.decode().map(Arc::new)).collect::<Result<_, _>>()?;
         served.retain(|ingress| ingresses::is_served(ingress, view));
         let allocation = Allocation::new(&objects, &topology, &served, &|port| port);
 

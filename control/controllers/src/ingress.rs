@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
 use crate::gateway;
-use crate::objects::{decode, patch};
+use crate::objects::patch;
 
 /// Time for which objects that an Ingress names may be missing: they are often created right after it. In seconds.
 const GRACE_SECONDS: i64 = 10;
@@ -59,7 +59,7 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
 /// Whether an event changes the addresses at which nodes serve Ingresses.
 pub(crate) fn changes_addresses(event: &Event) -> bool {
     let address = |record: &Option<Arc<Record>>| {
-        record.as_ref().and_then(|record| node_addresses(&decode::<Value>(record).ok()?))
+        record.as_ref().and_then(|record| node_addresses(&record.decode::<Value>().ok()?))
     };
     event.key().is_some_and(|key| key.is_resource("", "nodes")) && address(&event.before) != address(&event.after)
 }
@@ -67,7 +67,7 @@ pub(crate) fn changes_addresses(event: &Event) -> bool {
 /// Whether an event changes what a Service is as a backend.
 pub(crate) fn changes_backend(event: &Event) -> bool {
     let backend = |record: &Option<Arc<Record>>| {
-        let service: Value = decode(record.as_ref()?).ok()?;
+        let service: Value = record.as_ref()?.decode().ok()?;
         Some(["/spec/type", "/spec/ports", "/metadata/annotations"].map(|field| service.pointer(field).cloned()))
     };
     event.key().is_some_and(|key| key.is_resource("", "services")) && backend(&event.before) != backend(&event.after)
@@ -98,7 +98,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         return Ok(decision);
     }
     let Some(record) = view.get(key).filter(|record| record.header.deletion.is_none()) else { return Ok(decision) };
-    let ingress: Value = decode(record)?;
+    let ingress: Value = record.decode()?;
     // Another controller writes the status of the others.
     if !is_served(&ingress, view) {
         return Ok(decision);
@@ -169,7 +169,7 @@ fn decide_about_class(view: &View, key: &Key, decision: &mut Decision) -> Result
         decision.change(Change::Create { resource: Resource::new(GROUP, CLASSES), object });
         return Ok(());
     };
-    let class: Value = decode(record)?;
+    let class: Value = record.decode()?;
     let changed = annotations.into_iter().filter(|(name, value)| class["metadata"]["annotations"][name] != *value);
     let changed: Value = changed.collect();
     if !json::is_empty(&changed) {
@@ -180,7 +180,7 @@ fn decide_about_class(view: &View, key: &Key, decision: &mut Decision) -> Result
 
 /// Status of the nodes that serve Ingresses, sorted by address.
 pub(crate) fn addresses(view: &View) -> Result<Vec<Value>, DecodeError> {
-    let nodes = view.list(&Resource::new("", "nodes"), None).map(|record| decode::<Value>(record));
+    let nodes = view.list(&Resource::new("", "nodes"), None).map(|record| record.decode::<Value>());
     let mut all = BTreeSet::new();
     for node in nodes {
         all.extend(node_addresses(&node?));
@@ -217,7 +217,7 @@ fn secret_problems(view: &View, ingress: &Value) -> Result<Vec<Problem>, DecodeE
             problems.push(("SecretNotFound", format!("Secret {namespace}/{name} does not exist")));
             continue;
         };
-        let secret: Value = decode(record)?;
+        let secret: Value = record.decode()?;
         let missing = ["tls.crt", "tls.key"].into_iter().find(|key| json::is_empty(&secret["data"][key]));
         if let Some(key) = missing.filter(|_| certificates.contains(name.as_str())) {
             problems.push(("InvalidSecret", format!("Secret {namespace}/{name} has no {key}")));
@@ -241,7 +241,7 @@ fn backend_problems(view: &View, ingress: &Value) -> Result<Vec<Problem>, Decode
             problems.insert(("ServiceNotFound", format!("Service {namespace}/{name} does not exist")));
             continue;
         };
-        let service: Value = decode(record)?;
+        let service: Value = record.decode()?;
         let port = &backend["service"]["port"];
         let port = if json::text(port, "/name").is_empty() { &port["number"] } else { &port["name"] };
         problems.extend(unusable_service(&service, port).map(|message| ("InvalidBackend", message)));
@@ -282,7 +282,7 @@ fn is_reported(view: &View, ingress: &Record, reason: &str, message: &str) -> bo
     let prefix = format!("{}{}/{name}.", Resource::new("", "events").prefix(), ingress.key.namespace());
     let message: String = message.chars().take(MESSAGE_MAX).collect();
     let events = view.range_from(&prefix.clone(), prefix);
-    events.filter_map(|record| decode::<Value>(record).ok()).any(|event| {
+    events.filter_map(|record| record.decode::<Value>().ok()).any(|event| {
         event["involvedObject"]["uid"] == ingress.header.uid.as_str()
             && event["reason"] == reason
             && event["message"] == message

@@ -23,7 +23,7 @@ use serde_json::json;
 
 use crate::adoption::{Adoption, selector};
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{controller_key, decode, difference, managed_by, patch, pods_resource};
+use crate::objects::{controller_key, difference, managed_by, patch, pods_resource};
 use conditions::JobEvent;
 use info::{COMPLETE, FAILED, JobInfo, condition};
 use pods::{JobPod, TRACKING};
@@ -91,7 +91,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         }
         return Ok(decision);
     }
-    let Job { spec, status, .. } = decode(record)?;
+    let Job { spec, status, .. } = record.decode()?;
     let (Some(spec), status) = (spec, status.unwrap_or_default()) else { return Ok(decision) };
     if spec.managed_by.as_deref().is_some_and(|manager| manager != MANAGER) {
         return Ok(decision);
@@ -106,7 +106,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         }
         return Ok(decision);
     }
-    let Some(selector) = selector(&decode(record)?) else { return Ok(decision) };
+    let Some(selector) = selector(&record.decode()?) else { return Ok(decision) };
     let adoption = adoption();
     let owned = adoption.claim_objects(view, record, &selector, &mut decision);
     if !decision.steps.is_empty() {

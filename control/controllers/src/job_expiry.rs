@@ -8,7 +8,6 @@ use api::view::{Event, View};
 use k8s_openapi::api::batch::v1::{Job, JobStatus};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::decode;
 
 pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
     let key = event.after.as_ref().map(|record| &record.key);
@@ -18,7 +17,7 @@ pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key).filter(|record| record.header.deletion.is_none()) else { return Ok(decision) };
-    let job: Job = decode(record)?;
+    let job: Job = record.decode()?;
     let seconds = job.spec.and_then(|spec| u64::try_from(spec.ttl_seconds_after_finished?).ok());
     let finished = job.status.as_ref().and_then(finished_at);
     let (Some(seconds), Some(finished)) = (seconds, finished) else { return Ok(decision) };

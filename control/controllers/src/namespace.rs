@@ -14,7 +14,7 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError, FailureCondition};
-use crate::objects::{decode, delete, patch, pods_resource};
+use crate::objects::{delete, patch, pods_resource};
 
 /// Maximum number of objects deleted by one decision; the rest follows in the next.
 const BATCH: usize = 500;
@@ -45,7 +45,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
     let Some(namespace) = view.get(key).filter(|namespace| namespace.header.deletion.is_some()) else {
         return Ok(decision);
     };
-    let object: Value = decode(namespace)?;
+    let object: Value = namespace.decode()?;
     let stored = json::items(&object, "/status/conditions");
     let content = next_content(view, key.name());
 

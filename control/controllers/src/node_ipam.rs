@@ -14,7 +14,6 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::decode;
 
 pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
@@ -35,7 +34,7 @@ pub(crate) fn all(view: &View) -> Vec<Key> {
 pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    let cluster: Value = decode(record)?;
+    let cluster: Value = record.decode()?;
     let ranges = cluster.pointer(&format!("/data/{RANGES_KEY}")).and_then(Value::as_str).unwrap_or_default();
     let mut used: Vec<IpRange> = Vec::new();
     let mut waiting: Vec<&Arc<Record>> = Vec::new();
@@ -75,7 +74,7 @@ fn node_ranges(node: &Record) -> Result<Vec<IpRange>, DecodeError> {
     if let Some((_, ranges)) = node.header.fields.iter().find(|(name, _)| &**name == FIELD) {
         return Ok(parse(ranges));
     }
-    let node: Value = decode(node)?;
+    let node: Value = node.decode()?;
     let ranges = node.pointer("/spec/podCIDRs").and_then(Value::as_array).into_iter().flatten();
     Ok(ranges.filter_map(Value::as_str).filter_map(IpRange::parse).collect())
 }

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 pub use self::observations::Observations;
 use self::outage::Reaction;
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{decode, format_seconds, patch};
+use crate::objects::{format_seconds, patch};
 
 /// Time without a renewed Lease after which a node counts as unreachable (kube-controller-manager's
 /// `node-monitor-grace-period`).
@@ -112,7 +112,7 @@ pub(crate) fn decide(
         observations.forget(key.name());
         return Ok(decision);
     };
-    let node: Node = decode(record)?;
+    let node: Node = record.decode()?;
     observations.observe(view, record, &node);
     let timeline = observations.at(now);
 

@@ -5,28 +5,16 @@ use std::sync::Arc;
 
 use api::change::{Change, Propagation};
 use api::facts::{Phase, PodFacts};
-use api::json::Omitted;
 use api::kind::Kind;
 use api::meta::{Key, Resource, Timestamp};
 use api::record::{OwnerRef, Record};
 use api::selector::LabelSelector;
 use api::view::View;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::decision::DecodeError;
-
-/// Decodes a stored object.
-pub(crate) fn decode<T: DeserializeOwned>(record: &Record) -> Result<T, DecodeError> {
-    record.decode().map_err(|cause| DecodeError { key: record.key.clone(), cause })
-}
-
-/// Decodes a stored object without some fields.
-pub(crate) fn decode_without(record: &Record, omitted: Omitted) -> Result<Value, DecodeError> {
-    record.decode_without(omitted).map_err(|cause| DecodeError { key: record.key.clone(), cause })
-}
 
 /// Returns the kind of an owner, if it is served.
 pub(crate) fn find_kind<'k>(kinds: &'k [Arc<Kind>], owner: &OwnerRef) -> Option<&'k Arc<Kind>> {
@@ -133,7 +121,7 @@ pub(crate) fn owner_references<'a>(owners: impl Iterator<Item = &'a OwnerRef>) -
 
 /// Whether an object has a finalizer, and its others.
 pub(crate) fn split_finalizers(object: &Record, finalizer: &str) -> Result<(bool, Vec<String>), DecodeError> {
-    let object: Value = decode(object)?;
+    let object: Value = object.decode()?;
     let all = api::json::items(&object, "/metadata/finalizers").iter().filter_map(Value::as_str);
     let others: Vec<String> = all.clone().filter(|one| *one != finalizer).map(str::to_owned).collect();
     Ok((all.count() > others.len(), others))

@@ -15,7 +15,6 @@ use api::storage::{NODE_LABEL, Volume, may_take};
 use api::view::{Event, View};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::decode;
 
 const CLAIMS: &str = "persistentvolumeclaims";
 const VOLUMES: &str = "persistentvolumes";
@@ -90,7 +89,7 @@ fn claims_of(view: &View, event: &Event, volume: &Key) -> Vec<Key> {
     if event.after.as_ref().is_none_or(|after| counterpart(after).is_none()) {
         // A claim may have just chosen a volume that is deleted now, and then has to choose again.
         let latest = event.after.as_ref().or(event.before.as_ref());
-        let latest = latest.and_then(|record| decode(record).ok()).map(|object| Volume::of(&object));
+        let latest = latest.and_then(|record| record.decode().ok()).map(|object| Volume::of(&object));
         let waits = |claim: &&std::sync::Arc<Record>| match counterpart(claim) {
             Some(name) => name == volume.name(),
             None => latest.as_ref().is_some_and(|latest| may_take(claim, latest)),
@@ -103,7 +102,7 @@ fn claims_of(view: &View, event: &Event, volume: &Key) -> Vec<Key> {
 /// The volume with this name.
 fn volume_of<'v>(view: &'v View, name: &str) -> Result<Option<(&'v Record, Volume)>, DecodeError> {
     let record = view.find("", VOLUMES, "", name);
-    record.map(|record| Ok((&**record, Volume::of(&decode(record)?)))).transpose()
+    record.map(|record| Ok((&**record, Volume::of(&record.decode()?)))).transpose()
 }
 
 /// A Kubernetes event about an object.

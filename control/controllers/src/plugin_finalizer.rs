@@ -11,7 +11,7 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, patch};
+use crate::objects::patch;
 
 pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
     let removed = event.key().filter(|key| event.after.is_none() && key.is_resource(GROUP, PLURAL));
@@ -44,7 +44,7 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
 }
 
 fn finalizers(record: &Record) -> Result<Vec<String>, DecodeError> {
-    let object: Value = decode(record)?;
+    let object: Value = record.decode()?;
     Ok(items(&object, "/metadata/finalizers").iter().filter_map(|one| Some(one.as_str()?.to_owned())).collect())
 }
 

@@ -21,7 +21,6 @@ use api::view::View;
 use serde_json::Value;
 
 use crate::decision::DecodeError;
-use crate::objects::decode;
 use behavior::ReplicaRange;
 pub use behavior::ScalingHistory;
 use load::PodLoad;
@@ -75,7 +74,7 @@ impl Autoscaler {
     /// If the stored object is damaged.
     pub fn find(view: &View, kinds: &[Arc<Kind>], key: &Key) -> Result<Option<Self>, DecodeError> {
         let Some(record) = view.get(key).filter(|record| record.header.deletion.is_none()) else { return Ok(None) };
-        let object: Value = decode(record)?;
+        let object: Value = record.decode()?;
         let target = Target::find(view, kinds, key.namespace(), &object["spec"]["scaleTargetRef"]);
         Ok(Some(Self {
             record: Arc::clone(record),
@@ -184,7 +183,7 @@ impl Autoscaler {
         let load = PodLoad::read(view, self.record.key.namespace(), &selector, assessment.now())?;
         let mut autoscalers = vec![self.record.key.name()];
         for (other, workload) in self.others.iter().filter(|(_, workload)| load.may_be_selected_by(workload)) {
-            let selector = LabelSelector::from_workload(&decode::<Value>(workload)?["spec"]["selector"]);
+            let selector = LabelSelector::from_workload(&workload.decode::<Value>()?["spec"]["selector"]);
             if !selector.is_empty() && load.has_any(&selector) {
                 autoscalers.push(other.name());
             }

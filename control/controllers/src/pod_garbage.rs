@@ -14,7 +14,7 @@ use api::{disruption, json, time};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, patch};
+use crate::objects::patch;
 
 /// Time after which a missing node will not return (`quarantineTime` of kube-controller-manager).
 const RETURN_SECONDS: i64 = 40;
@@ -53,11 +53,11 @@ fn is_out_of_service(node: &Record) -> bool {
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     if let Some(record) = view.get(key).filter(|pod| waits_in_vain(view, pod)) {
-        remove(record, &decode(record)?, &mut decision);
+        remove(record, &record.decode()?, &mut decision);
         return Ok(decision);
     }
     let Some(record) = view.get(key).filter(|pod| is_stranded(view, pod)) else { return Ok(decision) };
-    let mut pod: Value = decode(record)?;
+    let mut pod: Value = record.decode()?;
     let ready = disruption::find_condition(json::items(&pod, "/status/conditions"), "Ready");
     let missing_since = ready
         .filter(|ready| ready["reason"] == NODE_NOT_FOUND)

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::adoption::{Adoption, selector};
 use crate::decision::{Decision, DecodeError, EventTemplate, FailureCondition};
-use crate::objects::{decode, delete, hash, name_with_suffix, patch, pod_from_template, pods_resource, removal_rank};
+use crate::objects::{delete, hash, name_with_suffix, patch, pod_from_template, pods_resource, removal_rank};
 use crate::pod_backoff;
 
 /// Maximum number of pods created or deleted by one decision; the rest follows when these are visible
@@ -68,7 +68,7 @@ pub(crate) fn due(kind: SetKind, view: &View, event: &Event) -> Vec<Key> {
 
 pub(crate) fn decide(kind: SetKind, view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let Some(record) = view.get(key) else { return Ok(Decision::nothing()) };
-    let set: Value = decode(record)?;
+    let set: Value = record.decode()?;
     let mut decision = Decision::nothing();
     let Some(selector) = selector(&set) else { return Ok(decision) };
     let adoption = adoption(kind);
@@ -189,7 +189,7 @@ fn deletion_cost(pod: &Record) -> i32 {
     if !pod.body.metadata().is_some_and(is_mentioned) {
         return 0;
     }
-    let pod = decode::<Value>(pod).unwrap_or_default();
+    let pod = pod.decode::<Value>().unwrap_or_default();
     pod["metadata"]["annotations"][DELETION_COST].as_str().and_then(|cost| cost.parse().ok()).unwrap_or(0)
 }
 

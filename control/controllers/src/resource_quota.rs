@@ -11,7 +11,7 @@ use api::view::{Event, View};
 use serde_json::{Map, Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, patch};
+use crate::objects::patch;
 
 /// Time between two measurements without a reason; as kube-controller-manager.
 const RESYNC_SECONDS: i64 = 300;
@@ -52,9 +52,9 @@ fn is_complete(quota: &Value) -> bool {
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    let object: Value = decode(record)?;
+    let object: Value = record.decode()?;
     let quota = Quota::of(&object);
-    let used = quota.measure(view, key.namespace(), now, decode)?;
+    let used = quota.measure(view, key.namespace(), now, Record::decode)?;
     if used != quota.used || !is_complete(&object) {
         let hard = replacement(&object["status"]["hard"], &quota.hard);
         let used = replacement(&object["status"]["used"], &used);

@@ -6,7 +6,7 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, patch};
+use crate::objects::patch;
 
 const NAME: &str = "kube-root-ca.crt";
 /// Annotation with a text for people, and the text.
@@ -33,7 +33,7 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
     }
     let (annotation, text) = DESCRIPTION;
     if let Some(record) = view.find("", "configmaps", key.name(), NAME) {
-        if decode::<Value>(record)?["metadata"]["annotations"][annotation].is_null() {
+        if record.decode::<Value>()?["metadata"]["annotations"][annotation].is_null() {
             decision.change(patch(record, None, json!({"metadata": {"annotations": {annotation: text}}})));
         }
     } else {

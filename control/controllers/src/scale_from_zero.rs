@@ -14,7 +14,7 @@ use api::{json, service_selector, time};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{decode, patch};
+use crate::objects::patch;
 
 /// Wait for a node that had clients and is not heard.
 const RECHECK: Duration = Duration::from_secs(10);
@@ -57,7 +57,7 @@ fn due_for_service(view: &View, event: &Event) -> Vec<Key> {
 fn due_for_node(view: &View, event: &Event) -> Vec<Key> {
     let reported = |node: &Option<Arc<Record>>| {
         let node = node.as_ref().filter(|node| node.body.contains(DEMAND_ANNOTATION));
-        node.and_then(|node| decode(node).ok()).map(|node| demands(&node)).unwrap_or_default()
+        node.and_then(|node| node.decode().ok()).map(|node| demands(&node)).unwrap_or_default()
     };
     let (before, after) = (reported(&event.before), reported(&event.after));
     let changed = after.iter().filter(|(service, demand)| before.get(*service) != Some(*demand));
@@ -82,7 +82,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         return Ok(decision);
     }
 
-    let deployment: Value = decode(record)?;
+    let deployment: Value = record.decode()?;
     let quiet = match quiet_time(&deployment) {
         Ok(Some(quiet)) => quiet,
         Ok(None) => return Ok(decision),
@@ -144,7 +144,7 @@ fn started_labels(record: &Record) -> Option<Value> {
         return None;
     }
 
-    let deployment: Value = decode(record).ok()?;
+    let deployment: Value = record.decode().ok()?;
     quiet_time(&deployment).ok()??;
     Some(deployment["spec"]["template"]["metadata"]["labels"].clone())
 }
@@ -179,10 +179,10 @@ fn latest_demand(
 ) -> Result<(Option<Demand>, bool), DecodeError> {
     let (mut latest, mut is_confirmed) = (None, true);
     for record in view.list(&Resource::new("", "nodes"), None) {
-        let node: Value = decode(record)?;
+        let node: Value = record.decode()?;
         let reported = demands(&node);
         let lease = view.find("coordination.k8s.io", "leases", "kube-node-lease", record.key.name());
-        let lease = lease.map(|lease| decode::<Value>(lease)).transpose()?.unwrap_or_default();
+        let lease = lease.map(|lease| lease.decode::<Value>()).transpose()?.unwrap_or_default();
         // After a gap, a node knows again after a while who its clients are.
         let returned = time::at(&lease, "/spec/acquireTime").map(Demand::Served);
         let heard = time::at(&lease, "/spec/renewTime");

@@ -16,7 +16,7 @@ use api::view::{Event, View};
 use serde_json::Value;
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, delete};
+use crate::objects::delete;
 use crate::service_cidr;
 
 /// Time that an IPAddress may exist without its Service, which may be about to be created, in seconds.
@@ -35,7 +35,7 @@ pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
         return Vec::new();
     }
     // Its former Service may have lost its IPAddress.
-    let before = event.before.as_ref().and_then(|before| decode::<Value>(before).ok());
+    let before = event.before.as_ref().and_then(|before| before.decode::<Value>().ok());
     changed.into_iter().chain(before.and_then(|before| ParentReference::of(&before).service())).collect()
 }
 
@@ -72,7 +72,7 @@ fn repair_service(view: &View, record: &Record, decision: &mut Decision) -> Resu
         return Ok(());
     }
     let ranges = service_cidr::ranges(view)?;
-    for address in cluster_ips(&decode(record)?) {
+    for address in cluster_ips(&record.decode()?) {
         let label = format!("[{}]: {address}", IpFamily::of(address).name());
         if !ranges.is_empty() && !ranges.iter().any(|range| range.pool(address).is_some()) {
             let message =
@@ -124,11 +124,11 @@ enum AllocationState<'v> {
 
 fn allocation_state<'v>(view: &'v View, service: &Record, address: IpAddr) -> Result<AllocationState<'v>, DecodeError> {
     let Some(record) = key_of(address).and_then(|key| view.get(&key)) else { return Ok(AllocationState::Missing) };
-    let Some(parent) = ParentReference::of(&decode(record)?).service() else {
+    let Some(parent) = ParentReference::of(&record.decode()?).service() else {
         return Ok(AllocationState::WrongReference(record));
     };
     if parent != service.key {
-        let other_service = view.get(&parent).map(|other_service| decode::<Value>(other_service)).transpose()?;
+        let other_service = view.get(&parent).map(|other_service| other_service.decode::<Value>()).transpose()?;
         let has_address =
             other_service.is_some_and(|other_service| cluster_ips(&other_service).any(|ip| ip == address));
         return Ok(if has_address { AllocationState::Duplicate } else { AllocationState::WrongReference(record) });
@@ -143,7 +143,7 @@ fn clean_up_address(view: &View, record: &Record, now: Timestamp, decision: &mut
     if record.label(MANAGED_BY_LABEL) != Some(MANAGER) {
         return Ok(());
     }
-    let object: Value = decode(record)?;
+    let object: Value = record.decode()?;
     let text = record.key.name();
     let parent = ParentReference::of(&object);
     let ParentReference { group, resource, namespace, name } = &parent;
@@ -156,7 +156,7 @@ fn clean_up_address(view: &View, record: &Record, now: Timestamp, decision: &mut
             );
             ("IPAddressNotAllocated", message)
         }
-        Some(key) => match view.get(&key).map(|service| decode::<Value>(service)).transpose()? {
+        Some(key) => match view.get(&key).map(|service| service.decode::<Value>()).transpose()? {
             None => {
                 let created = time::at(&object, "/metadata/creationTimestamp").map_or(0, |created| created.as_second());
                 let end = created.saturating_add(ORPHAN_SECONDS);

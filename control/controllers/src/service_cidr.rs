@@ -11,7 +11,7 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, format_seconds, patch};
+use crate::objects::{format_seconds, patch};
 
 /// Content of the condition `Ready`.
 struct ReadyCondition {
@@ -48,13 +48,13 @@ fn service_cidrs(view: &View) -> impl Iterator<Item = &std::sync::Arc<Record>> {
 
 /// All ServiceCIDRs.
 pub(crate) fn ranges(view: &View) -> Result<Vec<ServiceRange>, DecodeError> {
-    service_cidrs(view).map(|record| Ok(ServiceRange::of(&decode(record)?))).collect()
+    service_cidrs(view).map(|record| Ok(ServiceRange::of(&record.decode()?))).collect()
 }
 
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    let object: Value = decode(record)?;
+    let object: Value = record.decode()?;
     let finalizers = object.pointer("/metadata/finalizers").and_then(Value::as_array).cloned().unwrap_or_default();
     let has_finalizer = finalizers.iter().any(|finalizer| finalizer == FINALIZER);
     let range = ServiceRange::of(&object);

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::adoption::{Adoption, selector};
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, pods_resource};
+use crate::objects::pods_resource;
 use crate::template_history::{TemplateHistory, TemplateRevision, controller_revisions};
 
 /// Label of ControllerRevisions with the hash of their template.
@@ -63,8 +63,8 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    let object: Value = decode(record)?;
-    let StatefulSet { spec, status, .. } = decode(record)?;
+    let object: Value = record.decode()?;
+    let StatefulSet { spec, status, .. } = record.decode()?;
     let Some(selector) = selector(&object) else { return Ok(decision) };
     let [pods, revisions] = [pods_resource(), controller_revisions()].map(adoption);
     let pods = pods.claim_objects(view, record, &selector, &mut decision);

@@ -8,7 +8,7 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, patch};
+use crate::objects::patch;
 
 const CLAIMS: &str = "persistentvolumeclaims";
 const VOLUMES: &str = "persistentvolumes";
@@ -47,7 +47,7 @@ pub(crate) fn all(view: &View) -> Vec<Key> {
 /// Whether a claim or volume has a class of attributes, or is about to get it.
 fn is_class_used(view: &View, class: &str) -> Result<bool, DecodeError> {
     for record in [CLAIMS, VOLUMES].iter().flat_map(|plural| view.list(&Resource::new("", plural), None)) {
-        let object: Value = decode(record)?;
+        let object: Value = record.decode()?;
         if CLASS_FIELDS.iter().any(|field| text(&object, field) == class) {
             return Ok(true);
         }
@@ -58,7 +58,7 @@ fn is_class_used(view: &View, class: &str) -> Result<bool, DecodeError> {
 pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(record) = view.get(key) else { return Ok(decision) };
-    let object: Value = decode(record)?;
+    let object: Value = record.decode()?;
     // Users are searched only for an object that is being deleted, because the search takes long.
     let is_deleting = record.header.deletion.is_some();
     let (protection, is_used) = if key.is_resource("", CLAIMS) {

@@ -9,7 +9,7 @@ use api::view::View;
 use serde_json::{Map, Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{controller_reference, decode, delete, hash, patch};
+use crate::objects::{controller_reference, delete, hash, patch};
 
 /// The resource `controllerrevisions`.
 pub(crate) fn controller_revisions() -> Resource {
@@ -32,7 +32,7 @@ pub(crate) struct TemplateRevision {
 
 impl TemplateRevision {
     fn read(record: &Arc<Record>, hash_label: &str) -> Result<Self, DecodeError> {
-        let object: Value = decode(record)?;
+        let object: Value = record.decode()?;
         let name = record.key.name().to_owned();
         Ok(Self {
             hash: record.label(hash_label).unwrap_or(&name).to_owned(),
@@ -77,7 +77,7 @@ impl TemplateHistory {
         records: &[&Arc<Record>],
         decision: &mut Decision,
     ) -> Result<Self, DecodeError> {
-        let object: Value = decode(owner)?;
+        let object: Value = owner.decode()?;
         let mut template = object["spec"]["template"].clone();
         template[PATCH] = json!("replace");
         let data = json!({"spec": {"template": template}});

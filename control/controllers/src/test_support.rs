@@ -67,6 +67,12 @@ pub(crate) fn unindexed(view: &View) -> View {
     earlier
 }
 
+/// Replaces the JSON of a stored object with text that cannot be parsed.
+pub(crate) fn damage(view: &mut View, key: &Key) {
+    let body = serde_json::from_value(json!({"bytes": "{", "splice": 0})).unwrap();
+    view.put(Arc::new(Record { body, ..Record::clone(view.get(key).unwrap()) }));
+}
+
 /// Adds a Plugin, which is a custom resource, and so has no built-in kind.
 pub(crate) fn put_plugin(view: &mut View, name: &str, spec: Value) {
     let object = json!({"apiVersion": "bireme.dev/v1", "kind": "Plugin", "metadata": {"name": name}, "spec": spec});

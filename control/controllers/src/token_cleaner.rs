@@ -5,7 +5,7 @@ use api::meta::{Key, Resource, Timestamp};
 use api::view::{Event, View};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, delete};
+use crate::objects::delete;
 
 pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
     let key = event.after.as_ref().map(|secret| &secret.key).filter(|key| bootstrap_token::is_token_secret(key));
@@ -20,7 +20,7 @@ pub(crate) fn all(view: &View) -> Vec<Key> {
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     let Some(secret) = view.get(key) else { return Ok(decision) };
-    match bootstrap_token::expiration(&decode(secret)?) {
+    match bootstrap_token::expiration(&secret.decode()?) {
         Some(end) if end <= now => decision.change(delete(secret)),
         Some(end) => decision.requeue(end),
         None => {}

@@ -7,7 +7,7 @@ use api::view::{Event, View};
 use serde_json::{Value, json};
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, delete, patch};
+use crate::objects::{delete, patch};
 
 /// `type` of such Secrets.
 const TYPE: &str = "kubernetes.io/service-account-token";
@@ -44,7 +44,7 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
     if record.header.deletion.is_some() {
         return Ok(decision);
     }
-    let secret: Value = decode(record)?;
+    let secret: Value = record.decode()?;
     let annotation = |name: &str| secret["metadata"]["annotations"][name].as_str().unwrap_or_default();
     let known_uid = annotation(ACCOUNT_UID);
     let account = view.find("", "serviceaccounts", key.namespace(), annotation(ACCOUNT_NAME));
@@ -66,7 +66,7 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
 fn remove_references(view: &View, secret: &Key) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
     for record in view.list(&Resource::new("", "serviceaccounts"), Some(secret.namespace())) {
-        let account: Value = decode(record)?;
+        let account: Value = record.decode()?;
         let listed = api::json::items(&account, "/secrets");
         let others: Vec<&Value> = listed.iter().filter(|one| one["name"] != secret.name()).collect();
         if others.len() < listed.len() {

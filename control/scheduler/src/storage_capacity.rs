@@ -3,6 +3,7 @@
 use api::json::boolean;
 use api::meta::Resource;
 use api::quantity::Quantity;
+use api::record::DecodeError;
 use api::selector::LabelSelector;
 use api::storage::{Claim, StorageClass};
 use api::view::View;
@@ -18,7 +19,7 @@ pub(crate) struct StorageCapacity(Option<Vec<LabelSelector>>);
 
 impl StorageCapacity {
     /// Reads the CSIStorageCapacities of a class, if its driver publishes them.
-    pub(crate) fn of(view: &View, claim: &Claim, class: &StorageClass) -> Result<Self, serde_json::Error> {
+    pub(crate) fn of(view: &View, claim: &Claim, class: &StorageClass) -> Result<Self, DecodeError> {
         // The volume of a claim that has its node may already have used up the room.
         let driver = view.find(GROUP, "csidrivers", "", &class.provisioner).filter(|_| claim.node.is_none());
         let driver: Option<Value> = driver.map(|driver| driver.decode()).transpose()?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api::json::{items, text};
 use api::meta::{Key, Resource};
+use api::record::DecodeError;
 use api::storage::{Claim, StorageClass, Volume};
 use api::view::View;
 use serde_json::Value;
@@ -43,7 +44,7 @@ struct LimitedNode {
 
 impl VolumeLimits {
     /// Reads the volumes of a pod, and of the pods on all nodes with limits for them.
-    pub(crate) fn of(view: &View, cluster: &Cluster, pod: &PodNeeds) -> Result<Self, serde_json::Error> {
+    pub(crate) fn of(view: &View, cluster: &Cluster, pod: &PodNeeds) -> Result<Self, DecodeError> {
         let csi_nodes = Resource::new(GROUP, "csinodes");
         if pod.claims.is_empty() || view.list(&csi_nodes, None).next().is_none() {
             return Ok(Self::default());
@@ -99,7 +100,7 @@ fn limits(node: &Value, needed: &BTreeSet<DriverVolume>) -> BTreeMap<String, usi
 }
 
 /// Volumes of a pod that CSI drivers attach. A claim that does not exist needs none.
-fn volumes(view: &View, pod: &PodNeeds) -> Result<Vec<DriverVolume>, serde_json::Error> {
+fn volumes(view: &View, pod: &PodNeeds) -> Result<Vec<DriverVolume>, DecodeError> {
     let mut volumes = Vec::new();
     for (name, _) in &pod.claims {
         let Some(record) = view.find("", "persistentvolumeclaims", &pod.namespace, name) else { continue };
@@ -114,7 +115,7 @@ fn volumes(view: &View, pod: &PodNeeds) -> Result<Vec<DriverVolume>, serde_json:
 }
 
 /// The volume of a PersistentVolume; `None` if no CSI driver attaches it.
-fn volume_of_driver(view: &View, name: &str) -> Result<Option<DriverVolume>, serde_json::Error> {
+fn volume_of_driver(view: &View, name: &str) -> Result<Option<DriverVolume>, DecodeError> {
     let Some(record) = view.find("", "persistentvolumes", "", name) else { return Ok(None) };
     Ok(Volume::of(&record.decode()?).csi.map(|(driver, handle)| DriverVolume { driver, handle }))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::change::Change;
 use api::meta::Key;
-use api::record::Record;
+use api::record::{DecodeError, Record};
 use api::storage::{self, BOUND_BY_CONTROLLER, Claim, DIRECTORY_PROVISIONER, SELECTED_NODE, StorageClass, Volume};
 use api::view::View;
 use serde_json::json;
@@ -39,8 +39,8 @@ pub(crate) enum ClaimError {
     #[error("{0}")]
     Claim(String),
     /// A stored object is damaged.
-    #[error("cannot read the pod's PersistentVolumeClaims: {0}")]
-    Damaged(#[from] serde_json::Error),
+    #[error(transparent)]
+    Damaged(#[from] DecodeError),
 }
 
 /// The claims of a pod, as far as they restrict its node.

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{of_group, split_name};
 use crate::json;
-use crate::record::Record;
+use crate::record::{DecodeError, Record};
 use crate::view::View;
 
 /// Indexed field with the accepted names, such as `ships,ship,sh;Ship,ShipList`. It is not for clients.
@@ -28,7 +28,7 @@ impl NamesInUse {
     ///
     /// # Errors
     /// If a stored definition is damaged.
-    pub fn by_others(view: &View, name: &str) -> Result<Self, serde_json::Error> {
+    pub fn by_others(view: &View, name: &str) -> Result<Self, DecodeError> {
         let group = split_name(name).map_or("", |(_, group)| group);
         let mut in_use = Self::default();
         for other in of_group(view, group).filter(|other| other.key.name() != name) {

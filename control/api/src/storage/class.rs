@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::json::{boolean, items, text};
 use crate::node_affinity::NodeLabels;
-use crate::record::Record;
+use crate::record::{DecodeError, Record};
 use crate::view::View;
 
 /// Annotations of the default class; the second is from before Kubernetes 1.6.
@@ -62,7 +62,7 @@ impl StorageClass {
     ///
     /// # Errors
     /// If the stored object cannot be parsed.
-    pub fn find(view: &View, name: &str) -> Result<Option<Self>, serde_json::Error> {
+    pub fn find(view: &View, name: &str) -> Result<Option<Self>, DecodeError> {
         let record = view.find("storage.k8s.io", "storageclasses", "", name);
         record.map(|record| Ok(Self::of(&record.decode()?))).transpose()
     }
@@ -71,7 +71,7 @@ impl StorageClass {
     ///
     /// # Errors
     /// If a stored object cannot be parsed.
-    pub fn find_default(view: &View) -> Result<Option<Self>, serde_json::Error> {
+    pub fn find_default(view: &View) -> Result<Option<Self>, DecodeError> {
         let classes = view.list(&crate::meta::Resource::new("storage.k8s.io", "storageclasses"), None);
         let mut newest: Option<(String, Self)> = None;
         for object in classes.map(|record| Record::decode::<Value>(record)) {

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{Claim, Volume};
 use crate::meta::Resource;
 use crate::quantity::Quantity;
-use crate::record::Record;
+use crate::record::{DecodeError, Record};
 use crate::view::View;
 
 /// Indexed field with the storage class of a volume or claim. It is not for clients.
@@ -38,7 +38,7 @@ pub fn claim_fields(claim: &Value) -> Vec<(&'static str, String)> {
 pub fn matching_volumes<'v>(
     view: &'v View,
     claim: &Claim,
-) -> Result<impl Iterator<Item = Result<StoredVolume<'v>, serde_json::Error>>, serde_json::Error> {
+) -> Result<impl Iterator<Item = Result<StoredVolume<'v>, DecodeError>>, DecodeError> {
     let path = claim.path();
     let mut candidates = Vec::new();
     for record in view.list(&Resource::new("", "persistentvolumes"), None) {

@@ -7,7 +7,7 @@ use api::record::{Body, Header};
 use serde_json::json;
 
 use super::*;
-use crate::test_support::{NOW, at, key, lines, put, time, unindexed, view};
+use crate::test_support::{NOW, at, damage, key, lines, put, time, unindexed, view};
 
 pub(crate) fn definition(plural: &str, kind: &str) -> Value {
     json!({
@@ -81,4 +81,15 @@ fn a_deletion_concerns_only_the_definitions_that_wait_for_a_name() {
     let event = Event { revision: Revision(9), before: view.remove(&ships, Revision(9)), after: None };
     assert_eq!(due(&view, &event).iter().map(Key::name).collect::<Vec<_>>(), ["boats.example.com"]);
     assert_eq!(due(&unindexed(&view), &event).len(), 2, "the header does not tell which of them waits");
+}
+
+#[test]
+fn the_error_about_a_damaged_definition_names_it() {
+    let mut view = unindexed(&view(vec![definition("ships", "Ship"), definition("boats", "Boat")]));
+    let [ships, boats] = ["ships.example.com", "boats.example.com"]
+        .map(|name| key(custom_definition::GROUP, custom_definition::PLURAL, "", name));
+    damage(&mut view, &ships);
+
+    let error = decide(&view, &boats, at(NOW)).unwrap_err().to_string();
+    assert!(error.starts_with(&format!("cannot read stored object {ships}: ")), "{error}");
 }

@@ -5,7 +5,6 @@ use serde_json::Value;
 
 use super::{DaemonPod, DaemonSetInfo};
 use crate::decision::DecodeError;
-use crate::objects::decode;
 
 /// Annotation of a pod that replaced a failed one: how many failed before it on its node.
 pub(super) const FAILURES: &str = "bireme.dev/failures";
@@ -16,7 +15,7 @@ const FAILURES_MAX: u32 = 11;
 
 /// Time at which a failed pod may be replaced, and the number of failures that its successor notes.
 pub(super) fn next_attempt(set: &DaemonSetInfo<'_>, pod: &DaemonPod<'_>) -> Result<(i64, u32), DecodeError> {
-    let object: Value = decode(pod.record)?;
+    let object: Value = pod.record.decode()?;
     let earlier = object["metadata"]["annotations"][FAILURES].as_str().and_then(|text| text.parse().ok());
     // Each template gets a new chance, and so does a pod that ran for long.
     let is_recent = set.now <= pod.facts.created.saturating_add(2 * WAIT_MAX);

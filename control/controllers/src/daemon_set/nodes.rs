@@ -12,7 +12,6 @@ use serde_json::Value;
 
 use super::pods;
 use crate::decision::DecodeError;
-use crate::objects::decode;
 
 /// A node, and whether it should have a pod.
 #[derive(Debug)]
@@ -35,7 +34,7 @@ fn taints(node: &Record) -> Result<Vec<Value>, DecodeError> {
     if node.header.facts.node().is_some_and(|facts| !facts.tainted) {
         return Ok(Vec::new());
     }
-    Ok(items(&decode::<Value>(node)?, "/spec/taints").to_vec())
+    Ok(items(&node.decode::<Value>()?, "/spec/taints").to_vec())
 }
 
 /// Compares all nodes with the template of a DaemonSet.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{DaemonPod, DaemonSetInfo, GENERATION_LABEL, HASH_LABEL};
 use crate::decision::DecodeError;
-use crate::objects::{decode, hash, name_with_suffix, pod_from_template};
+use crate::objects::{hash, name_with_suffix, pod_from_template};
 
 /// Taints of nodes with problems that a daemon may have to solve, and their effects.
 const TOLERATED: [(&str, &str); 6] = [
@@ -73,7 +73,7 @@ pub(super) fn by_node<'a>(pods: &[&'a Arc<Record>]) -> Result<BTreeMap<String, V
         }
         let node = match &facts.node {
             Some(node) => Some(node.to_string()),
-            None => target_node(&decode(record)?),
+            None => target_node(&record.decode()?),
         };
         if let Some(node) = node {
             nodes.entry(node).or_default().push(pod);

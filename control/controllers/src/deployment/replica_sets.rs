@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{DESIRED_REPLICAS, DeploymentInfo, MAX_REPLICAS, REVISION, TEMPLATE_HASH};
 use crate::decision::DecodeError;
-use crate::objects::{decode, managed_by, pods_resource};
+use crate::objects::{managed_by, pods_resource};
 use crate::replica_set::FAILURE;
 
 /// One ReplicaSet.
@@ -61,7 +61,7 @@ impl ReplicaSets {
         deployment: &DeploymentInfo<'_>,
         records: &[&Arc<Record>],
     ) -> Result<Self, DecodeError> {
-        let value: Value = decode(deployment.record)?;
+        let value: Value = deployment.record.decode()?;
         let template = value.pointer("/spec/template").cloned().unwrap_or_default();
         let mut sets = records.iter().map(|record| read_replica_set(view, record)).collect::<Result<Vec<_>, _>>()?;
         sets.sort_by(|a, b| (a.created, a.record.key.name()).cmp(&(b.created, b.record.key.name())));
@@ -98,7 +98,7 @@ fn without_hash(mut template: Value) -> Value {
 }
 
 fn read_replica_set(view: &View, record: &Arc<Record>) -> Result<ReplicaSetInfo, DecodeError> {
-    let value: Value = decode(record)?;
+    let value: Value = record.decode()?;
     let template = without_hash(value.pointer("/spec/template").cloned().unwrap_or_default());
     let annotations = value.pointer("/metadata/annotations").cloned().unwrap_or_default();
     let annotation = |name: &str| annotations.get(name)?.as_str();

@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::Value;
 
 use crate::decision::DecodeError;
-use crate::objects::{decode, find_kind, scaled_value};
+use crate::objects::{find_kind, scaled_value};
 
 /// Expected numbers of pods for a budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +91,7 @@ fn controller_replicas(
     if let Some(parent) = owner.controller().filter(|parent| &*parent.kind == "Deployment") {
         return controller_replicas(view, kinds, owner, parent);
     }
-    let object: Value = decode(owner)?;
+    let object: Value = owner.decode()?;
     let replicas = object.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or_default();
     Ok(Ok(Some((owner.header.uid.clone(), replicas))))
 }
@@ -105,7 +105,7 @@ fn custom_replicas(view: &View, dependent: &Record, controller: &OwnerRef) -> Re
     let namespace = if scope == Scope::Cluster { "" } else { dependent.key.namespace() };
     let Some(owner) = find_owner(view, &resource, namespace, controller) else { return Ok(Ok(None)) };
     let Some(definition) = custom_definition::find(view, &resource) else { return Ok(Ok(None)) };
-    let (mut object, definition): (Value, Value) = (decode(owner)?, decode(definition)?);
+    let (mut object, definition): (Value, Value) = (owner.decode()?, definition.decode()?);
     // The object has the fields of the version in which it was written.
     let written = json::text(&object, "/apiVersion").rsplit('/').next().unwrap_or_default().to_owned();
     let Some(paths) = api_kinds::custom::scale_of(&definition, &written) else { return Ok(Err(no_scale(&resource))) };

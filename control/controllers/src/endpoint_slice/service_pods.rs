@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::HEADLESS;
 use crate::decision::DecodeError;
-use crate::objects::{decode, pods_resource, selectable_objects};
+use crate::objects::{pods_resource, selectable_objects};
 
 /// A Service whose endpoints are the pods that it selects.
 pub(crate) struct SelectingService<'a> {
@@ -31,7 +31,7 @@ impl<'a> SelectingService<'a> {
     /// Reads a Service and its pods; `None` if it selects none by its type, or is being deleted.
     pub(crate) fn read(view: &'a View, key: &Key) -> Result<Option<Self>, DecodeError> {
         let Some(record) = view.get(key).filter(|record| record.header.deletion.is_none()) else { return Ok(None) };
-        let Service { spec, metadata, .. } = decode(record)?;
+        let Service { spec, metadata, .. } = record.decode()?;
         let spec = spec.unwrap_or_default();
         let selector = spec.selector.as_ref().filter(|selector| !selector.is_empty());
         let (Some(selector), true) = (selector, spec.type_.as_deref() != Some("ExternalName")) else { return Ok(None) };
@@ -139,7 +139,7 @@ impl<'a> ServicePod<'a> {
     fn read(record: &'a Record) -> Result<Option<Self>, DecodeError> {
         let facts = record.header.facts.pod().filter(|facts| !facts.phase.is_terminal() && !has_no_address(record));
         let Some(facts) = facts else { return Ok(None) };
-        let PodPart { spec, status } = decode(record)?;
+        let PodPart { spec, status } = record.decode()?;
         let listed = status.all.into_iter().flatten().map(|address| address.ip);
         let addresses: Vec<String> = listed.chain(status.primary).filter(|address| !address.is_empty()).collect();
         Ok((!addresses.is_empty()).then_some(Self { record, facts, spec, addresses }))

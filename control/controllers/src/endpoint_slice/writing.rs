@@ -13,7 +13,7 @@ use super::packing::SliceContent;
 use super::service_pods::SelectingService;
 use super::{MANAGED_BY, MANAGER, SERVICE_NAME, TRIGGER_TIME};
 use crate::decision::DecodeError;
-use crate::objects::{controller_reference, decode, difference, hash, name_with_suffix, patch};
+use crate::objects::{controller_reference, difference, hash, name_with_suffix, patch};
 
 /// A stored slice, without its content.
 pub(super) struct StoredSlice<'a> {
@@ -25,7 +25,7 @@ pub(super) struct StoredSlice<'a> {
 impl<'a> StoredSlice<'a> {
     /// Reads a slice and its content.
     pub(super) fn read(record: &'a Record) -> Result<(Self, SliceContent), DecodeError> {
-        let EndpointSlice { address_type: family, metadata, endpoints, ports } = decode(record)?;
+        let EndpointSlice { address_type: family, metadata, endpoints, ports } = record.decode()?;
         let has_trigger_time = metadata.annotations.iter().flatten().any(|(name, _)| name == TRIGGER_TIME);
         let content = SliceContent { ports: ports.unwrap_or_default(), endpoints: endpoints.unwrap_or_default() };
         Ok((Self { record, family, has_trigger_time }, content))

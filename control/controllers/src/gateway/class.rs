@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 use super::conditions::{Condition, to_json};
 use super::{Snapshot, definition};
 use crate::decision::{Decision, DecodeError};
-use crate::objects::decode;
 
 /// The implemented features, by their names in the conformance suite. The API requires them sorted.
 const FEATURES: &[&str] = &[
@@ -60,7 +59,7 @@ pub(super) fn decide(snapshot: &Snapshot<'_>, decision: &mut Decision) -> Result
     }
 
     // Older versions of the CRD lack the field, or have a list of strings there.
-    let crd: Value = definition(snapshot.view, CLASSES).map(|record| decode(record)).transpose()?.unwrap_or_default();
+    let crd: Value = definition(snapshot.view, CLASSES).map(|record| record.decode()).transpose()?.unwrap_or_default();
     let has_features = json::items(&crd, "/spec/versions").iter().any(|it| json::text(it, FEATURE_TYPE) == "object");
 
     for class in snapshot.objects.classes.iter().filter(|class| class["spec"]["controllerName"] == CONTROLLER) {

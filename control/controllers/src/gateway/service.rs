@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::nodes::ServingNode;
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{controller_reference, decode, delete, hash, name_with_suffix, patch};
+use crate::objects::{controller_reference, delete, hash, name_with_suffix, patch};
 
 /// Label of the objects that are generated for a Gateway (GEP-1762).
 const GATEWAY_LABEL: &str = "gateway.networking.k8s.io/gateway-name";
@@ -63,14 +63,14 @@ pub(super) fn ensure(
         create(services(), wanted, record, decision);
         return Ok(ServiceAddresses { name, ..ServiceAddresses::default() });
     };
-    let service: Value = decode(existing)?;
+    let service: Value = existing.decode()?;
     if !contains(&service, &wanted) {
         decision.change(patch(existing, None, wanted));
     }
 
     let wanted = endpoint_slice(record, &service, ports, nodes);
     match owned(view, &slices(), record, &name) {
-        Some(existing) if contains(&decode(existing)?, &wanted) => {}
+        Some(existing) if contains(&existing.decode()?, &wanted) => {}
         Some(existing) => decision.change(patch(existing, None, wanted)),
         None => create(slices(), wanted, record, decision),
     }

@@ -13,8 +13,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use crate::objects::decode;
-
 /// One event for the settings because of which requests are rejected, and one for those that are ignored.
 pub(super) fn of_ingress(ingress: &Value, annotations: &Annotations, unsupported: &[Unsupported]) -> Vec<Problem> {
     let mut ignored = describe(unsupported, false);
@@ -59,7 +57,7 @@ pub(super) fn of_passwords(view: &View, namespace: &str, auth: &BasicAuth) -> Op
         return Some(("SecretNotFound", "basic authentication needs auth-secret to name a Secret".to_owned()));
     }
 
-    let secret: Value = decode(view.find("", "secrets", namespace, name)?).ok()?;
+    let secret: Value = view.find("", "secrets", namespace, name)?.decode().ok()?;
     let entries = json::entries(&secret, "/data");
     let data: BTreeMap<String, Vec<u8>> =
         entries.filter_map(|(key, value)| Some((key.to_owned(), STANDARD.decode(value.as_str()?).ok()?))).collect();
@@ -80,7 +78,7 @@ pub(super) fn of_canary(view: &View, canary: &Value) -> Option<Problem> {
     let has_main = |host: &str, is_main: &dyn Fn(&Value) -> bool| {
         let candidates = view.list(&Resource::new(GROUP, PLURAL), Some(namespace));
         let mut candidates =
-            candidates.filter(|record| mentions(record, host)).filter_map(|record| decode::<Value>(record).ok());
+            candidates.filter(|record| mentions(record, host)).filter_map(|record| record.decode::<Value>().ok());
         candidates.any(|other| is_main(&other) && Annotations::of(&other).0.canary.is_none() && is_served(&other, view))
     };
 

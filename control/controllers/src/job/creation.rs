@@ -9,7 +9,7 @@ use super::info::JobInfo;
 use super::pods::{FAILURES, IGNORED_FAILURES, INDEX, JobPod, TRACKING};
 use super::tally::Tally;
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{decode, hash, name_with_suffix, pod_from_template, pods_resource};
+use crate::objects::{hash, name_with_suffix, pod_from_template, pods_resource};
 
 /// Environment variable with the index of a pod.
 const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
@@ -66,7 +66,7 @@ pub(super) fn settled_indexes(job: &JobInfo<'_>, tally: &Tally<'_>) -> IndexSet 
 }
 
 fn template(job: &JobInfo<'_>) -> Result<Value, DecodeError> {
-    let mut object: Value = decode(job.record)?;
+    let mut object: Value = job.record.decode()?;
     let mut template = object.pointer_mut("/spec/template").map(Value::take).unwrap_or_default();
     let finalizers = template["metadata"]["finalizers"].as_array().cloned().unwrap_or_default();
     let others = finalizers.into_iter().filter(|finalizer| finalizer != TRACKING);

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::decision::DecodeError;
-use crate::objects::{decode, patch, split_finalizers};
+use crate::objects::{patch, split_finalizers};
 
 /// The finalizer of pods that are not counted in the status of their Job yet.
 pub(crate) const TRACKING: &str = "batch.kubernetes.io/job-tracking";
@@ -62,7 +62,7 @@ impl<'a> JobPod<'a> {
         let mut pod =
             Self { record, facts, index, is_tracked: record.header.finalizers, content: PodContent::default() };
         if record.header.finalizers && (has_ended || whole) {
-            pod.content = decode(record)?;
+            pod.content = record.decode()?;
             pod.is_tracked = pod.content.metadata.finalizers.iter().any(|finalizer| finalizer == TRACKING);
         }
         Ok(Some(pod))
@@ -106,7 +106,7 @@ impl<'a> JobPod<'a> {
 
     /// Time at which the pod ended: that of its last container, else that at which it became unready or was deleted.
     pub(super) fn ended(&self) -> Result<Timestamp, DecodeError> {
-        let PodContent { metadata, status } = decode(self.record)?;
+        let PodContent { metadata, status } = self.record.decode()?;
         let containers = status.container_statuses.unwrap_or_default();
         let ends: Option<Vec<Timestamp>> = containers.iter().map(ended).collect();
         let last_end = ends.and_then(|ends| ends.into_iter().max());

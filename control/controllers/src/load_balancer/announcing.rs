@@ -9,7 +9,6 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 
 use crate::decision::DecodeError;
 use crate::endpoint_slice::SERVICE_NAME;
-use crate::objects::decode;
 
 /// Label of nodes that get no traffic from outside.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
@@ -55,7 +54,7 @@ fn nodes_with_pods(view: &View, service: &Record) -> Result<BTreeSet<String>, De
     let slices = Resource::new("discovery.k8s.io", "endpointslices");
     let mut nodes = BTreeSet::new();
     for record in view.with_label(&slices, service.key.namespace(), SERVICE_NAME, service.key.name()) {
-        let slice: EndpointSlice = decode(record)?;
+        let slice: EndpointSlice = record.decode()?;
         let endpoints = slice.endpoints.into_iter().flatten();
         let is_ready =
             |conditions: &k8s_openapi::api::discovery::v1::EndpointConditions| conditions.ready != Some(false);

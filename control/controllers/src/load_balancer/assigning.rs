@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::pools::{CONFIG_MAP, Choice, Pools, Problem};
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{decode, format_seconds, patch};
+use crate::objects::{format_seconds, patch};
 
 /// Annotation with the pool that a Service wants.
 const POOL: &str = "bireme.dev/load-balancer-pool";
@@ -36,7 +36,7 @@ pub(super) fn assign(view: &View, pools: &Pools, services: &mut [BalancedService
     }
     if served.iter().any(|service| service.addresses.len() < service.families().len()) {
         for node in view.list(&Resource::new("", "nodes"), None) {
-            let node: Value = decode(node)?;
+            let node: Value = node.decode()?;
             let addresses = json::items(&node, "/status/addresses").iter();
             taken.extend(addresses.filter_map(|address| json::text(address, "/address").parse::<IpAddr>().ok()));
         }
@@ -62,7 +62,7 @@ pub(super) struct BalancedService<'a> {
 
 impl<'a> BalancedService<'a> {
     pub(super) fn read(record: &'a Record) -> Result<Self, DecodeError> {
-        let object: Value = decode(record)?;
+        let object: Value = record.decode()?;
         let addresses = stored_addresses(&object);
         Ok(Self { record, object, addresses, problem: None })
     }

@@ -12,7 +12,6 @@ use api::{json, pod_cidr};
 use serde_json::Value;
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::decode;
 use crate::service_cidr;
 
 const NAMESPACE: &str = "kube-system";
@@ -134,7 +133,7 @@ impl Pools {
     /// Reads the ConfigMap; `None` if it does not exist.
     pub(super) fn read(view: &View) -> Result<Option<Self>, DecodeError> {
         let Some(record) = view.find("", "configmaps", NAMESPACE, NAME) else { return Ok(None) };
-        let config: Value = decode(record)?;
+        let config: Value = record.decode()?;
         let reserved = reserved_ranges(view)?;
         let mut pools = Self::default();
         for (name, ranges) in json::entries(&config, "/data") {
@@ -223,7 +222,7 @@ fn reserved_ranges(view: &View) -> Result<Vec<(AddressRange, &'static str)>, Dec
     let services = service_cidr::ranges(view)?.into_iter().flat_map(|range| range.pools).map(|pool| pool.range);
     let mut reserved: Vec<(IpRange, &str)> = services.map(|range| (range, "the addresses of Services")).collect();
     if let Some(record) = view.find("", "configmaps", pod_cidr::NAMESPACE, pod_cidr::NAME) {
-        let config: Value = decode(record)?;
+        let config: Value = record.decode()?;
         let pods = pod_cidr::parse(json::text(&config["data"], &format!("/{}", pod_cidr::RANGES_KEY)));
         reserved.extend(pods.into_iter().map(|range| (range, "the addresses of pods")));
     }

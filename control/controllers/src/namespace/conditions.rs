@@ -9,7 +9,7 @@ use api::record::Record;
 use serde_json::{Value, json};
 
 use crate::decision::DecodeError;
-use crate::objects::{decode, format_seconds};
+use crate::objects::format_seconds;
 
 /// The type, status, reason and message of a condition.
 type Condition<'a> = [&'a str; 4];
@@ -43,7 +43,7 @@ pub(super) fn of_content(
     for record in content {
         *resources.entry((record.key.plural(), record.key.group())).or_default() += 1;
         if record.header.finalizers && record.header.deletion.is_some() {
-            let object: Value = decode(record)?;
+            let object: Value = record.decode()?;
             for name in json::items(&object, "/metadata/finalizers").iter().filter_map(Value::as_str) {
                 *finalizers.entry(name.to_owned()).or_default() += 1;
             }

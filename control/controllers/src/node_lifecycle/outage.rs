@@ -12,7 +12,6 @@ use serde_json::Value;
 use super::observations::Timeline;
 use super::{GRACE_SECONDS, Health, health_of, is_of_health, lease_of};
 use crate::decision::DecodeError;
-use crate::objects::decode;
 
 /// Age of a Lease at which a node counts as silent here. Agents renew every 10 seconds, so this is noticed before the
 /// first node of a lost group is unreachable.
@@ -79,7 +78,7 @@ pub(super) fn react(view: &View, node: &Record, timeline: Timeline<'_>) -> Resul
             Some(since) => latest = latest.max(Some(since)),
             None if heard + GRACE_SECONDS <= now => waiting.push((heard, &other.key)),
             // Nodes that still answer come after those that do not.
-            None if health_of(&decode(other)?) == Health::NotReady => waiting.push((now, &other.key)),
+            None if health_of(&other.decode()?) == Health::NotReady => waiting.push((now, &other.key)),
             None => {}
         }
     }
@@ -92,7 +91,7 @@ pub(super) fn react(view: &View, node: &Record, timeline: Timeline<'_>) -> Resul
 /// outage, and the rest of the nodes is about to follow.
 fn is_settled(view: &View, record: &Record, timeline: Timeline<'_>) -> Result<bool, DecodeError> {
     let (name, now) = (record.key.name(), timeline.now.as_second());
-    let node: Node = decode(record)?;
+    let node: Node = record.decode()?;
     let conditions = node.status.and_then(|status| status.conditions).unwrap_or_default();
     let Some(ready) = conditions.iter().find(|condition| condition.type_ == "Ready" && condition.status == "True")
     else {
@@ -100,7 +99,7 @@ fn is_settled(view: &View, record: &Record, timeline: Timeline<'_>) -> Result<bo
     };
 
     // The node stamps both its transition and its Lease, so their difference does not depend on its clock's offset.
-    let lease = lease_of(view, name).map(|lease| decode::<Value>(lease)).transpose()?;
+    let lease = lease_of(view, name).map(|lease| lease.decode::<Value>()).transpose()?;
     let renewed = lease.and_then(|lease| api::time::at(&lease, "/spec/renewTime"));
     let node_now = renewed.map_or(now, |renewed| renewed.as_second() + now - timeline.last_heard(view, name));
     let reported = node_now - ready.last_transition_time.as_ref().map_or(0, |time| time.0.as_second());
@@ -112,7 +111,7 @@ fn evicted_since(record: &Record, timeline: Timeline<'_>) -> Result<Option<i64>,
     if !record.header.facts.node().is_some_and(|facts| facts.tainted) {
         return Ok(None);
     }
-    let node: Node = decode(record)?;
+    let node: Node = record.decode()?;
     let taints = node.spec.and_then(|spec| spec.taints).unwrap_or_default();
     let taint = taints.into_iter().find(|taint| is_of_health(taint) && taint.effect == "NoExecute");
     Ok(taint.map(|taint| timeline.tainted_since(record.key.name(), &taint)))

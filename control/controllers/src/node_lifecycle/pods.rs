@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::observations::Timeline;
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{decode, delete, patch};
+use crate::objects::{delete, patch};
 use crate::pod_backoff;
 
 /// Decides about all pods of a node. If it is unreachable, they become not ready, so that Services send them no traffic;
@@ -39,7 +39,7 @@ pub(super) fn decide_pods(
         if !is_evicted && !is_isolated {
             continue;
         }
-        let mut pod: Value = decode(record)?;
+        let mut pod: Value = record.decode()?;
         if is_isolated {
             pod["status"]["conditions"] = not_ready_conditions(&pod, NODE_NOT_READY, now).into();
         }
@@ -73,7 +73,7 @@ fn evicted_at(
     if no_execute.is_empty() {
         return Ok(None);
     }
-    let pod: Pod = decode(record)?;
+    let pod: Pod = record.decode()?;
     let tolerations = pod.spec.and_then(|spec| spec.tolerations).unwrap_or_default();
     let arrived = timeline.pod_since(node.name(), &record.header.uid);
     let end =

@@ -8,7 +8,6 @@ use k8s_openapi::api::core::v1::Node;
 use serde_json::Value;
 
 use crate::decision::{Decision, DecodeError};
-use crate::objects::decode;
 
 /// Reason of the event about a new node.
 const REGISTERED: &str = "RegisteredNode";
@@ -41,7 +40,7 @@ pub(super) fn announce(
     let Ok(key) = Key::new(&Resource::new("", "events"), "default", name) else { return Ok(()) };
     let prefix = format!("{}.", key.as_str());
     for event in view.range_from(&prefix, prefix.clone()) {
-        let event: Value = decode(event)?;
+        let event: Value = event.decode()?;
         if event["reason"] == REGISTERED && event["involvedObject"]["uid"] == uid.as_str() {
             return Ok(());
         }

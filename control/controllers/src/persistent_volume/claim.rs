@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use super::provision::ProvisionRequest;
 use super::{event, volume_of};
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{decode, patch};
+use crate::objects::patch;
 
 pub(super) fn decide(view: &View, record: &Record, decision: &mut Decision) -> Result<(), DecodeError> {
-    let claim = Claim::of(&decode(record)?);
+    let claim = Claim::of(&record.decode()?);
     if claim.is_bind_completed {
         return sync_bound_claim(view, record, &claim, decision);
     }
@@ -52,18 +52,16 @@ fn sync_bound_claim(view: &View, record: &Record, claim: &Claim, decision: &mut 
 
 /// An unbound claim takes any matching volume.
 fn sync_unbound_claim(view: &View, record: &Record, claim: &Claim, decision: &mut Decision) -> Result<(), DecodeError> {
-    let damaged = |cause| DecodeError { key: record.key.clone(), cause };
-    let class = StorageClass::find(view, claim.class_name()).map_err(damaged)?;
+    let class = StorageClass::find(view, claim.class_name())?;
     let is_delayed = class.as_ref().is_some_and(|class| class.waits_for_consumer);
     // With delayed binding, only volumes reserved for the claim are bound here: the scheduler chooses the others.
-    let best =
-        storage::matching_volumes(view, claim).and_then(|mut volumes| volumes.next().transpose()).map_err(damaged)?;
+    let best = storage::matching_volumes(view, claim)?.next().transpose()?;
     if let Some((volume_record, volume)) = best.filter(|(_, volume)| volume.claim.is_some() || !is_delayed) {
         bind(volume_record, &volume, record, claim, decision);
         return Ok(());
     }
     if claim.class.is_none()
-        && let Some(default) = StorageClass::find_default(view).map_err(damaged)?
+        && let Some(default) = StorageClass::find_default(view)?
     {
         decision.change(patch(record, None, json!({"spec": {"storageClassName": default.name}})));
         return Ok(());

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{VOLUMES, event, first_ready_node};
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::{decode, patch};
+use crate::objects::patch;
 
 /// Reason of all events about failed provisioning.
 const FAILED: &str = "ProvisioningFailed";
@@ -37,7 +37,7 @@ impl ProvisionRequest<'_> {
             decision.change(event(record, true, FAILED, format!("no volume plugin matched name: {provisioner}")));
             return Ok(());
         }
-        let object: Value = decode(record)?;
+        let object: Value = record.decode()?;
         if object["metadata"]["annotations"][PROVISIONER_ANNOTATIONS[0]] != **provisioner {
             let annotations: Value =
                 PROVISIONER_ANNOTATIONS.into_iter().map(|name| (name.to_owned(), json!(provisioner))).collect();
@@ -111,7 +111,7 @@ impl ProvisionRequest<'_> {
 
     /// The node that will store the volume.
     fn host(&self) -> Result<Option<DirectoryHost>, DecodeError> {
-        let host_of = |node: &Record| Ok(DirectoryHost::of(node, &decode::<Value>(node)?["metadata"]["annotations"]));
+        let host_of = |node: &Record| Ok(DirectoryHost::of(node, &node.decode::<Value>()?["metadata"]["annotations"]));
         let node = match &self.claim.node {
             Some(name) => self.view.find("", "nodes", "", name).map(|node| &**node),
             None => {

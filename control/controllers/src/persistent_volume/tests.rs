@@ -8,7 +8,7 @@ use expect_test::{Expect, expect};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::test_support::{NOW, at, key, lines, time, unindexed, view};
+use crate::test_support::{NOW, at, damage, key, lines, time, unindexed, view};
 
 fn merged(mut object: Value, change: Value) -> Value {
     merge(&mut object, change);
@@ -392,4 +392,13 @@ fn an_immediate_volume_is_created_on_a_node_that_stores_volumes() {
     let immediate = class(DIRECTORY_PROVISIONER, "Immediate", json!({}));
     let objects = vec![claim(json!({"spec": {"storageClassName": "std"}})), immediate, kubelet, node()];
     check_claim(objects, &expect!["create persistentvolumes pvc-uid"]);
+}
+
+#[test]
+fn the_error_about_a_damaged_volume_names_it_and_not_the_claim() {
+    let mut view = view(vec![claim(json!({})), volume("v", "2Gi", json!({}))]);
+    let volume = key("", VOLUMES, "", "v");
+    damage(&mut view, &volume);
+
+    assert_eq!(decide(&view, &key("", CLAIMS, "default", "c"), at(NOW)).unwrap_err().key, volume);
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{CLAIMS, event, first_ready_node};
 use crate::decision::{Decision, DecodeError};
-use crate::objects::{decode, delete, format_seconds, patch};
+use crate::objects::{delete, format_seconds, patch};
 
 /// A volume with the decision about it.
 struct VolumeSync<'a> {
@@ -24,14 +24,14 @@ struct VolumeSync<'a> {
 }
 
 pub(super) fn decide(view: &View, record: &Record, now: Timestamp, decision: &mut Decision) -> Result<(), DecodeError> {
-    let object: Value = decode(record)?;
+    let object: Value = record.decode()?;
     let volume = Volume::of(&object);
     let claim = match &volume.claim {
         Some(reference) if !reference.uid.is_empty() => view.find("", CLAIMS, &reference.namespace, &reference.name),
         _ => None,
     };
     let claim = match claim {
-        Some(claim) => Some((&**claim, Claim::of(&decode(claim)?))),
+        Some(claim) => Some((&**claim, Claim::of(&claim.decode()?))),
         None => None,
     };
     let mut sync = VolumeSync { view, record, object, volume, now, decision };

@@ -14,7 +14,7 @@ use api::view::View;
 use serde_json::Value;
 
 use crate::decision::DecodeError;
-use crate::objects::{decode, pods_resource, selectable_objects};
+use crate::objects::{pods_resource, selectable_objects};
 
 /// Time after its start during which the CPU usage of a pod says little, in seconds (kube-controller-manager's
 /// `horizontal-pod-autoscaler-cpu-initialization-period`).
@@ -95,7 +95,7 @@ impl PodLoad {
         let candidates = selectable_objects(view, &pods_resource(), namespace, selector);
         for record in candidates.filter(|pod| selector.matches_record(pod)) {
             let Some(facts) = record.header.facts.pod().cloned() else { continue };
-            let (name, object) = (record.key.name().to_owned(), decode(record)?);
+            let (name, object) = (record.key.name().to_owned(), record.decode()?);
             pods.push(LoadedPod { name, record: Arc::clone(record), facts, object });
         }
         Ok(Self { pods, now: now.as_second() })

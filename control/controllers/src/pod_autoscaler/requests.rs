@@ -69,8 +69,7 @@ pub(super) fn other_workloads(
     let mut resources: BTreeMap<String, Option<Resource>> = BTreeMap::new();
     let mut found = Vec::new();
     for other in view.list(&autoscalers(), Some(own.namespace())).filter(|other| other.key != *own) {
-        let target = other.field_or_decode(scale::TARGET_FIELD, scale::autoscaler_fields);
-        let target = target.map_err(|cause| DecodeError { key: other.key.clone(), cause })?;
+        let target = other.field_or_decode(scale::TARGET_FIELD, scale::autoscaler_fields)?;
         let Some((name, type_name)) = target.split_once('/') else { continue };
 
         let resource = resources.entry(type_name.to_owned()).or_insert_with(|| {

@@ -12,9 +12,7 @@ pub(super) fn set_status(review: &Review<'_>, object: &mut Value, _: &mut Admiss
     if !review.is_about(custom_definition::GROUP, custom_definition::PLURAL) || !review.writes_object() {
         return Ok(());
     }
-    let in_use = NamesInUse::by_others(review.view, system_fields::meta_text(object, "name")).map_err(|error| {
-        Status::internal(format!("cannot read another CustomResourceDefinition of the group: {error}"))
-    })?;
+    let in_use = NamesInUse::by_others(review.view, system_fields::meta_text(object, "name"))?;
     object["status"] = custom_definition::status(object, &in_use, review.core.seam.now());
     Ok(())
 }

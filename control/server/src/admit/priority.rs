@@ -115,16 +115,16 @@ fn classes() -> Resource {
 fn find_class(view: &View, name: &str) -> Result<Option<PriorityClass>, Status> {
     // An invalid name matches no class.
     let Ok(key) = Key::new(&classes(), "", name) else { return Ok(None) };
-    let class = view.get(&key).map(|record| record.decode::<Value>()).transpose();
-    class.map(|class| class.as_ref().map(PriorityClass::of)).map_err(invalid_class)
+    let class = view.get(&key).map(|record| record.decode::<Value>()).transpose()?;
+    Ok(class.as_ref().map(PriorityClass::of))
 }
 
 /// The global default class. If a race created several, the one with the lowest priority.
 fn global_default(view: &View) -> Result<Option<PriorityClass>, Status> {
     let mut lowest: Option<PriorityClass> = None;
     for record in view.list(&classes(), None) {
-        if record.decode::<DefaultMark>().map_err(invalid_class)?.global_default {
-            let class = PriorityClass::of(&record.decode().map_err(invalid_class)?);
+        if record.decode::<DefaultMark>()?.global_default {
+            let class = PriorityClass::of(&record.decode()?);
             lowest = lowest.filter(|current| current.value <= class.value).or(Some(class));
         }
     }
@@ -137,10 +137,6 @@ fn global_default(view: &View) -> Result<Option<PriorityClass>, Status> {
 struct DefaultMark {
     #[serde(default)]
     global_default: bool,
-}
-
-fn invalid_class(error: impl std::fmt::Display) -> Status {
-    Status::internal(format!("cannot read a PriorityClass: {error}"))
 }
 
 #[cfg(test)]

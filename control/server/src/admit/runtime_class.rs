@@ -20,10 +20,7 @@ pub(super) fn apply_class(review: &Review<'_>, pod: &mut Value, _: &mut Admissio
     let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) else { return Ok(()) };
     let class_name = spec.get("runtimeClassName").and_then(Value::as_str).unwrap_or_default();
     let class = match review.view.find("node.k8s.io", "runtimeclasses", "", class_name) {
-        Some(record) => {
-            let class = record.decode::<Value>();
-            class.map_err(|error| Status::internal(format!("cannot read RuntimeClass {class_name}: {error}")))?
-        }
+        Some(record) => record.decode()?,
         None if class_name.is_empty() || BUILT_IN.contains(&class_name) => Value::Null,
         None => return Err(forbidden(format!("pod rejected: RuntimeClass \"{class_name}\" not found"))),
     };

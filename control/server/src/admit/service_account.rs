@@ -125,8 +125,7 @@ fn forbidden(review: &Review<'_>, pod: &Value, why: &str) -> Status {
 fn find_account(review: &Review<'_>, name: &str, result: &mut AdmissionResult) -> Result<Option<Value>, Status> {
     let namespace = review.request.namespace;
     if let Some(record) = review.view.find("", "serviceaccounts", namespace, name) {
-        let damaged = |error| Status::internal(format!("cannot read the stored {}: {error}", record.key));
-        return record.decode_without(UNREAD).map(Some).map_err(damaged);
+        return Ok(Some(record.decode_without(UNREAD)?));
     }
     if name != DEFAULT {
         return Ok(None);

@@ -14,7 +14,7 @@ pub(super) fn set_default_class(review: &Review<'_>, claim: &mut Value, _: &mut 
     if review.operation == Operation::Create
         && review.is_about("", "persistentvolumeclaims")
         && Claim::of(claim).class.is_none()
-        && let Some(class) = StorageClass::find_default(review.view).map_err(|error| invalid_class(&error))?
+        && let Some(class) = StorageClass::find_default(review.view)?
         && claim["spec"].is_object()
     {
         claim["spec"]["storageClassName"] = class.name.into();
@@ -47,7 +47,7 @@ pub(super) fn check_resize(review: &Review<'_>, object: &Value, _: &mut Admissio
     if new.size <= old.size || old.phase != "Bound" {
         return Ok(());
     }
-    match StorageClass::find(review.view, new.class_name()).map_err(|error| invalid_class(&error))? {
+    match StorageClass::find(review.view, new.class_name())? {
         Some(class) if class.allows_expansion => Ok(()),
         _ => Err(review.forbidden(
             object,
@@ -67,8 +67,4 @@ fn add_finalizer(object: &mut Value, finalizer: &str) {
     {
         finalizers.push(finalizer.into());
     }
-}
-
-fn invalid_class(error: &serde_json::Error) -> Status {
-    Status::internal(format!("cannot read a stored StorageClass: {error}"))
 }
