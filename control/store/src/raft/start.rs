@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+use openraft::errors::Fatal;
 use openraft::metrics::WaitError;
 use openraft::{Config, SnapshotPolicy};
 
@@ -60,7 +62,17 @@ pub(crate) async fn start(
         ..Config::default()
     };
     let config = Arc::new(config.validate().map_err(|error| error.to_string())?);
-    Raft::new(peers.member_id(), config, Network(peers), log, machine).await.map_err(|error| error.to_string())
+    spawn_core(config, peers, log, machine).await.map_err(|error| error.to_string())
+}
+
+/// Starts openraft's tasks. This is no `async fn`, because each crate that awaits one compiles all its generic code again.
+fn spawn_core(
+    config: Arc<Config>,
+    peers: Arc<Peers>,
+    log: LogStore,
+    machine: StateMachine,
+) -> BoxFuture<'static, Result<Raft, Fatal<Types>>> {
+    Box::pin(Raft::new(peers.member_id(), config, Network(peers), log, machine))
 }
 
 /// The addresses of all members by id, according to the newest membership in the log.

@@ -61,7 +61,7 @@ pub(super) async fn open(config: StoreConfig, seam: Seam) -> Result<Store, OpenE
     let (state, due) = (Arc::clone(&shared), Arc::clone(&checkpoint_due));
     let machine = StateMachine::new(state, checkpoint.clone(), due, seam.clone(), metrics.apply.clone());
     let peers = Arc::new(Peers::new(seam.clone(), config.transport.clone(), identity.cluster, identity.member));
-    let raft = Box::pin(raft::start(Arc::clone(&peers), single, log, machine)).await.map_err(not_started)?;
+    let raft = raft::start(Arc::clone(&peers), single, log, machine).await.map_err(not_started)?;
     let absolute = std::path::absolute(&config.dir).unwrap_or_else(|_| config.dir.clone());
     let observer = Observer::new(Arc::clone(&shared), &raft, reader.clone(), metrics.clone());
     let mut replica = Replica::new(seam.clone(), raft.clone(), peers, identity, observer.clone(), absolute);
