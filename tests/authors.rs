@@ -16,35 +16,41 @@ pub(crate) fn guests() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join("guests")
 }
 
-/// `bireme wasm` with the toolchains of all languages in its `PATH`, and a folder for projects.
+/// `bireme wasm` with toolchains in its `PATH`, and a folder for projects.
 pub(crate) struct Author {
     pub(crate) tool: WasmTool,
     projects: tempfile::TempDir,
-    /// A directory in `PATH`, with a link to the JavaScript toolchain.
-    _javascript: tempfile::TempDir,
 }
 
 impl Author {
+    /// Has the toolchains of the machine, for C and Rust.
     pub(crate) fn new() -> Self {
-        let python = tool("componentize-py/bin/componentize-py");
-        let python = python.parent().unwrap();
-        // Its own directory also has a `wasm-opt` in JavaScript, which clang would run for five seconds in each build.
-        let javascript = tempfile::tempdir().unwrap();
-        let program = tool("componentize-js/node_modules/.bin/componentize-js");
-        std::os::unix::fs::symlink(program, javascript.path().join("componentize-js")).unwrap();
-        let path = std::env::var_os("PATH").unwrap();
-        let go = tool("go/bin/go");
-        let own = [python, javascript.path(), go.parent().unwrap()].map(Path::to_owned);
-        let path = std::env::join_paths(own.into_iter().chain(std::env::split_paths(&path))).unwrap();
-        let tool = WasmTool::new().with("PATH", path).with("PYTHONPATH", python.parent().unwrap());
         // Some toolchains have no standard library for guests; with one target directory it is built only once.
-        let tool = tool.with("CARGO_TARGET_DIR", guests());
+        Self { tool: WasmTool::new().with("CARGO_TARGET_DIR", guests()), projects: tempfile::tempdir().unwrap() }
+    }
+
+    /// Also has the toolchains for Go, Python and JavaScript, which only the extended tests download.
+    pub(crate) fn with_all_toolchains() -> Self {
+        let Self { tool: wasm, projects } = Self::new();
+
+        // Its own directory also has a `wasm-opt` in JavaScript, which clang would run for five seconds in each build.
+        let javascript = projects.path().join(".javascript");
+        std::fs::create_dir(&javascript).unwrap();
+        let program = tool("componentize-js/node_modules/.bin/componentize-js");
+        std::os::unix::fs::symlink(program, javascript.join("componentize-js")).unwrap();
+
+        let (python, go) = (tool("componentize-py/bin/componentize-py"), tool("go/bin/go"));
+        let python = python.parent().unwrap();
+        let own = [python, &javascript, go.parent().unwrap()].map(Path::to_owned);
+        let path = std::env::var_os("PATH").unwrap();
+        let path = std::env::join_paths(own.into_iter().chain(std::env::split_paths(&path))).unwrap();
+        let wasm = wasm.with("PATH", path).with("PYTHONPATH", python.parent().unwrap());
+
         // The one module that is needed is among the tools.
         let modules = go.ancestors().nth(3).unwrap().join("go-modules");
-        let tool = tool.with("GOPROXY", format!("file://{}", modules.display())).with("GOSUMDB", "off");
-        let tool = tool.with("GOMODCACHE", guests().join("go-modules")).with("GOCACHE", guests().join("go-cache"));
-        let tool = tool.with("GOFLAGS", "-modcacherw").with("GOTOOLCHAIN", "local");
-        Self { tool, projects: tempfile::tempdir().unwrap(), _javascript: javascript }
+        let wasm = wasm.with("GOPROXY", format!("file://{}", modules.display())).with("GOSUMDB", "off");
+        let wasm = wasm.with("GOMODCACHE", guests().join("go-modules")).with("GOCACHE", guests().join("go-cache"));
+        Self { tool: wasm.with("GOFLAGS", "-modcacherw").with("GOTOOLCHAIN", "local"), projects }
     }
 
     pub(crate) fn folder(&self, name: &str) -> String {
@@ -96,21 +102,6 @@ fn check_server(author: &Author, language: &str, display_name: &str) {
         let text = format!("Hello, {name}, from {display_name}!\n");
         assert!(response.starts_with("HTTP/1.1 200") && response.contains(&text), "{response}");
     }
-}
-
-#[test]
-fn rust_projects_build_and_run() {
-    let author = Author::new();
-    check_command(&author, "rust", "Rust");
-    check_server(&author, "rust", "Rust");
-    let source = author.projects.path().join("command/src/main.rs");
-    std::fs::write(source, "fn main() { no_such_thing() }").unwrap();
-    let (code, output) = author.tool.fails(&["build", &author.folder("command")]);
-    assert_eq!(code, Some(1));
-    assert!(
-        output.contains("cannot find function `no_such_thing`") && output.contains("cargo failed with"),
-        "{output}"
-    );
 }
 
 #[test]
@@ -248,13 +239,28 @@ fn unsuitable_folders_are_refused() {
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1, "a refused command wrote files");
 }
 
-/// Each of these projects contains its language's runtime, which is slow to build and to compile in a debug build.
+/// These projects are slow to build: Rust compiles its standard library and dependencies, and the others contain a runtime.
 mod extended {
     use super::{Author, check_command, check_server};
 
     #[test]
-    fn go_projects_build_and_run() {
+    fn rust_projects_build_and_run() {
         let author = Author::new();
+        check_command(&author, "rust", "Rust");
+        check_server(&author, "rust", "Rust");
+        let source = author.projects.path().join("command/src/main.rs");
+        std::fs::write(source, "fn main() { no_such_thing() }").unwrap();
+        let (code, output) = author.tool.fails(&["build", &author.folder("command")]);
+        assert_eq!(code, Some(1));
+        assert!(
+            output.contains("cannot find function `no_such_thing`") && output.contains("cargo failed with"),
+            "{output}"
+        );
+    }
+
+    #[test]
+    fn go_projects_build_and_run() {
+        let author = Author::with_all_toolchains();
         check_command(&author, "go", "Go");
         check_server(&author, "go", "Go");
         let source = author.projects.path().join("command/main.go");
@@ -265,21 +271,21 @@ mod extended {
 
     #[test]
     fn python_servers_build_and_run() {
-        check_server(&Author::new(), "python", "Python");
+        check_server(&Author::with_all_toolchains(), "python", "Python");
     }
 
     #[test]
     fn javascript_servers_build_and_run() {
-        check_server(&Author::new(), "javascript", "JavaScript");
+        check_server(&Author::with_all_toolchains(), "javascript", "JavaScript");
     }
 
     #[test]
     fn python_commands_build_and_run() {
-        check_command(&Author::new(), "python", "Python");
+        check_command(&Author::with_all_toolchains(), "python", "Python");
     }
 
     #[test]
     fn javascript_commands_build_and_run() {
-        check_command(&Author::new(), "javascript", "JavaScript");
+        check_command(&Author::with_all_toolchains(), "javascript", "JavaScript");
     }
 }

@@ -44,25 +44,32 @@ macro_rules! basic_transcripts {
 /// Defines the tests of the other transcripts of kubectl.
 macro_rules! further_transcripts {
     ($clients:expr) => {
-        transcripts! { $clients; kinds older kustomize node component_status drain autoscale certificates print }
-        transcripts! { $clients; debug tools wait events mistakes generators change_more rollout_more apply_more top ranges }
-        transcripts! { $clients; sessions ports namespace_rules jobs access rollout_sets }
+        transcripts! { $clients; kinds older kustomize node component_status autoscale print wait events mistakes }
+        transcripts! { $clients; generators change_more rollout_more apply_more top ranges jobs rollout_sets }
+    };
+}
+
+/// Defines the tests of the transcripts about permissions, eviction, streams and proxies.
+macro_rules! access_transcripts {
+    ($clients:expr) => {
+        transcripts! { $clients; access namespace_rules certificates drain sessions ports debug tools }
     };
 }
 
 // The oldest kubectl reads older forms of discovery and OpenAPI than the newest.
 transcripts! { &[OLDEST, NEWEST]; discovery explain }
 basic_transcripts!(&[NEWEST]);
-further_transcripts!(&[NEWEST]);
+access_transcripts!(&[NEWEST]);
 transcripts! { &[NEWEST_HELM]; helm charts hooks }
 transcripts! { &PYTHON; python }
 
-/// The remaining versions, which `cargo xtask test-extended` runs.
+/// The remaining transcripts and versions, which `cargo xtask test-extended` runs.
 mod extended {
-    use super::{INTERMEDIATE, OLDEST, OLDEST_HELM, play};
+    use super::{INTERMEDIATE, NEWEST, OLDEST, OLDEST_HELM, play};
 
     transcripts! { &INTERMEDIATE; discovery }
     basic_transcripts!(&[[OLDEST].as_slice(), &INTERMEDIATE].concat());
-    further_transcripts!(&[OLDEST]);
+    access_transcripts!(&[OLDEST]);
+    further_transcripts!(&[OLDEST, NEWEST]);
     transcripts! { &[OLDEST_HELM]; helm charts hooks }
 }

@@ -7,8 +7,6 @@ use std::process::{Child, Command, Stdio};
 use registry_client::image_builder::{WasmComponent, wasm_artifact};
 use serde_json::{Value, json};
 
-use crate::authors::Author;
-use crate::plugin_authors::make;
 use crate::plugins::{apply, wait_for_event};
 use crate::support::cluster::Cluster;
 use crate::support::images::Images;
@@ -102,22 +100,32 @@ spec:
 
 #[test]
 fn a_cloud_plugin_adds_machines_for_waiting_pods_and_makes_load_balancers() {
-    check_provider("rust");
+    check_provider(None);
 }
 
-/// Go's standard library and runtime are slow to compile.
+/// The standard libraries of Rust and Go are slow to compile.
 mod extended {
+    use super::check_provider;
+    use crate::authors::Author;
+    use crate::plugin_authors::make;
+
+    fn sample(language: &str) -> Vec<u8> {
+        std::fs::read(make(&Author::with_all_toolchains(), language, "cloud")).unwrap()
+    }
+
+    #[test]
+    fn a_cloud_plugin_with_routes_takes_over_from_one_without() {
+        check_provider(Some(&sample("rust")));
+    }
+
     #[test]
     fn a_cloud_plugin_in_go_takes_over_from_one_in_rust() {
-        super::check_provider("go");
+        check_provider(Some(&sample("go")));
     }
 }
 
-/// Checks the committed plugin, which has no routes yet, and replaces it halfway through with the sample in a language.
-fn check_provider(language: &str) {
-    let author = Author::new();
-    let successor = std::fs::read(make(&author, language, "cloud")).unwrap();
-
+/// Checks the committed plugin, which has no routes. A successor with routes replaces it halfway through.
+fn check_provider(successor: Option<&[u8]>) {
     let images = Images::serve();
     let cluster = Cluster::start();
     let kubectl = cluster.kubectl();
@@ -148,12 +156,15 @@ fn check_provider(language: &str) {
     let answered = wait::poll(LIMIT, || http::try_get(&address, 8080, "/").ok().filter(|text| text.contains("200 OK")));
     assert!(answered.is_some(), "{}", cluster.logs());
 
-    let artifact = wasm_artifact(&images.blobs, &successor, Some(WasmComponent::default())).unwrap();
-    spec["artifact"] = images.publish("successor", &artifact).into();
-    assert_eq!(apply(&kubectl, "provider", &spec), "True ");
-    let route = format!("\"node\": [\"{}\"", field(&kubectl, "node/node", ".spec.podCIDR"));
-    let routed = wait::poll(LIMIT, || cloud.get("/routes").contains(&route).then_some(()));
-    assert!(routed.is_some(), "{}", cloud.get("/routes"));
+    if let Some(successor) = successor {
+        let artifact = wasm_artifact(&images.blobs, successor, Some(WasmComponent::default())).unwrap();
+        spec["artifact"] = images.publish("successor", &artifact).into();
+        assert_eq!(apply(&kubectl, "provider", &spec), "True ");
+        let route = format!("\"node\": [\"{}\"", field(&kubectl, "node/node", ".spec.podCIDR"));
+        let routed = wait::poll(LIMIT, || cloud.get("/routes").contains(&route).then_some(()));
+        assert!(routed.is_some(), "{}", cloud.get("/routes"));
+    }
+
     kubectl.ok(&["delete", "service", "web"]);
     assert!(http::try_get(&address, 8080, "/").is_err(), "the load balancer is still there");
 

@@ -1,13 +1,7 @@
 //! `bireme plugin`, as authors of plugins use it, with the real toolchains.
 
-use std::path::Path;
-use std::process::Command;
-
 use crate::authors::Author;
-use crate::support::cluster::Cluster;
-use crate::support::objects::TIMEOUT;
-use crate::support::unused_port::unused_port;
-use crate::support::{BIREME, kubectl, repository};
+use crate::support::repository;
 
 /// Makes a project, builds it and runs its cases; returns the path of its component.
 #[track_caller]
@@ -65,47 +59,54 @@ fn a_case_that_fails_says_what_differs() {
     assert!(report["cases"][0]["error"].as_str().unwrap().contains("wanted"), "{report:#}");
 }
 
-/// Runs the commands of the page, but for the start of the cluster.
-#[test]
-fn the_page_leads_to_a_plugin_that_changes_where_pods_go() {
-    let registry = format!("127.0.0.1:{}", unused_port());
-    let cluster = Cluster::configured(|_| format!("registry: {{listen: '{registry}'}}\n"));
-
-    let page = std::fs::read_to_string(repository("docs/plugins.md")).unwrap();
-    let page = page.split("## Plugin types").next().unwrap();
-    let blocks = page.split("```sh\n").skip(2).map(|block| block.split("```").next().unwrap());
-    let script = blocks.collect::<String>().replace("127.0.0.1:5000", &registry);
-    let script = script.replace("$PWD/kubeconfig", cluster.kubeconfig().to_str().unwrap());
-    let script = script.replace("kubectl wait", &format!("kubectl wait {TIMEOUT}"));
-    // The project's manifest names the registry's usual port as well, and a busy machine can exceed its default timeout.
-    let edits = format!("s/127.0.0.1:5000/{registry}/; s/^spec:$/spec: # edited\\n  timeoutMilliseconds: 30000/");
-    let script = script.replace("kubectl apply", &format!("sed -i '{edits}' plugin.yaml; kubectl apply"));
-
-    let author = Author::new();
-    let programs = author.folder("programs");
-    std::fs::create_dir(&programs).unwrap();
-    for (name, program) in [("bireme", Path::new(BIREME)), ("kubectl", &kubectl::program())] {
-        std::os::unix::fs::symlink(program, format!("{programs}/{name}")).unwrap();
-    }
-    let path = format!("{programs}:{}", std::env::var("PATH").unwrap());
-    let mut shell = Command::new("bash");
-    shell.args(["-ec", &script]).current_dir(author.folder("")).env("PATH", path);
-    let output = shell.env("CARGO_TARGET_DIR", crate::authors::guests()).output().unwrap();
-    let text = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
-
-    // The page lists the pods twice: four placed by the first version, then these and two placed by the second.
-    let placed = ["   rated-90\n", "   rated-10\n"].map(|node| text.matches(node).count());
-    assert_eq!(placed, [8, 2], "{text}");
-}
-
-/// Each of these plugins contains its language's runtime, which is slow to build and to compile in a debug build.
+/// These plugins are slow to build: Rust compiles its standard library and dependencies, and the others contain a runtime.
 mod extended {
+    use std::path::Path;
+    use std::process::Command;
+
     use super::{Author, make};
+    use crate::support::cluster::Cluster;
+    use crate::support::objects::TIMEOUT;
+    use crate::support::unused_port::unused_port;
+    use crate::support::{BIREME, kubectl, repository};
+
+    /// Runs the commands of the page, but for the start of the cluster.
+    #[test]
+    fn the_page_leads_to_a_plugin_that_changes_where_pods_go() {
+        let registry = format!("127.0.0.1:{}", unused_port());
+        let cluster = Cluster::configured(|_| format!("registry: {{listen: '{registry}'}}\n"));
+
+        let page = std::fs::read_to_string(repository("docs/plugins.md")).unwrap();
+        let page = page.split("## Plugin types").next().unwrap();
+        let blocks = page.split("```sh\n").skip(2).map(|block| block.split("```").next().unwrap());
+        let script = blocks.collect::<String>().replace("127.0.0.1:5000", &registry);
+        let script = script.replace("$PWD/kubeconfig", cluster.kubeconfig().to_str().unwrap());
+        let script = script.replace("kubectl wait", &format!("kubectl wait {TIMEOUT}"));
+        // The project's manifest names the registry's usual port as well, and a busy machine can exceed its default timeout.
+        let edits = format!("s/127.0.0.1:5000/{registry}/; s/^spec:$/spec: # edited\\n  timeoutMilliseconds: 30000/");
+        let script = script.replace("kubectl apply", &format!("sed -i '{edits}' plugin.yaml; kubectl apply"));
+
+        let author = Author::new();
+        let programs = author.folder("programs");
+        std::fs::create_dir(&programs).unwrap();
+        for (name, program) in [("bireme", Path::new(BIREME)), ("kubectl", &kubectl::program())] {
+            std::os::unix::fs::symlink(program, format!("{programs}/{name}")).unwrap();
+        }
+        let path = format!("{programs}:{}", std::env::var("PATH").unwrap());
+        let mut shell = Command::new("bash");
+        shell.args(["-ec", &script]).current_dir(author.folder("")).env("PATH", path);
+        let output = shell.env("CARGO_TARGET_DIR", crate::authors::guests()).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
+
+        // The page lists the pods twice: four placed by the first version, then these and two placed by the second.
+        let placed = ["   rated-90\n", "   rated-10\n"].map(|node| text.matches(node).count());
+        assert_eq!(placed, [8, 2], "{text}");
+    }
 
     #[test]
     fn plugins_in_go_are_built_tested_and_measured() {
-        let author = Author::new();
+        let author = Author::with_all_toolchains();
         make(&author, "go", "controller");
         for (world, measured) in [("admission", "review of a pod:"), ("scheduler", "1000 nodes:")] {
             let component = make(&author, "go", world);
@@ -117,14 +118,14 @@ mod extended {
 
     #[test]
     fn plugins_in_python_are_built_and_tested() {
-        let author = Author::new();
+        let author = Author::with_all_toolchains();
         make(&author, "python", "admission");
         make(&author, "python", "cloud");
     }
 
     #[test]
     fn plugins_in_javascript_are_built_and_tested() {
-        let author = Author::new();
+        let author = Author::with_all_toolchains();
         make(&author, "javascript", "scheduler");
         make(&author, "javascript", "cloud");
     }

@@ -51,6 +51,14 @@ macro_rules! scenarios {
     };
 }
 
-scenarios! { daemon_set deployment deployment_obstacles replica_set stateful_set stateful_set_claims stateful_set_update }
-scenarios! { job cron_job autoscaler quota limit_range accounts invalid_jobs invalid_sets }
-scenarios! { disruption_budgets node_affinity node_lifecycle node_resources outage pod_affinity pod_volumes preemption spread }
+// One for each kind of workload, and those that limit what tenants can use or disrupt.
+scenarios! { deployment stateful_set daemon_set job quota disruption_budgets preemption }
+
+/// The remaining scenarios, which `cargo xtask test-extended` runs.
+mod extended {
+    use super::play;
+
+    scenarios! { deployment_obstacles replica_set stateful_set_claims stateful_set_update cron_job autoscaler }
+    scenarios! { limit_range accounts invalid_jobs invalid_sets node_lifecycle outage }
+    scenarios! { node_affinity node_resources pod_affinity pod_volumes spread }
+}

@@ -41,7 +41,7 @@ fn build_and_import(author: &Author, project: &str, cluster: &TwoNodes, name: &s
 #[test]
 #[ignore = "`cargo xtask test-sdks` runs it"]
 fn the_python_sample_works_with_its_linux_worker() {
-    let (author, cluster) = (Author::new(), TwoNodes::start());
+    let (author, cluster) = (Author::with_all_toolchains(), TwoNodes::start());
     let project = copy(&author, "samples/jobs");
     // Takes the place of a virtual environment.
     let sdk = tool("componentize-py/spin_sdk/__init__.py");
@@ -62,7 +62,7 @@ fn the_python_sample_works_with_its_linux_worker() {
 #[test]
 #[ignore = "`cargo xtask test-sdks` runs it"]
 fn a_javascript_application_shares_its_state_over_two_nodes() {
-    let (author, cluster) = (Author::new(), TwoNodes::start());
+    let (author, cluster) = (Author::with_all_toolchains(), TwoNodes::start());
     let _servers = [Server::redis(), Server::postgres()];
     let project = copy(&author, "tests/wasm_backends/javascript");
     let packages = tool("spin-javascript/package.json").with_file_name("node_modules");

@@ -28,6 +28,7 @@ mod release;
 use std::io::Write;
 use std::process::ExitCode;
 
+use test::Selection;
 use workspace::Workspace;
 
 const USAGE: &str = "\
@@ -36,8 +37,8 @@ usage: cargo xtask <command>
   demo             set this machine up, build, and show one pod of a Linux process and a Wasm component
   test [filter]    set this machine up and check format and lints, and run all tests that have no command below;
                    with a filter only the tests whose names contain it
-  test-extended    run the long tests: older versions of kubectl and Helm, templates and packages, 500 pods at once,
-                   and the deliberate bugs of the store's simulation
+  test-extended    run the long tests: the remaining transcripts of kubectl and Helm, templates, packages, 500 pods at once,
+                   and longer runs of the store's simulation and the fuzz targets
   test-s3          install SeaweedFS with micromamba, and test backups and blobs in S3 against it
   test-docker      run the integration tests of Docker's Python SDK against the Docker Engine API
   test-sdks        install Spin's SDKs for Python and JavaScript, and run applications built with them on two nodes
@@ -68,9 +69,9 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
     let workspace = Workspace::find()?;
     match arguments {
         ["demo"] => demo::run(&workspace),
-        ["test"] => test::run(&workspace, None),
-        ["test", filter] => test::run(&workspace, Some(filter)),
-        ["test-extended"] => test::run(&workspace, Some(test::EXTENDED)),
+        ["test"] => test::run(&workspace, Selection::Gate),
+        ["test", filter] => test::run(&workspace, Selection::Named(filter)),
+        ["test-extended"] => test::run(&workspace, Selection::Extended),
         ["test-s3"] => s3::run(&workspace).map(|()| ExitCode::SUCCESS),
         ["test-docker"] => docker::run(&workspace).map(|()| ExitCode::SUCCESS),
         ["test-sdks"] => sdks::run(&workspace).map(|()| ExitCode::SUCCESS),

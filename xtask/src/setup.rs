@@ -1,11 +1,13 @@
 //! Installation of the requirements of each task. It changes nothing if all are installed.
 
+use anyhow::Context;
+
 use crate::packages::{
     self, BUILD_SOURCES, BUSYBOX, CHROMIUM, CURL, E2FSPROGS, FAKETIME, IPTABLES, MMDEBSTRAP, NFTABLES, OPENSSL, PIP,
     PROCPS, QEMU, RUNC, SKOPEO, UMOCI,
 };
 use crate::workspace::Workspace;
-use crate::{guests, tools};
+use crate::{go, guests, tools};
 
 /// Installs the requirements of a node.
 pub(crate) fn for_demo() -> anyhow::Result<()> {
@@ -26,8 +28,15 @@ pub(crate) fn packages_for_tests() -> anyhow::Result<()> {
     )
 }
 
-/// Downloads the tools of the tests into the target directory. It needs the packages.
+/// Downloads the tools that `cargo xtask test` needs into the target directory. It needs the packages.
+pub(crate) fn tools_for_gate(workspace: &Workspace) -> anyhow::Result<()> {
+    tools::fetch(workspace)
+}
+
+/// Downloads the tools of all tests, including the extended ones.
 pub(crate) fn tools_for_tests(workspace: &Workspace) -> anyhow::Result<()> {
-    tools::fetch(workspace)?;
+    tools_for_gate(workspace)?;
+    tools::small_debian(workspace)?;
+    go::fetch(workspace).context("cannot fetch Go")?;
     guests::fetch(workspace)
 }

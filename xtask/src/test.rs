@@ -4,6 +4,7 @@
 mod build;
 mod failures;
 mod program;
+mod selection;
 mod tally;
 mod timings;
 
@@ -15,19 +16,19 @@ use anyhow::Context;
 
 use crate::workspace::Workspace;
 use crate::{process, report, setup};
-pub(crate) use program::EXTENDED;
 use program::{Output, TestProgram};
+pub(crate) use selection::Selection;
 use tally::Tally;
 use timings::Timings;
 
 /// The test program that drives whole clusters, and takes longer than all others together.
 const END_TO_END: &str = "e2e";
 
-/// Runs all checks, or only the tests whose names contain the filter.
-pub(crate) fn run(workspace: &Workspace, filter: Option<&str>) -> anyhow::Result<ExitCode> {
+/// Runs the selected tests, and prints the summary.
+pub(crate) fn run(workspace: &Workspace, selection: Selection<'_>) -> anyhow::Result<ExitCode> {
     let timings = Timings::start();
-    let outcome = prepare(workspace, filter, &timings)
-        .and_then(|programs| timings.phase("run the tests", || run_programs(&programs, filter, &timings)));
+    let outcome = prepare(workspace, selection, &timings)
+        .and_then(|programs| timings.phase("run the tests", || run_programs(&programs, selection, &timings)));
     report(&timings.to_string());
 
     let tally = outcome?;
@@ -40,12 +41,12 @@ pub(crate) fn run(workspace: &Workspace, filter: Option<&str>) -> anyhow::Result
     Ok(if success { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Sets the machine up, checks format and lints unless there is a filter, and returns the compiled test programs.
-fn prepare(workspace: &Workspace, filter: Option<&str>, timings: &Timings) -> anyhow::Result<Vec<TestProgram>> {
+/// Sets the machine up, checks format and lints unless tests are selected by name, and returns the compiled test programs.
+fn prepare(workspace: &Workspace, selection: Selection<'_>, timings: &Timings) -> anyhow::Result<Vec<TestProgram>> {
     // Nothing runs beside this, because packages may replace the C compiler and its libraries.
     timings.phase("install packages", setup::packages_for_tests)?;
 
-    if filter.is_none() {
+    if selection == Selection::Gate {
         timings
             .phase("check the format", || {
                 process::run(process::cargo(&workspace.root).args(["fmt", "--all", "--check"]))
@@ -53,24 +54,26 @@ fn prepare(workspace: &Workspace, filter: Option<&str>, timings: &Timings) -> an
             .context("some files are not formatted: cargo fmt --all")?;
     }
 
-    let (programs, tools) = side_by_side(
-        || match filter {
-            Some(_) => timings.phase("compile", || build::without_lints(workspace)),
-            None => timings.phase("compile and lint", || build::with_lints(workspace)),
-        },
-        || timings.phase("download tools (while compiling)", || setup::tools_for_tests(workspace)),
-    );
+    let compile = || match selection {
+        Selection::Named(_) => timings.phase("compile", || build::without_lints(workspace)),
+        _ => timings.phase("compile and lint", || build::with_lints(workspace, selection)),
+    };
+    let download = || match selection {
+        Selection::Gate => setup::tools_for_gate(workspace),
+        _ => setup::tools_for_tests(workspace),
+    };
+    let (programs, tools) = side_by_side(compile, || timings.phase("download tools (while compiling)", download));
     tools.and(programs)
 }
 
 /// Runs the end-to-end tests, and beside them the other programs one after another. Either alone leaves CPUs idle.
-fn run_programs(programs: &[TestProgram], filter: Option<&str>, timings: &Timings) -> anyhow::Result<Tally> {
+fn run_programs(programs: &[TestProgram], selection: Selection<'_>, timings: &Timings) -> anyhow::Result<Tally> {
     let cores = thread::available_parallelism().context("cannot count the CPUs")?.get();
     let run_each = |programs: Vec<&TestProgram>, threads: usize, output: Output| {
         let mut total = Tally::default();
         for program in programs {
-            total +=
-                timings.program(&program.label(), || program.run(filter, threads, output, &mut std::io::stdout()))?;
+            total += timings
+                .program(&program.label(), || program.run(selection, threads, output, &mut std::io::stdout()))?;
         }
         anyhow::Ok(total)
     };

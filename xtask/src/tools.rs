@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Context;
 
 use crate::workspace::Workspace;
-use crate::{go, packages, postgresql, process, redis, report};
+use crate::{packages, postgresql, process, redis, report};
 
 /// Linters for the release workflow and for shell scripts.
 const LINTERS: [&str; 2] = ["actionlint=1.7.12", "shellcheck=0.11.0"];
@@ -55,7 +55,7 @@ const LINUX: &str = "linux";
 /// Folder of a small Debian, on which packages are installed.
 const SYSTEM: &str = "debian";
 
-/// Downloads the tools that are missing.
+/// Downloads the missing tools of `cargo xtask test`.
 pub(crate) fn fetch(workspace: &Workspace) -> anyhow::Result<()> {
     let tools = workspace.tools();
     fs::create_dir_all(&tools).with_context(|| format!("cannot create {}", tools.display()))?;
@@ -79,9 +79,7 @@ pub(crate) fn fetch(workspace: &Workspace) -> anyhow::Result<()> {
     if !tools.join(LINUX).join("vmlinuz").is_file() {
         fetch_kernel(&tools).context("cannot fetch a kernel for the tests' machine")?;
     }
-    small_debian(workspace)?;
     crate::docker::fetch_clients(workspace).context("cannot fetch Docker's clients")?;
-    go::fetch(workspace).context("cannot fetch Go")?;
     if !tools.join("linters/bin/actionlint").is_file() {
         crate::conda::install(&tools.join("linters"), &LINTERS)
             .context("cannot fetch the linters, which needs micromamba")?;

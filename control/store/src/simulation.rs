@@ -149,7 +149,7 @@ async fn agreed_events(world: &Simulation, machines: &[Machine]) -> Result<Vec<E
     agreed.ok_or_else(|| "no members".to_owned())
 }
 
-/// Three short runs with fixed seeds, unless the environment asks for long ones.
+/// A short run with a fixed seed, unless the environment asks for long ones.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "a run by hand is configured by the environment")]
 fn clients_see_one_order_of_events_despite_faults() {
@@ -160,10 +160,12 @@ fn clients_see_one_order_of_events_despite_faults() {
         let first = seed.unwrap_or_else(|| Random::real().u64() >> 32);
         return run_until(Duration::from_secs(seconds.unwrap_or(0)), first);
     }
-    for seed in 0..3 {
-        let report = run(seed, 15, Bug::None).unwrap();
-        assert!(report.operations > 200 && report.faults > 3, "seed {seed}: {report:?}");
-    }
+    short_run(0);
+}
+
+fn short_run(seed: u64) {
+    let report = run(seed, 15, Bug::None).unwrap();
+    assert!(report.operations > 200 && report.faults > 3, "seed {seed}: {report:?}");
 }
 
 /// Long runs from a seed on until the time is up; at least one.
@@ -185,9 +187,14 @@ fn a_seed_determines_the_whole_run() {
     assert_ne!(runs[0], runs[2]);
 }
 
-/// Tests of the simulation's own checks, which `cargo xtask test-extended` runs.
+/// More seeds, and tests of the simulation's own checks, which `cargo xtask test-extended` runs.
 mod extended {
-    use super::{Bug, run};
+    use super::{Bug, run, short_run};
+
+    #[test]
+    fn clients_see_one_order_of_events_with_more_seeds() {
+        (0..3).for_each(short_run);
+    }
 
     /// Whether any of several seeds reveals the bug.
     fn is_found(bug: Bug) -> bool {

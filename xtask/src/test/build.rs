@@ -7,6 +7,7 @@ use anyhow::Context;
 use serde_json::Value;
 
 use super::program::TestProgram;
+use super::selection::Selection;
 use crate::process;
 use crate::workspace::Workspace;
 
@@ -18,7 +19,7 @@ pub(super) fn without_lints(workspace: &Workspace) -> anyhow::Result<Vec<TestPro
 /// Compiles all targets with clippy as the compiler of the workspace's packages, and returns the test programs.
 ///
 /// `cargo clippy` would first check all dependencies, and then compile them again for the tests.
-pub(super) fn with_lints(workspace: &Workspace) -> anyhow::Result<Vec<TestProgram>> {
+pub(super) fn with_lints(workspace: &Workspace, selection: Selection<'_>) -> anyhow::Result<Vec<TestProgram>> {
     let mut cargo = process::cargo(&workspace.root);
     cargo.args(["--config", "build.rustc-workspace-wrapper='clippy-driver'"]);
     cargo.env("CLIPPY_ARGS", "--deny__CLIPPY_HACKERY__warnings");
@@ -28,6 +29,11 @@ pub(super) fn with_lints(workspace: &Workspace) -> anyhow::Result<Vec<TestProgra
     if std::env::var_os("CI").is_some() {
         // The files of incremental builds take longer to write than a single build saves.
         cargo.args(["--config", "build.incremental=false"]);
+    }
+
+    if selection == Selection::Gate {
+        // It checks all of openraft's state on every access, which takes a sixth of the CPU time of a debug server.
+        cargo.args(["--config", "profile.dev.package.validit.debug-assertions=false"]);
     }
 
     // `cargo test --all-targets` would compile examples as tests, and not as the programs that some tests run.

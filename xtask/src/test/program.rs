@@ -6,14 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context;
 
+use super::selection::Selection;
 use super::tally::Tally;
-
-/// Tests that take too long for every run, and have commands of their own: `test-sdks`, `test-s3` and a benchmark.
-const SEPARATE_TESTS: [&str; 3] =
-    ["wasm_backends::sdks::", "blobs::s3::tests::objects_are_stored_in_a_real_server", "overhead::of_host_interfaces"];
-
-/// Part of the names of the long tests that `test-extended` runs. Only a filter selects them.
-pub(crate) const EXTENDED: &str = "::extended::";
 
 /// The executable of a test target.
 #[derive(Debug)]
@@ -42,10 +36,10 @@ impl TestProgram {
         format!("{} ({} tests)", self.target, if self.is_unit { "unit" } else { "integration" })
     }
 
-    /// Runs the tests whose names contain the filter, `threads` at a time unless `RUST_TEST_THREADS` is set.
+    /// Runs the selected tests, `threads` at a time unless `RUST_TEST_THREADS` is set.
     pub(super) fn run(
         &self,
-        filter: Option<&str>,
+        selection: Selection<'_>,
         threads: usize,
         output: Output,
         log: &mut impl Write,
@@ -53,12 +47,7 @@ impl TestProgram {
         let label = self.label();
         let (reader, writer) = std::io::pipe()?;
         let mut command = Command::new(&self.executable);
-        command.args(filter).current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
-        // One argument each, because programs with their own harness take every other word for a filter.
-        command.args(SEPARATE_TESTS.map(|name| format!("--skip={name}")));
-        if filter.is_none() {
-            command.arg(format!("--skip={EXTENDED}"));
-        }
+        command.args(selection.arguments()).current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
         if std::env::var_os("RUST_TEST_THREADS").is_none() {
             command.env("RUST_TEST_THREADS", threads.to_string());
         }
@@ -103,7 +92,7 @@ mod tests {
                 package: "/".into(),
             };
             let mut log = Vec::new();
-            let tally = program.run(None, 1, Output::Buffered, &mut log).unwrap();
+            let tally = program.run(Selection::Gate, 1, Output::Buffered, &mut log).unwrap();
             (tally, String::from_utf8(log).unwrap().contains("ended with exit status: 1"))
         };
         assert_eq!(run("true"), (Tally::default(), false));
