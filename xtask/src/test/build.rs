@@ -32,7 +32,7 @@ pub(super) fn with_lints(workspace: &Workspace, selection: Selection<'_>) -> any
     }
 
     if selection == Selection::Gate {
-        // It checks all of openraft's state on every access, which takes a sixth of the CPU time of a debug server.
+        // It checks all of openraft's state on every access, which takes a tenth of the CPU time of the tests' clusters.
         cargo.args(["--config", "profile.dev.package.validit.debug-assertions=false"]);
     }
 
