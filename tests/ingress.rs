@@ -14,6 +14,7 @@ use crate::support;
 use crate::support::cluster::Cluster;
 use crate::support::images::Images;
 use crate::support::objects::{TIMEOUT, service, wait_for_field};
+use crate::support::unused_port::unused_port;
 use crate::support::wait::LIMIT;
 
 const HOST: &str = "shop.example";
@@ -28,12 +29,9 @@ fn ingresses_gateways_and_services_on_demand_are_served() {
     start_on_demand(&mut cluster, &images);
 }
 
-/// Ports of the node that nothing else uses: below those that the kernel gives to outgoing connections.
-const PORTS: [u16; 2] = [28_472, 28_473];
-
 #[test]
 fn events_name_who_has_a_port_and_what_is_wrong_with_a_certificate() {
-    let [http, https] = PORTS;
+    let (http, https) = (unused_port(), unused_port());
     let taken = TcpListener::bind(("0.0.0.0", http)).unwrap();
     let cluster = Cluster::configured(|_| format!("ingress: {{httpPort: {http}, httpsPort: {https}}}\n"));
     let kubectl = cluster.kubectl();

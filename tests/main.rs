@@ -63,6 +63,7 @@ mod pod_network;
 mod plugin_authors;
 mod plugins;
 mod pods;
+mod port_probe;
 mod pressure;
 mod reboot;
 mod recovery;

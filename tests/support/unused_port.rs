@@ -1,8 +1,10 @@
 //! Ports for servers that cannot be told to choose one.
 
-use std::net::TcpListener;
+use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
+
+use tokio::net::TcpSocket;
 
 /// These are below the node ports, and below the ports that the kernel gives to clients and to servers that bind port 0.
 const PORTS: Range<u32> = 20_000..30_000;
@@ -16,5 +18,15 @@ pub(crate) fn unused_port() -> u16 {
         let offset = std::process::id() * PORTS_PER_PROGRAM + NEXT.fetch_add(1, Ordering::Relaxed);
         u16::try_from(PORTS.start + offset % (PORTS.end - PORTS.start)).unwrap()
     };
-    PORTS.map(next).find(|port| TcpListener::bind(("0.0.0.0", *port)).is_ok()).expect("all ports are in use")
+    PORTS.map(next).find(|port| probe(*port).is_some()).expect("all ports are in use")
+}
+
+/// Returns a socket that is bound to the port, if a server could listen on that port.
+pub(crate) fn probe(port: u16) -> Option<TcpSocket> {
+    // A process that another test starts has a copy of this socket until its `exec`. If the socket listened, that copy
+    // would accept the connections that are meant for the real server, and then reset them.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind((Ipv4Addr::UNSPECIFIED, port).into()).ok()?;
+    Some(socket)
 }
