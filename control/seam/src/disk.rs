@@ -55,14 +55,23 @@ enum FileHandle {
 /// A lock file that is held. It is released when this is dropped or the process ends.
 #[derive(Debug)]
 pub struct Lock {
-    _held: LockHandle,
+    handle: LockHandle,
 }
 
 #[derive(Debug)]
-#[allow(dead_code, reason = "held for their destructors")]
+#[allow(dead_code, reason = "the simulated lock is held for its destructor")]
 enum LockHandle {
     Real(fs::File),
     Simulated(SimLock),
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing is not enough while another thread starts a process, which shares the lock until its `exec`.
+        if let LockHandle::Real(file) = &self.handle {
+            file.unlock().unwrap_or_default();
+        }
+    }
 }
 
 /// Extension of files that are being written, before they are renamed into place. They are ignored after a restart.
@@ -273,7 +282,7 @@ impl Disk {
                     Ok(()) => {
                         file.set_len(0)?;
                         file.write_all(content.as_bytes())?;
-                        Ok(Ok(Lock { _held: LockHandle::Real(file) }))
+                        Ok(Ok(Lock { handle: LockHandle::Real(file) }))
                     }
                     Err(fs::TryLockError::WouldBlock) => {
                         let mut holder = String::new();
@@ -284,7 +293,7 @@ impl Disk {
                 }
             }
             Kind::Simulated(disk) => {
-                Ok(disk.lock(path, content).map(|guard| Lock { _held: LockHandle::Simulated(guard) }))
+                Ok(disk.lock(path, content).map(|guard| Lock { handle: LockHandle::Simulated(guard) }))
             }
         }
     }
@@ -393,5 +402,24 @@ impl File {
             FileHandle::Real(file) | FileHandle::Direct(file) => file.sync_data(),
             FileHandle::Simulated(file) => file.sync(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dropped_lock_is_free_although_its_descriptor_was_inherited() {
+        let dir = tempfile::tempdir().unwrap();
+        let (disk, path) = (Disk::real(), dir.path().join("lock"));
+        let lock = disk.lock(&path, "7").unwrap().unwrap();
+        let LockHandle::Real(file) = &lock.handle else { panic!("the lock is simulated") };
+        let _inherited = file.try_clone().unwrap();
+        assert_eq!(disk.lock(&path, "8").unwrap().unwrap_err(), "7");
+
+        drop(lock);
+
+        assert!(disk.lock(&path, "8").unwrap().is_ok());
     }
 }

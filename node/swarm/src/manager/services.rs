@@ -3,14 +3,15 @@
 //! A change is validated by a dry run before anything is written. The record is written first and removed last, so the
 //! next update or removal completes a change that was interrupted.
 
-use std::io::ErrorKind;
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::io::{self, ErrorKind};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
 use docker::error::{self, Error, Result};
 use docker::model::decode;
 use docker::orchestrator::{ImageResolver, SwarmKind, Update};
 use seam::Seam;
 use serde_json::{Value, json};
+use tokio::net::TcpSocket;
 
 use super::{Manager, check_version, not_found, out_of_sequence, selector};
 use crate::describe;
@@ -255,9 +256,38 @@ fn login_secret(service: &Service, config: &Value) -> Object {
 fn is_busy(port: &PortConfig) -> bool {
     let address = (Ipv4Addr::UNSPECIFIED, port.published_port);
     let failure = match port.protocol.as_str() {
-        "tcp" => TcpListener::bind(address).err(),
+        "tcp" => bind_tcp(address.into()).err(),
         "udp" => UdpSocket::bind(address).err(),
         _ => None,
     };
     failure.is_some_and(|error| error.kind() == ErrorKind::AddrInUse)
+}
+
+/// Binds a TCP port as a server would, but does not listen.
+fn bind_tcp(address: SocketAddr) -> io::Result<()> {
+    // A process that another thread starts has a copy of the socket until its `exec`. A listening copy would keep the
+    // port busy and accept clients.
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn a_port_is_busy_while_its_server_listens_but_not_for_its_closed_connections() {
+        let server = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let address = server.local_addr().unwrap();
+        let port = PortConfig { protocol: "tcp".to_owned(), published_port: address.port(), ..PortConfig::default() };
+        let _client = TcpStream::connect(address).unwrap();
+        drop(server.accept().unwrap());
+        assert!(is_busy(&port));
+
+        drop(server);
+        assert!(!is_busy(&port));
+    }
 }
