@@ -64,15 +64,18 @@ pub(super) async fn create(inner: &Arc<Inner>, config: ContainerConfig) -> Resul
 
     if let Err(error) = prepare_and_record(inner, &mut record).await {
         inner.state().release_worker(&id);
-        if let Err(cleanup_error) = remove_resources(inner, &config.sandbox, &id).await {
-            tracing::warn!(
-                container = %id.0, error = %error_chain(&cleanup_error),
-                "cannot remove the files of a failed container"
-            );
-        }
+        remove_incomplete(inner, &config.sandbox, &id).await;
         return Err(error);
     }
     Ok(id)
+}
+
+/// Removes the cgroup and the files of a container whose creation failed or was interrupted. A failure is only logged,
+/// because it does not affect the pod's other containers.
+pub(super) async fn remove_incomplete(inner: &Arc<Inner>, sandbox: &SandboxId, id: &ContainerId) {
+    if let Err(error) = remove_resources(inner, sandbox, id).await {
+        tracing::warn!(container = %id.0, error = %error_chain(&error), "cannot remove the files of a failed container");
+    }
 }
 
 /// Returns the image of a container, if it and its dependencies have the signatures that they need. Pods and the clients
@@ -147,12 +150,16 @@ fn create_files(inner: &Inner, record: &mut ContainerRecord, group: &Cgroup) -> 
     if let PlannedSandbox::Linux(linux) = &record.plan.sandbox {
         check_supported(linux)?;
     }
+
+    // The directory comes first, because a later agent finds the cgroup of an interrupted creation through it.
+    let failed = |cause| system_error(format!("prepare container {:?}", record.config.name), cause);
+    std::fs::DirBuilder::new().mode(0o700).create(pod.container(&record.id)).map_err(failed)?;
     // The cgroup of a shared worker is created by its shim.
     if *record.shim_sandbox() == record.config.sandbox {
         group.create(&record.config.limits).map_err(|error| cgroup_error("create the container's cgroup", &error))?;
     }
+
     let mut make = || -> io::Result<()> {
-        std::fs::DirBuilder::new().mode(0o700).create(pod.container(&record.id))?;
         match &mut record.plan.sandbox {
             PlannedSandbox::Linux(linux) => {
                 writable_layers::create(&linux.writable)?;
@@ -171,7 +178,7 @@ fn create_files(inner: &Inner, record: &mut ContainerRecord, group: &Cgroup) -> 
         // On a full disk this fails and the creation is retried. A failed start would be final.
         Log::open(&record.plan.log, record.plan.log_limits).map(drop)
     };
-    make().map_err(|cause| system_error(format!("prepare container {:?}", record.config.name), cause))?;
+    make().map_err(failed)?;
     runfile::write(&pod.container_file(&record.id), record)
         .map_err(|error| system_error("record the container", io::Error::other(error_chain(&error))))
 }

@@ -45,7 +45,7 @@ impl From<RuntimeError> for RestoreError {
 pub(super) async fn restore_pods(inner: &Arc<Inner>) -> Result<()> {
     for name in entry_names(&inner.layout.pods())? {
         let id = SandboxId(name.as_str().into());
-        match read_pod(inner, &id) {
+        match read_pod(inner, &id).await {
             Ok(()) => {}
             Err(RestoreError::Unmanaged(reason)) if super::shim_client::is_alive(&inner.layout.pod(&id)).await => {
                 tracing::warn!(pod = %name, reason, "leaving a pod of an incompatible release alone");
@@ -122,7 +122,7 @@ pub(super) fn container_ids(pod: &PodDir) -> Result<Vec<ContainerId>> {
     Ok(entry_names(&pod.containers())?.iter().map(|name| ContainerId(name.as_str().into())).collect())
 }
 
-fn read_pod(inner: &Inner, id: &SandboxId) -> std::result::Result<(), RestoreError> {
+async fn read_pod(inner: &Arc<Inner>, id: &SandboxId) -> std::result::Result<(), RestoreError> {
     let pod = inner.layout.pod(id);
     let damaged = |reason: String| system_error(format!("read pod {}", pod.path().display()), io::Error::other(reason));
     let unreadable = |error: RunFileError| match error {
@@ -140,7 +140,7 @@ fn read_pod(inner: &Inner, id: &SandboxId) -> std::result::Result<(), RestoreErr
             Some(record) => {
                 entry.containers.insert(container, Box::new(ContainerEntry::new(record)));
             }
-            None => remove_tree(&pod.container(&container))?,
+            None => super::containers::remove_incomplete(inner, id, &container).await,
         }
     }
     inner.state().insert_sandbox(entry);
@@ -175,8 +175,8 @@ fn settle_lost_pod(inner: &Arc<Inner>, id: &SandboxId) {
     drop(watch::handle_lost_shim(inner, id));
 }
 
-/// Removes writable layers of containers that have no run file. (A pod's cgroup is removed before its run directory, so
-/// none can be orphaned.)
+/// Removes writable layers of containers that have no run file. (A cgroup is created after its run directory and removed
+/// before it, so none can be orphaned.)
 fn remove_orphans(inner: &Arc<Inner>) -> Result<()> {
     let ids = inner.state().list_containers();
     let mut ids: BTreeSet<String> = ids.iter().map(|container| container.id.0.to_string()).collect();

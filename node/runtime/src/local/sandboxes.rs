@@ -106,13 +106,15 @@ async fn start_sandbox(inner: &Arc<Inner>, record: &SandboxRecord) -> Result<u32
     let pod_dir = pod.clone();
     let record_copy = record.clone();
     run_blocking(move || {
+        let failed = |cause| system_error(format!("write the files of pod {}", pod_dir.path().display()), cause);
+        // The directory comes first, because a later agent finds the cgroup of an interrupted creation through it.
+        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(pod_dir.containers()).map_err(failed)?;
         if !record_copy.config.dense {
             group
                 .create(&record_copy.config.limits)
                 .map_err(|error| cgroup_error("create the pod's cgroup", &error))?;
         }
-        write_files(&pod_dir, &record_copy)
-            .map_err(|cause| system_error(format!("write the files of pod {}", pod_dir.path().display()), cause))
+        write_files(&pod_dir, &record_copy).map_err(failed)
     })
     .await?;
     if record.config.dense {
@@ -130,7 +132,6 @@ async fn start_sandbox(inner: &Arc<Inner>, record: &SandboxRecord) -> Result<u32
 }
 
 fn write_files(pod: &PodDir, record: &SandboxRecord) -> io::Result<()> {
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(pod.containers())?;
     // An earlier attempt may have left its socket, which would prevent a new one.
     match std::fs::remove_file(pod.path().join(PodDir::SOCKET)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use runtime::contract::{ContainerState, Runtime, SandboxId};
+use runtime::cgroup::Hierarchy;
+use runtime::contract::{ContainerState, Limits, QosClass, Runtime, SandboxId};
+use runtime::layout::Layout;
 
 use crate::node::{AWAIT_RELEASE, Node, default_config, is_running, shell_config, wait_until};
 
@@ -18,7 +20,7 @@ pub(crate) async fn shim(node: &Node) -> u32 {
 
 /// Returns the zygote: the process in the shims' cgroup that is not the known shim.
 pub(crate) fn zygote(node: &Node, shim: u32) -> u32 {
-    let hierarchy = runtime::cgroup::Hierarchy::detect().unwrap();
+    let hierarchy = Hierarchy::detect().unwrap();
     let group = hierarchy.group(&format!("{}/shims", node.config.cgroup_root)).unwrap();
     let pids = group.procs().unwrap();
     let other = pids.into_iter().filter_map(|pid| u32::try_from(pid).ok()).find(|pid| *pid != shim && is_running(*pid));
@@ -44,6 +46,31 @@ pub(crate) async fn pods_survive_an_agent_restart() {
     assert_eq!(node.read_log(&running).await, "stdout F went\n");
     node.runtime.start_container(&created).await.unwrap();
     assert_eq!(node.wait_for_exit(&created).await.code, 9);
+}
+
+pub(crate) async fn interrupted_creations_leave_no_cgroups() {
+    let mut node = Node::start().await;
+    let image = node.pull("busybox").await;
+    node.run_sandbox("pod").await;
+    let running = node.start_container(shell_config("pod", &image, AWAIT_RELEASE)).await;
+    let (layout, hierarchy) = (Layout::new(&node.config), Hierarchy::detect().unwrap());
+
+    // A container and another pod, as an agent leaves them if it is killed before it has recorded them.
+    let (pod, other_pod) = (SandboxId("pod".into()), SandboxId("other".into()));
+    let mut config = shell_config("pod", &image, "exit 0");
+    config.name = "interrupted".to_owned();
+    let container = node.runtime.create_container(config).await.unwrap();
+    std::fs::remove_file(layout.pod(&pod).container_file(&container)).unwrap();
+    let container_group = hierarchy.group(&layout.container_cgroup(&pod, QosClass::Guaranteed, &container)).unwrap();
+    std::fs::create_dir_all(layout.pod(&other_pod).containers()).unwrap();
+    let pod_group = hierarchy.group(&layout.pod_cgroup(&other_pod, QosClass::Guaranteed)).unwrap();
+    pod_group.create(&Limits::default()).unwrap();
+    assert_eq!((container_group.exists(), pod_group.exists()), (true, true));
+
+    node.restart(async {}).await;
+
+    assert_eq!((container_group.exists(), pod_group.exists()), (false, false));
+    assert!(is_running(node.pid(&running).await));
 }
 
 pub(crate) async fn exits_without_a_running_agent_are_reported() {

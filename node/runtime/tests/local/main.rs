@@ -70,6 +70,7 @@ const CHECKS: &[Check] = &checks! {
         images_of_an_earlier_release_get_their_files;
     crashes:
         pods_survive_an_agent_restart
+        interrupted_creations_leave_no_cgroups
         exits_without_a_running_agent_are_reported
         the_death_of_a_shim_ends_its_pod
         a_dead_zygote_is_replaced
