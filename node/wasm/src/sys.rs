@@ -105,6 +105,16 @@ const STACK_MARGIN: usize = 8 * 1024;
 /// Stack below that which is released: more than the preparation of a guest uses.
 const STACK_RANGE: usize = 128 * 1024;
 
+thread_local! {
+    /// Lowest address of this thread's stack. For the main thread, glibc parses `/proc/self/maps` to find it.
+    static STACK_LOWEST_ADDRESS: Option<usize> = stack_lowest_address();
+}
+
+/// Looks up the bounds of this thread's stack, so that the processes that it forks inherit them.
+pub(crate) fn preload_stack_bounds() {
+    STACK_LOWEST_ADDRESS.with(|_| ());
+}
+
 /// Returns unused heap and stack pages to the kernel: preparing a guest uses more memory than running it.
 pub(crate) fn release_unused_memory() {
     // SAFETY: it takes the allocator's own locks and touches free memory only. The result only says whether there was
@@ -115,7 +125,7 @@ pub(crate) fn release_unused_memory() {
 }
 
 fn release_unused_stack() {
-    let Some(lowest) = stack_lowest_address() else { return };
+    let Some(lowest) = STACK_LOWEST_ADDRESS.with(|lowest| *lowest) else { return };
     let stack_pointer = std::ptr::from_ref(&lowest).addr();
     let page = 4096;
     let end = stack_pointer.saturating_sub(STACK_MARGIN) & !(page - 1);

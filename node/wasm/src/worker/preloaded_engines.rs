@@ -44,6 +44,7 @@ impl PreloadedEngines {
         let unpooled = ComponentLinkers::new(compiler, component_linker).map_err(EngineError)?;
         let module_linker = module_linker(unpooled.engine(Abi::Sync)).map_err(EngineError)?;
         let sync_pool = pooled_linker(compiler, Abi::Sync);
+        crate::sys::preload_stack_bounds();
         Ok(Self { compiler, unpooled, module_linker, sync_pool, async_pool: OnceLock::new() })
     }
 
