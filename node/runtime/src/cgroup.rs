@@ -18,6 +18,7 @@ mod files;
 mod group;
 mod hierarchy;
 mod settings;
+mod subtree_control;
 mod usage;
 
 pub use error::CgroupError;

@@ -18,7 +18,7 @@ use nix::unistd::Pid;
 
 use super::hierarchy::CgroupMounts;
 use super::settings::{self, Setting};
-use super::{CgroupError, Controller, block_io, cpuset, devices, evacuation, files, usage};
+use super::{CgroupError, Controller, block_io, cpuset, devices, files, subtree_control, usage};
 use crate::contract::{DeviceIo, Limits, Usage};
 
 /// Interval between two checks of something that the kernel does in the background.
@@ -73,12 +73,14 @@ impl Cgroup {
     pub fn create(&self, limits: &Limits) -> Result<(), CgroupError> {
         match &*self.mounts {
             CgroupMounts::Unified { root } => {
-                self.enable_controllers(root, &[Controller::Cpu, Controller::Memory, Controller::Pids])?;
-                self.enable_if_available(root, Controller::Hugetlb)?;
+                subtree_control::enable(root, &self.name, &[Controller::Cpu, Controller::Memory, Controller::Pids])?;
+                subtree_control::enable_if_available(root, &self.name, Controller::Hugetlb)?;
                 // Only metrics need it, so pods also run where it cannot be enabled.
-                self.enable_if_available(root, Controller::Io).unwrap_or_default();
+                subtree_control::enable_if_available(root, &self.name, Controller::Io).unwrap_or_default();
             }
-            CgroupMounts::Legacy { v2_root: Some(root), .. } => self.enable_if_available(root, Controller::Hugetlb)?,
+            CgroupMounts::Legacy { v2_root: Some(root), .. } => {
+                subtree_control::enable_if_available(root, &self.name, Controller::Hugetlb)?;
+            }
             CgroupMounts::Legacy { v2_root: None, .. } | CgroupMounts::Unprivileged => {}
         }
         let mut fresh = true;
@@ -389,56 +391,6 @@ impl Cgroup {
             files::write(&path, &setting.value)
         }
     }
-
-    /// Enables a controller if the tree has it.
-    fn enable_if_available(&self, root: &Path, controller: Controller) -> Result<(), CgroupError> {
-        if self.has_enabled(root, &[controller]) {
-            return Ok(());
-        }
-        let available = files::read(&root.join("cgroup.controllers"))?;
-        let is_available = available.split_whitespace().any(|name| name == controller.name());
-        if is_available { self.enable_controllers(root, &[controller]) } else { Ok(()) }
-    }
-
-    /// Whether the parent enables these controllers for its children. It can only if all its ancestors do.
-    fn has_enabled(&self, root: &Path, wanted: &[Controller]) -> bool {
-        let parent = root.join(&self.name).parent().map(|parent| parent.join("cgroup.subtree_control"));
-        let enabled = parent.and_then(|control| files::read(&control).ok()).unwrap_or_default();
-        controllers_to_enable(&enabled, wanted).is_empty()
-    }
-
-    /// Enables controllers for the children of every directory from the root to the parent, as v2 requires.
-    fn enable_controllers(&self, root: &Path, wanted: &[Controller]) -> Result<(), CgroupError> {
-        if self.has_enabled(root, wanted) {
-            return Ok(());
-        }
-        let mut level = root.to_owned();
-        for part in Path::new(&self.name) {
-            fs::create_dir_all(&level).map_err(|source| CgroupError::io("create", &level, source))?;
-            let control = level.join("cgroup.subtree_control");
-            let enabled = files::read(&control)?;
-            let missing = controllers_to_enable(&enabled, wanted);
-            if !missing.is_empty() {
-                match files::write(&control, &missing.join(" ")) {
-                    Err(CgroupError::Io { source, path, .. }) if source.raw_os_error() == Some(libc::EBUSY) => {
-                        if level != root {
-                            return Err(CgroupError::Occupied { path });
-                        }
-                        evacuation::enable_in_root(root, &missing.join(" "))?;
-                    }
-                    result => result?,
-                }
-            }
-            level.push(part);
-        }
-        Ok(())
-    }
-}
-
-/// Returns what to write to `cgroup.subtree_control` to enable the `wanted` controllers that are not `enabled` yet.
-fn controllers_to_enable(enabled: &str, wanted: &[Controller]) -> Vec<String> {
-    let is_enabled = |controller: &Controller| enabled.split_whitespace().any(|name| name == controller.name());
-    wanted.iter().filter(|controller| !is_enabled(controller)).map(|c| format!("+{}", c.name())).collect()
 }
 
 /// Creates a directory and its missing parents; returns whether it was missing.

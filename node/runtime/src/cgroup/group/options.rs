@@ -7,7 +7,7 @@ use nix::sys::stat::{major, minor};
 
 use super::Cgroup;
 use crate::cgroup::hierarchy::CgroupMounts;
-use crate::cgroup::{CgroupError, Controller, files};
+use crate::cgroup::{CgroupError, Controller, files, subtree_control};
 use crate::contract::{CgroupOptions, Device};
 
 impl Cgroup {
@@ -20,7 +20,7 @@ impl Cgroup {
         if let CgroupMounts::Unified { root } = &*self.mounts
             && (cpus.is_some() || memory_nodes.is_some())
         {
-            self.enable_controllers(root, &[Controller::Cpuset])?;
+            subtree_control::enable(root, &self.name, &[Controller::Cpuset])?;
         }
 
         let bytes =
