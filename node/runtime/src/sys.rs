@@ -3,6 +3,7 @@
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
+use std::os::unix::fs::MetadataExt;
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::unistd::{ForkResult, Pid};
@@ -43,10 +44,16 @@ pub(crate) fn fork_into(group: Option<BorrowedFd<'_>>) -> io::Result<Fork> {
 }
 
 fn check_single_threaded() -> io::Result<()> {
-    match std::fs::read_dir("/proc/self/task")?.count() {
+    match thread_count()? {
         1 => Ok(()),
         _ => Err(io::Error::other("a process with several threads must not fork")),
     }
+}
+
+/// Returns the number of this process's threads.
+pub(crate) fn thread_count() -> io::Result<u64> {
+    // The directory has two links and one more for each thread.
+    Ok(std::fs::metadata("/proc/self/task")?.nlink().saturating_sub(2))
 }
 
 /// Ends this process without the exit handlers that it has inherited from its parent.

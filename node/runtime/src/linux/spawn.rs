@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::fs;
 use std::io::{IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
@@ -26,7 +25,7 @@ use super::{LaunchError, LaunchedProcess};
 use crate::cgroup::Cgroup;
 use crate::contract::LinuxUser;
 use crate::process_stat::ProcessStat;
-use crate::sys::{CloneResult, clone};
+use crate::sys::{CloneResult, clone, thread_count};
 
 /// Timeout for the child to reach its command. It only mounts, which takes milliseconds, but a dead network volume must
 /// not block the shim forever.
@@ -124,9 +123,7 @@ pub(super) fn spawn(
 }
 
 fn check_single_threaded() -> Result<(), LaunchError> {
-    // The directory has two links and one more for each thread.
-    let links = fs::metadata("/proc/self/task").map_err(io_failed("count threads"))?.nlink();
-    match links.saturating_sub(2) {
+    match thread_count().map_err(io_failed("count threads"))? {
         1 => Ok(()),
         threads => Err(LaunchError::Threads(threads)),
     }

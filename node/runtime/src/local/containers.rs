@@ -1,6 +1,5 @@
 //! Creates, starts, stops and removes containers.
 
-use std::fmt::Write;
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -17,7 +16,7 @@ use super::{
 use crate::cgroup::Cgroup;
 use crate::contract::{
     APPARMOR_DEFAULT, ContainerConfig, ContainerId, ContainerState, LinuxUser, Propagation, QosClass, Result,
-    RuntimeError, SandboxId, SandboxKind,
+    RuntimeError, SandboxConfig, SandboxId, SandboxKind,
 };
 use crate::images::{ImageContent, StoredImage};
 use crate::layout::check_path_component;
@@ -27,6 +26,7 @@ use crate::privileges::Privileges;
 use crate::propagation;
 use crate::protocol::{LinuxPlan, PlannedSandbox, Reply, Request};
 use crate::runfile;
+use crate::shim::SandboxRecord;
 use crate::shim::stderr_log::error_chain;
 
 /// Timeout of a start: linking a large component on a loaded machine takes seconds.
@@ -57,14 +57,15 @@ pub(super) async fn create(inner: &Arc<Inner>, config: ContainerConfig) -> Resul
             .map_err(|error| RuntimeError::Start { reason: "CreateContainerError", message: error_chain(&error) })?,
     };
     let id = new_id().map_err(|cause| system_error("read random bytes for a container id", cause))?;
-    let mut record = resolve(inner, &config, &image, &id)?;
+    let sandbox = inner.state().ready_sandbox(&config.sandbox)?.record.clone();
+    let record = resolve(inner, &sandbox, config, &image, &id)?;
     if record.kind == SandboxKind::Wasm {
-        inner.state().ready_sandbox(&config.sandbox)?.check_engine(inner.images.engine())?;
+        inner.state().ready_sandbox(&sandbox.config.id)?.check_engine(inner.images.engine())?;
     }
 
-    if let Err(error) = prepare_and_record(inner, &mut record).await {
+    if let Err(error) = prepare_and_record(inner, &sandbox.config, record).await {
         inner.state().release_worker(&id);
-        remove_incomplete(inner, &config.sandbox, &id).await;
+        remove_incomplete(inner, &sandbox.config.id, &id).await;
         return Err(error);
     }
     Ok(id)
@@ -93,24 +94,27 @@ fn find_trusted_image(inner: &Inner, config: &ContainerConfig) -> Result<Arc<Sto
 }
 
 /// Assigns a container of a dense pod to a shared worker, creates the container's files, and records it.
-async fn prepare_and_record(inner: &Arc<Inner>, record: &mut ContainerRecord) -> Result<()> {
-    let sandbox = inner.state().ready_sandbox(&record.config.sandbox)?.record.config.clone();
+async fn prepare_and_record(inner: &Arc<Inner>, sandbox: &SandboxConfig, mut record: ContainerRecord) -> Result<()> {
     if let PlannedSandbox::Wasm(wasm) = &mut record.plan.sandbox
         && sandbox.dense
     {
-        let assignment = shared_workers::assign_worker(inner, &sandbox, &record.id).await?;
+        let assignment = shared_workers::assign_worker(inner, sandbox, &record.id).await?;
         record.plan.cgroup = inner.layout.shared_worker_cgroup(&assignment.worker);
         wasm.shared = Some(assignment);
     }
     let group = inner.group(&record.plan.cgroup)?;
     let shared = Arc::clone(inner);
-    let mut prepared = record.clone();
-    *record = run_blocking(move || create_files(&shared, &mut prepared, &group).map(|()| prepared)).await?;
-    inner.state().insert_container(record.clone())
+    let record = run_blocking(move || create_files(&shared, &mut record, &group).map(|()| record)).await?;
+    inner.state().insert_container(record)
 }
 
-fn resolve(inner: &Inner, config: &ContainerConfig, image: &StoredImage, id: &ContainerId) -> Result<ContainerRecord> {
-    let sandbox = inner.state().ready_sandbox(&config.sandbox)?.record.clone();
+fn resolve(
+    inner: &Inner,
+    sandbox: &SandboxRecord,
+    config: ContainerConfig,
+    image: &StoredImage,
+    id: &ContainerId,
+) -> Result<ContainerRecord> {
     let (layers, artifact) = match &image.content {
         ImageContent::Linux { layers } => (inner.images.layer_paths(layers), None),
         ImageContent::Wasm { digest, layers, .. } => {
@@ -129,7 +133,7 @@ fn resolve(inner: &Inner, config: &ContainerConfig, image: &StoredImage, id: &Co
     }
     let plan = plan::plan(PlanInput {
         id,
-        config,
+        config: &config,
         sandbox: &sandbox.config,
         image,
         pod: &inner.layout.pod(&config.sandbox),
@@ -139,7 +143,6 @@ fn resolve(inner: &Inner, config: &ContainerConfig, image: &StoredImage, id: &Co
         worker_uid: sandbox.worker_uid,
     })?;
     let id = id.clone();
-    let config = config.clone();
     let kind = image.image.kind;
     Ok(ContainerRecord { id, config, kind, plan, artifact, created_at: sandboxes::now() })
 }
@@ -203,9 +206,7 @@ fn check_supported(linux: &LinuxPlan) -> Result<()> {
 fn new_id() -> io::Result<ContainerId> {
     let mut bytes = [0; ID_BYTES];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    let mut text = String::with_capacity(ID_BYTES * 2);
-    bytes.iter().try_for_each(|byte| write!(text, "{byte:02x}")).map_err(io::Error::other)?;
-    Ok(ContainerId(text.into()))
+    Ok(ContainerId(hex::encode(bytes).into()))
 }
 
 /// Starts a created container.

@@ -34,6 +34,9 @@ use crate::wasm_worker::WorkerHandle;
 /// deleted pod.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Maximum number of connections that are accepted before the other events are handled.
+const ACCEPT_BATCH: usize = 64;
+
 /// Source of an event that wakes the main loop.
 #[derive(Clone, Debug)]
 enum WakeSource {
@@ -233,17 +236,21 @@ impl<'a> Shim<'a> {
         Ok(())
     }
 
+    /// Accepts the waiting connections. The containers of dense pods start by the hundred, and polling all open
+    /// connections again for each new one would take quadratic time.
     fn accept(&mut self) {
-        let accepted = match self.listener.accept() {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-            accepted => accepted.and_then(|(socket, _)| Connection::accept(socket, self.record.protocol)),
-        };
-        match accepted {
-            Ok(connection) => {
-                self.next_connection += 1;
-                self.connections.insert(self.next_connection, (connection, WaitingFor::Nothing));
+        for _ in 0..ACCEPT_BATCH {
+            let accepted = match self.listener.accept() {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+                accepted => accepted.and_then(|(socket, _)| Connection::accept(socket, self.record.protocol)),
+            };
+            match accepted {
+                Ok(connection) => {
+                    self.next_connection += 1;
+                    self.connections.insert(self.next_connection, (connection, WaitingFor::Nothing));
+                }
+                Err(error) => return log_message(&format!("refused a connection: {error}")),
             }
-            Err(error) => log_message(&format!("refused a connection: {error}")),
         }
     }
 
