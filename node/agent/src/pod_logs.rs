@@ -86,11 +86,8 @@ impl PodLogs {
     pub(crate) fn link(&self, container: &str, attempt: u32, id: &ContainerId) -> io::Result<()> {
         let Some((link, own)) = self.links(container, id) else { return Ok(()) };
         let Ok(shared) = fs::read_link(self.dir.join(LOGS)) else { return Ok(()) };
-        for parent in [&link, &own].into_iter().filter_map(|path| path.parent()) {
-            fs::create_dir_all(parent)?;
-        }
-        symlink(&link, own)?;
-        symlink(shared.join(container).join(format!("{attempt}.log")), link)
+        create_link(&link, &own)?;
+        create_link(&shared.join(container).join(format!("{attempt}.log")), &link)
     }
 
     /// Removes the links to the log of a container.
@@ -111,6 +108,17 @@ impl PodLogs {
         name.truncate(NAME_MAX - SUFFIX.len());
         name.push_str(SUFFIX);
         Some((self.machine.as_ref()?.join(CONTAINERS).join(&name), self.dir.join(LINKS).join(&name)))
+    }
+}
+
+/// Creates a symbolic link, and its directory if that is missing.
+fn create_link(target: &Path, link: &Path) -> io::Result<()> {
+    match (symlink(target, link), link.parent()) {
+        (Err(error), Some(dir)) if error.kind() == io::ErrorKind::NotFound => {
+            fs::create_dir_all(dir)?;
+            symlink(target, link)
+        }
+        (result, _) => result,
     }
 }
 

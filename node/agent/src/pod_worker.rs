@@ -22,7 +22,7 @@ use seam::{Seam, Task};
 
 use crate::context::Context;
 use crate::desired_state;
-use crate::observed::{ObservedContainer, ObservedPod, SandboxState};
+use crate::observed::{ObservedPod, SandboxState};
 use crate::plan::{self, Step, Waiting};
 use crate::pod;
 use crate::pod_handle::PodHandle;
@@ -171,13 +171,18 @@ impl PodWorker {
     }
 
     fn step_runner(&self, pod: &Arc<Pod>) -> StepRunner {
-        let running = self.observed.containers.iter().filter(|(_, state)| state.running());
-        let id = |state: &ObservedContainer| state.current.as_ref().map(|container| container.id.clone());
+        let running_target = |name: &String| {
+            let state = self.observed.containers.get(name).filter(|state| state.running())?;
+            Some((name.clone(), state.current.as_ref()?.id.clone()))
+        };
+        let ephemeral = pod.spec.iter().flat_map(|spec| spec.ephemeral_containers.iter().flatten());
+        let targets = ephemeral.filter_map(|container| container.target_container_name.as_ref());
+
         StepRunner {
             context: Arc::clone(&self.context),
             pod: Arc::clone(pod),
             addresses: self.observed.addresses.clone(),
-            running: running.filter_map(|(name, state)| Some((name.clone(), id(state)?))).collect(),
+            debug_targets: targets.filter_map(running_target).collect(),
         }
     }
 

@@ -62,8 +62,8 @@ pub(crate) struct StepRunner {
     pub context: Arc<Context>,
     pub pod: Arc<Pod>,
     pub addresses: Vec<IpAddr>,
-    /// Running containers, by name.
-    pub running: BTreeMap<String, ContainerId>,
+    /// Running containers that ephemeral containers target, by name.
+    pub debug_targets: BTreeMap<String, ContainerId>,
 }
 
 fn step_failure(reason: &str, error: impl std::fmt::Display) -> StepFailure {

@@ -53,13 +53,9 @@ impl PodWorker {
         let current = self.observed.containers.values().filter_map(|state| state.current.as_ref());
         let changed: Vec<Container> = current.filter(is_new).cloned().collect();
 
-        for container in changed {
-            self.recorded.insert(container.name.clone(), progress(&container));
-            let runner = self.step_runner(pod);
-            if let Err(error) = runner.record_container(&container).await {
-                let container = container.name;
-                tracing::warn!(%error, container, "cannot record a container's state; a reboot loses it unless the API has it");
-            }
+        if !changed.is_empty() {
+            self.recorded.extend(changed.iter().map(|container| (container.name.clone(), progress(container))));
+            self.step_runner(pod).record_containers(changed).await;
         }
     }
 }

@@ -109,13 +109,14 @@ impl PodWorker {
 
 /// The status to continue from: the last reported one, with the conditions that others have written since.
 fn previous_status(pod: &Pod, reported: Option<&PodStatus>) -> PodStatus {
-    let api = pod.status.clone().unwrap_or_default();
-    let Some(reported) = reported else { return api };
+    let api = pod.status.as_ref();
+    let Some(reported) = reported else { return api.cloned().unwrap_or_default() };
     let own_conditions = reported.conditions.iter().flatten().filter(|condition| is_own(condition));
-    let other_conditions = api.conditions.iter().flatten().filter(|condition| !is_own(condition));
+    let api_conditions = api.iter().flat_map(|api| api.conditions.iter().flatten());
+    let other_conditions = api_conditions.filter(|condition| !is_own(condition));
     PodStatus {
         conditions: Some(own_conditions.chain(other_conditions).cloned().collect()),
-        qos_class: api.qos_class,
+        qos_class: api.and_then(|api| api.qos_class.clone()),
         ..reported.clone()
     }
 }

@@ -1,5 +1,6 @@
 //! The steps that create and start a container.
 
+use std::convert::Infallible;
 use std::io;
 
 use k8s_openapi::api::core::v1::Container as Spec;
@@ -123,12 +124,27 @@ impl StepRunner {
         Err(step_failure("CreateContainerError", message))
     }
 
-    /// Writes the state of a container to the pod's directory.
-    pub(crate) async fn record_container(&self, container: &Container) -> io::Result<()> {
-        let durable = self.pod.spec.as_ref().is_some_and(|spec| history::needs_durable_record(spec, container));
-        let (records, container) = (self.context.container_records(&self.pod), container.clone());
-        blocking(move || if durable { records.into_durable()?.write(&container) } else { records.write(&container) })
-            .await
+    /// Writes the states of containers to the pod's directory. A failure is only logged.
+    pub(crate) async fn record_containers(self, containers: Vec<Container>) {
+        let Ok(()) = blocking(move || {
+            for container in containers {
+                if let Err(error) = self.write_record(&container) {
+                    let container = container.name;
+                    tracing::warn!(%error, container, "cannot record a container's state; a reboot loses it unless the API has it");
+                }
+            }
+            Ok::<_, Infallible>(())
+        })
+        .await;
+    }
+
+    fn write_record(&self, container: &Container) -> io::Result<()> {
+        let records = self.context.container_records(&self.pod);
+        if history::needs_durable_record(self.spec(), container) {
+            records.into_durable()?.write(container)
+        } else {
+            records.write(container)
+        }
     }
 
     /// Starts a created container. A container that fails to start counts as exited, so that its restart follows the
@@ -221,7 +237,7 @@ impl StepRunner {
         let Some(target) = self.pod.spec.as_ref().and_then(|spec| pod::target_container(spec, name)) else {
             return Ok(None);
         };
-        let running = self.running.get(target).cloned();
+        let running = self.debug_targets.get(target).cloned();
         let missing = || step_failure("CreateContainerError", format!("target container {target:?} is not running"));
         running.map(Some).ok_or_else(missing)
     }
