@@ -9,7 +9,7 @@ use api::view::View;
 use api::{gateway, ingress};
 use serde_json::Value;
 
-use super::references::references;
+use super::references::{IRRELEVANT_FIELDS, references};
 use super::{Attributes, is_certificate_request};
 use crate::admit::is_store_key_of_node;
 
@@ -208,7 +208,10 @@ fn is_referenced(node: &str, attributes: &Attributes<'_>, view: &View) -> bool {
     // A node asks this several times for each pod that it starts, so only pods that mention the name are decoded.
     let refers = |pod: &Record| match resource {
         "persistentvolumeclaims" => uses_claim(pod, name),
-        _ => pod.body.contains(name) && pod.decode().is_ok_and(|pod| references(&pod, resource, name)),
+        _ => {
+            pod.body.contains(name)
+                && pod.decode_without(IRRELEVANT_FIELDS).is_ok_and(|pod| references(&pod, resource, name))
+        }
     };
     let mounts_with_secret = |pod: &Record| {
         let needs_secret = |decoded| volumes_need_secret(&decoded, pod.key.namespace(), (namespace, name), view);

@@ -1,7 +1,17 @@
 //! References of a pod to other objects, by which its node may read them.
 
+use api::json::Omitted;
 use api::wasm_grants;
 use serde_json::Value;
+
+/// The largest parts of a running pod, none of which has a reference.
+pub(super) const IRRELEVANT_FIELDS: Omitted = Omitted {
+    fields: &[],
+    below: &[
+        ("metadata", Omitted::fields(&["managedFields"])),
+        ("status", Omitted::fields(&["conditions", "containerStatuses", "initContainerStatuses"])),
+    ],
+};
 
 /// Whether a pod refers to any object of the resource.
 pub(crate) fn references_any(pod: &Value, resource: &str) -> bool {
@@ -51,6 +61,7 @@ fn has_reference(value: &Value, resource: &str, matches: &dyn Fn(&Value) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde::de::DeserializeSeed;
     use serde_json::json;
 
     #[test]
@@ -63,12 +74,16 @@ mod tests {
             "volumes": [{"secret": {"secretName": "vol"}}, {"projected": {"sources": [{"secret": {"name": "proj"}}]}}],
         });
         let annotations = json!({"wasm.bireme.dev/config.c": "granted", "wasm.bireme.dev/secrets.c": "n=by-name/k"});
-        let pod = json!({"metadata": {"name": "p", "annotations": annotations}, "spec": spec});
+        let status = json!({"resourceClaimStatuses": [{"name": "gpu", "resourceClaimName": "generated"}]});
+        let pod = json!({"metadata": {"name": "p", "annotations": annotations}, "spec": spec, "status": status});
+        let pod = IRRELEVANT_FIELDS.deserialize(pod).unwrap();
+
         for name in ["pull", "key", "vol", "proj", "by-name"] {
             assert!(references(&pod, "secrets", name), "{name}");
         }
         assert!(references(&pod, "configmaps", "env") && references(&pod, "configmaps", "granted"));
         assert!(references(&pod, "serviceaccounts", "sa"));
+        assert!(references(&pod, "resourceclaims", "generated"));
         assert!(!references(&pod, "secrets", "container"));
         assert!(!references(&pod, "configmaps", "key") && !references(&pod, "configmaps", "by-name"));
     }
