@@ -1,13 +1,38 @@
 //! Compiled code of this node's Wasm artifacts.
 
 use std::collections::HashSet;
+use std::fs::File;
+use std::num::NonZero;
 use std::sync::Arc;
 
 use registry_client::Digest;
+use registry_client::keyed_lock::KeyedLocks;
+use tokio::sync::Semaphore;
 
 use super::code_sharing::SharedCode;
 use super::store::{CodeError, ImageContent, ImageStore, StoredImage};
 use crate::shim::stderr_log::error_chain;
+
+/// Number of compilers that may run at once even on a node with fewer CPUs, so that a large artifact does not hold up
+/// all others.
+const COMPILERS_MIN: usize = 4;
+
+/// The compilations that are in progress.
+#[derive(Debug)]
+pub(super) struct Compilations {
+    /// Held while the code of an artifact is fetched or compiled.
+    artifacts: KeyedLocks<Digest>,
+    /// Limits the number of compiler processes, each of which can take gigabytes. After an upgrade and a reboot, all pods
+    /// of the node need new code at once.
+    permits: Arc<Semaphore>,
+}
+
+impl Default for Compilations {
+    fn default() -> Self {
+        let cpus = std::thread::available_parallelism().map_or(1, NonZero::get);
+        Self { artifacts: KeyedLocks::default(), permits: Arc::new(Semaphore::new(cpus.max(COMPILERS_MIN))) }
+    }
+}
 
 impl ImageStore {
     /// Replaces the default limits for compiling artifacts.
@@ -22,37 +47,54 @@ impl ImageStore {
         self.cache.fingerprint()
     }
 
-    /// Returns the compiled code of an artifact of this store, and compiles it if necessary. Blocks.
-    ///
-    /// # Errors
-    /// The artifact cannot be compiled or cached.
-    pub fn compiled_code(&self, digest: &Digest) -> Result<std::fs::File, CodeError> {
+    /// Returns the compiled code of an artifact of this store: from this node's cache, from another node, or compiled now.
+    /// Concurrent callers wait for one compilation, which continues even if its caller is cancelled.
+    pub(crate) async fn compiled_code(self: &Arc<Self>, digest: &Digest) -> Result<File, CodeError> {
         let name: wasm::Digest = digest.as_str().parse()?;
-        Ok(self.cache.get_or_compile(&self.exe, &self.blobs.path(digest), name, self.compile_limits)?)
+        if let Some(code) = self.cached_code(name).await? {
+            return Ok(code);
+        }
+
+        let lock = self.compilations.artifacts.lock(digest).await;
+        if !self.cache.contains(name) {
+            self.fetch_shared_code(digest).await;
+        }
+        if let Some(code) = self.cached_code(name).await? {
+            return Ok(code);
+        }
+
+        // The semaphore is never closed, so this is always a permit.
+        let permit = Arc::clone(&self.compilations.permits).acquire_owned().await;
+        let (store, digest) = (Arc::clone(self), digest.clone());
+        let compile = move || {
+            let _guards = (lock, permit);
+            let code =
+                store.cache.get_or_compile(&store.exe, &store.blobs.path(&digest), name, store.compile_limits)?;
+            if store.shared.as_ref().is_some_and(SharedCode::publishes) {
+                // In the background: no pod waits for it.
+                tokio::spawn(store.publish(digest));
+            }
+            Ok(code)
+        };
+        tokio::task::spawn_blocking(compile).await?
     }
 
-    /// Ensures that an artifact has compiled code: from this node's cache, from another node, or compiled now.
-    pub(super) async fn ensure_compiled(self: &Arc<Self>, digest: &Digest) -> Result<(), CodeError> {
-        let missing = !self.cache.contains(digest.as_str().parse()?);
-        let fetched = match &self.shared {
-            Some(shared) if missing => shared.fetch(&self.cache, digest).await.unwrap_or_else(|error| {
+    async fn cached_code(&self, name: wasm::Digest) -> Result<Option<File>, CodeError> {
+        let cache = Arc::clone(&self.cache);
+        Ok(tokio::task::spawn_blocking(move || cache.get(name)).await?)
+    }
+
+    /// Adds the code that another node has published to the cache, if there is any.
+    async fn fetch_shared_code(&self, digest: &Digest) {
+        let Some(shared) = &self.shared else { return };
+        match shared.fetch(&self.cache, digest).await {
+            Ok(true) => tracing::info!(%digest, "compiled by another node"),
+            Ok(false) => {}
+            Err(error) => {
                 let error = error_chain(&error);
                 tracing::warn!(%digest, error, "cannot fetch shared compiled code; compiling on this node");
-                false
-            }),
-            _ => false,
-        };
-        if fetched {
-            tracing::info!(%digest, "compiled by another node");
+            }
         }
-        let store = Arc::clone(self);
-        let artifact = digest.clone();
-        tokio::task::spawn_blocking(move || store.compiled_code(&artifact).map(drop)).await??;
-        if missing && !fetched && self.shared.as_ref().is_some_and(SharedCode::publishes) {
-            // In the background: no pod waits for it.
-            tokio::spawn(Arc::clone(self).publish(digest.clone()));
-        }
-        Ok(())
     }
 
     async fn publish(self: Arc<Self>, digest: Digest) {
@@ -69,8 +111,8 @@ impl ImageStore {
         for digest in self.artifacts_without_code() {
             // Prevents garbage collection meanwhile.
             let _lock = self.pull_lock.read().await;
-            match self.ensure_compiled(&digest).await {
-                Ok(()) => tracing::info!(%digest, "compiled for this release"),
+            match self.compiled_code(&digest).await {
+                Ok(_) => tracing::info!(%digest, "compiled for this release"),
                 // A pod that needs it tries again and reports the error.
                 Err(error) => tracing::warn!(%digest, %error, "cannot compile for this release"),
             }

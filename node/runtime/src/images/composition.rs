@@ -59,10 +59,15 @@ impl ImageStore {
         let images = std::iter::once(Ok(Arc::clone(image))).chain(dependencies.iter().map(find));
         let parts = images.map(|image| named_artifact(&*image?)).collect::<Result<Vec<_>, _>>()?;
 
+        let digests: Vec<Digest> = parts.iter().map(|(_, digest)| digest.clone()).collect();
+        let lock = self.composition_locks.lock(&digests).await;
         let store = Arc::clone(self);
-        let composition = tokio::task::spawn_blocking(move || store.find_or_compose(&parts));
+        let composition = tokio::task::spawn_blocking(move || {
+            let _lock = lock;
+            store.find_or_compose(&parts, digests)
+        });
         let Composition { digest: composed, imports, .. } = composition.await.map_err(io::Error::other)??;
-        self.ensure_compiled(&composed).await?;
+        self.compiled_code(&composed).await?;
 
         let mut content = image.content.clone();
         if let ImageContent::Wasm { digest, .. } = &mut content {
@@ -75,8 +80,11 @@ impl ImageStore {
         }))
     }
 
-    fn find_or_compose(&self, parts: &[(String, Digest)]) -> Result<Composition, CompositionError> {
-        let digests: Vec<Digest> = parts.iter().map(|(_, digest)| digest.clone()).collect();
+    fn find_or_compose(
+        &self,
+        parts: &[(String, Digest)],
+        digests: Vec<Digest>,
+    ) -> Result<Composition, CompositionError> {
         let known = self.with_index(|index| index.compositions.iter().find(|known| known.parts == digests).cloned());
         if let Some(known) = known.filter(|known| self.blobs.path(&known.digest).is_file()) {
             return Ok(known);

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use registry_client::keyed_lock::KeyedLocks;
 use registry_client::manifest::{Document, ImageConfig, ProcessConfig};
 use registry_client::repositories::RepositoryError;
 use registry_client::signature::SignaturePolicy;
@@ -12,6 +13,7 @@ use registry_client::{BlobStore, Client, ClientConfig, Digest, Reference, Reposi
 use serde::{Deserialize, Serialize};
 
 use super::code_sharing::{CodeSharing, SharedCode};
+use super::compiled_code::Compilations;
 use super::layers::LayerStore;
 use super::leases::Leases;
 use super::local::Origin;
@@ -180,6 +182,9 @@ pub struct ImageStore {
     pub(super) cache: Arc<wasm::Cache>,
     pub(super) shared: Option<SharedCode>,
     pub(super) compile_limits: wasm::CompileLimits,
+    pub(super) compilations: Compilations,
+    /// Held while the artifacts with these digests are composed.
+    pub(super) composition_locks: KeyedLocks<Vec<Digest>>,
     pub(super) signatures: SignaturePolicy,
     /// Read lock for pulls and exports, write lock for garbage collection.
     pub(super) pull_lock: tokio::sync::RwLock<()>,
@@ -242,6 +247,8 @@ impl ImageStore {
             cache,
             shared,
             compile_limits: wasm::CompileLimits::default(),
+            compilations: Compilations::default(),
+            composition_locks: KeyedLocks::default(),
             signatures: SignaturePolicy::default(),
             pull_lock: tokio::sync::RwLock::default(),
             unindexed_layers: OnceLock::new(),

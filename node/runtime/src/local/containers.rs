@@ -250,18 +250,12 @@ pub(super) async fn start(inner: &Arc<Inner>, id: &ContainerId) -> Result<Option
 
 /// Opens the compiled code of each Wasm binary of a container.
 async fn code(inner: &Arc<Inner>, record: &ContainerRecord) -> Result<Vec<OwnedFd>> {
-    let binaries = record.plan.spin().map_or(record.artifact.as_slice(), |spin| &spin.binaries).to_vec();
-    if binaries.is_empty() {
-        return Ok(Vec::new());
+    let failed = |error| RuntimeError::Start { reason: "StartError", message: error_chain(&error) };
+    let mut code = Vec::new();
+    for binary in record.plan.spin().map_or(record.artifact.as_slice(), |spin| &spin.binaries) {
+        code.push(inner.images.compiled_code(binary).await.map_err(failed)?.into());
     }
-
-    let images = Arc::clone(&inner.images);
-    run_blocking(move || {
-        let code = binaries.iter().map(|binary| images.compiled_code(binary).map(OwnedFd::from));
-        code.collect::<std::result::Result<_, _>>()
-            .map_err(|error| RuntimeError::Start { reason: "StartError", message: error_chain(&error) })
-    })
-    .await
+    Ok(code)
 }
 
 /// Makes the shim reopen the log of a running container.

@@ -9,6 +9,7 @@
 #![allow(missing_docs, reason = "tests")]
 
 mod bench;
+mod compilation;
 mod crashes;
 mod dense;
 mod escapes;
@@ -63,6 +64,9 @@ const CHECKS: &[Check] = &checks! {
         a_wasm_worker_is_unprivileged
         artifacts_are_compiled_again_after_an_upgrade
         removing_an_image_removes_its_compiled_code;
+    compilation:
+        concurrent_pulls_wait_for_the_compiler_of_a_cancelled_one
+        containers_that_start_after_an_upgrade_wait_for_one_compiler;
     wasm_files:
         a_guest_sees_its_images_files_and_volumes_in_them
         single_files_and_nested_volumes_need_no_files_in_the_image
@@ -104,6 +108,7 @@ const CHECKS: &[Check] = &checks! {
 };
 
 fn main() {
+    compilation::observe_if_compiler();
     if let Some(code) = runtime::roles::run_if_role() {
         std::process::exit(code);
     }
