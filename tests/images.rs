@@ -229,6 +229,40 @@ fn an_image_of_two_pods_is_pulled_once_over_a_faulty_connection() {
     assert_eq!(proxy.heads().iter().filter(is_counted).count(), counted, "{:#?}", proxy.heads());
 }
 
+#[test]
+fn replicas_wait_for_one_pull_while_other_images_are_pulled() {
+    let fixture = fixture();
+    fixture.closed.add_image("slow", &fixture.blobs, &fixture.busybox);
+    let resume = Arc::new(OnceLock::new());
+    let gate = Arc::clone(&resume);
+    let proxy = FaultyProxy::start(fixture.closed.address, move |_, _| {
+        gate.wait();
+        Handling::Forward
+    });
+    let (kubectl, reference) = (fixture.namespace("replicas"), format!("{}/slow:1", proxy.address));
+    objects::create(&kubectl, &secret("login", "dockerconfigjson", &proxy.address.to_string(), PASSWORD));
+    let create = |pod: &str, field: &str| {
+        fixture.create(&kubectl, pod, &reference, "command: [/bin/busybox, sleep, '1000']", &[field]);
+        fixture.wait_for_event(&kubectl, pod, "Pulling image");
+    };
+
+    // As many as the node's `maxParallelImagePulls`.
+    let replicas = ["one", "two", "three"];
+    for pod in replicas {
+        create(pod, "imagePullSecrets: [{name: login}]");
+    }
+    create("stranger", "");
+    let other = fixture.open.add_image("beside-replicas", &fixture.blobs, &fixture.busybox);
+    fixture.run(&kubectl, "other", &other, "true", "");
+
+    resume.set(()).unwrap();
+    for pod in replicas {
+        wait_for_field(&fixture.cluster, &kubectl, &format!("pod/{pod}"), ".status.phase", "Running");
+    }
+    fixture.wait_for_event(&kubectl, "three", &format!("Successfully pulled image \"{reference}\" in 0ms"));
+    fixture.wait_for_event(&kubectl, "stranger", "it requires a user name and a password, and none were given");
+}
+
 /// Digest of an image's first layer.
 fn layer(blobs: &BlobStore, image: &Digest) -> String {
     let manifest: serde_json::Value = serde_json::from_slice(&blobs.read(image).unwrap()).unwrap();

@@ -6,7 +6,7 @@ mod settings;
 
 use std::path::PathBuf;
 
-use runtime::contract::Image;
+use runtime::contract::{Image, KeyedLocks};
 use tokio::sync::Semaphore;
 
 pub(crate) use settings::{ImageConfig, ImageSettings};
@@ -20,6 +20,8 @@ pub(crate) struct PullContext {
     pub(crate) settings: ImageSettings,
     /// Limits the number of concurrent pulls.
     pub(crate) permits: Semaphore,
+    /// Held, by normalized reference, during the pull of an image that the node does not have.
+    pub(crate) first_pulls: KeyedLocks<String>,
     pub(crate) access: ImageAccessControl,
     pub(crate) provider_cache: ProviderCache,
 }
@@ -31,6 +33,7 @@ impl PullContext {
         Self {
             settings,
             permits,
+            first_pulls: KeyedLocks::default(),
             access: ImageAccessControl::open(file, images),
             provider_cache: ProviderCache::default(),
         }

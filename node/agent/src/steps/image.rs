@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 
 use super::credentials::PullCredentials;
 use super::{StepFailure, StepResult, StepRunner};
+use crate::context::Context;
 use crate::events::EventType;
 use crate::pod;
 
@@ -21,6 +22,8 @@ struct ImageRequest<'a> {
     container: Option<&'a str>,
     reference: &'a str,
     parsed: Reference,
+    /// `imagePullPolicy`.
+    policy: &'a str,
     kind: Option<SandboxKind>,
 }
 
@@ -53,7 +56,7 @@ impl StepRunner {
             let message = format!("Failed to apply default image tag \"{reference}\": {error}");
             self.image_failure(container, "InspectFailed", "InvalidImageName", message)
         })?;
-        let request = ImageRequest { container, reference, parsed, kind };
+        let request = ImageRequest { container, reference, parsed, policy, kind };
         let mut pod_credentials = None;
         // The tag `latest` defaults to this policy, and no registry has an image that was only built here.
         if policy != "Always" || self.context.runtime.is_built(reference) {
@@ -66,8 +69,7 @@ impl StepRunner {
                 let mut is_open = self.context.pulls.access.may_use(&image, &[]);
                 if !is_open {
                     let candidates = pod_credentials.insert(self.pod_credentials(&request.parsed).await);
-                    let secrets: Vec<_> = candidates.iter().filter_map(|candidate| candidate.secret.clone()).collect();
-                    is_open = self.context.pulls.access.may_use(&image, &secrets);
+                    is_open = self.may_use(&image, candidates);
                 }
                 if is_open {
                     let message = format!(
@@ -94,6 +96,12 @@ impl StepRunner {
         self.pull(&request, pod_credentials).await
     }
 
+    /// Whether a pod with these credentials may use an image without asking its registry.
+    fn may_use(&self, image: &Image, pod_credentials: &[PullCredentials]) -> bool {
+        let secrets: Vec<_> = pod_credentials.iter().filter_map(|candidate| candidate.secret.clone()).collect();
+        self.context.pulls.access.may_use(image, &secrets)
+    }
+
     async fn pull(
         &self,
         request: &ImageRequest<'_>,
@@ -101,27 +109,13 @@ impl StepRunner {
     ) -> Result<Image, StepFailure> {
         let container = request.container;
         let reference = request.reference;
-        let context = &self.context;
         let seam = &self.context.seam;
         let waiting = seam.moment();
-        // Cannot fail: the semaphore is never closed.
-        let permit =
-            context.pulls.permits.acquire().await.map_err(|error| ("ErrImagePull".to_owned(), error.to_string()))?;
-        let started = seam.moment();
         self.record_event(container, EventType::Normal, "Pulling", format!("Pulling image \"{reference}\""));
-        let pulled = match context.pulls.access.record_pull_intent(reference) {
-            Ok(()) => self.pull_with_credentials(request, pod_credentials).await,
-            Err(error) => Err(RuntimeError::System {
-                attempt: "record the image pull".to_owned(),
-                cause: std::io::Error::other(error),
-            }),
-        };
-        drop(permit);
-        let now = seam.moment();
-        match pulled {
-            Ok(image) => {
-                let pull_time = now.since(started);
-                let all = now.since(waiting);
+
+        match self.pull_in_turn(request, pod_credentials).await {
+            Ok((image, pull_time)) => {
+                let all = seam.moment().since(waiting);
                 let message = format!(
                     "Successfully pulled image \"{reference}\" in {} ({} including waiting). Image size: {} bytes.",
                     format_pull_duration(pull_time),
@@ -139,6 +133,34 @@ impl StepRunner {
                 Err((reason, message))
             }
         }
+    }
+
+    /// Pulls an image within the node's limits. Returns it with the time of the pull, which excludes waiting for others.
+    async fn pull_in_turn(
+        &self,
+        request: &ImageRequest<'_>,
+        pod_credentials: Vec<PullCredentials>,
+    ) -> Result<(Image, Duration), RuntimeError> {
+        let Context { pulls, runtime, seam, .. } = &*self.context;
+
+        // Replicas wait here for the first one. If they waited with a permit, no other image could be pulled meanwhile.
+        let first_pull = pulls.first_pulls.lock(&request.parsed.to_string()).await;
+        if let Ok(Some(image)) = runtime.image_status(request.reference, request.kind).await {
+            drop(first_pull);
+            if request.policy != "Always" && self.may_use(&image, &pod_credentials) {
+                return Ok((image, Duration::ZERO));
+            }
+        }
+
+        // The semaphore is never closed, so this is always a permit.
+        let _permit = pulls.permits.acquire().await;
+        let started = seam.moment();
+        pulls.access.record_pull_intent(request.reference).map_err(|error| RuntimeError::System {
+            attempt: "record the image pull".to_owned(),
+            cause: std::io::Error::other(error),
+        })?;
+        let image = self.pull_with_credentials(request, pod_credentials).await?;
+        Ok((image, seam.moment().since(started)))
     }
 
     /// Pulls with one credential after another until one succeeds. Returns the last result.
