@@ -19,17 +19,18 @@ const OBJECTS_MAX: usize = 4096;
 #[derive(Debug, Default)]
 pub(crate) struct EventLimits {
     /// Times at which the full burst is available again, in seconds since 1970.
-    full_at: HashMap<(&'static str, Uid), i64>,
+    full_at: HashMap<(&'static str, Uid, bool), i64>,
 }
 
 impl EventLimits {
-    /// Whether a controller may write one more event about an object.
-    pub(crate) fn allow(&mut self, controller: &'static str, about: &Uid, now: Timestamp) -> bool {
+    /// Whether a controller may write one more event about an object. Warnings are counted separately, so that normal
+    /// events cannot hide them.
+    pub(crate) fn allow(&mut self, controller: &'static str, about: &Uid, is_warning: bool, now: Timestamp) -> bool {
         let now = now.as_second();
         if self.full_at.len() >= OBJECTS_MAX {
             self.full_at.retain(|_, full_at| *full_at > now);
         }
-        let full_at = self.full_at.entry((controller, about.clone())).or_insert(now);
+        let full_at = self.full_at.entry((controller, about.clone(), is_warning)).or_insert(now);
         let next = (*full_at).max(now) + REFILL_SECONDS;
         let is_allowed = next <= now + BURST * REFILL_SECONDS;
         if is_allowed {
@@ -100,9 +101,10 @@ mod tests {
         let at = |seconds: i64| Timestamp::from_second(seconds).unwrap();
         let mut limits = EventLimits::default();
         let mut count = |object: &str, now: i64| {
-            (0..100).filter(|_| limits.allow("replicaset-controller", &Uid::new(object), at(now))).count()
+            (0..100).filter(|_| limits.allow("replicaset-controller", &Uid::new(object), false, at(now))).count()
         };
         assert_eq!([count("a", 1000), count("b", 1000), count("a", 1299), count("a", 1300)], [25, 25, 0, 1]);
         assert_eq!(count("a", 1_000_000), 25);
+        assert!(limits.allow("replicaset-controller", &Uid::new("a"), true, at(1_000_000)), "a warning was dropped");
     }
 }

@@ -327,7 +327,7 @@ impl Runner {
     fn add_events(&mut self, name: &'static str, mut events: Vec<Change>, now: Timestamp) {
         let limits = &mut self.event_limits;
         events.retain(|event| match event {
-            Change::Event { uid, .. } if name != SCHEDULER => limits.allow(name, uid, now),
+            Change::Event { uid, warning, .. } if name != SCHEDULER => limits.allow(name, uid, *warning, now),
             _ => true,
         });
         if !events.is_empty() {

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Event;
 use seam::Timestamp;
 use sha2::{Digest, Sha256};
 
-use super::{NewEvent, to_api_event};
+use super::{EventType, NewEvent, to_api_event};
 
 /// Maximum number of remembered series of events. The next event of a forgotten series is written as a new one.
 const SERIES_MAX: usize = 4096;
@@ -19,7 +19,7 @@ const SERIES_TTL: Duration = Duration::from_mins(10);
 const SIMILAR_MAX: usize = 10;
 /// Prefix of a combined event's message.
 const COMBINED: &str = "(combined from similar events): ";
-/// Events per object in a row, and the time after which one more is allowed.
+/// Events of one type per object in a row, and the time after which one more is allowed.
 const BURST: u32 = 25;
 const REFILL: Duration = Duration::from_mins(5);
 
@@ -68,7 +68,7 @@ pub(super) struct EventCorrelator {
     series: BTreeMap<EventKey, Series>,
     /// Messages of similar events, and the time of the last one.
     messages: BTreeMap<EventKey, (Vec<String>, Timestamp)>,
-    budgets: BTreeMap<String, (u32, Timestamp)>,
+    budgets: BTreeMap<(String, EventType), (u32, Timestamp)>,
     /// The second in which expired entries were last removed.
     swept_at: i64,
 }
@@ -82,7 +82,7 @@ impl EventCorrelator {
     pub(super) fn correlate(&mut self, new_event: NewEvent, now: Timestamp, suffix: &str) -> Option<(Event, bool)> {
         self.remove_expired(now);
         let (key, new_event) = self.aggregate(new_event, now);
-        let affordable = self.take_budget(&new_event.uid, now);
+        let affordable = self.take_budget(&new_event, now);
         if let Some(series) = self.series.get_mut(&key) {
             // A silenced event still counts; the next one shows it.
             series.count = series.count.saturating_add(1);
@@ -134,9 +134,9 @@ impl EventCorrelator {
         (similar, NewEvent { message, ..new_event })
     }
 
-    /// Takes one event from an object's budget.
-    fn take_budget(&mut self, uid: &str, now: Timestamp) -> bool {
-        let (remaining, since) = self.budgets.entry(uid.to_owned()).or_insert((BURST, now));
+    /// Takes one event from an object's budget. Warnings have their own, so that normal events cannot hide them.
+    fn take_budget(&mut self, event: &NewEvent, now: Timestamp) -> bool {
+        let (remaining, since) = self.budgets.entry((event.uid.clone(), event.event_type)).or_insert((BURST, now));
         while *remaining < BURST && later(*since, REFILL) <= now {
             *remaining += 1;
             *since = later(*since, REFILL);
@@ -154,7 +154,6 @@ impl EventCorrelator {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::events::EventType;
 
     fn new_event(uid: &str, message: &str) -> NewEvent {
         NewEvent {
@@ -227,5 +226,15 @@ mod tests {
             "other objects are not silenced"
         );
         assert_eq!(write(&mut correlator, 301, "a", "x"), Some((27, "x".to_owned(), true)));
+    }
+
+    #[test]
+    fn normal_events_do_not_silence_warnings() {
+        let mut correlator = EventCorrelator::new("n".to_owned());
+        let mut written = |event_type| {
+            let event = NewEvent { event_type, ..new_event("a", "x") };
+            (0..100).filter_map(|_| correlator.correlate(event.clone(), Timestamp::UNIX_EPOCH, "suffix")).count()
+        };
+        assert_eq!([written(EventType::Normal), written(EventType::Warning)], [25, 25]);
     }
 }
