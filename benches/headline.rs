@@ -4,6 +4,7 @@
 //! from minute to minute, so only measurements that are this close together can be compared.
 
 mod figures;
+mod first_start;
 mod ingress_node;
 mod node;
 mod requests;
@@ -77,7 +78,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let mut builds: Vec<Build> = binaries.map(|binary| Build { binary, figures: Figures::default() }).collect();
     for round in 1..=rounds {
         progress(&format!("round {round} of {rounds}"));
-        measure_nodes(&mut builds, &containers)?;
+        measure_nodes(&mut builds, &images, &containers)?;
         measure_control_planes(&mut builds)?;
     }
 
@@ -91,11 +92,12 @@ fn turns(count: usize, builds: usize) -> impl Iterator<Item = (usize, usize)> {
     (0..count).flat_map(move |turn| (0..builds).map(move |at| (turn, (turn + at) % builds)))
 }
 
-fn measure_nodes(builds: &mut [Build], containers: &Containers) -> anyhow::Result<()> {
+fn measure_nodes(builds: &mut [Build], images: &Images, containers: &Containers) -> anyhow::Result<()> {
     let tasks = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let measurements = async {
         node::starts(builds).await?;
         node::few_pods(builds, containers).await?;
+        first_start::measure(builds, images).await?;
         requests::measure(builds, containers).await?;
         node::many_pods(builds, containers).await
     };
