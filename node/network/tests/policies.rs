@@ -177,17 +177,31 @@ fn pods_connect_only_as_policies_allow_over_ipv6() {
     on_node(true, |config| check_both_directions(config, "fd96::10"));
 }
 
+/// Binds a UDP port of a pod. A test binds each port only once, because a process that another test is starting can keep
+/// a dropped socket open.
+async fn bind_udp(node: &Node, pod: usize, port: u16) -> UdpSocket {
+    let address = SocketAddr::new(node.address(pod), port);
+    let socket = run_inside(node.netns(pod), move || UdpSocket::bind(address)).await.unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    socket
+}
+
 /// Sends a datagram from one pod to another, and returns whether it arrived: before one that the node sends afterwards,
 /// which always does.
-async fn arrives(node: &Node, from: Option<&Path>, source: SocketAddr, to: (usize, u16)) -> bool {
-    let target = SocketAddr::new(node.address(to.0), to.1);
-    let receiver = run_inside(node.netns(to.0), move || UdpSocket::bind(target)).await.unwrap();
-    receiver.set_read_timeout(Some(TIMEOUT)).unwrap();
+async fn arrives(from: Option<&Path>, source: SocketAddr, receiver: &UdpSocket) -> bool {
+    let target = receiver.local_addr().unwrap();
     run_inside(from, move || UdpSocket::bind(source)?.send_to(b"pod", target)).await.unwrap();
     run_inside(None, move || UdpSocket::bind("0.0.0.0:0")?.send_to(b"node", target)).await.unwrap();
-    let mut text = [0; 8];
-    let (length, _) = receiver.recv_from(&mut text).unwrap();
-    text[..length] == *b"pod"
+
+    // The node's datagram is always read, so that the next call does not receive it.
+    let (mut text, mut has_arrived) = ([0; 8], false);
+    loop {
+        let length = receiver.recv(&mut text).unwrap();
+        if text[..length] == *b"node" {
+            return has_arrived;
+        }
+        has_arrived = true;
+    }
 }
 
 #[test]
@@ -206,8 +220,8 @@ fn established_connections_and_datagrams_follow_the_rules() {
         assert_eq!(&text, b"still open");
 
         let source = SocketAddr::new(a, 0);
-        assert!(arrives(&node, node.netns(0), source, (1, 53)).await);
-        assert!(!arrives(&node, node.netns(0), source, (1, 54)).await);
+        assert!(arrives(node.netns(0), source, &bind_udp(&node, 1, 53).await).await);
+        assert!(!arrives(node.netns(0), source, &bind_udp(&node, 1, 54).await).await);
         node.network.cleanup().await.unwrap();
     });
 }
@@ -228,8 +242,9 @@ fn a_pod_cannot_use_the_address_of_another_one() {
         })
         .await
         .unwrap();
-        assert!(!arrives(&node, node.netns(2), SocketAddr::new(a, 0), (1, 53)).await, "{c} claims to be {a}");
-        assert!(arrives(&node, node.netns(0), SocketAddr::new(a, 0), (1, 53)).await);
+        let receiver = bind_udp(&node, 1, 53).await;
+        assert!(!arrives(node.netns(2), SocketAddr::new(a, 0), &receiver).await, "{c} claims to be {a}");
+        assert!(arrives(node.netns(0), SocketAddr::new(a, 0), &receiver).await);
 
         // Nor towards the node.
         let receiver = UdpSocket::bind((node.network.node_addresses()[0], 0)).unwrap();
