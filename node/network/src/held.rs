@@ -177,14 +177,17 @@ impl HeldConnections {
         let socket = NetfilterSocket::open()?;
         let [.., high, low] = fnv(name.as_bytes()).to_be_bytes();
         let first = u16::from_be_bytes([high, low]);
-        let mut numbers = (0..QUEUES_TRIED).map(|offset| first.wrapping_add(offset));
-        let number = loop {
-            let number = numbers.next().ok_or_else(|| io::Error::other("no free netfilter queue"))?;
-            match bind(&socket, number) {
-                Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {}
-                other => break other.map(|()| number)?,
+        let last = first.wrapping_add(QUEUES_TRIED - 1);
+
+        let mut number = first;
+        while let Err(error) = bind(&socket, number) {
+            // The kernel reports a queue that another socket has bound with EPERM, not with EBUSY.
+            if error.kind() != io::ErrorKind::PermissionDenied || number == last {
+                return Err(error);
             }
-        };
+            number = number.wrapping_add(1);
+        }
+
         let queue = Arc::new(Queue { number, socket: registered(socket)?, held: Mutex::default(), waiting });
         Ok(Self { task: tokio::spawn(Arc::clone(&queue).run()), queue })
     }

@@ -75,6 +75,24 @@ fn connections_wait_for_the_first_endpoint_over_ipv6() {
 }
 
 #[test]
+fn connections_wait_although_the_usual_netfilter_queue_is_taken() {
+    on_node(false, |config| async move {
+        // A network with the same name has the same first choice of queue, and keeps it until it is dropped.
+        let other = Network::open(config.clone()).await.unwrap();
+        other.set_services(&services_with(service("10.96.0.10", &[]))).await.unwrap();
+        other.set_services(&services_with([])).await.unwrap();
+
+        let (network, a, b) = two_pods(&config).await;
+        network.set_services(&services_with(service("10.96.0.10", &[]))).await.unwrap();
+        let client = request(a.netns.as_deref(), "10.96.0.10:80".parse().unwrap());
+        let (_, answer) = ask_before(&network, client, service("10.96.0.10", &[(b.addresses[0], 8080)])).await;
+
+        assert_eq!(answer, format!("b {}", a.addresses[0]));
+        network.cleanup().await.unwrap();
+    });
+}
+
+#[test]
 fn a_service_is_in_use_while_a_connection_is_open_and_after_a_new_one() {
     on_node(false, |config| async move {
         let (network, a, b) = two_pods(&config).await;
