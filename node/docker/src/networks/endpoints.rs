@@ -92,7 +92,7 @@ impl Engine {
         let is_internal = self.objects().is_internal(&record);
         let bindings =
             if is_internal { Vec::new() } else { spec::ports::published(&record.config, &record.host_config)? };
-        let reservations = ports::reserve(&bindings, &attachment.addresses)?;
+        let reservations = ports::reserve(&self.seam, &bindings, &attachment.addresses).await?;
         let interface = Interface {
             name: link.name,
             addresses: attachment.addresses,

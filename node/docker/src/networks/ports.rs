@@ -5,14 +5,22 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::time::Duration;
 
 use network::contract::{PortAddress, Protocol};
 use nix::sys::socket::{Backlog, Shutdown, listen, setsockopt, shutdown, sockopt};
+use seam::Seam;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpSocket;
 
 use crate::error::{Error, Result};
 use crate::spec::ports::{Binding, Port, Transport};
+
+/// Maximum number of retries for a port that is in use. The port of a stopped container can stay in use briefly, because
+/// a process that the node is starting has a copy of its socket until `exec`.
+const RETRIES_MAX: u32 = 5;
+/// Delay before each retry.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A port of the node, and the container's port that it leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,10 +72,12 @@ fn bind_despite_closed_connections(socket: &TcpSocket, address: SocketAddr) -> i
 }
 
 /// Takes the ports for a container with these addresses.
-pub(super) fn reserve(bindings: &[Binding], addresses: &[IpAddr]) -> Result<Vec<PortReservation>> {
+pub(super) async fn reserve(seam: &Seam, bindings: &[Binding], addresses: &[IpAddr]) -> Result<Vec<PortReservation>> {
     let all: IpAddr =
         if addresses.iter().any(IpAddr::is_ipv4) { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let reserve = |binding: &Binding| {
+
+    let mut reservations = Vec::new();
+    for binding in bindings {
         let address = binding.address.unwrap_or(all);
         if address == Ipv6Addr::LOCALHOST || addresses.iter().all(|own| own.is_ipv4() != address.is_ipv4()) {
             return Err(Error::unsupported(format!(
@@ -75,21 +85,39 @@ pub(super) fn reserve(bindings: &[Binding], addresses: &[IpAddr]) -> Result<Vec<
             )));
         }
 
-        let mut last_error = io::Error::from(io::ErrorKind::AddrInUse);
-        for number in binding.host_ports.clone() {
-            match PortReservation::of(PublishedPort { host: SocketAddr::new(address, number), port: binding.port }) {
-                Ok(reservation) => return Ok(reservation),
-                Err(error) => last_error = error,
-            }
+        let reservation = reserve_with_retries(seam, address, binding).await.map_err(|error| {
+            let cause = if is_in_use(&error) { "port is already allocated".into() } else { error.to_string() };
+            Error::system(format!("publish {}", SocketAddr::new(address, *binding.host_ports.start())))(cause)
+        })?;
+        reservations.push(reservation);
+    }
+    Ok(reservations)
+}
+
+async fn reserve_with_retries(seam: &Seam, address: IpAddr, binding: &Binding) -> io::Result<PortReservation> {
+    for _ in 0..RETRIES_MAX {
+        match reserve_first_free(address, binding) {
+            Err(error) if is_in_use(&error) => seam.sleep(RETRY_DELAY).await,
+            result => return result,
         }
-        let cause = if last_error.kind() == io::ErrorKind::AddrInUse {
-            "port is already allocated".into()
-        } else {
-            last_error.to_string()
-        };
-        Err(Error::system(format!("publish {}", SocketAddr::new(address, *binding.host_ports.start())))(cause))
-    };
-    bindings.iter().map(reserve).collect()
+    }
+    reserve_first_free(address, binding)
+}
+
+/// Takes the first free port in the range of a binding.
+fn reserve_first_free(address: IpAddr, binding: &Binding) -> io::Result<PortReservation> {
+    let mut last_error = io::Error::from(io::ErrorKind::AddrInUse);
+    for number in binding.host_ports.clone() {
+        match PortReservation::of(PublishedPort { host: SocketAddr::new(address, number), port: binding.port }) {
+            Ok(reservation) => return Ok(reservation),
+            Err(error) => last_error = error,
+        }
+    }
+    Err(last_error)
+}
+
+fn is_in_use(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::AddrInUse
 }
 
 #[cfg(test)]
@@ -112,5 +140,23 @@ mod tests {
         assert!(PortReservation::of(port).is_err());
         assert!(TcpListener::bind(port.host).is_err());
         assert!(TcpStream::connect(port.host).is_err());
+    }
+
+    #[tokio::test]
+    async fn a_port_is_reserved_if_it_is_released_a_moment_later() {
+        // Other tests bind ports of 127.0.0.1, and could take this one in between.
+        let (seam, address) = (Seam::real(), IpAddr::from([127, 0, 7, 1]));
+        for port in ["80/tcp", "53/udp"].map(|port| Port::parse(port).unwrap()) {
+            let inherited = PortReservation::of(PublishedPort { host: SocketAddr::new(address, 0), port }).unwrap();
+            let (published, number) = (inherited.port, inherited.port.host.port());
+            let bindings = [Binding { address: Some(address), host_ports: number..=number, port }];
+            let reserve = async || reserve(&seam, &bindings, &[address]).await;
+
+            let error = reserve().await.unwrap_err();
+            assert!(format!("{error:?}").contains("port is already allocated"), "{error:?}");
+
+            let (reservations, ()) = futures::join!(reserve(), async { drop(inherited) });
+            assert_eq!(reservations.unwrap()[0].port, published);
+        }
     }
 }
