@@ -15,7 +15,7 @@ use crate::support::objects::{self, field, wait_for_field};
 use crate::support::tarball::{Entry, image_of};
 use crate::support::token_server::{IDENTITY, TokenServer};
 use crate::support::wait::{self, LIMIT};
-use nix::mount::{MsFlags, mount, umount};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use registry_client::hosts::ClientConfig;
 use registry_client::{BlobStore, Client, Credentials, Digest, PullError, PulledImage};
 
@@ -360,7 +360,8 @@ fn a_pull_onto_a_full_disk_fails_and_leaves_no_files() {
     mount(Some("tmpfs"), disk, Some("tmpfs"), MsFlags::empty(), Some("size=256k")).unwrap();
     let result = pull_into(disk, &image, None).map_err(|error| error.to_string());
     let left = std::fs::read_dir(disk.join("partial")).unwrap().count();
-    umount(disk).unwrap();
+    // A process that another test is starting may still have a file of the pull open.
+    umount2(disk, MntFlags::MNT_DETACH).unwrap();
     assert_eq!(left, 0, "partial files are left");
     assert!(result.as_ref().is_err_and(|error| error.contains("bytes are needed and")), "{result:?}");
 }

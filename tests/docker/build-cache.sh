@@ -80,7 +80,7 @@ tar -cf ../escape.tar Dockerfile -P --transform 's,^log,../log,' -C ../together 
 has 'leads out' api /build --data-binary @../escape.tar
 
 mount -t tmpfs -o size=1m full "$ENGINE_DATA/build/tmp"
-trap 'umount "$ENGINE_DATA/build/tmp"' EXIT
+trap 'umount --lazy "$ENGINE_DATA/build/tmp"' EXIT
 head -c 2000000 /dev/urandom > large
 refused 'No space left' docker build .
 DOCKER_BUILDKIT=1 refused 'No space left' build <<< $'FROM box\nCOPY large /'

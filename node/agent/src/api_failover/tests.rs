@@ -1,5 +1,8 @@
 //! Failover between members that send their name to every client.
 
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+
+use nix::sys::socket::{Shutdown, shutdown};
 use seam::Task;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -10,8 +13,20 @@ use super::*;
 struct Member {
     address: String,
     task: Task,
+    socket: OwnedFd,
     /// Keeps the port from other tests after the member has stopped listening.
-    _reservation: TcpSocket,
+    reservation: TcpSocket,
+}
+
+impl Member {
+    /// Stops listening, and returns the socket that keeps the port reserved.
+    async fn stop(self) -> TcpSocket {
+        self.task.abort();
+        self.task.ended().await;
+        // Closing is not enough while a process that another test is starting has a copy of the socket.
+        shutdown(self.socket.as_raw_fd(), Shutdown::Read).unwrap();
+        self.reservation
+    }
 }
 
 async fn member(name: u8) -> Member {
@@ -20,6 +35,7 @@ async fn member(name: u8) -> Member {
     reservation.bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
     let listener = TcpListener::bind(reservation.local_addr().unwrap()).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
+    let socket = listener.as_fd().try_clone_to_owned().unwrap();
     let task = Seam::real().spawn("member", async move {
         let mut open = Vec::new();
         loop {
@@ -28,7 +44,7 @@ async fn member(name: u8) -> Member {
             open.push(stream);
         }
     });
-    Member { address, task, _reservation: reservation }
+    Member { address, task, socket, reservation }
 }
 
 fn connector(dir: &Path, configured: &Member) -> FailoverConnector {
@@ -66,11 +82,9 @@ async fn an_unreachable_member_is_skipped() {
     let b = member(b'b').await;
     let connector = connector(dir.path(), &a);
     connector.set_members(vec![b.address.clone(), a.address.clone()]);
-    a.task.abort();
-    a.task.ended().await;
+    let _port_of_a = a.stop().await;
     assert_eq!(connect(&connector).await.0, b'b');
-    b.task.abort();
-    b.task.ended().await;
+    let _port_of_b = b.stop().await;
     assert!(connector.connect().await.unwrap_err().to_string().contains("connect to 127.0.0.1:"));
 }
 
@@ -81,8 +95,7 @@ async fn the_error_of_a_request_names_its_cause() {
     let connector = connector(dir.path(), &gone);
     let mut config = Config::new(format!("https://{}", gone.address).parse().unwrap());
     config.root_cert = Some(vec![rcgen::generate_simple_self_signed([]).unwrap().cert.der().to_vec()]);
-    gone.task.abort();
-    gone.task.ended().await;
+    let _port = gone.stop().await;
 
     let error = connector.client(config).unwrap().0.apiserver_version().await.unwrap_err().to_string();
     assert!(error.contains("client error (Connect): connect to 127.0.0.1:"), "{error}");

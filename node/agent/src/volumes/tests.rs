@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use runtime::contract::{ImageFiles, Propagation};
@@ -207,6 +208,7 @@ fn mount_points_are_created_only_in_the_nearest_volume() {
 
 #[test]
 fn a_full_disk_keeps_the_old_files() {
+    const ATTEMPTS_MAX: usize = 600;
     assert!(nix::unistd::geteuid().is_root(), "mounting tmpfs needs root");
     let disk = tempfile::tempdir().unwrap();
     mounts::tmpfs(disk.path(), Some(64 << 10)).unwrap();
@@ -217,7 +219,13 @@ fn a_full_disk_keeps_the_old_files() {
     assert!(refused.to_string().contains("No space left on device"), "{refused}");
     assert_eq!(fs::read_to_string(at.join("a")).unwrap(), "1");
     assert!(!at.join("..two").exists(), "a partial write is left");
-    volumes.prepare(&[files(false, &[("a", "3")])], "three").unwrap();
+
+    // A process that another test is starting may still have the removed file open, which keeps its space in use.
+    for attempt in 1.. {
+        let Err(error) = volumes.prepare(&[files(false, &[("a", "3")])], "three") else { break };
+        assert!(attempt < ATTEMPTS_MAX, "{error}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
     assert_eq!(fs::read_to_string(at.join("a")).unwrap(), "3");
     mounts::unmount_below(disk.path()).unwrap();
 }

@@ -259,8 +259,13 @@ pub(crate) fn killing_a_guest_closes_its_connections() {
     assert_eq!(worker.wait_exit(1).code, 137);
     let remaining = client.read_to_end(&mut Vec::new());
     assert!(remaining.is_err() || remaining.is_ok_and(|length| length == 0), "the response continued");
-    // The port is free again.
-    wasm::worker::bind_listeners(port, &[IpAddr::from(Ipv4Addr::LOCALHOST)]).unwrap();
+
+    // This process created the listener, so a child that another test is starting may still have a copy.
+    let deadline = Instant::now() + TIMEOUT;
+    while let Err(error) = wasm::worker::bind_listeners(port, &[IpAddr::from(Ipv4Addr::LOCALHOST)]) {
+        assert!(Instant::now() < deadline, "the port is not released: {error}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
     assert_eq!(worker.post(other_port, "/fine").0, 200);
 }
 
