@@ -64,9 +64,6 @@ is "$worker" docker service logs --raw once
 # A refused service leaves nothing behind.
 refused 'not support --limit-pids' create --name bad --limit-pids 5 box
 refused "port '8080' is already in use by service 'shop_web'" create --name bad --publish 8080:80 box
-docker run --detach --name occupant --publish 5300:53/udp box sleep 9999
-refused "port '5300' is already in use by a program on this node" create --name bad --publish 5300:53/udp box
-docker rm --force occupant
 refused 'hostAliases' create --name bad --host 'Not Valid:192.0.2.1' box
 refused 'not found|no such' docker service inspect bad
 refused 'not support --opt encrypted' docker network create --driver overlay --opt encrypted bad

@@ -29,7 +29,7 @@ const MAY_USE: [(&str, &[&str]); 31] = [
     ("network", &["api"]),
     ("dns", &["seam"]),
     ("ingress", &["api", "crypto"]),
-    ("swarm", &["api", "cli", "docker", "network", "seam"]),
+    ("swarm", &["api", "cli", "docker", "seam"]),
     ("store", &["api", "seam"]),
     ("server", &["api", "api-wire", "api-kinds", "crypto", "seam", "store"]),
     ("manager", &["api", "seam", "scheduler", "controllers"]),

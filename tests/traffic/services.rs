@@ -4,7 +4,7 @@ use std::net::{Ipv6Addr, TcpListener};
 
 use serde_json::json;
 
-use super::sockets::{REFUSED, Target, Transport, expect, expect_source};
+use super::sockets::{REFUSED, Transport, expect, expect_source};
 use super::{DualStack, NODE0, OUTSIDE, PORT, Pod, parse, targets, tcp};
 use crate::support::objects::field;
 use crate::support::wait::LIMIT;
@@ -60,7 +60,6 @@ pub(super) fn host_ports_are_open(cluster: &DualStack) {
     let mut udp = targets(node, 7000);
     udp.retain(|target| target.0 == Transport::Udp);
     expect_source(outside, parse(OUTSIDE), &udp, "near");
-    expect(&cluster.testbed.netns(0), &[Target(Transport::Udp, ([127, 0, 0, 1], 7000).into())], &["near"]);
     expect(outside, &tcp(node, 7000), &[REFUSED]);
     cluster.testbed.netns(0).run("ip addr add 10.0.0.11/24 dev eth0");
     expect(outside, &tcp(node, 7001)[..1], &["near"]);

@@ -38,6 +38,7 @@ mod stall;
 mod connection;
 mod server;
 mod proxy;
+mod port_owner;
 
 use api::gateway::{Allocation, Topology, identity};
 
@@ -46,6 +47,7 @@ pub use backend::{Endpoints, Services};
 pub use credentials::{CertificateError, Credentials, TrustedCas};
 pub use from_ingress::{HttpPorts, Objects};
 pub use metrics::Metrics;
+pub use port_owner::{has_listener, port_owner};
 pub use proxy::{ClientLimits, Listener, Proxy};
 pub use request_target::TargetEncoder;
 pub use table::Tables;

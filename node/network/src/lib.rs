@@ -19,7 +19,6 @@ pub mod cni;
 pub mod containers;
 pub mod contract;
 pub mod firewall;
-pub mod listeners;
 pub mod local_nodes;
 pub mod mtu;
 pub mod policies;

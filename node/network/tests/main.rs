@@ -6,7 +6,6 @@ mod common;
 
 mod attaching;
 mod firewalls;
-mod listeners;
 mod nodes;
 mod on_demand;
 mod policies;

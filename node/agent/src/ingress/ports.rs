@@ -11,7 +11,6 @@ use ingress::{CertificateError, Listener, Objects, Proxy, Tables};
 use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use kube::api::Patch;
-use network::listeners::port_owner;
 use serde_json::{Value, json};
 
 use crate::context::Context;
@@ -137,7 +136,7 @@ async fn listen(proxy: &Proxy, port: u16, is_https: bool) -> io::Result<Listener
 fn report(number: u16, port: &mut Port, error: &io::Error, ingresses: &[Arc<Value>], context: &Context) {
     // Finding the owner reads the open files of all processes, so it is done once.
     let cause = port.error.get_or_insert_with(|| {
-        let owner = port_owner(number).map(|owner| format!(": {owner} listens there")).unwrap_or_default();
+        let owner = ingress::port_owner(number).map(|owner| format!(": {owner} listens there")).unwrap_or_default();
         format!("cannot serve port {number}{owner} ({error}); retrying")
     });
     let message = format!("node {} {cause}", context.facts.name);

@@ -1,11 +1,12 @@
 //! `hostPort` of pods: ports of the node that lead to a pod.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
+use ingress::has_listener;
 use k8s_openapi::api::core::v1::{ContainerPort, Pod};
 use network::contract::{ExternalPolicy, Protocol, ServicePort};
-use network::listeners::has_listener;
 
 use super::served::unspecified;
 use crate::events::{EventRecorder, EventType, NewEvent};
@@ -97,7 +98,13 @@ pub(super) fn describe(port: &ServicePort) -> String {
 
 /// Whether a program of the node has the port.
 fn is_used(port: &ServicePort) -> bool {
-    has_listener(port.protocol, SocketAddr::new(port.address, port.port))
+    match port.protocol {
+        Protocol::Tcp => has_listener(port.address, port.port),
+        Protocol::Udp => {
+            UdpSocket::bind((port.address, port.port)).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+        }
+        Protocol::Sctp => false,
+    }
 }
 
 fn ports(pod: &Pod, addresses: &[IpAddr]) -> Vec<ServicePort> {

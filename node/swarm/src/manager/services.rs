@@ -4,13 +4,11 @@
 //! next update or removal completes a change that was interrupted.
 
 use std::io::{self, ErrorKind};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
 use docker::error::{self, Error, Result};
 use docker::model::decode;
 use docker::orchestrator::{ImageResolver, SwarmKind, Update};
-use network::contract::Protocol;
-use network::listeners::has_listener;
 use seam::Seam;
 use serde_json::{Value, json};
 use tokio::net::TcpSocket;
@@ -256,13 +254,13 @@ fn login_secret(service: &Service, config: &Value) -> Object {
 
 /// Whether a program of this node has a port. Publishing it would take the clients of SSH or the API server away.
 fn is_busy(port: &PortConfig) -> bool {
-    let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port.published_port));
-    match port.protocol.as_str() {
-        // The published TCP port of a container is bound but has no listener.
-        "tcp" => bind_tcp(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse),
-        "udp" => has_listener(Protocol::Udp, address),
-        _ => false,
-    }
+    let address = (Ipv4Addr::UNSPECIFIED, port.published_port);
+    let failure = match port.protocol.as_str() {
+        "tcp" => bind_tcp(address.into()).err(),
+        "udp" => UdpSocket::bind(address).err(),
+        _ => None,
+    };
+    failure.is_some_and(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
 /// Binds a TCP port as a server would, but does not listen.

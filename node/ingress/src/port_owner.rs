@@ -1,17 +1,12 @@
-//! Finds the programs that listen on ports of this machine, as the kernel lists them.
+//! Finds the programs that listen at TCP ports of this machine, as the kernel lists them.
 //!
-//! Binding a port is not a reliable check. It also fails while a client happens to have the port, and a process that
-//! another thread is starting keeps a copy of the socket until its `exec`, so one check can make the next one fail.
+//! Binding a port shows less: it also fails while a client happens to have the port.
 
 use std::fs;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-use crate::contract::Protocol;
-
 /// State of a listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
-/// State of a socket without a peer in `/proc/net/udp`.
-const UNCONNECTED: &str = "07";
 
 /// A listening socket.
 struct Listener {
@@ -19,23 +14,19 @@ struct Listener {
     inode: String,
 }
 
-/// Whether a program listens on a port of this address. `0.0.0.0` stands for all IPv4 addresses, and `::` for all
-/// addresses of both families. SCTP servers are not detected.
+/// Whether a program listens at a port of this address, or of all. The unspecified address stands for every one.
 #[must_use]
-pub fn has_listener(protocol: Protocol, address: SocketAddr) -> bool {
-    listeners(protocol).iter().any(|listener| covers(listener.address, address) || covers(address, listener.address))
-}
-
-/// Whether a socket that is bound to `bound` receives the packets for `address`.
-fn covers(bound: SocketAddr, address: SocketAddr) -> bool {
-    let is_wildcard = bound.ip().is_unspecified() && (bound.is_ipv6() || address.is_ipv4());
-    bound.port() == address.port() && (is_wildcard || bound.ip() == address.ip())
+pub fn has_listener(address: IpAddr, port: u16) -> bool {
+    listeners().into_iter().any(|listener| {
+        let other = listener.address.ip();
+        listener.address.port() == port && (other == address || other.is_unspecified() || address.is_unspecified())
+    })
 }
 
 /// Name and id of the process that listens at a TCP port of this machine, if this process may know it.
 #[must_use]
 pub fn port_owner(port: u16) -> Option<String> {
-    let owned = listeners(Protocol::Tcp).into_iter().filter(|listener| listener.address.port() == port);
+    let owned = listeners().into_iter().filter(|listener| listener.address.port() == port);
     let sockets: Vec<String> = owned.map(|listener| format!("socket:[{}]", listener.inode)).collect();
     if sockets.is_empty() {
         return None;
@@ -51,23 +42,17 @@ pub fn port_owner(port: u16) -> Option<String> {
     Some(format!("{} (process {})", name.trim(), owner.file_name().to_string_lossy()))
 }
 
-fn listeners(protocol: Protocol) -> Vec<Listener> {
-    let (names, state) = match protocol {
-        Protocol::Tcp => (["tcp", "tcp6"], LISTENING),
-        Protocol::Udp => (["udp", "udp6"], UNCONNECTED),
-        Protocol::Sctp => return Vec::new(),
-    };
-    // A kernel without IPv6 has no tables for it.
-    let tables = names.map(|name| fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default());
-    tables.iter().flat_map(|table| table.lines()).filter_map(|line| Listener::parse(line, state)).collect()
+fn listeners() -> Vec<Listener> {
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default());
+    tables.iter().flat_map(|table| table.lines()).filter_map(Listener::parse).collect()
 }
 
 impl Listener {
-    /// Reads a line such as `0: 0100007F:1F90 00000000:0000 0A … 4711 …`; `None` if the socket is in another state.
-    fn parse(line: &str, state: &str) -> Option<Self> {
+    /// Reads a line such as `0: 0100007F:1F90 00000000:0000 0A … 4711 …`; `None` if the socket does not listen.
+    fn parse(line: &str) -> Option<Self> {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let (address, port) = fields.get(1)?.split_once(':')?;
-        if *fields.get(3)? != state {
+        if *fields.get(3)? != LISTENING {
             return None;
         }
         // Words of four bytes in the order of the processor.
@@ -80,5 +65,29 @@ impl Listener {
         };
         let address = SocketAddr::new(address, u16::from_str_radix(port, 16).ok()?);
         Some(Self { address, inode: (*fields.get(9)?).to_owned() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn the_owner_of_a_port_is_found() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let owner = port_owner(listener.local_addr().unwrap().port()).unwrap();
+        assert!(owner.contains(&std::process::id().to_string()), "{owner}");
+    }
+
+    #[test]
+    fn programs_listen_and_clients_do_not() {
+        let server = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let port = server.local_addr().unwrap().port();
+        let client = TcpStream::connect(server.local_addr().unwrap()).unwrap();
+        let at = |address: &str, port| has_listener(address.parse().unwrap(), port);
+        assert_eq!([at("127.0.0.1", port), at("0.0.0.0", port), at("192.0.2.1", port)], [true, true, false]);
+        assert!(!at("127.0.0.1", client.local_addr().unwrap().port()));
     }
 }
