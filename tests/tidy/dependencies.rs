@@ -104,7 +104,7 @@ fn packages_depend_only_on_allowed_packages() {
         };
         let used = direct_dependencies(package).filter(|name| workspace.contains(name));
         findings.extend(used.filter(|name| !allowed.contains(name)).map(|name| {
-            format!("{manifest}: {} may not use {name}: pass it what it needs from control/main.rs", package.name)
+            format!("{manifest}: {} may not use {name}: pass it what it needs from src/main.rs", package.name)
         }));
     }
     check(findings);

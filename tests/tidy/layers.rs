@@ -6,15 +6,15 @@ use super::files::sources;
 
 #[test]
 fn roles_do_not_import_commands() {
-    let is_role = |path: &str| path == "control/roles.rs" || path.starts_with("control/roles/");
+    let is_role = |path: &str| path == "src/roles.rs" || path.starts_with("src/roles/");
     let roles: Vec<_> = sources().into_iter().filter(|file| is_role(&file.path)).collect();
-    assert!(!roles.is_empty(), "control/roles has moved: update this rule");
+    assert!(!roles.is_empty(), "src/roles has moved: update this rule");
 
     let mut findings = Vec::new();
     for file in roles {
         for line in uses_of_commands(&file.text) {
             findings
-                .push(format!("{}:{line}: a role uses a command: move the shared code to control/roles", file.path));
+                .push(format!("{}:{line}: a role uses a command: move the shared code to src/roles", file.path));
         }
     }
     check(findings);

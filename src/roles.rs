@@ -16,7 +16,7 @@
 //!
 //! `cni` is run by another container runtime, to join a pod to the pod network.
 //!
-//! Roles never import the subcommands in `control/commands`; code that both need lives here.
+//! Roles never import the subcommands in `src/commands`; code that both need lives here.
 
 // The parent, and how it talks to its children.
 pub(crate) mod up;

@@ -22,7 +22,7 @@ const OPTIONS: [&str; 10] = [
 fn main() -> Result<(), Box<dyn Error>> {
     let source = "samples/hello/backend/backend.rs";
     println!("cargo::rerun-if-changed={source}");
-    println!("cargo::rerun-if-changed=control/build.rs");
+    println!("cargo::rerun-if-changed=build.rs");
     let variable = |name: &str| std::env::var_os(name).ok_or_else(|| format!("{name} is not set"));
 
     if variable("PROFILE")? == "debug" {
