@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use registry_client::{BlobStore, ClientConfig, Digest};
 use runtime::images::ImageStore;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use tokio::runtime::Runtime;
 
 use crate::common::table::{Table, load_average, progress};

@@ -8,7 +8,7 @@ mod sys;
 use std::process::ExitCode;
 
 use cli::arguments::{Arguments, Command, KubeContext, Plugin, PluginCommand};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 
 use roles::process_setup::single_threaded_runtime;
 

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use runtime::config::LocalConfig;
-use runtime::contract::{
+use runtime::local::LocalRuntime;
+use runtime::protocol::Versions;
+use runtime_contract::{
     ContainerConfig, ContainerId, Limits, LogLimits, QosClass, Runtime, RuntimeEvent, SandboxConfig, SandboxId,
     SandboxOwner, Security, WasmConfig,
 };
-use runtime::local::LocalRuntime;
-use runtime::protocol::Versions;
 use tokio::sync::mpsc;
 
 /// The runtime with one pod.
@@ -26,7 +26,7 @@ pub(crate) struct Node {
 impl Node {
     pub(crate) async fn start(folder: &Path, image: &str) -> anyhow::Result<Self> {
         let config = LocalConfig {
-            privileges: runtime::privileges::Privileges::Root,
+            privileges: runtime_contract::privileges::Privileges::Root,
             state: folder.join("state"),
             run: folder.join("run"),
             cgroup_root: format!("bireme-bench-{}", std::process::id()),

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use runtime::contract::{ContainerConfig, ContainerId, Runtime, SandboxId, Session, StreamOptions};
-use runtime::log_reader::{End, LogReader, Start};
+use runtime_contract::log_reader::{End, LogReader, Start};
+use runtime_contract::{ContainerConfig, ContainerId, Runtime, SandboxId, Session, StreamOptions};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::peak::Peak;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use nix::sys::resource::{UsageWho, getrusage};
-use runtime::contract::Runtime;
+use runtime_contract::Runtime;
 
 use super::other_runtimes::{Cost, OtherRuntime, duration};
 use crate::common::cpu_time;

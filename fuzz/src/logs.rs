@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use jiff::Timestamp;
-use runtime::log_lines::{LINE_MAX, Line, LineAssembler};
-use runtime::logs::{Limits, Log, Stream};
+use runtime_contract::log_lines::{LINE_MAX, Line, LineAssembler};
+use runtime_contract::logs::{Limits, Log, Stream};
 
 /// Limits without rotation.
 const LIMITS: Limits = Limits { size: u64::MAX, files: 2 };

@@ -1,6 +1,6 @@
 //! Messages between the default store of Wasm containers and its clients.
 
-use runtime::contract::default_store::protocol::{Greeting, Hello, Request, Response, Welcome, decode, encode};
+use runtime_contract::default_store::protocol::{Greeting, Hello, Request, Response, Welcome, decode, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -7,7 +7,7 @@ use std::fs;
 use anyhow::Context;
 use cli::arguments::{Backup, Restore, Target};
 use cli::progress::Progress;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use seam::Seam;
 use store::StoreConfig;
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use builder::ContextArchive;
 use cli::arguments::BuildImage;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use serde_json::Value;
 
 use crate::roles::docker::default_socket;

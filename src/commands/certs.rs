@@ -14,7 +14,7 @@ use base64::engine::general_purpose::STANDARD;
 use cli::arguments::{Certs, CertsCommand};
 use cli::output;
 use cli::progress::Progress;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use seam::Seam;
 use serde::Serialize;
 use serde_json::Value;

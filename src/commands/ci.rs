@@ -25,7 +25,7 @@ use anyhow::Context;
 use cli::Client;
 use cli::arguments::{Ci, Target, Up};
 use cli::progress::Progress;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::roles::docker::default_socket;

@@ -15,7 +15,7 @@ use registry_client::image_builder::{ImageFile, WasmComponent, linux_image, wasm
 use registry_client::manifest::ProcessConfig;
 use registry_client::serve::{Registry, RegistryConfig, Rights};
 use registry_client::{BlobStore, Digest, RepositoryStore};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use serde_json::Value;
 
 use crate::roles::settings::resolve;

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use cli::arguments::{Doctor, ReportFormat};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 
 use crate::roles::addresses::LISTEN;
 use crate::roles::settings::default_data_dir;

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Context;
 use cli::arguments::Down;
 use cli::progress::Progress;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 
 use crate::roles::instance::{self, Instance};
 use crate::roles::leftovers;

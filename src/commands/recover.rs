@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::Context;
 use cli::arguments::{Recover, RecoverCommand};
 use cli::progress::Progress;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use seam::Seam;
 use store::recovery::{LogReplay, StoppedStore};
 use store::{OpenError, StoreConfig};

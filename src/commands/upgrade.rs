@@ -10,7 +10,7 @@ use cli::Client;
 use cli::arguments::{ReportFormat, Target, Up, Upgrade};
 use cli::client::empty_request;
 use http::Method;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use store::DirectoryFormat;
 
 use crate::roles::settings::{default_data_dir, resolve};

@@ -22,7 +22,7 @@ use cli::arguments::{Wasm, WasmCommand};
 pub(crate) use grants::fetch_report as fetch_access_report;
 pub(crate) use new::{NewProject, create as create_project, name as project_name};
 pub(crate) use push::run as push;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 pub(crate) use samples::SampleKind;
 
 /// Runs the command. The exit code of `wasm run` is that of the program.

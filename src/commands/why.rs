@@ -19,7 +19,7 @@ use cli::client::json_request;
 use cli::{Client, CommandError, output, workload};
 use futures::AsyncReadExt;
 use http::Method;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use serde_json::{Value, json};
 use wasm::AccessReport;
 

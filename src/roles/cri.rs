@@ -8,8 +8,8 @@ use std::sync::Arc;
 use agent::{NetworkError, PodNetworking};
 use anyhow::Context;
 use cri::serve::{PodNetwork, ServeConfig, Server};
-use runtime::contract::{Runtime, SandboxId};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
+use runtime_contract::{Runtime, SandboxId};
 use serde::{Deserialize, Serialize};
 
 use super::instance::Instance;

@@ -11,7 +11,7 @@ use docker::orchestrator::Orchestrator;
 use docker::{Engine, EngineConfig, Listeners};
 use network::Network;
 use runtime::local::LocalRuntime;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;

@@ -1,7 +1,7 @@
 //! Exceptions for pod traffic in the host's firewall, and warnings about the rules that still drop it.
 
 use network::firewall::{BlockingChain, PodTraffic, add_exceptions, find_blocking};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 
 use super::instance::Instance;
 use super::node_config::network_config;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use nix::fcntl::{Flock, FlockArg};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use seam::Disk;
 use serde::{Deserialize, Serialize};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use nix::sys::signal::{SigSet, Signal};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 
 use super::instance::Instance;
 use super::launch::{JanitorLaunch, Report};

@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context;
 use runtime::cgroup::Hierarchy;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 
 use super::instance::{self, Instance};
 use super::janitor;

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use anyhow::{Context, bail, ensure};
 use api::ip_range::IpRange;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use serde::Deserialize;
 
 use super::addresses::{Cidr, Ranges};

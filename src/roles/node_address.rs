@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use seam::Seam;
 use serde::{Deserialize, Serialize};
 

@@ -6,8 +6,8 @@ use agent::ClusterDns;
 use anyhow::Context;
 use network::NetworkConfig;
 use runtime::config::LocalConfig;
-use runtime::privileges::Privileges;
 use runtime::protocol::Versions;
+use runtime_contract::privileges::Privileges;
 
 use super::addresses::nth_address;
 use super::instance::Instance;

@@ -13,8 +13,8 @@ use cri::remote::{Endpoint, RemoteRuntime};
 use network::cni::{self, CniDirs};
 use registry_client::ClientConfig;
 use runtime::layout::Layout;
-use runtime::privileges::Privileges;
-use runtime::runfile;
+use runtime_contract::privileges::Privileges;
+use runtime_contract::runfile;
 use serde::{Deserialize, Serialize};
 
 use super::instance::Instance;

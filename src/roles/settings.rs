@@ -10,7 +10,7 @@ use anyhow::Context;
 use cli::arguments::{Join, Node, Server, Up};
 use registry_client::ClientConfig;
 use runtime::config::CodeSharing;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use seam::EncryptionKeys;
 use serde::Deserialize;
 use server::AuthenticationConfig;

@@ -17,7 +17,7 @@ use anyhow::Context;
 use cli::progress::Progress;
 use nix::fcntl::Flock;
 use nix::sys::signal::Signal;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use seam::Seam;
 use tokio::signal::unix::{self, SignalKind, signal};
 

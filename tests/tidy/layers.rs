@@ -13,8 +13,7 @@ fn roles_do_not_import_commands() {
     let mut findings = Vec::new();
     for file in roles {
         for line in uses_of_commands(&file.text) {
-            findings
-                .push(format!("{}:{line}: a role uses a command: move the shared code to src/roles", file.path));
+            findings.push(format!("{}:{line}: a role uses a command: move the shared code to src/roles", file.path));
         }
     }
     check(findings);

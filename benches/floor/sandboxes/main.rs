@@ -24,8 +24,8 @@ use nix::sys::prctl;
 use nix::sys::wait::wait;
 use nix::unistd::{Gid, Uid, chroot, setresgid, setresuid};
 use runtime::cgroup::{Cgroup, Hierarchy};
-use runtime::contract::Limits;
 use runtime::linux::seccomp::{Filter, worker_profile};
+use runtime_contract::Limits;
 
 /// User and group of the first sandbox.
 const FIRST_UID: u32 = 200_000;

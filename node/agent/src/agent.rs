@@ -8,8 +8,8 @@ use std::sync::Arc;
 use ingress::Activity;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
-use runtime::contract::{Runtime, RuntimeError};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
+use runtime_contract::{Runtime, RuntimeError};
 use seam::{Seam, Task};
 use tokio::sync::watch;
 

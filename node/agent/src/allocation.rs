@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use k8s_openapi::api::core::v1::Pod;
-use runtime::runfile::{self, RunFileError};
+use runtime_contract::runfile::{self, RunFileError};
 use seam::Timestamp;
 use tokio::sync::watch;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Client;
-use runtime::contract::{APPARMOR_DEFAULT, Security};
+use runtime_contract::{APPARMOR_DEFAULT, Security};
 use seam::{Seam, Task};
 use tokio::sync::watch;
 
@@ -89,7 +89,7 @@ fn is_enabled(namespace: &Namespace) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use runtime::contract::APPARMOR_UNCONFINED;
+    use runtime_contract::APPARMOR_UNCONFINED;
     use serde_json::{Value, json};
 
     use super::*;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use k8s_openapi::api::core::v1::{NodeSwapStatus, NodeSystemInfo};
-use runtime::contract::Limits;
+use runtime_contract::Limits;
 
 use crate::node_properties::Capacity;
 use crate::protection::{Protection, Reserved, Signal};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 
 use crate::ingress::IngressSettings;
 use crate::node_properties::{Capacity, ClusterDns};

@@ -7,8 +7,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use runtime::contract::{Container, ContainerState};
-use runtime::runfile;
+use runtime_contract::{Container, ContainerState, runfile};
 
 use crate::history::placeholder;
 

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
-use runtime::contract::Runtime;
-use runtime::privileges::Privileges;
+use runtime_contract::Runtime;
+use runtime_contract::privileges::Privileges;
 use seam::{Seam, Timestamp};
 use tokio::sync::watch;
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
-use runtime::contract::Exit;
+use runtime_contract::Exit;
 use seam::Timestamp;
 
 use crate::history::UNKNOWN_EXIT_CODE;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use runtime::contract::{Container as Running, ContainerState, DiskUsage, SandboxId};
-use runtime::disk::SpaceUsage;
+use runtime_contract::disk::SpaceUsage;
+use runtime_contract::{Container as Running, ContainerState, DiskUsage, SandboxId};
 
 use crate::context::Context;
 use crate::pod;
@@ -136,7 +136,7 @@ pub(crate) async fn measure(context: &Context, pod: &Pod) -> Result<StorageUsage
         .filter(|volume| volume.empty_dir.as_ref().is_some_and(|d| d.medium.as_deref().unwrap_or_default().is_empty()));
     for volume in on_disk {
         let dir = context.pod_dir(uid).join("volumes").join(&volume.name);
-        let volume_usage = tokio::task::spawn_blocking(move || runtime::disk::usage_of(&dir)).await;
+        let volume_usage = tokio::task::spawn_blocking(move || runtime_contract::disk::usage_of(&dir)).await;
         let volume_usage = volume_usage.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         total_usage.volumes.push((volume.name.clone(), volume_usage));
     }

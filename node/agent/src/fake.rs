@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{ConfigMap, Event, Node, Pod, PodStatus, Secret};
 use network::contract::{ClusterNodes, PodNetwork, Services};
 use network::policies::{DroppedPackets, PolicyRules};
-use runtime::contract::{
+use runtime_contract::{
     Container, ContainerConfig, ContainerId, ContainerState, ContainerUsage, Credentials, DiskUsage, Duplex,
     ExecOutcome, Exit, Image, ImageFiles, ImageService, Limits, LinuxUser, PodUsage, PullProgress, Result, Runtime,
     RuntimeError, RuntimeEvent, SANDBOX_OUTDATED, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session,

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use runtime::contract::{Container, ContainerId, ContainerState, Exit, SandboxId, SandboxKind};
+use runtime_contract::{Container, ContainerId, ContainerState, Exit, SandboxId, SandboxKind};
 use seam::Timestamp;
 
 use crate::observed::{ObservedPod, SandboxState, started_at, state_rank};

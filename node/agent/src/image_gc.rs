@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use runtime::contract::{Image, RuntimeError};
+use runtime_contract::{Image, RuntimeError};
 use seam::Timestamp;
 
 use crate::context::Context;

@@ -6,7 +6,7 @@ mod settings;
 
 use std::path::PathBuf;
 
-use runtime::contract::{Image, KeyedLocks};
+use runtime_contract::{Image, KeyedLocks};
 use tokio::sync::Semaphore;
 
 pub(crate) use settings::{ImageConfig, ImageSettings};

@@ -1,7 +1,5 @@
 //! Summary of a Wasm artifact's imports, for events.
 
-use runtime::contract::Image;
-
 /// Length in characters after which further packages are only counted: the imports of an ordinary component fit.
 const LENGTH_MAX: usize = 600;
 
@@ -9,13 +7,12 @@ const LENGTH_MAX: usize = 600;
 const UNIMPLEMENTED_LENGTH_MAX: usize = 300;
 
 /// A clause about an image's imports; empty if it has none, as Linux images.
-pub(crate) fn describe(image: &Image) -> String {
-    let unimplemented = image.unimplemented_imports();
-    let implemented: Vec<String> = image.imports.iter().filter(|name| !unimplemented.contains(name)).cloned().collect();
+pub(crate) fn describe(imports: &[String], unimplemented: &[String]) -> String {
+    let implemented: Vec<String> = imports.iter().filter(|name| !unimplemented.contains(name)).cloned().collect();
     list(", which imports ", &implemented, LENGTH_MAX)
         + &list(
             "; these imports are not implemented, and calls to them fail: ",
-            &unimplemented,
+            unimplemented,
             UNIMPLEMENTED_LENGTH_MAX,
         )
 }
@@ -70,8 +67,9 @@ mod tests {
     use super::*;
 
     fn check(imports: &[&str], text: &str) {
-        let imports = imports.iter().map(ToString::to_string).collect();
-        assert_eq!(describe(&Image { imports, ..crate::fake::image("r/i") }), text);
+        let imports: Vec<_> = imports.iter().map(ToString::to_string).collect();
+        let unimplemented: Vec<_> = imports.iter().filter(|name| name.starts_with("fermyon:")).cloned().collect();
+        assert_eq!(describe(&imports, &unimplemented), text);
     }
 
     #[test]
@@ -96,7 +94,7 @@ mod tests {
     #[test]
     fn many_imports_are_counted() {
         let many: Vec<String> = (0..500).map(|nth| format!("some:package/interface@{nth}.0.0")).collect();
-        let text = describe(&Image { imports: many, ..crate::fake::image("r/i") });
+        let text = describe(&many, &[]);
         assert!(text.len() < LENGTH_MAX * 2 && text.ends_with(" more packages"), "{text}");
     }
 }

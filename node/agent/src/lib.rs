@@ -1,4 +1,4 @@
-//! The node agent: runs the pods of its node as sandboxes and containers of a [`runtime::contract::Runtime`].
+//! The node agent: runs the pods of its node as sandboxes and containers of a [`runtime_contract::Runtime`].
 //!
 //! The modules below are in reading order: settings and boundaries (`config` and further), the data of pods and nodes
 //! (`time`), decisions as pure functions (`backoff`), clients that all pods share (`cluster`), running pods (`pods`),

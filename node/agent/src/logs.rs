@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use runtime::log_lines::Line;
-use runtime::log_reader::{End, LogReader, Start};
+use runtime_contract::log_lines::Line;
+use runtime_contract::log_reader::{End, LogReader, Start};
 use seam::{Seam, Timestamp};
 use tokio::sync::mpsc;
 

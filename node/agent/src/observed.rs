@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::Pod;
-use runtime::contract::{Container, ContainerState, Exit, Image};
+use runtime_contract::{Container, ContainerState, Exit, Image};
 use seam::Timestamp;
 
 use crate::admission::Rejection;

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
-use runtime::contract::ContainerId;
+use runtime_contract::ContainerId;
 use seam::Timestamp;
 
 use crate::desired_state::{self, DesiredState};

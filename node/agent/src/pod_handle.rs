@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use k8s_openapi::api::core::v1::Pod;
-use runtime::contract::{Container, ContainerId};
+use runtime_contract::{Container, ContainerId};
 use tokio::sync::Notify;
 
 use crate::pod;

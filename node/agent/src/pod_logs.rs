@@ -11,7 +11,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use k8s_openapi::api::core::v1::Pod;
-use runtime::contract::ContainerId;
+use runtime_contract::ContainerId;
 
 use crate::pod;
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 use k8s_openapi::api::core::v1::{Container as Spec, Pod, PodStatus};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use seam::{Seam, Task};
 
 use crate::context::Context;

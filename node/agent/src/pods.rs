@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
-use runtime::contract::{Container, ContainerState, Runtime, RuntimeError, RuntimeEvent, SandboxId, SandboxOwner};
+use runtime_contract::{Container, ContainerState, Runtime, RuntimeError, RuntimeEvent, SandboxId, SandboxOwner};
 use seam::{Seam, Task};
 use tokio::sync::{mpsc, watch};
 use tracing::{Instrument, Span};

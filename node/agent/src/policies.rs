@@ -24,7 +24,7 @@ use kube::Client;
 use network::policies::PolicyRules;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use runtime::contract::{Sandbox, SandboxOwner};
+use runtime_contract::{Sandbox, SandboxOwner};
 use seam::{Metrics, Seam, Task};
 use serde_json::json;
 use tokio::sync::{Notify, watch};

@@ -4,7 +4,7 @@
 
 use std::cmp::Ordering;
 
-use runtime::contract::QosClass;
+use runtime_contract::QosClass;
 
 use crate::allocation::{InsufficientResource, ResourceAmounts};
 

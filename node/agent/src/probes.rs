@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container as Spec, Probe};
-use runtime::contract::Container;
+use runtime_contract::Container;
 
 use self::consecutive_results::ConsecutiveResults;
 pub(crate) use self::handler::Handler;

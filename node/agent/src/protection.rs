@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use runtime::contract::LogLimits;
+use runtime_contract::LogLimits;
 use serde::{Deserialize, Serialize};
 
 use crate::images::{ImageConfig, ImageSettings};

@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use api::runtime_class;
 use k8s_openapi::api::core::v1::{ConfigMap, Container, Pod, PodSpec, Secret};
-use runtime::contract::{
+use runtime_contract::{
     ContainerConfig, ContainerId, Image, Limits, LogLimits, Mount, SandboxConfig, SandboxId, SandboxKind, SandboxOwner,
 };
 

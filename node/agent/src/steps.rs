@@ -17,7 +17,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
-use runtime::contract::{Container, ContainerId, Image, SandboxId};
+use runtime_contract::{Container, ContainerId, Image, SandboxId};
 
 use crate::context::Context;
 use crate::events::{EventType, NewEvent};

@@ -1,7 +1,7 @@
 //! Sysctls that a pod may set: the safe ones on every node, others if the node's administrator allows them ("Using
 //! sysctls" in the Kubernetes documentation).
 
-use runtime::sysctls::{Namespace, normalize_name};
+use runtime_contract::sysctls::{Namespace, normalize_name};
 use serde::{Deserialize, Serialize};
 
 /// Sysctls that belong to one pod alone and cannot harm others.

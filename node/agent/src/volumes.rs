@@ -29,7 +29,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{Flock, FlockArg};
-use runtime::contract::Mount;
+use runtime_contract::Mount;
 
 use crate::pod_logs;
 use crate::spec::mounts::MountRequest;

@@ -1,6 +1,6 @@
 //! Events about Wasm guests that trapped.
 
-use runtime::contract::{Container, ContainerState};
+use runtime_contract::{Container, ContainerState};
 
 use crate::observed::ObservedContainer;
 

@@ -20,7 +20,7 @@ use registry_client::Digest;
 use registry_client::image_builder::PackedLayer;
 use registry_client::keyed_lock::KeyedLocks;
 use runtime::images::{ImageStore, Lease};
-use runtime::runfile;
+use runtime_contract::runfile;
 use serde::{Deserialize, Serialize};
 
 use crate::contract::{CacheRecord, PruneOptions};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use async_trait::async_trait;
 use registry_client::Digest;
-use runtime::contract::{Mount, Tmpfs};
+use runtime_contract::{Mount, Tmpfs};
 use tokio_util::sync::CancellationToken;
 
 use crate::contract::RunSettings;

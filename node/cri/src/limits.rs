@@ -1,7 +1,7 @@
 //! Resources, converted between CRI (shares, quotas, page sizes) and our contract.
 
 use crate::v1::{HugepageLimit, LinuxContainerResources};
-use runtime::contract::Limits;
+use runtime_contract::Limits;
 use tonic::Status;
 
 use crate::field_errors::{invalid, refuse_if, unsupported};

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::v1::{self, MountPropagation};
-use runtime::contract::{Mount, Propagation};
+use runtime_contract::{Mount, Propagation};
 use tonic::Status;
 
 use crate::field_errors::{invalid, refuse_if};

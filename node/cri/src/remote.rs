@@ -30,13 +30,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use runtime::config::LocalConfig;
-use runtime::contract::{
+use runtime::layout::Layout;
+use runtime::pod_cgroups::PodCgroups;
+use runtime_contract::{
     Container, ContainerConfig, ContainerId, ContainerState, Credentials, DiskUsage, Duplex, ExecOutcome, Image,
     ImageFiles, Limits, LinuxUser, PodUsage, PullProgress, Result, Runtime, RuntimeError, RuntimeEvent,
     RuntimeFeatures, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session, StreamOptions, WasmMetrics,
 };
-use runtime::layout::Layout;
-use runtime::pod_cgroups::PodCgroups;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 

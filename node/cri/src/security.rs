@@ -6,8 +6,8 @@ use crate::v1::security_profile::ProfileType;
 use crate::v1::{
     Capability, Int64Value, LinuxContainerSecurityContext, SeLinuxOption, SecurityProfile, SupplementalGroupsPolicy,
 };
-use runtime::contract::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, Seccomp, Security};
 use runtime::linux::{MASKED_PATHS, READ_ONLY_PATHS};
+use runtime_contract::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, Seccomp, Security};
 use tonic::Status;
 
 use crate::field_errors::{invalid, refuse_if, unsupported};

@@ -1,7 +1,7 @@
 //! Our runtime on a socket, for `crictl` and other CRI clients.
 //!
 //! All pods of the node are shown, those of the API too. Pods that CRI clients create have another
-//! [`SandboxOwner`](runtime::contract::SandboxOwner): the agent ignores them, and clients cannot change its pods.
+//! [`SandboxOwner`](runtime_contract::SandboxOwner): the agent ignores them, and clients cannot change its pods.
 //!
 //! Reading order: [`socket`] listens, [`runtime_service`] and [`images`] implement the services, [`pods`] and
 //! [`containers`] create and remove, [`from_cri`] and [`to_cri`] convert, [`inventory`] finds pods and containers,
@@ -31,7 +31,7 @@ use std::sync::Arc;
 use crate::v1::image_service_server::ImageServiceServer;
 use crate::v1::runtime_service_server::RuntimeServiceServer;
 use async_trait::async_trait;
-use runtime::contract::{Runtime, RuntimeError, SandboxId};
+use runtime_contract::{Runtime, RuntimeError, SandboxId};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::UnixListenerStream;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use http::StatusCode;
-use runtime::contract::{IMAGE_IN_USE, RuntimeError};
+use runtime_contract::{IMAGE_IN_USE, RuntimeError};
 
 /// An error of a request. The variant decides the HTTP status.
 #[derive(Debug, thiserror::Error)]

@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use registry_client::Reference;
 use registry_client::manifest::{Descriptor, host_architecture};
-use runtime::contract::SandboxKind;
 use runtime::images::import::ImportError;
 use runtime::images::{ImageStore, StoredImage, UNNAMED_REPOSITORY};
+use runtime_contract::SandboxKind;
 use serde_json::{Map, Value, json};
 
 use crate::engine::Engine;
@@ -162,7 +162,7 @@ pub(crate) fn familiar(reference: &str) -> &str {
 }
 
 /// Returns the digest in the id that the store has for an image.
-pub(crate) fn digest_of(stored: &runtime::contract::Image) -> &str {
+pub(crate) fn digest_of(stored: &runtime_contract::Image) -> &str {
     stored.id.rsplit('@').next().unwrap_or_default()
 }
 
@@ -218,7 +218,7 @@ impl Engine {
         let store = Arc::clone(self.runtime.images());
         blocking(move || {
             let stored = store.list();
-            let listed = stored.iter().filter(|stored| stored.image.reference != runtime::contract::STORE_IMAGE);
+            let listed = stored.iter().filter(|stored| stored.image.reference != runtime_contract::STORE_IMAGE);
             let ids: BTreeMap<&str, &str> =
                 listed.map(|stored| (digest_of(&stored.image), stored.image.id.as_str())).collect();
 

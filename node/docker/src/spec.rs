@@ -12,7 +12,7 @@ mod unsupported;
 
 use std::collections::BTreeMap;
 
-use runtime::contract::SandboxKind;
+use runtime_contract::SandboxKind;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -147,7 +147,8 @@ pub(crate) fn private_directory(path: &Path) -> io::Result<()> {
 
 /// Measures the bytes of a directory with everything below it.
 pub(crate) async fn disk_usage(path: PathBuf) -> Result<u64> {
-    let usage = move || runtime::disk::usage_of(&path).map_err(Error::system(format!("measure {}", path.display())));
+    let usage =
+        move || runtime_contract::disk::usage_of(&path).map_err(Error::system(format!("measure {}", path.display())));
     Ok(blocking(usage).await?.bytes)
 }
 

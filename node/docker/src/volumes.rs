@@ -6,8 +6,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use runtime::contract::SandboxKind;
 use runtime::linux::copy_image_directories;
+use runtime_contract::SandboxKind;
 use serde::{Deserialize, Serialize};
 
 use crate::containers::ContainerRecord;

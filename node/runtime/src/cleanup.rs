@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::mount::{MntFlags, umount2};
+use runtime_contract::privileges::Privileges;
 
 use crate::cgroup::{Cgroup, Hierarchy};
 use crate::config::LocalConfig;
 use crate::layout::{Layout, PodDir};
-use crate::privileges::Privileges;
 use crate::wire;
 
 /// Timeout for a shim to end with all its containers: the shim's own timeout, and a margin for a loaded machine.

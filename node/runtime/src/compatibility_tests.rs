@@ -7,14 +7,13 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use runtime_contract::{Exit, runfile};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::contract::Exit;
 use crate::local::ContainerRecord;
 use crate::protocol::{OLDEST, Reply, Request, VERSION};
-use crate::runfile;
 use crate::shim::SandboxRecord;
 
 const REMEDY: &str = "running shims of that version use this: continue to read and write it, and give a new format \

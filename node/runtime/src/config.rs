@@ -4,10 +4,10 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use runtime_contract::privileges::Privileges;
 pub use wasm::CompileLimits;
 
 pub use crate::images::code_sharing::CodeSharing;
-use crate::privileges::Privileges;
 use crate::protocol::Versions;
 
 /// Configuration of a node's container runtime.

@@ -15,8 +15,9 @@
 
 use std::path::{Path, PathBuf};
 
+use runtime_contract::{ContainerId, QosClass, RuntimeError, SandboxId};
+
 use crate::config::LocalConfig;
-use crate::contract::{ContainerId, QosClass, RuntimeError, SandboxId};
 
 /// The directories of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! The container runtime of a node: images, the process tree, Linux namespaces and Wasm workers.
+//! The container runtime of a node: images, the process tree, Linux namespaces and Wasm workers. It implements
+//! [`runtime_contract::Runtime`].
 //!
 //! ```text
 //! agent ── exec ──> zygote ── fork ──> shim, one per pod ──> Linux container, Wasm worker, exec session
@@ -12,17 +13,11 @@
 //! namespace), naming wasmtime (crate `wasm` does), `unsafe` outside modules named `sys`.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert"))]
 
-pub mod contract;
-
 pub mod config;
-pub mod privileges;
 pub mod layout;
 
 pub mod cgroup;
-pub mod disk;
 pub mod pod_cgroups;
-pub mod sysctls;
-pub mod traffic;
 pub mod linux;
 
 pub mod local;
@@ -30,13 +25,9 @@ pub mod roles;
 
 pub mod cleanup;
 pub mod images;
-pub mod log_lines;
-pub mod log_reader;
-pub mod logs;
 pub mod protocol;
 #[cfg(test)]
 mod compatibility_tests;
-pub mod runfile;
 pub mod termination;
 pub mod shim;
 pub mod wasm_worker;

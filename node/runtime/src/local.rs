@@ -34,20 +34,20 @@ use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
+use runtime_contract::privileges::Privileges;
+use runtime_contract::{
+    Container, ContainerConfig, ContainerDetails, ContainerId, ContainerState, Credentials, DiskUsage, Duplex,
+    ExecOutcome, Image, ImageFiles, Limits, LinuxUser, PodUsage, PullProgress, Result, Runtime, RuntimeError,
+    RuntimeEvent, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session, StreamOptions, WasmMetrics,
+};
 use tokio::sync::{mpsc, watch as signal};
 use tokio::task::JoinHandle;
 
 use crate::cgroup::Cgroup;
 use crate::config::LocalConfig;
-use crate::contract::{
-    Container, ContainerConfig, ContainerDetails, ContainerId, ContainerState, Credentials, DiskUsage, Duplex,
-    ExecOutcome, Image, ImageFiles, Limits, LinuxUser, PodUsage, PullProgress, Result, Runtime, RuntimeError,
-    RuntimeEvent, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session, StreamOptions, WasmMetrics,
-};
 use crate::images::ImageStore;
 use crate::layout::Layout;
 use crate::pod_cgroups::PodCgroups;
-use crate::privileges::Privileges;
 use crate::protocol::Versions;
 use crate::shim::stderr_log::error_chain;
 
@@ -220,6 +220,10 @@ impl Runtime for LocalRuntime {
 
     fn protected_images(&self) -> Vec<String> {
         self.inner.images.protected_images()
+    }
+
+    fn unimplemented_imports(&self, image: &Image) -> Vec<String> {
+        image.imports.iter().filter(|name| wasm::is_stubbed(name)).cloned().collect()
     }
 
     fn is_built(&self, reference: &str) -> bool {

@@ -6,13 +6,13 @@
 
 use std::collections::BTreeMap;
 
+use runtime_contract::privileges::Privileges;
+use runtime_contract::{ContainerId, ContainerUsage, Limits, PodUsage, QosClass, Result, RuntimeError, SandboxId};
 use tokio::sync::Mutex;
 
 use crate::cgroup::{Cgroup, CgroupError, Hierarchy};
-use crate::contract::{ContainerId, ContainerUsage, Limits, PodUsage, QosClass, Result, RuntimeError, SandboxId};
 use crate::layout::Layout;
 use crate::local::{cgroup_error, run_blocking};
-use crate::privileges::Privileges;
 
 /// The cgroups of a node's pods.
 #[derive(Debug)]

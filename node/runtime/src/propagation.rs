@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use runtime_contract::{Mount, Propagation};
+
 use crate::cleanup::unescaped;
-use crate::contract::{Mount, Propagation};
 
 /// Returns why a mount cannot have its propagation, in the words of other container runtimes; `None` if it can. `table`
 /// is the node's `mountinfo` (proc_pid_mountinfo(5)).

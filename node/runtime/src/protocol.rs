@@ -18,14 +18,14 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use serde::{Deserialize, Serialize};
-
-use crate::contract::{
+use runtime_contract::privileges::Privileges;
+use runtime_contract::{
     ContainerId, ContainerOptions, ExecOptions, Exit, Limits, LinuxUser, LogLimits, Mount, SandboxId, Security,
     WasmConfig,
 };
+use serde::{Deserialize, Serialize};
+
 use crate::linux::IdRange;
-use crate::privileges::Privileges;
 
 /// Protocol version of this release.
 pub const VERSION: u8 = 1;

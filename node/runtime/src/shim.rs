@@ -28,13 +28,13 @@ use std::sync::Arc;
 
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::signal::{SigSet, Signal};
+use runtime_contract::privileges::Privileges;
+use runtime_contract::{SandboxConfig, SandboxOwner, runfile};
 use serde::{Deserialize, Serialize};
 
 use crate::cgroup::Hierarchy;
-use crate::contract::{SandboxConfig, SandboxOwner};
 use crate::layout::PodDir;
-use crate::privileges::Privileges;
-use crate::{linux, runfile, sys};
+use crate::{linux, sys};
 
 /// Setting of a network namespace: the first port that needs no capability.
 const UNPRIVILEGED_PORTS: &str = "sys/net/ipv4/ip_unprivileged_port_start";

@@ -18,13 +18,13 @@ use std::time::Duration;
 
 use nix::sched::CloneFlags;
 use nix::unistd::Pid;
+use runtime_contract::privileges::Privileges;
+use runtime_contract::{Mount, SandboxConfig};
 use wasm::{CallAnswer, ExitReason, FromWorker, Link, ToWorker, WasmMetrics, WorkerExit};
 
 use crate::cgroup::Cgroup;
-use crate::contract::{Mount, SandboxConfig};
 use crate::layout::PodDir;
 use crate::linux::worker_root::BindMount;
-use crate::privileges::Privileges;
 use crate::protocol::{StartPlan, WasmPlan};
 use crate::sys::{self, Fork};
 
@@ -177,7 +177,8 @@ fn child(
         }
         Ok(()) => match worker.program(code) {
             Some(code) => {
-                wasm::worker::run(engine, spec, code, Some(Arc::clone(link)), || send_message(link, &FromWorker::Ready))
+                let on_ready = Box::new(|| send_message(link, &FromWorker::Ready));
+                wasm::worker::run(engine, spec, code, Some(Arc::clone(link)), on_ready)
             }
             None => WorkerExit::new(128, ExitReason::StartError, "the worker has no code".to_owned()),
         },

@@ -15,10 +15,10 @@ use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
+use runtime_contract::privileges::Privileges;
 
 use crate::cgroup::Hierarchy;
 use crate::layout::PodDir;
-use crate::privileges::Privileges;
 use crate::protocol::{VERSION, ZygoteReply, ZygoteRequest};
 use crate::sys::{self, Fork};
 use crate::{shim, wire};

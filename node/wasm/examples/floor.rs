@@ -1,5 +1,5 @@
 //! Minimal server for a `wasi:http` component: wasmtime and hyper without limits, deadlines, grants and log.
-//! `cargo bench -- wasm` compares our worker with it.
+//! `cargo xtask bench wasm` compares our worker with it.
 //!
 //! `floor FILE ADDRESS request|connection` compiles a component and serves it with an instance per request or per
 //! connection.

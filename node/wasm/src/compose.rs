@@ -2,8 +2,9 @@
 
 use wac_graph::types::{Package, are_semver_compatible};
 use wac_graph::{CompositionGraph, EncodeOptions, NodeId, PackageId};
+use wasm_types::BinaryFormat;
 
-use crate::inspect::{BinaryFormat, inspect};
+use crate::inspect::inspect;
 
 /// Maximum number of dependencies in a composition.
 pub const MAX_DEPENDENCIES: usize = 16;

@@ -1,9 +1,11 @@
 //! Engine configuration, shared by the compiler and the workers.
 
+use wasm_host::Abi;
+use wasm_host::memory_budget::MAX_TABLE_ELEMENTS;
 use wasmtime::component::Component;
 use wasmtime::component::types::ComponentItem;
 use wasmtime::{
-    Config, Enabled, Engine, InstanceAllocationStrategy, ModuleVersionStrategy, OptLevel, PoolingAllocationConfig,
+    Config, Enabled, InstanceAllocationStrategy, ModuleVersionStrategy, OptLevel, PoolingAllocationConfig,
     ResourcesRequired, Strategy, WasmBacktraceDetails,
 };
 
@@ -33,9 +35,6 @@ const MIN_POOLED_REQUESTS: u32 = 16;
 /// Maximum number of elements of a table in the pool. Rust and C guests have hundreds; language runtimes tens of
 /// thousands.
 const POOL_TABLE_ELEMENTS: usize = 65_536;
-
-/// Maximum number of elements of any table, as in browsers. It also applies to a container without a memory limit.
-pub const MAX_TABLE_ELEMENTS: usize = 10_000_000;
 
 /// Maximum size of an instance's metadata. The pool only compares it and reserves nothing.
 const MAX_INSTANCE_BYTES: usize = 1 << 30;
@@ -77,26 +76,6 @@ pub enum Compiler {
     Optimizing,
     /// Winch, which compiles several times as fast, but lacks some WebAssembly features and is less mature.
     Baseline,
-}
-
-/// The part of the component model's ABI that an engine supports. An engine loads only code that was compiled for its own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Abi {
-    /// Only synchronous functions, as in WASI 0.2. Modules use it too.
-    Sync,
-    /// Also asynchronous functions, streams and futures. Wasmtime then tracks a task for every call between guest and host,
-    /// even for a synchronous one, which costs a short request a fifth of its time.
-    Async,
-}
-
-impl Abi {
-    pub(crate) const ALL: [Self; 2] = [Self::Sync, Self::Async];
-
-    /// Returns the ABI of an engine.
-    #[must_use]
-    pub fn of(engine: &Engine) -> Self {
-        if engine.get_concurrency_support() { Self::Async } else { Self::Sync }
-    }
 }
 
 /// Returns the configuration of an engine for [`Compiler::Optimizing`].
@@ -228,6 +207,8 @@ fn capacity_for(required: &ResourcesRequired) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use wasmtime::Engine;
+
     use super::*;
 
     fn capacity(num_memories: u32, num_tables: u32, elements: u64) -> Option<usize> {

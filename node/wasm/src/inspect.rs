@@ -6,6 +6,7 @@ mod type_only;
 mod unsupported;
 
 use serde::{Deserialize, Serialize};
+use wasm_types::{BinaryFormat, EntryPoint};
 use wasmparser::{ComponentImport, ComponentTypeRef, Parser, Payload};
 
 pub(crate) use host::is_host_interface;
@@ -23,39 +24,6 @@ const ELF_MAGIC: &[u8] = b"\x7fELF";
 /// Most imports or exports of an artifact. Real components have tens; the limit keeps a hostile one from filling its
 /// image record.
 const MAX_NAMES: usize = 10_000;
-
-/// Binary format of an artifact.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum BinaryFormat {
-    /// Core module; it can be a WASI preview 1 command.
-    Module,
-    /// Component.
-    Component,
-}
-
-/// Entry point of an artifact.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum EntryPoint {
-    /// Runs to its end: `wasi:cli/run` of a component, `_start` of a module.
-    Command,
-    /// Handles HTTP requests: `wasi:http/incoming-handler`, in WASI 0.3 `wasi:http/handler`.
-    Http,
-    /// Handles messages, and no HTTP requests: `wasmcloud:messaging/handler`, or Spin's `inbound-redis`.
-    Messaging,
-    /// None: a library, which no container can start.
-    Reactor,
-}
-
-impl EntryPoint {
-    /// Corrects an entry point that was stored by a release that did not know message handlers.
-    #[must_use]
-    pub fn updated(self, form: BinaryFormat, exports: &[String]) -> Self {
-        let is_handler = matches!(self, Self::Command | Self::Reactor) && entry_point(form, exports) == Self::Messaging;
-        if is_handler { Self::Messaging } else { self }
-    }
-}
 
 /// Facts about an artifact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -228,6 +196,15 @@ fn check_magic(bytes: &[u8]) -> Result<(), InspectError> {
     Err(InspectError::NotWasm(*magic))
 }
 
+/// Corrects an entry point that was stored by a release that did not know message handlers.
+#[must_use]
+pub fn updated_entry_point(stored: EntryPoint, form: BinaryFormat, exports: &[String]) -> EntryPoint {
+    match (stored, entry_point(form, exports)) {
+        (EntryPoint::Command | EntryPoint::Reactor, EntryPoint::Messaging) => EntryPoint::Messaging,
+        _ => stored,
+    }
+}
+
 /// Returns the entry point. A component that handles requests or messages does so even if it also exports a command.
 fn entry_point(form: BinaryFormat, exports: &[String]) -> EntryPoint {
     let has = |prefix: &str| exports.iter().any(|name| name.starts_with(prefix));
@@ -236,7 +213,7 @@ fn entry_point(form: BinaryFormat, exports: &[String]) -> EntryPoint {
         BinaryFormat::Component if has("wasi:http/incoming-handler@0.2.") || has("wasi:http/handler@0.3.") => {
             EntryPoint::Http
         }
-        BinaryFormat::Component if exports.iter().any(|name| crate::host::messaging::is_handler(name)) => {
+        BinaryFormat::Component if exports.iter().any(|name| wasm_host::interfaces::messaging::is_handler(name)) => {
             EntryPoint::Messaging
         }
         BinaryFormat::Component if has("wasi:cli/run@0.2.") || has("wasi:cli/run@0.3.") => EntryPoint::Command,

@@ -1,9 +1,9 @@
-//! Everything about Wasm: inspecting artifacts, compiling them to native code, and the worker that runs it.
+//! The Wasm engine: inspecting artifacts, compiling them to native code, and the worker that runs it.
 //!
 //! Reading order: [`inspect`] parses an artifact without compiling it; [`compile`] compiles it in a confined child
 //! process; [`cache`] stores the code and proves that this node compiled it; [`engine`] holds the configuration
 //! that compiler and workers share; [`worker`] runs code in a process of its own, and [`plugins`] the components that
-//! take part in the control plane.
+//! take part in the control plane. The interfaces that guests import are in the crate `wasm-host`.
 //!
 //! This crate knows no pod, image or registry. It forbids two things: compiling in a process that does anything else,
 //! and loading native code that neither this node nor the owner of a trusted key compiled.
@@ -20,19 +20,11 @@ pub mod cache;
 
 pub mod engine;
 
-mod access_record;
-
-mod grants;
-
-mod host;
-
 mod isolation;
 
 mod linkers;
 
 pub mod plugins;
-
-mod secret;
 
 mod sys;
 
@@ -40,24 +32,22 @@ mod tmp;
 
 pub mod worker;
 
-pub use access_record::{AccessList, AccessRecord, AccessReport, LISTEN_PREFIX};
-pub use backends::default_store;
 pub use cache::{Cache, CacheError, Digest, PublicKey, Signer};
 pub use compile::{COMPILE_ROLE, CompileError, CompileLimits, child_main, compile};
 pub use compose::{ComposeError, MAX_DEPENDENCIES, Part, compose};
-pub use engine::{Abi, Compiler, EngineKind};
-pub use grants::{AccessKind, BackendSettings, GrantSource, Grants};
-pub use host::unimplemented::stub_imports;
+pub use engine::{Compiler, EngineKind};
 pub use inspect::{
-    Artifact, BinaryFormat, EntryPoint, InspectError, MissingImport, Unsupported, inspect, leading_imports,
-    missing_imports, unimplemented_imports,
+    Artifact, InspectError, MissingImport, Unsupported, inspect, leading_imports, missing_imports,
+    unimplemented_imports,
 };
-pub use secret::Secret;
 pub use sys::{receive_with_fds, register_output, retry_interrupted, send_with_fds};
 pub use tmp::{TMP, needs_tmp};
-pub use worker::link::{CallAnswer, FromWorker, Link, ToWorker};
-pub use worker::metrics::{HttpRequestMetrics, LATENCY_BOUNDS, WasmMetrics};
-pub use worker::{
-    ExitReason, PreloadedEngines, Preopen, Reuse, ReuseError, ServiceEndpoints, ServiceNames, WorkerExit, WorkerSpec,
+pub use wasm_host::Abi;
+pub use wasm_host::interfaces::unimplemented::{is_stubbed, stub_imports};
+pub use wasm_types::{
+    AccessKind, AccessList, AccessRecord, AccessReport, BackendSettings, BinaryFormat, EntryPoint, ExitReason,
+    GrantSource, Grants, HttpRequestMetrics, LATENCY_BOUNDS, LISTEN_PREFIX, Preopen, Reuse, ReuseError, Secret,
+    ServiceEndpoints, ServiceNames, WasmMetrics, WorkerExit, WorkerSpec, default_store,
 };
-pub use worker::{Program, SpinProgram, open_page_map};
+pub use worker::link::{CallAnswer, FromWorker, Link, ToWorker};
+pub use worker::{PreloadedEngines, Program, SpinProgram, open_page_map};

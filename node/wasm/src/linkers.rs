@@ -2,12 +2,12 @@
 
 use std::fs::File;
 
+use wasm_host::{Abi, ComponentState};
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Engine, Result};
 
-use crate::engine::{Abi, Compiler, EngineKind, config_for};
+use crate::engine::{Compiler, EngineKind, config_for};
 use crate::sys;
-use crate::worker::ComponentState;
 
 /// Part of wasmtime's message for code of the other [`Abi`]. That error has no type of its own.
 const OTHER_ABI: &str = "concurrency support";

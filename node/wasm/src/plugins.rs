@@ -19,9 +19,9 @@ mod server_network;
 mod state;
 mod world;
 
-pub use crate::worker::{AllowedHosts, HostPatternError};
 pub use bindings::{admission, cloud, controller, scheduler};
 pub use child::{CHILD_ROLE, child_main};
 pub use frames::{FrameError, FrameReader, encode_frame, read_frame};
-pub(crate) use state::PluginState;
+use state::PluginState;
+pub use wasm_host::outgoing::{AllowedHosts, HostPatternError};
 pub use world::{World, WorldError, world_of};

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
 use tokio::io::unix::AsyncFd;
+use wasm_host::output::StdioChannel;
 use wasmtime::component::Component;
 use wasmtime::{Engine, Module, Result};
 
 use crate::worker::link::Link;
-use crate::worker::shared::StdioChannel;
 
 /// Maps a compiled component. `code` comes from [`crate::Cache`].
 pub(crate) fn load_component(engine: &Engine, mut code: File) -> Result<Component> {

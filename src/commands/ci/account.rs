@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::Context;
 use nix::unistd::{Gid, Uid, User, getgrouplist, setfsgid, setfsuid};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use tokio::process::Command;
 
 /// A user of this machine.

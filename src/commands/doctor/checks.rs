@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 
 use super::facts::Facts;
 use super::sysctls::SysctlState;

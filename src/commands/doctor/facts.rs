@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use network::firewall::BlockingChain;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 
 use super::sysctls::{self, SysctlState};
 use super::{firewall, port};

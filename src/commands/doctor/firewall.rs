@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::Context;
 use network::firewall::{BlockingChain, PodTraffic, find_blocking};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 
 use crate::roles::firewall::pod_traffic;
 use crate::roles::instance::{self, Instance};

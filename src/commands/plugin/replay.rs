@@ -17,7 +17,7 @@ use api::record::Record;
 use api::view::{Event, View};
 use cli::arguments::{ReplayPlugin, ReportFormat};
 use cli::{Client, CommandError, output};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use scheduler::{NodeExplanation, Scheduler};
 use serde_json::{Value, json};
 

@@ -8,7 +8,7 @@ use cli::arguments::KeptArtifacts;
 use registry_client::manifest::{ImageConfig, Manifest, PlatformPreference};
 use registry_client::{BlobStore, Client, ClientConfig, Reference};
 use runtime::images::detect::{ManifestKind, detect};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 
 use super::spin_app::{self, SpinApp};
 use crate::roles::registry_login::credentials;

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use api::quantity::Quantity;
 use cli::arguments::Run;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use wasm::{
     BinaryFormat, Cache, CacheError, CompileError, Compiler, Digest, EntryPoint, PreloadedEngines, Preopen, WorkerSpec,
 };
@@ -58,7 +58,7 @@ pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitC
 
     let is_command = spec.entry == EntryPoint::Command;
     let serves = spec.port.filter(|_| spec.entry == EntryPoint::Http);
-    let exit = wasm::worker::run(&preloaded, spec, code, None, || {
+    let on_ready = Box::new(|| {
         if !is_command {
             // Without the handler, Ctrl-C still ends the process.
             sys::terminate_on_first_interrupt().unwrap_or_default();
@@ -68,6 +68,7 @@ pub(super) fn run(options: &Run, privileges: Privileges) -> anyhow::Result<ExitC
             writeln!(std::io::stderr(), "serving on port {port}: http://127.0.0.1:{port}/").unwrap_or_default();
         }
     });
+    let exit = wasm::worker::run(&preloaded, spec, code, None, on_ready);
     if !exit.message.is_empty() {
         writeln!(std::io::stderr(), "error: {}", exit.message).unwrap_or_default();
         if serves.is_some() && exit.message.contains("Address already in use") {

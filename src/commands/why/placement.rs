@@ -5,7 +5,7 @@ use api::meta::Key;
 use api::view::View;
 use cli::arguments::KeptArtifacts;
 use cli::{Client, CommandError, output};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use scheduler::{Explanation, NodeExplanation, PROFILES, Scheduler};
 use serde_json::{Value, json};
 

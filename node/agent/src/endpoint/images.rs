@@ -25,7 +25,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use futures::{StreamExt, TryStreamExt};
 use http::StatusCode;
-use runtime::contract::{ArchiveStream, Credentials, IMAGE_IN_USE, PullProgress, Result, RuntimeError};
+use runtime_contract::{ArchiveStream, Credentials, IMAGE_IN_USE, PullProgress, Result, RuntimeError};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;

@@ -9,7 +9,7 @@ use axum::extract::{Path, Query, Request, State};
 use axum::response::{IntoResponse, Response};
 use http::header::{CONNECTION, UPGRADE};
 use http::{HeaderValue, StatusCode};
-use runtime::contract::SandboxId;
+use runtime_contract::SandboxId;
 use seam::socket::Stream;
 use streams::{Negotiated, PORTS_MAX};
 

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use runtime::contract::{ContainerId, ContainerState, StreamOptions};
+use runtime_contract::{ContainerId, ContainerState, StreamOptions};
 use streams::{Negotiated, SessionKind};
 
 use super::EndpointContext;

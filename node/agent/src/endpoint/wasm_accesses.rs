@@ -5,7 +5,7 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use k8s_openapi::api::core::v1::Pod;
-use runtime::contract::{AccessReport, ContainerState, Runtime, RuntimeError, SandboxKind};
+use runtime_contract::{AccessReport, ContainerState, Runtime, RuntimeError, SandboxKind};
 
 use crate::pod;
 

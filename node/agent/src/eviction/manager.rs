@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::contract::{ContainerState, RuntimeError, SandboxId};
+use runtime_contract::{ContainerState, RuntimeError, SandboxId};
 
 use super::conditions::{self, ThresholdHistory};
 use super::rank::{self, EvictionCandidate, EvictionResource};

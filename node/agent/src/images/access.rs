@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
-use runtime::contract::{Credentials, Image};
-use runtime::runfile::{self, RunFileError};
+use runtime_contract::runfile::{self, RunFileError};
+use runtime_contract::{Credentials, Image};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use runtime::contract::{Credentials, Reference, matches};
+use runtime_contract::{Credentials, Reference, matches};
 use seam::{Seam, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -3,7 +3,7 @@
 use std::num::NonZeroU16;
 
 use ingress::HttpPorts;
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 use serde::{Deserialize, Serialize};
 
 /// Section `ingress` of the configuration file.

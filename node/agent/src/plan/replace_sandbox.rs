@@ -1,7 +1,7 @@
 //! Plans for a pod whose sandbox cannot run its next container, because another release of the node started it.
 
 use k8s_openapi::api::core::v1::PodSpec;
-use runtime::contract::SANDBOX_OUTDATED;
+use runtime_contract::SANDBOX_OUTDATED;
 use seam::Timestamp;
 
 use crate::history::UNKNOWN_EXIT_CODE;

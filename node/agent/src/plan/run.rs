@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, Volume};
-use runtime::contract::{ContainerState, SandboxKind};
+use runtime_contract::{ContainerState, SandboxKind};
 use seam::Timestamp;
 
 use crate::allocation::resizable_containers;
@@ -308,12 +308,7 @@ impl ContainerPlanner<'_> {
         }
     }
 
-    fn resize_step(
-        &mut self,
-        container: &Container,
-        current: &runtime::contract::Container,
-        state: &ObservedContainer,
-    ) {
+    fn resize_step(&mut self, container: &Container, current: &runtime_contract::Container, state: &ObservedContainer) {
         match attempt_state(&state.resizing, self.now) {
             AttemptState::Due | AttemptState::Done(()) => {
                 self.plan.add_step(Step::Resize { container: container.name.clone(), id: current.id.clone() });

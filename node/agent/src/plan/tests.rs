@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
-use runtime::contract::{Container, ContainerId, ContainerState, Exit, SandboxKind};
+use runtime_contract::{Container, ContainerId, ContainerState, Exit, SandboxKind};
 use seam::Timestamp;
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ fn simple() -> Pod {
 fn container(name: &str, attempt: u32, state: ContainerState) -> Container {
     Container {
         id: ContainerId(format!("{name}{attempt}").into()),
-        sandbox: runtime::contract::SandboxId("u".into()),
+        sandbox: runtime_contract::SandboxId("u".into()),
         name: name.to_owned(),
         attempt,
         image: "i@sha256:0".to_owned(),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Node, Pod};
-use runtime::privileges::Privileges;
+use runtime_contract::privileges::Privileges;
 
 use crate::admission::{self, NodeAbilities, Rejection};
 use crate::allocation::{Availability, InsufficientResource, ResourceAmounts, Shortage};

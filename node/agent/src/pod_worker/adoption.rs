@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
-use runtime::contract::{Container, Sandbox};
+use runtime_contract::{Container, Sandbox};
 
 use crate::events::{EventType, NewEvent};
 use crate::observed::{Attempt, ObservedPod, SandboxState};

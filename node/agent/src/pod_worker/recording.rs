@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
-use runtime::contract::Container;
+use runtime_contract::Container;
 
 use crate::context::Context;
 use crate::observed::{ObservedPod, SandboxState, state_rank};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Container as Spec, Pod};
-use runtime::contract::{Container, ContainerState};
+use runtime_contract::{Container, ContainerState};
 use tracing::Instrument;
 
 use super::{PodWorker, find_container};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
-use runtime::contract::Container;
+use runtime_contract::Container;
 
 use super::volume_refresh::shows_status;
 use super::{PodWorker, find_container};

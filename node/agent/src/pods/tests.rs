@@ -60,7 +60,7 @@ impl Node {
                 addresses: vec!["192.0.2.1".parse().unwrap()],
                 allocatable: CAPACITY,
                 pod_pids: Some(100),
-                logs: runtime::contract::LogLimits::default(),
+                logs: runtime_contract::LogLimits::default(),
                 cluster_dns: None,
                 resolv_conf: String::new(),
                 app_armor: false,
@@ -69,7 +69,7 @@ impl Node {
             },
             dir: dir.path().to_owned(),
             log_dir: None,
-            privileges: runtime::privileges::Privileges::Root,
+            privileges: runtime_contract::privileges::Privileges::Root,
             seam: seam.clone(),
             runtime: Arc::clone(&runtime) as _,
             network: Arc::new(FakeNetwork::default()),
@@ -94,7 +94,7 @@ impl Node {
     }
 
     fn listen(&self) -> Task {
-        use runtime::contract::Runtime;
+        use runtime_contract::Runtime;
         self.seam.spawn("listen", Arc::clone(&self.pods).handle_runtime_events(self.runtime.events()))
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use runtime::contract::{ContainerId, RuntimeError};
+use runtime_contract::{ContainerId, RuntimeError};
 
 use super::handler::{Handler, HttpGet};
 use super::http::{GetError, HttpResponse};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use network::contract::Protocol;
-use runtime::contract::ServiceEndpoints;
+use runtime_contract::ServiceEndpoints;
 use seam::Seam;
 
 use super::ServiceTable;

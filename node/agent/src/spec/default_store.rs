@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use runtime::contract::default_store::{DEFAULT_QUOTA, MAX_NAME};
+use runtime_contract::default_store::{DEFAULT_QUOTA, MAX_NAME};
 use sha2::{Digest, Sha256};
 
 use super::ConfigError;

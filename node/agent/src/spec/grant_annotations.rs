@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::wasm_grants::{self, CONFIG_PREFIX, RUNTIME_CONFIG_PREFIX, SECRETS_PREFIX};
 use k8s_openapi::api::core::v1::{Container, Pod};
-use runtime::contract::Secret;
+use runtime_contract::Secret;
 
 use super::env::object;
 use super::{ConfigError, FetchedObjects};

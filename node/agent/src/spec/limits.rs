@@ -1,7 +1,7 @@
 //! Resource limits of containers and pods, and the OOM score.
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
-use runtime::contract::{Limits, QosClass};
+use runtime_contract::{Limits, QosClass};
 
 /// The priority class of pods that a node cannot do without.
 const NODE_CRITICAL: &str = "system-node-critical";

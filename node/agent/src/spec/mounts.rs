@@ -3,8 +3,7 @@
 use std::path::{Component, Path};
 
 use k8s_openapi::api::core::v1::{Container, VolumeMount};
-
-use runtime::contract::Propagation;
+use runtime_contract::Propagation;
 
 use crate::spec::ConfigError;
 use crate::spec::expand::expand;

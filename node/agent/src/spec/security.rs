@@ -1,7 +1,7 @@
 //! Security context of a container, merged with its pod's.
 
 use k8s_openapi::api::core::v1::{AppArmorProfile, Container, Pod, PodSpec, SeccompProfile};
-use runtime::contract::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, Image, SandboxKind, Seccomp, Security};
+use runtime_contract::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, Image, SandboxKind, Seccomp, Security};
 
 use crate::pod;
 use crate::spec::ConfigError;

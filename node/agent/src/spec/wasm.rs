@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
-use runtime::contract::{AccessKind, BackendSettings, GrantSource, Grants, ReuseError, ServiceNames, WasmConfig};
+use runtime_contract::{AccessKind, BackendSettings, GrantSource, Grants, ReuseError, ServiceNames, WasmConfig};
 
 use super::{ConfigError, FetchedObjects, NodeFacts, grant_annotations};
 use crate::pod;

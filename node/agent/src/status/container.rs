@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::{
     Container as Spec, ContainerState as State, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting,
     ContainerStatus, ContainerUser, LinuxContainerUser, VolumeMount, VolumeMountStatus,
 };
-use runtime::contract::{Container, ContainerId, ContainerState, Exit};
+use runtime_contract::{Container, ContainerId, ContainerState, Exit};
 
 use crate::observed::ObservedContainer;
 use crate::pod::{self, ContainerRole, RestartPolicy};

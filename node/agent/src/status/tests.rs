@@ -2,7 +2,7 @@
 
 use expect_test::{Expect, expect};
 use k8s_openapi::api::core::v1::Pod;
-use runtime::contract::{Container, ContainerId, ContainerState, Exit, SandboxId, SandboxKind};
+use runtime_contract::{Container, ContainerId, ContainerState, Exit, SandboxId, SandboxKind};
 use serde_json::json;
 
 use super::*;

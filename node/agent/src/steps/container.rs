@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::io;
 
 use k8s_openapi::api::core::v1::Container as Spec;
-use runtime::contract::{
+use runtime_contract::{
     Container, ContainerConfig, ContainerId, ContainerState, Exit, Image, RuntimeError, SANDBOX_OUTDATED, SandboxKind,
 };
 
@@ -46,7 +46,7 @@ impl StepRunner {
         // again and again must not fill the disk.
         if let Some(older) = attempt.checked_sub(2) {
             let log = logs.file(&name, older);
-            if let Err(error) = blocking(move || runtime::logs::remove(&log)).await {
+            if let Err(error) = blocking(move || runtime_contract::logs::remove(&log)).await {
                 tracing::warn!(%error, container = name, attempt = older, "cannot remove an old container log");
             }
         }
@@ -90,7 +90,8 @@ impl StepRunner {
             self.record_before_start(records, &container).await?;
         }
 
-        let created = format!("Created container: {name}{}", imports::describe(image));
+        let unimplemented = self.context.runtime.unimplemented_imports(image);
+        let created = format!("Created container: {name}{}", imports::describe(&image.imports, &unimplemented));
         self.record_event(Some(name), EventType::Normal, "Created", created);
         if let Err(error) = logs.link(name, attempt, &id) {
             tracing::warn!(%error, container = %id.0, "log collectors do not find the log of a container");

@@ -1,7 +1,7 @@
 //! Credentials for image pulls: those of the pod's secrets, then those of the node's credential providers.
 
 use k8s_openapi::api::core::v1::{Pod, Secret as Object};
-use runtime::contract::{Credentials, DockerConfig, Keyring, Reference};
+use runtime_contract::{Credentials, DockerConfig, Keyring, Reference};
 
 use super::StepRunner;
 use crate::images::access::PullSecret;

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
-use runtime::contract::default_store::{Credential, Location, ServerLocation};
-use runtime::contract::{Image, STORE_IMAGE, WasmConfig};
+use runtime_contract::default_store::{Credential, Location, ServerLocation};
+use runtime_contract::{Image, STORE_IMAGE, WasmConfig};
 use seam::Timestamp;
 
 use super::{StepFailure, StepRunner, step_failure};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container as Spec, LifecycleHandler};
-use runtime::contract::ContainerId;
+use runtime_contract::ContainerId;
 
 use super::{StepResult, StepRunner};
 use crate::events::EventType;
@@ -69,7 +69,7 @@ impl StepRunner {
     async fn current_container(
         &self,
         id: &ContainerId,
-    ) -> Result<Option<runtime::contract::Container>, (String, String)> {
+    ) -> Result<Option<runtime_contract::Container>, (String, String)> {
         let all = self.context.runtime.list_sandbox_containers(&self.id()).await;
         let all = all.map_err(|error| ("FailedKillPod".to_owned(), error.to_string()))?;
         Ok(all.into_iter().find(|container| container.id == *id))

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::PodSpec;
-use runtime::contract::{Image, PullProgress, Reference, RuntimeError, SandboxKind};
+use runtime_contract::{Image, PullProgress, Reference, RuntimeError, SandboxKind};
 use tokio::sync::mpsc;
 
 use super::credentials::PullCredentials;

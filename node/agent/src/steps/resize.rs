@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::PodSpec;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use runtime::contract::{ContainerId, Limits, RuntimeError};
+use runtime_contract::{ContainerId, Limits, RuntimeError};
 
 use super::{StepResult, StepRunner, step_failure};
 use crate::resources::Resources;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use api::runtime_class::BUILT_IN;
-use runtime::contract::SandboxKind;
+use runtime_contract::SandboxKind;
 
 use super::StepRunner;
 use crate::spec;

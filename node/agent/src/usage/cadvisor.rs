@@ -1,7 +1,7 @@
 //! `/metrics/cadvisor`: the container metrics that dashboards use, with cAdvisor's names.
 
-use runtime::contract::{DeviceIo, IoCounts};
-use runtime::traffic::Interface;
+use runtime_contract::traffic::Interface;
+use runtime_contract::{DeviceIo, IoCounts};
 
 use super::exposition::{Exposition, Labels, Metric, MetricType, seconds, to_f64, unix_seconds};
 use super::snapshot::{Measurement, PodStats, UsageSnapshot};
@@ -11,7 +11,7 @@ const fn metric(
     name: &'static str,
     kind: MetricType,
     help: &'static str,
-    value: fn(&runtime::contract::Usage) -> f64,
+    value: fn(&runtime_contract::Usage) -> f64,
 ) -> Metric {
     Metric { name, sort: kind, help, of: value }
 }

@@ -1,6 +1,6 @@
 //! Metrics in the text format of Prometheus.
 
-use runtime::contract::Usage;
+use runtime_contract::Usage;
 use seam::Timestamp;
 
 use super::snapshot::Measurement;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use runtime::contract::Usage;
+use runtime_contract::Usage;
 use seam::Timestamp;
 
 use super::snapshot::FsStats;

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::contract::{self, ContainerId, ContainerState, Sandbox, SandboxId, Usage};
-use runtime::traffic;
+use runtime_contract::{self as contract, ContainerId, ContainerState, Sandbox, SandboxId, Usage, traffic};
 use seam::{Moment, Timestamp};
 
 use super::LatestUsage;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use runtime::contract::{DeviceIo, Usage};
-use runtime::traffic::Interface;
+use runtime_contract::traffic::Interface;
+use runtime_contract::{DeviceIo, Usage};
 use seam::{Moment, Timestamp};
 
 use crate::ephemeral_storage::StorageUsage;

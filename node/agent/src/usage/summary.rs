@@ -1,8 +1,8 @@
 //! `/stats/summary` in the kubelet's format. `usageWindowNanoSeconds` is an addition: the time over which the CPU rate
 //! was measured.
 
-use runtime::disk::SpaceUsage;
-use runtime::traffic::Interface;
+use runtime_contract::disk::SpaceUsage;
+use runtime_contract::traffic::Interface;
 use seam::Timestamp;
 use serde_json::{Map, Value, json};
 

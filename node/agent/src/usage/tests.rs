@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use expect_test::expect;
-use runtime::contract::{DiskUsage, Usage};
-use runtime::traffic::{Interface, Traffic};
+use runtime_contract::traffic::{Interface, Traffic};
+use runtime_contract::{DiskUsage, Usage};
 use seam::{Moment, Timestamp};
 
 use super::super::snapshot::{ClaimStats, ContainerStats, CpuRate, Measurement, NodeStats, PodStats, UsageSnapshot};
@@ -42,9 +42,9 @@ fn snapshot() -> UsageSnapshot {
         image: "registry/app:1".to_owned(),
         started,
         measured: measured(1_500_000_000, 1 << 20),
-        io: vec![runtime::contract::DeviceIo {
+        io: vec![runtime_contract::DeviceIo {
             device: "/dev/vda".to_owned(),
-            counts: runtime::contract::IoCounts { reads: 1, writes: 2, read_bytes: 3, written_bytes: 4 },
+            counts: runtime_contract::IoCounts { reads: 1, writes: 2, read_bytes: 3, written_bytes: 4 },
         }],
     };
     let taken = |bytes, inodes| SpaceUsage { bytes, inodes };

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::StreamExt;
-use runtime::contract::{
+use runtime_contract::{
     ContainerState, HttpRequestMetrics, LATENCY_BOUNDS, Runtime, Sandbox, SandboxKind, WasmMetrics,
 };
 use seam::Seam;

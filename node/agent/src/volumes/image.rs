@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use nix::mount::{MsFlags, mount};
-use runtime::contract::ImageFiles;
+use runtime_contract::ImageFiles;
 
 use crate::volumes::mounts;
 use crate::volumes::ownership::fd_path;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
-use runtime::contract::Mount;
+use runtime_contract::Mount;
 
 use crate::spec::mounts::MountRequest;
 use crate::volumes::source::VolumeSource;

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use k8s_openapi::api::core::v1::{DownwardAPIVolumeFile, KeyToPath, PodSpec, Volume, VolumeProjection};
-
-use runtime::contract::ImageFiles;
+use runtime_contract::ImageFiles;
 
 use crate::quantity;
 use crate::spec::limits;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
-use runtime::contract::{ImageFiles, Propagation};
+use runtime_contract::{ImageFiles, Propagation};
 
 use super::payload::FileContent;
 use super::*;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use registry_client::Digest;
 use registry_client::digest::Hasher;
 use registry_client::unpack::UNPACKED_MAX;
-use runtime::runfile;
+use runtime_contract::runfile;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::v1::image_service_client::ImageServiceClient;
 use crate::v1::runtime_service_client::RuntimeServiceClient;
 use hyper_util::rt::TokioIo;
-use runtime::contract::RuntimeError;
+use runtime_contract::RuntimeError;
 use serde::{Deserialize, Serialize};
 use tokio::net::UnixStream;
 use tonic::transport::{Channel, Uri};

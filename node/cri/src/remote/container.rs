@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use runtime_contract::{self as contract, Exit, Limits, Mount, SandboxConfig, SandboxKind};
+
 use crate::v1::{
     ContainerConfig, ContainerMetadata, ContainerState, ContainerStatus, ImageSpec, KeyValue, LinuxContainerConfig,
     LinuxContainerResources, LinuxContainerSecurityContext, NamespaceMode,
 };
-use runtime::contract::{self, Exit, Limits, Mount, SandboxConfig, SandboxKind};
 
 use super::runtime_info::RuntimeInfo;
 use super::state::cri_id;

@@ -9,11 +9,11 @@ use crate::v1::{
     ContainerFilter, ContainerStatus, ContainerStatusRequest, CreateContainerRequest, ListContainersRequest,
     RemoveContainerRequest, StartContainerRequest, StopContainerRequest,
 };
-use runtime::contract::{
-    Container, ContainerConfig, ContainerId, ContainerState, LinuxUser, Result, RuntimeError, RuntimeEvent, SandboxId,
-};
 use runtime::layout::check_path_component;
 use runtime::termination;
+use runtime_contract::{
+    Container, ContainerConfig, ContainerId, ContainerState, LinuxUser, Result, RuntimeError, RuntimeEvent, SandboxId,
+};
 use tonic::{Code, Status};
 
 use super::client::{REQUEST_TIMEOUT, call_with_timeout, error_text, ignore_not_found, to_runtime_error};

@@ -9,8 +9,8 @@ use crate::v1::{
     PullImageRequest, RemoveImageRequest,
 };
 use async_trait::async_trait;
-use runtime::contract::{Credentials, Image, ImageService, NamedImage, Reference, Result, RuntimeError, SandboxKind};
 use runtime::images::remote_kind;
+use runtime_contract::{Credentials, Image, ImageService, NamedImage, Reference, Result, RuntimeError, SandboxKind};
 
 use super::client::{REQUEST_TIMEOUT, call_with_timeout, error_text, to_runtime_error};
 use super::{Inner, RemoteRuntime};

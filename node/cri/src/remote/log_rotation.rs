@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::v1::ReopenContainerLogRequest;
-use runtime::contract::{Container, ContainerState, LogLimits};
+use runtime_contract::{Container, ContainerState, LogLimits};
 use tokio::time::sleep;
 
 use super::client::{REQUEST_TIMEOUT, call_with_timeout, error_text};
@@ -39,7 +39,7 @@ async fn rotate_if_full(inner: &Inner, container: &Container, limits: LogLimits)
     let path = container.log_path.clone();
     let rotated = run_blocking("rotate a container log", move || match std::fs::metadata(&path) {
         Ok(file) if file.len() <= limits.size => Ok(false),
-        Ok(_) => runtime::logs::rotate_files(&path, limits).map(|()| true),
+        Ok(_) => runtime_contract::logs::rotate_files(&path, limits).map(|()| true),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             path.parent().map_or(Ok(()), std::fs::create_dir_all).map(|()| true)
         }

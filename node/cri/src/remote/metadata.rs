@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use runtime::contract::{ContainerConfig, LogLimits, SandboxConfig};
+use runtime_contract::{ContainerConfig, LogLimits, SandboxConfig};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,7 @@ pub(super) type StringMap = HashMap<String, String>;
 /// Facts about a container that the runtime does not report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ContainerRecord {
-    /// [`runtime::contract::Image::id`].
+    /// [`runtime_contract::Image::id`].
     pub(super) image: String,
     pub(super) log: LogLimits,
 }

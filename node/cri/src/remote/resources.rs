@@ -4,10 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::v1::{ContainerStatsRequest, UpdateContainerResourcesRequest};
-use runtime::contract::{ContainerId, ContainerState, DiskUsage, Limits, PodUsage, Result, SandboxId};
-use runtime::disk::{SpaceUsage, usage_of};
 use runtime::pod_cgroups::update_limits;
-use runtime::runfile;
+use runtime_contract::disk::{SpaceUsage, usage_of};
+use runtime_contract::{ContainerId, ContainerState, DiskUsage, Limits, PodUsage, Result, SandboxId, runfile};
 
 use super::client::{REQUEST_TIMEOUT, call_with_timeout, to_runtime_error};
 use super::state::cri_id;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::v1::{
     CgroupDriver, RuntimeConfigRequest, RuntimeConfigResponse, StatusRequest, StatusResponse, VersionRequest,
 };
-use runtime::contract::{Result, RuntimeError};
+use runtime_contract::{Result, RuntimeError};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 

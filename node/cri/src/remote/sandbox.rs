@@ -1,11 +1,12 @@
 //! Conversion of sandbox configurations to CRI. Pure.
 
+use runtime_contract::SandboxConfig;
+
 use crate::v1::security_profile::ProfileType;
 use crate::v1::{
     LinuxPodSandboxConfig, LinuxSandboxSecurityContext, NamespaceMode, NamespaceOption, PodSandboxConfig,
     PodSandboxMetadata, SecurityProfile,
 };
-use runtime::contract::SandboxConfig;
 
 use super::metadata;
 use crate::dns;

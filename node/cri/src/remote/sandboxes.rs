@@ -10,11 +10,10 @@ use crate::v1::{
     PodSandboxStatus, PodSandboxStatusRequest, RunPodSandboxRequest, StopPodSandboxRequest,
 };
 use runtime::cgroup::Cgroup;
-use runtime::contract::{
-    Container, ContainerId, ContainerState, Result, RuntimeError, SandboxConfig, SandboxId, SandboxKind,
-};
 use runtime::layout::check_path_component;
-use runtime::runfile;
+use runtime_contract::{
+    Container, ContainerId, ContainerState, Result, RuntimeError, SandboxConfig, SandboxId, SandboxKind, runfile,
+};
 use serde_json::Value;
 use tonic::Status;
 

@@ -8,7 +8,7 @@ use http::header::HOST;
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::rt::TokioIo;
-use runtime::contract::{ContainerId, Duplex, ExecOutcome, Result, RuntimeError, SandboxId, Session, StreamOptions};
+use runtime_contract::{ContainerId, Duplex, ExecOutcome, Result, RuntimeError, SandboxId, Session, StreamOptions};
 use std::time::Duration;
 use streams::client::{self, UpgradeRequest};
 use tokio::net::TcpStream;

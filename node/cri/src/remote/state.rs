@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runtime::contract::{
+use runtime_contract::{
     Container, ContainerId, ContainerState, LinuxUser, LogLimits, Result, RuntimeError, Sandbox, SandboxConfig,
     SandboxId,
 };

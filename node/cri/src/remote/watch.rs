@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::v1::{ContainerFilter, GetEventsRequest, ListContainersRequest, PodSandboxState};
-use runtime::contract::{ContainerId, ContainerState, RuntimeEvent, SandboxId};
+use runtime_contract::{ContainerId, ContainerState, RuntimeEvent, SandboxId};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};

@@ -4,7 +4,7 @@ use crate::v1::{
     Container, ContainerStatusRequest, ContainerStatusResponse, CreateContainerRequest, ListContainersRequest,
     UpdateContainerResourcesRequest,
 };
-use runtime::contract::{ContainerId, ContainerState};
+use runtime_contract::{ContainerId, ContainerState};
 use serde_json::json;
 use tonic::Status;
 

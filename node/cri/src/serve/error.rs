@@ -1,6 +1,6 @@
 //! Conversion of runtime errors to gRPC.
 
-use runtime::contract::{IMAGE_IN_USE, RuntimeError};
+use runtime_contract::{IMAGE_IN_USE, RuntimeError};
 use tonic::Status;
 
 /// Returns the code that CRI-O and containerd use, and our message.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::v1::{ContainerEventResponse, ContainerEventType};
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use runtime::contract::{ContainerState, Runtime};
+use runtime_contract::{ContainerState, Runtime};
 use tokio::sync::watch;
 use tonic::Status;
 

@@ -7,7 +7,7 @@ pub(super) use container::{ContainerRequest, container};
 pub(super) use pod::{NodeDns, PodSandboxRequest, pod, with_network};
 
 use crate::v1::NamespaceMode;
-use runtime::contract::SandboxKind;
+use runtime_contract::SandboxKind;
 use tonic::Status;
 
 use crate::field_errors::invalid;

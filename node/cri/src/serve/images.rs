@@ -8,7 +8,7 @@ use crate::v1::{
     Int64Value, ListImagesRequest, ListImagesResponse, PullImageRequest, PullImageResponse, RemoveImageRequest,
     RemoveImageResponse,
 };
-use runtime::contract::{Credentials, DockerConfig, Image, NamedImage, Reference, SandboxKind};
+use runtime_contract::{Credentials, DockerConfig, Image, NamedImage, Reference, SandboxKind};
 use serde_json::json;
 use tonic::{Request, Response, Status};
 
@@ -146,7 +146,7 @@ impl ImageService for CriService {
     async fn image_fs_info(&self, _: Request<ImageFsInfoRequest>) -> Result<Response<ImageFsInfoResponse>, Status> {
         let dir = self.config.images.clone();
         let measuring = tokio::task::spawn_blocking(move || {
-            let usage = runtime::disk::usage_of(&dir)?;
+            let usage = runtime_contract::disk::usage_of(&dir)?;
             Ok::<_, std::io::Error>(stats::filesystem_usage(usage, &dir))
         });
         let measure_error =

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use runtime::contract::{ContainerDetails, Runtime, Sandbox, SandboxId, SandboxOwner};
+use runtime_contract::{ContainerDetails, Runtime, Sandbox, SandboxId, SandboxOwner};
 use tonic::Status;
 
 use super::error::to_status;
@@ -79,7 +79,7 @@ pub(super) fn find_by_id<T>(
 }
 
 /// Returns the pod of a CRI client, and refuses the agent's: it would revert the change, or miss it.
-pub(super) fn require_client_pod(pod: &Sandbox) -> Result<&runtime::contract::ClientPod, Status> {
+pub(super) fn require_client_pod(pod: &Sandbox) -> Result<&runtime_contract::ClientPod, Status> {
     match &pod.config.owner {
         SandboxOwner::Client(client) if client.is_docker => Err(Status::failed_precondition(format!(
             "{} is a Docker container: change it with `docker`",

@@ -5,7 +5,7 @@ use std::future::Future;
 use crate::v1::{
     ListPodSandboxRequest, PodSandbox, PodSandboxStatusRequest, PodSandboxStatusResponse, RunPodSandboxRequest,
 };
-use runtime::contract::SandboxId;
+use runtime_contract::SandboxId;
 use serde_json::json;
 use tonic::Status;
 

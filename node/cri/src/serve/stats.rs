@@ -10,9 +10,9 @@ use crate::v1::{
     MemoryUsage, NetworkInterfaceUsage, NetworkUsage, PodSandboxAttributes, PodSandboxStats, PodSandboxStatsFilter,
     ProcessUsage, UInt64Value,
 };
-use runtime::contract::{ContainerState, Limits, PodUsage, Sandbox, SandboxId, Usage};
-use runtime::disk::SpaceUsage;
-use runtime::traffic::{self, Interface};
+use runtime_contract::disk::SpaceUsage;
+use runtime_contract::traffic::{self, Interface};
+use runtime_contract::{ContainerState, Limits, PodUsage, Sandbox, SandboxId, Usage};
 use tonic::Status;
 
 use super::error::to_status;

@@ -15,7 +15,7 @@ use axum::routing::get;
 use http::StatusCode;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use runtime::contract::{ContainerId, Runtime, SandboxId, StreamOptions};
+use runtime_contract::{ContainerId, Runtime, SandboxId, StreamOptions};
 use streams::{Negotiated, NegotiationError, Output, PORTS_MAX, SessionKind};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use runtime_contract::{ContainerState, LinuxUser, Sandbox, SandboxConfig, SandboxOwner};
+
 use crate::v1::{self, NamespaceMode};
-use runtime::contract::{ContainerState, LinuxUser, Sandbox, SandboxConfig, SandboxOwner};
 
 use super::inventory::PodContainer;
 use crate::{limits, mounts};

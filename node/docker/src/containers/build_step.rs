@@ -8,8 +8,8 @@ use async_trait::async_trait;
 use builder::{Executor, Process, Task};
 use bytes::Bytes;
 use dockerfile::plan::Network;
-use runtime::contract::{ContainerId, Runtime, SandboxId, SandboxKind, StreamOptions};
-use runtime::logs::Stream;
+use runtime_contract::logs::Stream;
+use runtime_contract::{ContainerId, Runtime, SandboxId, SandboxKind, StreamOptions};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::contract::{Runtime, SandboxKind};
+use runtime_contract::{Runtime, SandboxKind};
 
 use super::start::sandbox_limits;
 use super::{Container, ContainerRecord, Phase, Run};

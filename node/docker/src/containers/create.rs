@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use runtime::contract::{SandboxKind, WasmConfig};
 use runtime::local::writable_layers;
+use runtime_contract::{SandboxKind, WasmConfig};
 
 use super::{Container, ContainerRecord, LAYER, SECCOMP_PROFILE};
 use crate::engine::{Engine, short_id};

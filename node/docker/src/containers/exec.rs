@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use runtime::contract::{ExecOptions, Session, StreamOptions, TerminalSize};
+use runtime_contract::{ExecOptions, Session, StreamOptions, TerminalSize};
 use tokio::sync::watch;
 
 use super::start::exit_code_of;

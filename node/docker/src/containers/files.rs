@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use registry_client::Reference;
-use runtime::contract::{ContainerState, Runtime, SandboxKind};
 use runtime::linux::{Change, ContainerFiles, Rootfs};
+use runtime_contract::{ContainerState, Runtime, SandboxKind};
 use serde_json::json;
 use tokio::sync::OwnedMutexGuard;
 

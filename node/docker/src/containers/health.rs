@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use runtime::contract::{ContainerId, Runtime, RuntimeError};
+use runtime_contract::{ContainerId, Runtime, RuntimeError};
 use serde::{Deserialize, Serialize};
 
 use super::{Container, Phase};

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use network::containers::InterfaceSettings;
-use runtime::contract::{ContainerId, SandboxId, SandboxKind};
+use runtime_contract::{ContainerId, SandboxId, SandboxKind};
 use serde::{Deserialize, Serialize};
 
 use super::health::Health;

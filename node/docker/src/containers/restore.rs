@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::contract::{ContainerState, Runtime, SandboxId, SandboxOwner};
+use runtime_contract::{ContainerState, Runtime, SandboxId, SandboxOwner};
 
 use super::{Container, ContainerRecord, Phase};
 use crate::engine::Engine;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use runtime::contract::{
+use runtime_contract::{
     APPARMOR_DEFAULT, ClientContainer, ClientPod, ContainerConfig, ContainerId, ContainerOptions, Limits, LogLimits,
     Mount, QosClass, Runtime, SandboxConfig, SandboxId, SandboxKind, SandboxOwner, WasmConfig,
 };
@@ -88,7 +88,7 @@ impl Engine {
         }
 
         let pid = match self.runtime.container_state(&id) {
-            Some(runtime::contract::ContainerState::Running { pid, .. }) => pid,
+            Some(runtime_contract::ContainerState::Running { pid, .. }) => pid,
             _ => 0,
         };
         container.change(|record| {

@@ -3,9 +3,9 @@
 use std::io;
 use std::time::Duration;
 
-use runtime::contract::{ContainerId, Session, StreamOptions};
 use runtime::local::PendingSession;
-use runtime::logs::Stream;
+use runtime_contract::logs::Stream;
+use runtime_contract::{ContainerId, Session, StreamOptions};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::oneshot;
 use tokio::time::Instant;

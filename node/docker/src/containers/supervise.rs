@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::contract::{ContainerId, Exit, Runtime, SandboxId};
+use runtime_contract::{ContainerId, Exit, Runtime, SandboxId};
 
 use super::{Container, ContainerRecord, Phase};
 use crate::engine::Engine;

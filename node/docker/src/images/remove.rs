@@ -1,7 +1,7 @@
 //! Removes images and their names.
 
-use runtime::contract::{ImageService, RuntimeError};
 use runtime::images::ResolvedName;
+use runtime_contract::{ImageService, RuntimeError};
 use serde::Serialize;
 
 use super::{Image, familiar};

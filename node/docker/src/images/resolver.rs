@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use registry_client::{Credentials, Reference};
-use runtime::contract::SandboxKind;
 use runtime::linux::ContainerFiles;
+use runtime_contract::SandboxKind;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use dns::forwarder::Forwarder;
 use network::containers::{ContainerEndpoint, InterfaceSettings};
-use runtime::contract::SandboxId;
+use runtime_contract::SandboxId;
 
 use super::ports::{self, PortReservation};
 use super::{BRIDGE, HOST, NONE, NetworkRecord, no_such_network};

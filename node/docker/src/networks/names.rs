@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use dns::Name;
 use dns::forwarder::{Forwarder, Scope};
 use dns::message::{DnsAnswer, Question, Record, RecordType, ResponseCode};
-use runtime::contract::SandboxId;
+use runtime_contract::SandboxId;
 
 use super::{BRIDGE, HOST};
 use crate::containers::{Container, ContainerRecord};

@@ -12,7 +12,7 @@ use http::{HeaderValue, StatusCode};
 use http_body_util::BodyExt;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
-use runtime::logs::Stream;
+use runtime_contract::logs::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, Interest};
 use tokio::net::UnixStream;
 use tokio_util::io::{ReaderStream, StreamReader};

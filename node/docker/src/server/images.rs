@@ -80,7 +80,7 @@ pub(super) async fn inspect(engine: &Engine, name: &str, request: &Request) -> R
     let config = Some(image.field("config")).filter(|config| config.is_object()).cloned().unwrap_or_else(|| json!({}));
     let config =
         if request.api_minor < SPARSE_CONFIG_SINCE { merged(json!(Config::default()), config) } else { config };
-    let is_wasm = image.kind() == runtime::contract::SandboxKind::Wasm;
+    let is_wasm = image.kind() == runtime_contract::SandboxKind::Wasm;
     let or_wasm = |key, default| Some(text(&image, key)).filter(|text| !text.is_empty() || !is_wasm).unwrap_or(default);
 
     Ok(response::ok(&json!({

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runtime::contract::SandboxKind;
+use runtime_contract::SandboxKind;
 use serde_json::{Map, Value, json};
 
 use super::networks::describe_endpoint;

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use runtime::log_lines::Line;
-use runtime::log_reader::{End, LogReader, Start};
+use runtime_contract::log_lines::Line;
+use runtime_contract::log_reader::{End, LogReader, Start};
 
 use super::hijack::Framing;
 use super::request::Request;

@@ -6,8 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use registry_client::docker_config::DockerConfig;
 use registry_client::{Credentials, Digest, Progress, PullError, Reference};
-use runtime::contract::SandboxKind;
 use runtime::images::pull::ImageError;
+use runtime_contract::SandboxKind;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::contract::{ContainerUsage, Runtime};
+use runtime_contract::{ContainerUsage, Runtime};
 use serde_json::{Map, Value, json};
 
 use super::request::Request;
@@ -111,7 +111,7 @@ async fn sample(engine: &Engine, record: &ContainerRecord) -> Value {
     });
     sample["blkio_stats"] = json!({"io_service_bytes_recursive": entries.collect::<Vec<_>>()});
 
-    let interfaces = if run.netns.is_some() { runtime::traffic::of_process(run.pid) } else { Vec::new() };
+    let interfaces = if run.netns.is_some() { runtime_contract::traffic::of_process(run.pid) } else { Vec::new() };
     let networks = interfaces.into_iter().map(|interface| {
         let counters = [("rx", interface.received), ("tx", interface.sent)].into_iter().flat_map(|(direction, it)| {
             let counters =

@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 
 use http::StatusCode;
-use runtime::contract::{StreamOptions, TerminalSize};
-use runtime::logs::Stream;
+use runtime_contract::logs::Stream;
+use runtime_contract::{StreamOptions, TerminalSize};
 use serde_json::json;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 

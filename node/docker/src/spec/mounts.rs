@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-use runtime::contract::{Propagation, Tmpfs};
+use runtime_contract::{Propagation, Tmpfs};
 use serde::{Deserialize, Serialize};
 
 use super::check_name;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use runtime::contract::{ContainerOptions, Device, ProcessOptions, Seccomp, Security, Tmpfs, Ulimit};
 use runtime::linux::{MASKED_PATHS, READ_ONLY_PATHS, ulimit_resource};
-use runtime::sysctls::{Namespace, normalize_name};
+use runtime_contract::sysctls::{Namespace, normalize_name};
+use runtime_contract::{ContainerOptions, Device, ProcessOptions, Seccomp, Security, Tmpfs, Ulimit};
 
 use super::mounts;
 use crate::error::{Error, Result};

@@ -1,6 +1,6 @@
 //! Limits of resources and logs, and restart policies.
 
-use runtime::contract::{CgroupOptions, Limits, LogLimits};
+use runtime_contract::{CgroupOptions, Limits, LogLimits};
 
 use crate::error::{Error, Result};
 use crate::model::{HostConfig, LogConfig, RestartPolicy};

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use runtime_contract::{DeviceIo, IoCounts};
+
 use super::files;
-use crate::contract::{DeviceIo, IoCounts};
 
 /// Counts by `MAJOR:MINOR`.
 type Devices<'a> = BTreeMap<&'a str, IoCounts>;

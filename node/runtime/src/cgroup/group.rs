@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use runtime_contract::{DeviceIo, Limits, Usage};
 
 use super::hierarchy::CgroupMounts;
 use super::settings::{self, Setting};
 use super::{CgroupError, Controller, block_io, cpuset, devices, files, subtree_control, usage};
-use crate::contract::{DeviceIo, Limits, Usage};
 
 /// Interval between two checks of something that the kernel does in the background.
 const POLL: Duration = Duration::from_millis(1);

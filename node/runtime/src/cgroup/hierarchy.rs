@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
+use runtime_contract::privileges::Privileges;
+
 use super::{Cgroup, CgroupError, files};
-use crate::privileges::Privileges;
 
 /// The controllers that Bireme uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -223,7 +224,7 @@ mod tests {
     #[test]
     fn without_root_a_cgroup_ignores_limits_and_processes() {
         let group = Hierarchy::of(Privileges::None).unwrap().group("node/pod").unwrap();
-        group.create(&crate::contract::Limits { memory: Some(1), ..Default::default() }).unwrap();
+        group.create(&runtime_contract::Limits { memory: Some(1), ..Default::default() }).unwrap();
         group.add_current_process().unwrap();
         assert_eq!((group.procs().unwrap(), group.exists(), group.oom_kills().unwrap()), (Vec::new(), false, 0));
         group.kill_all().unwrap();

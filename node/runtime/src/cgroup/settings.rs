@@ -1,7 +1,8 @@
 //! Values of cgroup files for given limits. Pure.
 
+use runtime_contract::Limits;
+
 use super::Controller;
-use crate::contract::Limits;
 
 /// A file and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]

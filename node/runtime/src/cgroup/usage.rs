@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use runtime_contract::Usage;
+
 use super::hierarchy::CgroupMounts;
 use super::{CgroupError, Controller, files};
-use crate::contract::Usage;
 
 /// Names of the counters in a cgroup version.
 #[derive(Clone, Copy, Debug)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use registry_client::image_builder::{PackedLayer, pack_layer};
 use registry_client::manifest::{PlatformPreference, ProcessConfig};
 use registry_client::{BlobStore, Digest, PulledImage, Reference};
+use runtime_contract::{Image, SandboxKind};
 
 use super::layers::{LayerError, LayerNames};
 use super::leases::Lease;
@@ -13,7 +14,6 @@ use super::local::{Origin, unnamed_reference};
 use super::names;
 use super::pull::ImageError;
 use super::store::{ImageContent, ImageStore, StoreError, StoredImage};
-use crate::contract::{Image, SandboxKind};
 
 /// Annotation of the manifests that the builder writes. Unlike an entry in the index, it survives tagging and the import
 /// on another node.

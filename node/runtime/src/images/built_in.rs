@@ -5,11 +5,11 @@ use std::sync::Arc;
 use registry_client::image_builder::wasm_artifact;
 use registry_client::manifest::PlatformPreference;
 use registry_client::{Digest, PulledImage, Reference};
+use runtime_contract::SandboxKind;
 
 use super::local::Origin;
 use super::pull::ImageError;
 use super::store::{ImageStore, StoredImage};
-use crate::contract::SandboxKind;
 
 /// A module that exports an empty `_start`. The worker runs its own server instead.
 const PLACEHOLDER: &[u8] = b"\0asm\x01\0\0\0\

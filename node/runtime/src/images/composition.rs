@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 
 use registry_client::Digest;
+use runtime_contract::Image;
 use serde::{Deserialize, Serialize};
 
 use super::store::{CodeError, ImageContent, ImageStore, StoreError, StoredImage};
-use crate::contract::Image;
 
 /// A composed component. It is a blob of the store for as long as all its parts are.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use registry_client::local::referenced_blobs;
+use runtime_contract::disk::usage_of;
 
 use super::names;
 use super::store::{ImageStore, StoreError, StoredImage};
-use crate::disk::usage_of;
 
 /// Name of the directory for unfinished content. It is emptied when the store is opened.
 const PARTIAL: &str = "partial";
@@ -20,7 +20,7 @@ impl ImageStore {
         self.unindexed_layers.get_or_init(|| layers);
     }
 
-    /// Removes all images that are not in `used` ([`crate::contract::Image::id`]), and every layer and blob that no
+    /// Removes all images that are not in `used` ([`runtime_contract::Image::id`]), and every layer and blob that no
     /// image needs. Returns the freed bytes. Does nothing during a pull, which would lose the blobs that it has
     /// fetched. Blocks.
     ///

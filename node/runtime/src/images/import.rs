@@ -8,11 +8,11 @@ use registry_client::image_builder::{WasmComponent, wasm_artifact};
 use registry_client::manifest::PlatformPreference;
 use registry_client::reference::NotAReference;
 use registry_client::{PullError, PulledImage, Reference};
+use runtime_contract::SandboxKind;
 
 use super::local::{Origin, unnamed_reference};
 use super::pull::ImageError;
 use super::store::{ImageStore, StoredImage};
-use crate::contract::SandboxKind;
 
 /// First bytes of a Wasm binary.
 const WASM_MAGIC: [u8; 4] = *b"\0asm";

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use registry_client::{Digest, Reference};
+use runtime_contract::{NamedImage, SandboxKind};
 
 use super::local::Origin;
 use super::store::{ImageStore, Index, StoreError, StoredImage, key};
-use crate::contract::{NamedImage, SandboxKind};
 
 /// Shortest prefix of a digest that identifies an image.
 const SHORT_DIGEST: usize = 6;

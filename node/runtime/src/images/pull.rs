@@ -10,6 +10,8 @@ use registry_client::manifest::{Descriptor, ImageConfig, Manifest, PlatformPrefe
 use registry_client::progress::Meter;
 use registry_client::signature::SignatureError;
 use registry_client::{Credentials, Digest, PullError, PulledImage, Reference, ResolvedImage};
+use runtime_contract::privileges::Privileges;
+use runtime_contract::{Image, SandboxKind};
 use tokio::sync::mpsc;
 
 use super::detect::{self, ManifestKind, UnsupportedManifest};
@@ -18,8 +20,6 @@ use super::layers::LayerError;
 use super::local::Origin;
 use super::spin_artifact::SpinError;
 use super::store::{CodeError, ImageContent, ImageStore, Index, StoreError, StoredImage};
-use crate::contract::{Image, SandboxKind};
-use crate::privileges::Privileges;
 use crate::shim::stderr_log::error_chain;
 
 /// Layers of one image that are fetched or unpacked at the same time.
@@ -170,7 +170,7 @@ impl ImageStore {
     ) -> Result<Arc<StoredImage>, ImageError> {
         let parsed: Reference = reference.parse()?;
         let _lock = self.pull_lock.read().await;
-        if reference == crate::contract::STORE_IMAGE {
+        if reference == runtime_contract::STORE_IMAGE {
             return self.prepare_built_in(&parsed, reference, kind).await;
         }
 

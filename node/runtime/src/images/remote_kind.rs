@@ -2,9 +2,9 @@
 
 use registry_client::manifest::ImageConfig;
 use registry_client::{Client, ClientConfig, Credentials, PullError, Reference};
+use runtime_contract::SandboxKind;
 
 use super::detect::{ManifestKind, detect};
-use crate::contract::SandboxKind;
 
 /// Reads manifest and config at the registry. Of an image for several platforms the Linux variant is used.
 ///

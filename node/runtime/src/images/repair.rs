@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use runtime_contract::SandboxKind;
+use runtime_contract::runfile::{self, RunFileError};
+
 use super::store::{ImageStore, Index, StoreError, StoredImage};
-use crate::contract::SandboxKind;
-use crate::runfile::{self, RunFileError};
 use crate::shim::stderr_log::error_chain;
 
 /// Reads the index. A lost one is rebuilt by the next pulls, which find the blobs and layers that are still here.

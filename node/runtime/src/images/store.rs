@@ -10,6 +10,9 @@ use registry_client::manifest::{Document, ImageConfig, ProcessConfig};
 use registry_client::repositories::RepositoryError;
 use registry_client::signature::SignaturePolicy;
 use registry_client::{BlobStore, Client, ClientConfig, Digest, Reference, RepositoryStore};
+use runtime_contract::privileges::Privileges;
+use runtime_contract::runfile::{self, RunFileError};
+use runtime_contract::{Image, SandboxKind};
 use serde::{Deserialize, Serialize};
 
 use super::code_sharing::{CodeSharing, SharedCode};
@@ -18,9 +21,6 @@ use super::layers::LayerStore;
 use super::leases::Leases;
 use super::local::Origin;
 use super::{damaged_blobs, names, repair};
-use crate::contract::{Image, SandboxKind};
-use crate::privileges::Privileges;
-use crate::runfile::{self, RunFileError};
 
 /// A pulled image that is ready to run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,7 +146,7 @@ impl Index {
     fn update_entry_points(&mut self) {
         for stored in self.images.values_mut().map(Arc::make_mut) {
             if let ImageContent::Wasm { form, entry, .. } = &mut stored.content {
-                *entry = entry.updated(*form, &stored.image.exports);
+                *entry = wasm::inspect::updated_entry_point(*entry, *form, &stored.image.exports);
             }
         }
     }

@@ -1,7 +1,8 @@
 //! Image volumes.
 
+use runtime_contract::ImageFiles;
+
 use super::store::{ImageContent, ImageStore};
-use crate::contract::ImageFiles;
 
 impl ImageStore {
     /// Returns the files of an image, by its id or a reference; `None` if it is not here.

@@ -1,7 +1,8 @@
 //! Capabilities of containers (capabilities(7)).
 
+use runtime_contract::Security;
+
 use super::{LaunchError, sys};
-use crate::contract::Security;
 
 /// Names of all capabilities, by number, as in `linux/capability.h`.
 const NAMES: [&str; 41] = [

@@ -16,11 +16,11 @@ use nix::fcntl::{AtFlags, OFlag, open, readlinkat};
 use nix::mount::{MntFlags, umount2};
 use nix::sys::stat::{FileStat, Mode, fstatat};
 use registry_client::unpack::{ExtractOptions, extract};
+use runtime_contract::{Mount, Security};
 
 use super::container_root::ContainerRoot;
 use super::mounts::DetachedVolume;
 use super::{Rootfs, identity, overlay, rootfs, sys};
-use crate::contract::{Mount, Security};
 use archive::ArchiveWriter;
 pub use changes::{Change, ChangeKind};
 

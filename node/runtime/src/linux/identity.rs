@@ -3,9 +3,10 @@
 
 use std::path::Path;
 
+use runtime_contract::{LinuxUser, Security};
+
 use super::LaunchError;
 use super::container_root::ContainerRoot;
-use crate::contract::{LinuxUser, Security};
 
 /// Most bytes that are read of `/etc/passwd` and `/etc/group`.
 const DATABASE_MAX: u64 = 1 << 20;

@@ -12,11 +12,11 @@ use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag};
 use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
 use nix::unistd::symlinkat;
+use runtime_contract::{Mount, Propagation};
 
 use super::container_root::{ContainerRoot, is_dir};
 use super::{LaunchError, UserNamespace, sys};
 use crate::cgroup::{Cgroup, LegacyDirectory};
-use crate::contract::{Mount, Propagation};
 
 /// Attributes of file systems that hold neither programs nor devices.
 pub(super) const RESTRICTED_ATTRIBUTES: u64 = MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV | MOUNT_ATTR_NOEXEC;

@@ -12,6 +12,7 @@ use nix::sys::prctl;
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::stat::{Mode, SFlag, fstat, umask};
 use nix::unistd::{Gid, Uid, dup2_stderr, dup2_stdin, dup2_stdout, fchdir, fchown, getcwd, setsid};
+use runtime_contract::Ulimit;
 
 use super::capability::Capabilities;
 use super::command::Command;
@@ -21,7 +22,6 @@ use super::identity::{self, ProcessIdentity};
 use super::seccomp::Filter;
 use super::spawn::Channel;
 use super::{LaunchError, Process, Stdio, UserNamespace, apparmor, init, sys, tty};
-use crate::contract::Ulimit;
 
 /// Everything that is known before the child is started, so that a wrong configuration is found without one.
 #[derive(Debug)]

@@ -9,11 +9,11 @@ use nix::fcntl::OFlag;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{chdir, fchdir, pivot_root};
+use runtime_contract::Tmpfs;
 
 use super::container_root::ContainerRoot;
 use super::mounts::DetachedVolume;
 use super::{LaunchError, LaunchSpec, dev, mounts, overlay, sys, tmpfs, tty};
-use crate::contract::Tmpfs;
 
 /// Result of [`enter`].
 pub(super) struct EnteredRootfs {

@@ -11,11 +11,11 @@ use nix::fcntl::{OFlag, open};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::stat::Mode;
 use nix::unistd::{chroot, fchdir};
+use runtime_contract::Propagation;
 
 use super::error::errno_of;
 use super::process::io_failed;
 use super::{LaunchError, UserNamespace, mounts, rootfs, sys, user_namespace};
-use crate::contract::Propagation;
 use crate::sys::{CloneResult, clone};
 
 /// Size of a pod's shared memory, as in containerd. Its pages count to the memory of the containers that write them.

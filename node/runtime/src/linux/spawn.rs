@@ -17,13 +17,13 @@ use nix::sys::socket::{
 };
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
+use runtime_contract::LinuxUser;
 use serde::{Deserialize, Serialize};
 
 use super::process::io_failed;
 use super::sys;
 use super::{LaunchError, LaunchedProcess};
 use crate::cgroup::Cgroup;
-use crate::contract::LinuxUser;
 use crate::process_stat::ProcessStat;
 use crate::sys::{CloneResult, clone, thread_count};
 

@@ -4,9 +4,10 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use runtime_contract::{ContainerOptions, LinuxUser, Mount, ProcessOptions, Security};
+
 use super::{SharedMemory, UserNamespace};
 use crate::cgroup::Cgroup;
-use crate::contract::{ContainerOptions, LinuxUser, Mount, ProcessOptions, Security};
 
 /// A process to run in a container.
 #[derive(Debug)]

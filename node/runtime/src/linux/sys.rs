@@ -7,8 +7,7 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
 use nix::errno::Errno;
 use nix::sys::signal::SigSet;
-
-use crate::contract::Propagation;
+use runtime_contract::Propagation;
 
 type Result<T> = std::result::Result<T, Errno>;
 

@@ -6,10 +6,10 @@ use libc::{MOUNT_ATTR_NOATIME, MOUNT_ATTR_NODEV, MOUNT_ATTR_NOEXEC, MOUNT_ATTR_N
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::sys::stat::fstat;
+use runtime_contract::Tmpfs;
 
 use super::container_root::ContainerRoot;
 use super::{LaunchError, mounts};
-use crate::contract::Tmpfs;
 
 /// Mounts a new file system. Unless an option says otherwise, it has the mode of the directory that it covers.
 pub(super) fn mount(root: &ContainerRoot, tmpfs: &Tmpfs) -> Result<(), LaunchError> {

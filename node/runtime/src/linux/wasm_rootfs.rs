@@ -14,11 +14,11 @@ use nix::mount::{MntFlags, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, SFlag, fstat};
 use nix::unistd::{Gid, Uid, chown};
+use runtime_contract::Mount;
 
 use super::container_root::ContainerRoot;
 use super::mounts::{clone_mount, detached_mount};
 use super::{IdRange, LaunchError, Rootfs, UserNamespace, overlay, rootfs, sys};
-use crate::contract::Mount;
 use crate::protocol::WasmRootfs;
 
 /// Open directory of a Wasm container. It stays mounted for as long as it is open.

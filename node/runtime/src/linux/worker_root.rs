@@ -19,11 +19,11 @@ use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::{SFlag, fstat};
 use nix::sys::wait::waitpid;
 use nix::unistd::{chroot, pivot_root};
+use runtime_contract::Propagation;
 use wasm::Link;
 
 use super::mounts::new_file_system;
 use super::sys;
-use crate::contract::Propagation;
 use crate::sys::{Fork, exit_now, fork};
 
 /// Files of the node for name lookup and TLS, mounted read-only if they exist.

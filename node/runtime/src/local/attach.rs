@@ -4,6 +4,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
+use runtime_contract::{ContainerId, Result, RuntimeError};
 use streams::{Session, StreamOptions};
 use tokio::net::unix::pipe;
 
@@ -14,7 +15,6 @@ use super::sandboxes::shim_error;
 use super::shim_client::{REPLY_TIMEOUT, ShimAddress, ShimClientError, ShimConnection};
 use super::terminal::Terminal;
 use super::{Inner, system_error};
-use crate::contract::{ContainerId, Result, RuntimeError};
 use crate::protocol::{AttachPlan, Reply, Request};
 
 /// An attachment that the shim has been asked for.

@@ -6,6 +6,13 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime_contract::logs::Log;
+use runtime_contract::privileges::Privileges;
+use runtime_contract::{
+    APPARMOR_DEFAULT, ContainerConfig, ContainerId, ContainerState, LinuxUser, Propagation, QosClass, Result,
+    RuntimeError, SandboxConfig, SandboxId, SandboxKind, runfile,
+};
+
 use super::plan::{self, PlanInput};
 use super::sandboxes::{self, remove_tree, shim_error};
 use super::shim_client::{self, ShimClientError};
@@ -14,18 +21,11 @@ use super::{
     Inner, cgroup_error, image_volumes, run_blocking, shared_workers, system_error, wasm_rootfs, writable_layers,
 };
 use crate::cgroup::Cgroup;
-use crate::contract::{
-    APPARMOR_DEFAULT, ContainerConfig, ContainerId, ContainerState, LinuxUser, Propagation, QosClass, Result,
-    RuntimeError, SandboxConfig, SandboxId, SandboxKind,
-};
 use crate::images::{ImageContent, StoredImage};
 use crate::layout::check_path_component;
 use crate::linux;
-use crate::logs::Log;
-use crate::privileges::Privileges;
 use crate::propagation;
 use crate::protocol::{LinuxPlan, PlannedSandbox, Reply, Request};
-use crate::runfile;
 use crate::shim::SandboxRecord;
 use crate::shim::stderr_log::error_chain;
 

@@ -5,6 +5,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime_contract::{ContainerId, ContainerState, ExecOptions, ExecOutcome, Result, RuntimeError, SandboxKind};
 use streams::{Session, StreamOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
@@ -16,7 +17,6 @@ use super::sandboxes::shim_error;
 use super::shim_client::{REPLY_TIMEOUT, ShimAddress, ShimClientError, ShimConnection};
 use super::terminal::Terminal;
 use super::{Inner, system_error};
-use crate::contract::{ContainerId, ContainerState, ExecOptions, ExecOutcome, Result, RuntimeError, SandboxKind};
 use crate::protocol::{ExecPlan, Reply, Request};
 use crate::shim::stderr_log::error_chain;
 

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use crate::contract::SandboxId;
+use runtime_contract::SandboxId;
+
 use crate::linux::{ID_RANGE_SIZE, IdRange};
 
 /// First uid for workers: above the ids that systemd assigns to containers (up to 1,879,048,191) and below 2^31, which

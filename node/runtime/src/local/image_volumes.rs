@@ -5,8 +5,9 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use runtime_contract::Mount;
+
 use super::plan::PlanInput;
-use crate::contract::Mount;
 use crate::linux::copy_image_directories;
 
 /// File systems of the kernel. Images with systemd declare a volume there, which would hide their cgroups.

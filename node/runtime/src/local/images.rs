@@ -7,14 +7,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use registry_client::PushError;
+use runtime_contract::{
+    ArchiveStream, ContainerState, Credentials, IMAGE_IN_USE, ImageDetails, ImageRemoval, ImageService, Layer,
+    NamedImage, PullProgress, Result, RuntimeError, SandboxKind,
+};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::{Inner, LocalRuntime, forward_progress, run_blocking, system_error};
-use crate::contract::{
-    ArchiveStream, ContainerState, Credentials, IMAGE_IN_USE, ImageDetails, ImageRemoval, ImageService, Layer,
-    NamedImage, PullProgress, Result, RuntimeError, SandboxKind,
-};
 use crate::images::export::ExportError;
 use crate::images::import::ImportError;
 use crate::images::{ImageStore, ResolvedName};

@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::contract::{
+use runtime_contract::{
     APPARMOR_UNCONFINED, ContainerConfig, ContainerId, Mount, Result, RuntimeError, SandboxConfig, SandboxKind,
 };
+
 use crate::images::{ImageContent, StoredImage};
 use crate::layout::PodDir;
 use crate::protocol::{LinuxPlan, PlannedSandbox, SpinPlan, StartPlan, WasmPlan, WasmRootfs};

@@ -10,11 +10,11 @@ use std::thread;
 
 use nix::sched::{CloneFlags, setns};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
+use runtime_contract::{Duplex, Result, RuntimeError, SandboxId};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::oneshot;
 
 use super::{Inner, system_error};
-use crate::contract::{Duplex, Result, RuntimeError, SandboxId};
 
 const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 

@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use runtime_contract::disk::usage_of;
+use runtime_contract::{
+    ContainerId, ContainerState, DiskUsage, Limits, PodUsage, Result, RuntimeError, SandboxId, SandboxKind,
+    WasmMetrics, runfile,
+};
 use wasm::AccessRecord;
 
 use super::containers::not_found;
 use super::sandboxes::shim_error;
 use super::{Inner, image_volumes, run_blocking, shared_workers, shim_client, system_error};
-use crate::contract::{
-    ContainerId, ContainerState, DiskUsage, Limits, PodUsage, Result, RuntimeError, SandboxId, SandboxKind, WasmMetrics,
-};
-use crate::disk::usage_of;
 use crate::pod_cgroups::update_limits;
 use crate::protocol::{PlannedSandbox, Reply, Request};
-use crate::runfile;
 use crate::shim::stderr_log::error_chain;
 
 /// Updates the CPU weights of the QoS classes from the requests of their pods.
@@ -91,7 +91,7 @@ pub(super) async fn disk_usage(inner: &Arc<Inner>, id: &ContainerId) -> Result<D
         let measured = || -> io::Result<DiskUsage> {
             // A log directory that a client chose contains other files too.
             let log_dir = log.parent().filter(|_| !has_client_log);
-            let logs = log_dir.map_or_else(|| crate::logs::disk_usage(&log), usage_of)?;
+            let logs = log_dir.map_or_else(|| runtime_contract::logs::disk_usage(&log), usage_of)?;
             let volumes = usage_of(&image_volumes::directory(&writable))?;
             Ok(DiskUsage { writable: usage_of(&writable.join("upper"))?.and(volumes), logs })
         };

@@ -6,14 +6,15 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use runtime_contract::runfile::{self, RunFileError};
+use runtime_contract::{ContainerId, Result, RuntimeError, SandboxId};
+
 use super::sandboxes::remove_tree;
 use super::shim_client::{ShimClientError, ShimConnection};
 use super::state::{ContainerEntry, ContainerRecord, SandboxEntry};
 use super::{Inner, system_error, watch};
-use crate::contract::{ContainerId, Result, RuntimeError, SandboxId};
 use crate::layout::{Layout, PodDir};
 use crate::protocol::{PlannedSandbox, Reply, Request};
-use crate::runfile::{self, RunFileError};
 use crate::shim::SandboxRecord;
 use crate::shim::stderr_log::error_chain;
 

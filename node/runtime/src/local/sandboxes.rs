@@ -11,16 +11,15 @@ use jiff::Timestamp;
 use nix::errno::Errno;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
+use runtime_contract::{ContainerId, Result, RuntimeError, SandboxConfig, SandboxId, SandboxOwner, runfile};
 
 use super::shim_client::{self, ShimClientError};
 use super::state::SandboxEntry;
 use super::zygote::ZygoteError;
 use super::{Inner, cgroup_error, resources, run_blocking, system_error, watch};
 use crate::cgroup::Cgroup;
-use crate::contract::{ContainerId, Result, RuntimeError, SandboxConfig, SandboxId, SandboxOwner};
 use crate::layout::{PodDir, check_path_component};
 use crate::protocol::{Reply, Request};
-use crate::runfile;
 use crate::shim::SandboxRecord;
 use crate::shim::stderr_log::error_chain;
 

@@ -9,15 +9,15 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use runtime_contract::{
+    ContainerId, ContainerState, ContainerUsage, Limits, PodUsage, QosClass, Result, SandboxConfig, SandboxId,
+    SandboxOwner, Usage,
+};
 use wasm::worker::shared::MAX_GUESTS;
 
 use super::shim_client;
 use super::state::{ContainerRecord, State};
 use super::{Inner, sandboxes, system_error};
-use crate::contract::{
-    ContainerId, ContainerState, ContainerUsage, Limits, PodUsage, QosClass, Result, SandboxConfig, SandboxId,
-    SandboxOwner, Usage,
-};
 use crate::protocol::{Reply, Request, SharedContainerUsage, SharedPlan};
 use crate::shim::stderr_log::error_chain;
 

@@ -1,17 +1,18 @@
 //! Calls for containers that belong to no pod of the API. The Docker engine uses them in addition to
-//! [`Runtime`](crate::contract::Runtime).
+//! [`Runtime`](runtime_contract::Runtime).
 
 use std::io;
 use std::sync::Arc;
+
+use runtime_contract::{
+    CgroupOptions, ContainerId, ContainerState, ExecOptions, Exit, Result, Runtime, RuntimeError, Session,
+    StreamOptions, TerminalSize,
+};
 
 use super::containers::not_found;
 use super::sandboxes::shim_error;
 use super::{LocalRuntime, PendingSession, attach, cgroup_error, exec, run_blocking, shim_client, system_error};
 use crate::cgroup::{Cgroup, CgroupError};
-use crate::contract::{
-    CgroupOptions, ContainerId, ContainerState, ExecOptions, Exit, Result, Runtime, RuntimeError, Session,
-    StreamOptions, TerminalSize,
-};
 use crate::images::ImageStore;
 use crate::protocol::{Reply, Request};
 

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use registry_client::Digest;
+use runtime_contract::{
+    Container, ContainerConfig, ContainerDetails, ContainerId, ContainerState, Exit, LinuxUser, Result, RuntimeError,
+    SANDBOX_OUTDATED, Sandbox, SandboxId, SandboxKind, SandboxOwner,
+};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::id_allocation;
-use crate::contract::{
-    Container, ContainerConfig, ContainerDetails, ContainerId, ContainerState, Exit, LinuxUser, Result, RuntimeError,
-    SANDBOX_OUTDATED, Sandbox, SandboxId, SandboxKind, SandboxOwner,
-};
 use crate::linux::IdRange;
 use crate::protocol::{PlannedSandbox, StartPlan, WasmPlan};
 use crate::shim::SandboxRecord;

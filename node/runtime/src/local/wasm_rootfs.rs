@@ -8,8 +8,9 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::contract::Mount;
-use crate::privileges::Privileges;
+use runtime_contract::Mount;
+use runtime_contract::privileges::Privileges;
+
 use crate::protocol::{WasmPlan, WasmRootfs};
 
 /// Prepares the directories of a container whose program has these imports.

@@ -4,14 +4,13 @@ use std::io;
 use std::sync::{Arc, Weak};
 
 use jiff::Timestamp;
+use runtime_contract::{ContainerId, ContainerState, Exit, LinuxUser, RuntimeEvent, SandboxId, runfile};
 
 use super::Inner;
 use super::shim_client::{ShimClientError, ShimConnection};
 use super::state::ContainerEntry;
 use crate::cgroup::Cgroup;
-use crate::contract::{ContainerId, ContainerState, Exit, LinuxUser, RuntimeEvent, SandboxId};
 use crate::protocol::{Reply, Request};
-use crate::runfile;
 use crate::shim::stderr_log::error_chain;
 
 /// Exit code of a container whose exit is unknown, as if it had been killed.

@@ -9,11 +9,11 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime_contract::privileges::Privileges;
 use tokio::sync::Mutex;
 
 use crate::layout::PodDir;
 use crate::linux;
-use crate::privileges::Privileges;
 use crate::protocol::{ZygoteReply, ZygoteRequest};
 use crate::{roles, wire};
 use connection::Connection;

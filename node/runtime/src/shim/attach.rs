@@ -3,10 +3,11 @@
 use std::io;
 use std::os::fd::OwnedFd;
 
+use runtime_contract::ContainerId;
+
 use super::container::Container;
 use super::output::OutputFanout;
 use super::server::{Shim, WaitingFor};
-use crate::contract::ContainerId;
 use crate::protocol::{AttachPlan, FailureReason, Reply};
 
 /// Input of a container, for an attached client.

@@ -9,17 +9,17 @@ use jiff::Timestamp;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::WaitStatus;
 use nix::unistd::Pid;
+use runtime_contract::logs::Stream;
+use runtime_contract::{ContainerId, Exit, LinuxUser, runfile};
 use wasm::{CallAnswer, WasmMetrics, WorkerExit};
 
 use super::output::OutputFanout;
 use super::stderr_log::{error_chain, log_message};
 use crate::cgroup::Cgroup;
-use crate::contract::{ContainerId, Exit, LinuxUser};
 use crate::layout::PodDir;
-use crate::logs::Stream;
 use crate::protocol::{Reply, StartPlan};
 use crate::wasm_worker::WorkerHandle;
-use crate::{runfile, sys, termination};
+use crate::{sys, termination};
 
 /// Bytes per read of a stream: a quarter of a pipe. A shim keeps every page that it has ever touched.
 const READ_SIZE: usize = 16 * 1024;

@@ -3,9 +3,10 @@
 use std::io;
 use std::os::fd::AsFd;
 
+use runtime_contract::ContainerId;
+
 use super::container::Container;
 use super::server::Shim;
-use crate::contract::ContainerId;
 use crate::protocol::{FailureReason, Reply};
 use crate::sys;
 

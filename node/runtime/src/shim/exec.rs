@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use nix::unistd::Pid;
+use runtime_contract::{ContainerId, ExecOptions, ProcessOptions, Security, Ulimit};
 
 use super::container::Container;
 use super::server::{Shim, WaitingFor};
 use super::sessions::ExecSession;
 use super::stderr_log::{error_chain, log_message};
-use crate::contract::{ContainerId, ExecOptions, ProcessOptions, Security, Ulimit};
 use crate::linux;
 use crate::protocol::{ExecPlan, FailureReason, LinuxPlan, Reply};
 use crate::wasm_worker::WorkerHandle;

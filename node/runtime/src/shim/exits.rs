@@ -2,11 +2,11 @@
 
 use nix::errno::Errno;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use runtime_contract::{ContainerId, Exit, LinuxUser};
 
 use super::container::{Container, exit_code};
 use super::server::{Shim, WaitingFor};
 use super::stderr_log::log_message;
-use crate::contract::{ContainerId, Exit, LinuxUser};
 use crate::protocol::{FailureReason, Reply};
 
 impl Shim<'_> {

@@ -5,11 +5,11 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 use std::time::Instant;
 
 use jiff::Timestamp;
+use runtime_contract::ContainerId;
+use runtime_contract::logs::{Log, Stream};
 
 use super::attached_pipe::AttachedPipe;
 use super::stderr_log::log_message;
-use crate::contract::ContainerId;
-use crate::logs::{Log, Stream};
 
 /// Most bytes of unseen output that the next client of an interactive container gets: a screen full of wide lines.
 const UNSEEN_LIMIT: usize = 16 * 1024;

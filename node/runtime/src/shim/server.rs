@@ -12,6 +12,9 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::signalfd::SignalFd;
 use nix::unistd::Pid;
+use runtime_contract::ContainerId;
+use runtime_contract::logs::Stream;
+use runtime_contract::privileges::Privileges;
 
 use super::attach::EarlyClient;
 use super::connection::{Connection, Incoming};
@@ -23,10 +26,7 @@ use super::start::{self, FailedStart};
 use super::stderr_log::{error_chain, log_message};
 use super::{SandboxRecord, ShimError, attempt};
 use crate::cgroup::Hierarchy;
-use crate::contract::ContainerId;
 use crate::layout::PodDir;
-use crate::logs::Stream;
-use crate::privileges::Privileges;
 use crate::protocol::{FailureReason, PlannedSandbox, Reply, Request, StartPlan, WasmPlan};
 use crate::wasm_worker::WorkerHandle;
 

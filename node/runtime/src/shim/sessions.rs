@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use runtime_contract::ContainerId;
 
 use super::server::Shim;
 use super::stderr_log::{error_chain, log_message};
 use crate::cgroup::Cgroup;
-use crate::contract::ContainerId;
 use crate::process_stat::ProcessStat;
 
 /// Time between SIGHUP and SIGKILL: an editor can save its text, and a shell its history.

@@ -14,6 +14,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
 use nix::sys::wait::WaitStatus;
 use nix::unistd::Pid;
+use runtime_contract::logs::{Log, Stream};
+use runtime_contract::privileges::Privileges;
+use runtime_contract::{ContainerId, Exit, Limits};
 use wasm::worker::shared::{DnsFiles, FromShared, GuestUsage, MAX_GUESTS, SocketKind, StdioChannel, ToShared};
 use wasm::{ExitReason, FromWorker, Link, ToWorker, WorkerExit};
 
@@ -24,10 +27,7 @@ use super::server::{Shim, WaitingFor};
 use super::stderr_log::{error_chain, log_message};
 use super::{ShimError, attempt};
 use crate::cgroup::Cgroup;
-use crate::contract::{ContainerId, Exit, Limits};
 use crate::layout::PodDir;
-use crate::logs::{Log, Stream};
-use crate::privileges::Privileges;
 use crate::protocol::{FailureReason, Reply, SharedContainerUsage, SharedPlan, StartPlan, WasmPlan};
 use crate::wasm_worker::{self, GuestDirectories};
 

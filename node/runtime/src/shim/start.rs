@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use nix::fcntl::OFlag;
 use nix::unistd::Pid;
+use runtime_contract::logs::Log;
+use runtime_contract::{ContainerId, Exit, Limits, LinuxUser};
 
 use super::container::{Container, ContainerInfo, ShimStreams, now_nanos, write_exit_file};
 use super::exec::ExecDefaults;
@@ -17,9 +19,7 @@ use super::shared_worker::SharedWorker;
 use super::stderr_log::{error_chain, log_message};
 use super::{ShimError, attempt};
 use crate::cgroup::Cgroup;
-use crate::contract::{ContainerId, Exit, Limits, LinuxUser};
 use crate::layout::PodDir;
-use crate::logs::Log;
 use crate::protocol::{LinuxPlan, PlannedSandbox, SharedPlan, StartPlan, WasmPlan};
 use crate::wasm_worker::{self, GuestDirectories, WorkerHandle};
 use crate::{linux, pty};

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use nix::sched::CloneFlags;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{Gid, Pid, Uid};
+use runtime_contract::privileges::Privileges;
 
 use super::{WorkerStdio, filter};
 use crate::cgroup::Cgroup;
 use crate::linux::worker_root::{self, BindMount};
-use crate::privileges::Privileges;
 use crate::shim::{ShimError, attempt};
 use crate::{linux, sys};
 

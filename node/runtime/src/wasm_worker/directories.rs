@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::sys::wait::waitpid;
+use runtime_contract::Mount;
+use runtime_contract::privileges::Privileges;
 use wasm::worker::link::MAX_DESCRIPTORS;
 use wasm::{Link, Preopen};
 
-use crate::contract::Mount;
 use crate::linux::{self, LaunchError, OpenDirectory};
-use crate::privileges::Privileges;
 use crate::protocol::{WasmPlan, WasmRootfs};
 use crate::shim::{ShimError, attempt};
 use crate::sys::{self, Fork};

@@ -10,13 +10,13 @@ use std::os::fd::{AsFd, AsRawFd};
 
 use nix::sched::CloneFlags;
 use nix::unistd::Pid;
+use runtime_contract::privileges::Privileges;
 use wasm::Link;
 use wasm::worker::shared::StdioChannel;
 
 use super::WorkerStdio;
 use super::confine::{Confinement, confine};
 use crate::cgroup::Cgroup;
-use crate::privileges::Privileges;
 use crate::shim::stderr_log::{error_chain, log_message};
 use crate::sys::{self, Fork};
 

@@ -1,6 +1,6 @@
 //! Tests of cgroups.
 
-use runtime::contract::Limits;
+use runtime_contract::Limits;
 
 use crate::pod::{Fixture, pipes, reap};
 

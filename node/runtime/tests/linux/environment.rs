@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use runtime::contract::{Limits, Security};
 use runtime::linux::SharedMemory;
+use runtime_contract::{Limits, Security};
 
 use crate::pod::{Fixture, Outcome};
 

@@ -5,8 +5,8 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use runtime::contract::Mount;
 use runtime::linux::open_read_only;
+use runtime_contract::Mount;
 
 use crate::pod::Fixture;
 

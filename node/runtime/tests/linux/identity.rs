@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use runtime::contract::{Seccomp, Security};
+use runtime_contract::{Seccomp, Security};
 
 use crate::pod::Fixture;
 

@@ -4,8 +4,8 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use runtime::contract::{APPARMOR_DEFAULT, Mount, Security};
 use runtime::linux::{PidNamespace, Stdio, load_default_profile};
+use runtime_contract::{APPARMOR_DEFAULT, Mount, Security};
 
 use crate::pod::{Fixture, finish};
 use crate::vm;

@@ -12,10 +12,10 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{Pid, pipe2, sethostname};
 use runtime::cgroup::{Cgroup, Hierarchy};
-use runtime::contract::{Limits, Mount, Security};
 use runtime::linux::{
     LaunchError, LaunchSpec, LaunchedProcess, PidNamespace, Process, Rootfs, SharedMemory, Stdio, UserNamespace, launch,
 };
+use runtime_contract::{Limits, Mount, Security};
 use tempfile::TempDir;
 
 const BUSYBOX: &str = "/bin/busybox";

@@ -6,8 +6,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::sync::Arc;
 
 use nix::sched::{CloneFlags, setns};
-use runtime::contract::Security;
 use runtime::linux::{IdRange, Stdio, UserNamespace};
+use runtime_contract::Security;
 
 use crate::exec::{run, sleeping};
 use crate::pod::{Fixture, finish};

@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use runtime::contract::{Mount, Propagation, Security};
+use runtime_contract::{Mount, Propagation, Security};
 
 use crate::pod::Fixture;
 

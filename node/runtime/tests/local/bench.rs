@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use runtime::contract::{ContainerConfig, Runtime};
+use runtime_contract::{ContainerConfig, Runtime};
 
 use crate::node::{Node, default_config};
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::future::join_all;
-use runtime::contract::ContainerConfig;
+use runtime_contract::ContainerConfig;
 
 use crate::node::{Node, default_config, wait_until};
 

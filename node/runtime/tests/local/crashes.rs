@@ -5,8 +5,8 @@ use std::sync::Arc;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use runtime::cgroup::Hierarchy;
-use runtime::contract::{ContainerState, Limits, QosClass, Runtime, SandboxId};
 use runtime::layout::Layout;
+use runtime_contract::{ContainerState, Limits, QosClass, Runtime, SandboxId};
 
 use crate::node::{AWAIT_RELEASE, Node, default_config, is_running, shell_config, wait_until};
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use runtime::contract::{
+use runtime_contract::{
     ContainerConfig, ContainerState, Exit, Limits, Mount, Runtime, RuntimeError, SandboxConfig, SandboxId, WasmConfig,
 };
 
@@ -111,7 +111,7 @@ pub(crate) async fn dense_containers_behave_like_others() {
     assert!(matches!(&refused, RuntimeError::Start { reason: "CreateContainerError", .. }), "{refused}");
 }
 
-async fn exit_of(node: &mut Node, id: &runtime::contract::ContainerId) -> Exit {
+async fn exit_of(node: &mut Node, id: &runtime_contract::ContainerId) -> Exit {
     match node.container(id).await.state {
         ContainerState::Exited(exit) => exit,
         _ => node.wait_for_exit(id).await,

@@ -1,6 +1,6 @@
 //! Tests that privileged containers cannot change the runtime itself.
 
-use runtime::contract::{Runtime, SandboxConfig, Security};
+use runtime_contract::{Runtime, SandboxConfig, Security};
 use sha2::{Digest, Sha256};
 
 use crate::crashes::{shim, zygote};

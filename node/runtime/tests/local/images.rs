@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use registry_client::archive::{ExportedImage, write};
 use registry_client::image_builder::artifact;
 use registry_client::manifest::media;
-use runtime::contract::{Mount, Security};
+use runtime_contract::{Mount, Security};
 
 use crate::node::{Node, default_config, shell_config};
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use runtime::contract::{Runtime, SandboxId};
+use runtime_contract::{Runtime, SandboxId};
 
 use crate::node::{Node, shell_config, wait_until};
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use runtime::contract::{ContainerConfig, ContainerState, Limits, Mount, Runtime, RuntimeError};
+use runtime_contract::{ContainerConfig, ContainerState, Limits, Mount, Runtime, RuntimeError};
 
 use crate::node::{Node, TIMEOUT_MS, default_config, shell_config};
 
@@ -106,7 +106,7 @@ pub(crate) async fn a_pod_can_share_its_processes() {
     let mut node = Node::start().await;
     let image = node.pull("busybox").await;
     let config = node.sandbox_config("pod");
-    node.runtime.run_pod_sandbox(runtime::contract::SandboxConfig { share_processes: true, ..config }).await.unwrap();
+    node.runtime.run_pod_sandbox(runtime_contract::SandboxConfig { share_processes: true, ..config }).await.unwrap();
     let first = node.start_container(shell_config("pod", &image, "exec /bin/busybox sleep 1234")).await;
     // A process has no command line for a moment while it executes another program.
     let list = "until /bin/busybox ps | /bin/busybox grep 'sleep 123[4]'; do /bin/busybox sleep 0.02; done";

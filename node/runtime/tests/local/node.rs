@@ -12,12 +12,12 @@ use registry_client::manifest::{ImageConfig, Manifest, ProcessConfig};
 use registry_client::serve::{Registry, RegistryConfig, Rights};
 use registry_client::{BlobStore, ClientConfig, Digest, RepositoryStore};
 use runtime::config::LocalConfig;
-use runtime::contract::{
+use runtime::local::LocalRuntime;
+use runtime::protocol::Versions;
+use runtime_contract::{
     Container, ContainerConfig, ContainerId, ContainerState, Exit, Limits, LogLimits, QosClass, Runtime, RuntimeEvent,
     SandboxConfig, SandboxId, SandboxKind, SandboxOwner, Security, WasmConfig,
 };
-use runtime::local::LocalRuntime;
-use runtime::protocol::Versions;
 use tokio::sync::mpsc;
 
 /// Timeout of all waits; a loaded machine is slow.
@@ -64,7 +64,7 @@ impl Node {
         let (registry, blobs, repositories) = registry(&dir.path().join("registry")).await;
         let number = NODE_COUNT.fetch_add(1, Ordering::Relaxed);
         let config = LocalConfig {
-            privileges: runtime::privileges::Privileges::Root,
+            privileges: runtime_contract::privileges::Privileges::Root,
             state: dir.path().join("state"),
             run: dir.path().join("run"),
             cgroup_root: format!("bireme-check-{}-{number}", std::process::id()),

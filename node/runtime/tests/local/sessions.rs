@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use runtime::contract::{
+use runtime_contract::{
     ContainerConfig, ContainerId, ContainerState, Mount, Runtime, RuntimeError, SandboxConfig, SandboxId, Session,
     StreamOptions, TerminalSize,
 };

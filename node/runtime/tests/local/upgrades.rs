@@ -1,7 +1,7 @@
 //! Tests of agents with shims of other releases: each shim has the protocol version of the agent that started it.
 
-use runtime::contract::{Runtime, RuntimeError, SANDBOX_OUTDATED, SandboxConfig, SandboxId, SandboxOwner};
 use runtime::protocol::{VERSION, Versions};
+use runtime_contract::{Runtime, RuntimeError, SANDBOX_OUTDATED, SandboxConfig, SandboxId, SandboxOwner};
 
 use crate::crashes::shim;
 use crate::node::{AWAIT_RELEASE, Node, TIMEOUT_MS, default_config, is_running, shell_config, wait_until};
@@ -26,7 +26,7 @@ pub(crate) async fn shims_of_an_earlier_release_are_managed() {
     assert_eq!(node.wait_for_exit(&created).await.code, 9);
     // New limits rewrite the pod's record, which must keep the shim's version for the next agent.
     let old = SandboxId("old".into());
-    node.runtime.update_pod_sandbox(&old, runtime::contract::Limits::default()).await.unwrap();
+    node.runtime.update_pod_sandbox(&old, runtime_contract::Limits::default()).await.unwrap();
     node.restart(async {}).await;
     let waits =
         shell_config("old", &image, "trap 'exit 3' TERM; echo ready; while :; do /bin/busybox sleep 0.05; done");
@@ -148,6 +148,6 @@ async fn restart_with_another_engine(node: &mut Node) {
     .await;
 }
 
-fn named(name: &str, config: runtime::contract::ContainerConfig) -> runtime::contract::ContainerConfig {
-    runtime::contract::ContainerConfig { name: name.to_owned(), ..config }
+fn named(name: &str, config: runtime_contract::ContainerConfig) -> runtime_contract::ContainerConfig {
+    runtime_contract::ContainerConfig { name: name.to_owned(), ..config }
 }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::FileExt;
 
-use runtime::contract::{ContainerConfig, ContainerId, Runtime, RuntimeError, SandboxConfig, WasmConfig};
+use runtime_contract::{ContainerConfig, ContainerId, Runtime, RuntimeError, SandboxConfig, WasmConfig};
 
 use crate::network::Network;
 use crate::node::{Node, TIMEOUT_MS, default_config, wait_until};

@@ -4,7 +4,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use runtime::contract::{ContainerConfig, Mount, Runtime, SandboxConfig, Security};
+use runtime_contract::{ContainerConfig, Mount, Runtime, SandboxConfig, Security};
 
 use crate::node::{Node, default_config, wait_until};
 

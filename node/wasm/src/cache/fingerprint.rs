@@ -3,9 +3,10 @@
 use std::hash::{Hash, Hasher};
 
 use sha2::{Digest, Sha256};
+use wasm_host::Abi;
 use wasmtime::Engine;
 
-use crate::engine::{Abi, EngineError, EngineKind, config};
+use crate::engine::{EngineError, EngineKind, config};
 
 /// Hexadecimal digits of the fingerprint in file names.
 const DIGITS: usize = 32;

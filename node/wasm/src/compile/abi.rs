@@ -1,10 +1,11 @@
 //! The choice of the ABI that an artifact is compiled for.
 
+use wasm_host::Abi;
+use wasm_host::interfaces::{can_link, messaging};
+use wasm_types::BinaryFormat;
 use wasmtime::{Engine, Result};
 
-use crate::engine::Abi;
-use crate::host::{can_link, messaging};
-use crate::inspect::{Artifact, BinaryFormat};
+use crate::inspect::Artifact;
 
 /// Compiles an artifact, if possible for [`Abi::Sync`], which is faster at run time.
 pub(super) fn precompile(
@@ -33,10 +34,11 @@ pub(super) fn precompile(
 mod tests {
     use std::io::Write;
 
+    use wasm_host::component_linker;
+
     use super::*;
     use crate::engine::{Compiler, EngineKind, config};
     use crate::linkers::ComponentLinkers;
-    use crate::worker::component_linker;
 
     fn compile(fields: &str) -> Result<Vec<u8>> {
         let bytes = wat::parse_str(format!("(component {fields})")).unwrap();
@@ -52,7 +54,7 @@ mod tests {
 
             let (component, linker) = linkers.load(file).unwrap();
             assert_eq!(Abi::of(component.engine()), expected, "{fields}");
-            crate::host::link(linker, &component).unwrap();
+            wasm_host::interfaces::link(linker, &component).unwrap();
         }
     }
 

@@ -5,8 +5,10 @@
 
 use std::fmt;
 
-use super::{Artifact, BinaryFormat, preview1};
-use crate::host;
+use wasm_host::interfaces;
+use wasm_types::BinaryFormat;
+
+use super::{Artifact, preview1};
 
 /// Packages with their interfaces.
 type Interfaces = &'static [(&'static str, &'static [&'static str])];
@@ -77,7 +79,9 @@ impl fmt::Display for MissingImport {
 pub fn missing_imports(artifact: &Artifact) -> Vec<MissingImport> {
     let known = |name: &str| match artifact.form {
         BinaryFormat::Module => preview1::is_linked(name),
-        BinaryFormat::Component => is_wasi(name) || host::is_implemented(name) || host::unimplemented::is_stubbed(name),
+        BinaryFormat::Component => {
+            is_wasi(name) || interfaces::is_implemented(name) || interfaces::unimplemented::is_stubbed(name)
+        }
     };
     artifact.imports.iter().filter(|name| !known(name)).map(|name| MissingImport { name: name.clone() }).collect()
 }
@@ -86,17 +90,22 @@ pub fn missing_imports(artifact: &Artifact) -> Vec<MissingImport> {
 #[must_use]
 pub fn unimplemented_imports(artifact: &Artifact) -> Vec<String> {
     let is_component = artifact.form == BinaryFormat::Component;
-    artifact.imports.iter().filter(|name| is_component && host::unimplemented::is_stubbed(name)).cloned().collect()
+    artifact
+        .imports
+        .iter()
+        .filter(|name| is_component && interfaces::unimplemented::is_stubbed(name))
+        .cloned()
+        .collect()
 }
 
 /// Whether plugins have this interface, as containers do.
 pub(crate) fn is_host_interface(name: &str) -> bool {
-    is_wasi(name) || host::is_prelinked(name)
+    is_wasi(name) || interfaces::is_prelinked(name)
 }
 
 /// Whether workers or plugins define this interface. A plugin's imports tell which version of its world it follows.
 pub(super) fn is_own_interface(name: &str) -> bool {
-    is_wasi(name) || host::is_implemented(name) || name.starts_with(PLUGIN_INTERFACES)
+    is_wasi(name) || interfaces::is_implemented(name) || name.starts_with(PLUGIN_INTERFACES)
 }
 
 /// Whether `package/interface@version` is one of WASI's own interfaces that workers link.
@@ -114,9 +123,11 @@ fn is_wasi(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use wasm_host::Abi;
+    use wasm_host::component_linker;
+
     use super::*;
-    use crate::engine::{Abi, EngineKind, config};
-    use crate::worker::component_linker;
+    use crate::engine::{EngineKind, config};
 
     /// Interfaces that other hosts provide.
     const UNSUPPORTED: [&str; 10] = [
@@ -131,6 +142,18 @@ mod tests {
         "wasi:tls/types@0.2.0-draft",
         "wasmcloud:secrets/store@1.0.0",
     ];
+
+    #[test]
+    fn each_row_links_the_interfaces_that_it_names_and_no_two_collide() {
+        let engine = wasmtime::Engine::new(&config(EngineKind::Single, Abi::Async)).unwrap();
+        let mut linker = component_linker(&engine).unwrap();
+        interfaces::add_to_linker(&mut linker, &interfaces::names()).unwrap();
+
+        // Defining a name that is already linked fails.
+        for name in interfaces::names() {
+            assert!(linker.clone().root().func_wrap(name, |_, (): ()| Ok(())).is_err(), "{name} is not linked");
+        }
+    }
 
     #[test]
     fn known_interfaces_are_exactly_the_linked_ones() {

@@ -33,8 +33,10 @@ mod tests {
     use wasmtime_wasi::WasiCtxBuilder;
     use wasmtime_wasi::p1::WasiP1Ctx;
 
+    use wasm_host::Abi;
+
     use super::*;
-    use crate::engine::{Abi, EngineKind, config};
+    use crate::engine::{EngineKind, config};
 
     #[test]
     fn known_functions_are_exactly_the_linked_ones() {

@@ -79,7 +79,8 @@ fn other_formats_are_rejected_with_a_remedy() {
 
 #[test]
 fn a_message_handler_that_was_stored_as_a_library_is_corrected() {
-    let updated = |export: &str| EntryPoint::Reactor.updated(BinaryFormat::Component, &[export.to_owned()]);
+    let updated =
+        |export: &str| updated_entry_point(EntryPoint::Reactor, BinaryFormat::Component, &[export.to_owned()]);
     assert_eq!(updated("wasmcloud:messaging/handler@0.3.0"), EntryPoint::Messaging);
     assert_eq!(updated("example:things/greet"), EntryPoint::Reactor);
 }

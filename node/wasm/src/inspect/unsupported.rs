@@ -1,8 +1,9 @@
 //! Valid artifacts that workers do not run. They are refused by name, before anything is compiled.
 
+use wasm_types::{BinaryFormat, EntryPoint};
 use wasmparser::{ComponentExternName, Payload, TypeRef};
 
-use super::{Artifact, BinaryFormat, EntryPoint};
+use super::Artifact;
 
 /// Import with which a module starts a thread.
 const THREAD_SPAWN: &str = "wasi::thread-spawn";

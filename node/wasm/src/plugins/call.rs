@@ -1,5 +1,6 @@
 //! Calls of a plugin's functions.
 
+use wasm_host::ComponentState;
 use wasmtime::Store;
 use wasmtime::component::Resource;
 
@@ -7,7 +8,7 @@ use super::cloud_call;
 use super::loaded::{Guest, Instance, LoadedPlugin};
 use super::objects::KeptObject;
 use super::protocol::{Call, CallError, Reply};
-use crate::worker::ComponentState;
+use super::state::PluginState;
 
 impl LoadedPlugin {
     /// Calls a function. An instance that fails is not used again.
@@ -59,7 +60,7 @@ impl Instance {
             (Guest::Cloud(guest), Call::Cloud(call)) => Reply::Cloud(cloud_call::run(guest, store, call).await?),
             (Guest::Scheduler(guest), Call::Declare) => {
                 let declaration = guest.call_declare(&mut *store).await?;
-                let details = store.data().plugin.as_ref().map(|plugin| plugin.details.clone());
+                let details = PluginState::of(store.data_mut()).map(|plugin| plugin.details.clone());
                 Reply::Declaration(declaration, details.unwrap_or_default())
             }
             (Guest::Scheduler(guest), Call::Filter { pod, nodes }) => {

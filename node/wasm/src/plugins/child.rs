@@ -12,6 +12,8 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::time::timeout;
+use wasm_host::outgoing::prepare_tls;
+use wasm_host::output::{Output, Sink, StdioChannel};
 
 use super::cluster::{ClusterReader, PendingQueries};
 use super::confine::confine;
@@ -21,8 +23,7 @@ use super::protocol::{CallError, FromPlugins, ToPlugins};
 use super::server_network::{RequestedConnections, ServerNetwork};
 use crate::engine::Compiler;
 use crate::linkers::ComponentLinkers;
-use crate::worker::shared::StdioChannel;
-use crate::worker::{GuestScheduler, Output, Sink, WorkerProcess, prepare_tls};
+use crate::worker::{GuestScheduler, WorkerProcess};
 
 /// First argument of our own executable in this role.
 pub const CHILD_ROLE: &str = "plugins-role";

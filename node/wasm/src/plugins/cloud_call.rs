@@ -1,10 +1,10 @@
 //! Calls of a cloud component's functions.
 
+use wasm_host::ComponentState;
 use wasmtime::Store;
 
 use super::bindings::cloud_world::Cloud;
 use super::protocol::{CloudCall, CloudReply};
-use crate::worker::ComponentState;
 
 /// Calls a function. The inner error is that of the component.
 pub(super) async fn run(

@@ -6,13 +6,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::oneshot;
+use wasm_host::ComponentState;
 use wasmtime::component::Resource;
 
 use super::bindings::admission_world::bireme::admission::cluster;
 use super::child::send;
 use super::objects::KeptObject;
 use super::protocol::{FoundObjects, FromPlugins, ObjectQuery};
-use crate::worker::ComponentState;
+use super::state::PluginState;
 
 /// Maximum length of the names in a query, in bytes.
 const QUERY_LENGTH_MAX: usize = 1024;
@@ -71,7 +72,7 @@ type Handles = Result<Vec<Resource<KeptObject>>, String>;
 
 /// Asks the server for objects, and keeps them for the guest.
 async fn read_objects(state: &mut ComponentState, query: ObjectQuery) -> wasmtime::Result<Handles> {
-    let Some(reader) = state.plugin.as_ref().map(|plugin| plugin.cluster.clone()) else {
+    let Some(reader) = PluginState::of(state).map(|plugin| plugin.cluster.clone()) else {
         return Ok(Err("only plugins can read objects".to_owned()));
     };
     let objects = match reader.read(query).await? {

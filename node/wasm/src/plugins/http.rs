@@ -1,9 +1,9 @@
 //! The interface `http` of cloud and controller components.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
+use wasm_host::ComponentState;
 
 use super::bindings::{cloud_world, controller_world};
-use crate::worker::ComponentState;
 
 /// Parses a request, whose parts may be anything.
 fn to_request(
@@ -43,7 +43,7 @@ macro_rules! serve_http {
                     let interface::Request { method, url, headers, body } = request;
                     let response: Result<Response<bytes::Bytes>, String> =
                         match to_request(&method, &url, headers, body) {
-                            Ok(request) => self.exchange(request).await,
+                            Ok(request) => self.exchange(request).await.map_err(|error| error.to_string()),
                             Err(error) => Err(error),
                         };
                     Ok(response.map(|response| interface::Response {

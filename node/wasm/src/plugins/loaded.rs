@@ -8,6 +8,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use wasm_host::output::Output;
+use wasm_host::{ComponentState, StoreFactory, component_linker};
+use wasm_types::{BinaryFormat, EntryPoint, WorkerExit, WorkerSpec};
 use wasmtime::component::{HasSelf, Linker};
 use wasmtime::{Engine, Store};
 use wasmtime_wasi::{HostMonotonicClock, HostWallClock, WasiCtxBuilder};
@@ -17,9 +20,7 @@ use super::cluster::ClusterReader;
 use super::protocol::{CallError, Details, PluginSpec};
 use super::server_network::ServerNetwork;
 use super::{PluginState, World};
-use crate::inspect::{BinaryFormat, EntryPoint};
 use crate::linkers::ComponentLinkers;
-use crate::worker::{ComponentState, Output, StoreFactory, WorkerExit, WorkerSpec, component_linker};
 
 /// Instances of one plugin, and so its concurrent calls. Further calls wait.
 const INSTANCES_MAX: usize = 4;

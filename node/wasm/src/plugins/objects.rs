@@ -3,10 +3,10 @@
 use std::cell::OnceCell;
 
 use serde_json::Value;
+use wasm_host::ComponentState;
 use wasmtime::component::Resource;
 
 use super::bindings::{admission_world, cloud_world, controller_world, scheduler_world};
-use crate::worker::ComponentState;
 
 /// An object under review, parsed when a component first reads it.
 #[allow(unreachable_pub, reason = "re-exported by the generated module")]

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use wasm_types::Secret;
 
 use super::World;
 use super::admission::{Effect, Request};
 use super::cloud::{Endpoint, Instance, LoadBalancer, Node, Pool};
 use super::controller;
 use super::scheduler::{Declaration, NodeDetail, Nodes, PodDetail, Refusal, Value};
-use crate::secret::Secret;
 
 /// Everything that a plugin is granted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,10 +9,10 @@ use futures::future::BoxFuture;
 use tokio::net::TcpStream;
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::Mutex;
+use wasm_host::outgoing::RemoteNetwork;
 
 use super::child::send;
 use super::protocol::FromPlugins;
-use crate::worker::RemoteNetwork;
 use crate::worker::shared::PendingSockets;
 
 /// Connections that were requested from the server.

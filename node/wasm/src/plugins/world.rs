@@ -1,8 +1,9 @@
 //! The worlds, and which of them a component has.
 
 use serde::{Deserialize, Serialize};
+use wasm_types::BinaryFormat;
 
-use crate::inspect::{Artifact, BinaryFormat, is_host_interface};
+use crate::inspect::{Artifact, is_host_interface};
 
 /// A world for plugins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -143,8 +144,9 @@ fn package_version(interface: &str, world: World) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use wasm_types::EntryPoint;
+
     use super::*;
-    use crate::inspect::EntryPoint;
 
     fn artifact(imports: &[&str], exports: &[&str]) -> Artifact {
         let [imports, exports] = [imports, exports].map(|names| names.iter().map(|name| (*name).to_owned()).collect());

@@ -13,6 +13,9 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
+use wasm_host::memory_budget::StoreLimiter;
+use wasm_host::{ComponentState, ModuleState, StoreFactory};
+use wasm_types::{CODE_TRAP, Preopen};
 use wasmtime::component::types::{ComponentFunc, ComponentItem};
 use wasmtime::component::{self, Component, ComponentExportIndex, Val};
 use wasmtime::{FuncType, Module};
@@ -23,11 +26,9 @@ use super::code::LinkedProgram;
 use super::command::instantiation_error;
 use super::files;
 use super::link::{CallAnswer, FromWorker, ToWorker};
-use super::memory_budget::StoreLimiter;
-use super::state::{ComponentState, ModuleState, StoreFactory};
 use super::tasks::GuestTasks;
 use super::ticker::GuestScheduler;
-use super::{CODE_TRAP, Preopen, trap_message};
+use super::trap_message;
 use crate::engine::MAX_CALLS;
 use crate::sys;
 use exported_function::ExportedFunction;
@@ -134,7 +135,7 @@ impl CallHandler {
                     let output = format!("{MAX_FILE_COMMANDS} file commands run in this container, which is the limit");
                     return Some((call, CallAnswer::new(CODE_NOT_CALLABLE, output)));
                 };
-                let preopens = self.stores.environment.preopens.clone();
+                let preopens = self.stores.preopens().to_vec();
                 running
                     .tasks
                     .spawn(async move { (call, run_file_command(file_command, preopens, streams, permit).await) })

@@ -3,14 +3,14 @@
 use std::fs::File;
 use std::sync::{Arc, OnceLock};
 
+use wasm_host::{Abi, ComponentState, ModuleState};
+use wasm_types::WorkerExit;
 use wasmtime::component;
 
-use super::WorkerExit;
 use super::preloaded_engines::PreloadedEngines;
 use super::resident_pool::ResidentPool;
-use super::state::{ComponentState, ModuleState};
 use super::ticker::GuestScheduler;
-use crate::engine::{Abi, MAX_CONCURRENT_REQUESTS, pool_capacity};
+use crate::engine::{MAX_CONCURRENT_REQUESTS, pool_capacity};
 use crate::inspect::PREVIEW0;
 use crate::sys;
 
@@ -51,7 +51,7 @@ impl CompiledCode {
         }
         let (component, linker) =
             preloaded.unpooled.load(self.file).map_err(start_error("load the compiled component"))?;
-        let linked = crate::host::link(linker, &component).map_err(start_error("link the component"))?;
+        let linked = wasm_host::interfaces::link(linker, &component).map_err(start_error("link the component"))?;
         self.program.get_or_init(|| LinkedProgram::Component(linked.clone()));
         Ok(linked)
     }
@@ -110,7 +110,7 @@ fn pooled_server(
     let linker = preloaded.pooled(abi)?;
     let component = sys::load_component(linker.engine(), code.try_clone().ok()?).ok()?;
     let capacity = pool_capacity(&component)?;
-    let component = crate::host::link(linker, &component).ok()?;
+    let component = wasm_host::interfaces::link(linker, &component).ok()?;
 
     scheduler.add_engine(linker.engine());
     Some(LinkedServer { component, capacity, resident_pool: None })
@@ -126,7 +126,7 @@ fn link_module(
     }
 
     let mut linker = base.clone();
-    wasmtime_wasi::p0::add_to_linker_async(&mut linker, |state: &mut ModuleState| &mut state.wasi)?;
+    wasm_host::add_preview0(&mut linker)?;
     linker.instantiate_pre(module)
 }
 

@@ -4,15 +4,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::time::timeout;
+use wasm_host::memory_budget::StoreLimiter;
+use wasm_types::{WorkerExit, WorkerSpec};
 use wasmtime_wasi::I32Exit;
 
 use super::code::{CompiledCode, LinkedProgram, start_error};
-use super::guest::{GuestContext, StopSource};
-use super::memory_budget::StoreLimiter;
+use super::guest::{GuestContext, StopSource, store_factory};
 use super::preloaded_engines::PreloadedEngines;
-use super::state::StoreFactory;
+use super::trap_message;
 use super::worlds::CommandPre;
-use super::{WorkerExit, WorkerSpec};
 
 /// Longest instantiation before a guest counts as running: much longer than it takes without start functions.
 const START_TIMEOUT: Duration = Duration::from_millis(500);
@@ -28,7 +28,7 @@ pub(super) async fn run_component(
     let GuestContext { output, export_calls, stop, shared, .. } = context;
     let factory = OnceLock::new();
     let starting = async {
-        let stores = Arc::new(StoreFactory::new(spec, &output, shared.as_ref())?);
+        let stores = Arc::new(store_factory(spec, &output, shared.as_ref())?);
         factory.get_or_init(|| Arc::clone(&stores));
         let linked = code.component(preloaded)?;
         let command = CommandPre::new(linked.clone()).map_err(start_error("find wasi:cli/run"))?;
@@ -63,7 +63,7 @@ pub(super) async fn run_module(
 ) -> WorkerExit {
     let GuestContext { output, export_calls, stop, shared, .. } = context;
     let starting = async {
-        let stores = Arc::new(StoreFactory::new(spec, &output, shared.as_ref())?);
+        let stores = Arc::new(store_factory(spec, &output, shared.as_ref())?);
         let linked = code.module(preloaded)?;
         let mut store = stores.module_store(linked.module().engine()).map_err(start_error("prepare the guest"))?;
         let instance = linked.instantiate_async(&mut store).await;
@@ -124,7 +124,7 @@ pub(super) async fn run_until_stopped<T>(
 fn exit_for_error(error: &wasmtime::Error) -> WorkerExit {
     match error.downcast_ref::<I32Exit>() {
         Some(I32Exit(code)) => WorkerExit::exited(*code),
-        None => WorkerExit::trapped(error),
+        None => WorkerExit::trapped(trap_message(error)),
     }
 }
 

@@ -3,8 +3,6 @@
 
 mod archive;
 mod list;
-mod paths;
-mod read;
 #[cfg(test)]
 mod tests;
 
@@ -14,11 +12,10 @@ use std::os::fd::OwnedFd;
 
 use nix::sys::stat::SFlag;
 use tar::Builder;
+use wasm_host::files::{GuestFiles, ResolvedPath, absolute, file_type};
+use wasm_types::Preopen;
 
-use super::Preopen;
 use list::ListOptions;
-use paths::{GuestFiles, ResolvedPath, absolute, file_type};
-pub(super) use read::{list_container_directory, read_container_file};
 
 /// Supported commands, for messages.
 pub(super) const COMMANDS: &str = "ls, cat, test -d|-e|-f and tar";

@@ -6,16 +6,17 @@ use std::sync::Arc;
 use futures::future::Either;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, watch};
+use wasm_host::StoreFactory;
+use wasm_host::memory_budget::MemoryBudget;
+use wasm_host::output::Output;
+use wasm_types::{BinaryFormat, EntryPoint, WorkerExit, WorkerSpec};
 
 use super::call::ExportCalls;
 use super::code::CompiledCode;
-use super::memory_budget::MemoryBudget;
-use super::output::Output;
 use super::preloaded_engines::PreloadedEngines;
 use super::shared::PodNetwork;
 use super::tasks::GuestTasks;
-use super::{WorkerExit, WorkerSpec, command, serve, subscriptions};
-use crate::inspect::{BinaryFormat, EntryPoint};
+use super::{command, serve, subscriptions};
 
 /// Environment of a guest in its process.
 pub(super) struct GuestContext {
@@ -37,6 +38,17 @@ pub(crate) struct SharedResources {
     pub(super) network: Arc<PodNetwork>,
     /// Memory limit, which the shared worker reads as well.
     pub(super) budget: Arc<MemoryBudget>,
+}
+
+/// Creates the store factory of a guest. `shared` is set in a shared worker.
+pub(super) fn store_factory(
+    spec: &WorkerSpec,
+    output: &Output,
+    shared: Option<&SharedResources>,
+) -> Result<StoreFactory, WorkerExit> {
+    let Some(shared) = shared else { return StoreFactory::new(spec, output) };
+    let network = Arc::clone(&shared.network);
+    StoreFactory::with_network(spec, output, Some(network), Arc::clone(&shared.budget))
 }
 
 /// Source of the request to stop a guest.

@@ -1,53 +1,18 @@
 //! Pool of instances of an HTTP component.
 
 use std::collections::VecDeque;
-use std::num::NonZeroU32;
-use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use serde::{Deserialize, Serialize};
+use wasm_host::metrics::Counters;
+use wasm_host::{ComponentState, StoreFactory};
+use wasm_types::Reuse;
 use wasmtime::Store;
 use wasmtime_wasi_http::p2::body::{HostFutureTrailers, HostIncomingBody, HostOutgoingBody};
 use wasmtime_wasi_http::p2::types::{HostIncomingRequest, HostResponseOutparam};
 
-use super::metrics::Counters;
 use super::resident_pool::ResidentPool;
-use super::state::{ComponentState, StoreFactory};
 use super::worlds::{Server, ServerPre};
-
-/// Number of requests that one instance handles, one after another. It handles none after a trap or timeout.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Reuse {
-    /// One: no request sees another's memory.
-    #[default]
-    PerRequest,
-    /// All of a connection.
-    PerConnection,
-    /// This many, of any connection.
-    Requests(NonZeroU32),
-}
-
-/// Invalid value of `instances`.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a valid instance lifetime: use `per-request`, `per-connection` or `reuse=N`, N at least 1")]
-pub struct ReuseError(String);
-
-impl FromStr for Reuse {
-    type Err = ReuseError;
-
-    fn from_str(text: &str) -> Result<Self, ReuseError> {
-        match text {
-            "per-request" => Ok(Self::PerRequest),
-            "per-connection" => Ok(Self::PerConnection),
-            other => {
-                let count = other.strip_prefix("reuse=").and_then(|count| count.parse().ok());
-                count.map(Self::Requests).ok_or_else(|| ReuseError(other.to_owned()))
-            }
-        }
-    }
-}
 
 /// Client connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,26 +158,5 @@ impl Drop for ConnectionGuard {
         if self.pool.reuse == Reuse::PerConnection {
             self.pool.idle().retain(|instance| instance.connection != self.id);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn check(text: &str, expected: Option<Reuse>) {
-        assert_eq!(text.parse::<Reuse>().ok(), expected, "{text}");
-    }
-
-    #[test]
-    fn reuse_is_parsed_from_text() {
-        check("per-request", Some(Reuse::PerRequest));
-        check("per-connection", Some(Reuse::PerConnection));
-        check("reuse=100", NonZeroU32::new(100).map(Reuse::Requests));
-        for wrong in ["", "reuse", "reuse=", "reuse=0", "reuse=-1", "reuse=1.5", "Per-Request"] {
-            check(wrong, None);
-        }
-        let error = "always".parse::<Reuse>().unwrap_err().to_string();
-        assert!(error.contains("\"always\"") && error.contains("`per-connection`"), "{error}");
     }
 }

@@ -11,9 +11,8 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, recv, socketpair};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use wasm_types::{WasmMetrics, WorkerExit};
 
-use super::WorkerExit;
-use super::metrics::WasmMetrics;
 use crate::sys;
 
 /// Protocol version of this release.

@@ -2,11 +2,10 @@
 
 use std::sync::OnceLock;
 
+use wasm_host::{Abi, ComponentState, ModuleState, component_linker, module_linker};
 use wasmtime::{Engine, component};
 
-use super::state::{ComponentState, ModuleState};
-use super::{environment, service_sockets};
-use crate::engine::{Abi, Compiler, EngineError, EngineKind, config_for};
+use crate::engine::{Compiler, EngineError, EngineKind, config_for};
 use crate::linkers::ComponentLinkers;
 
 /// Engines and linkers, created once in the zygote and inherited by every worker. Creating them starts no thread.
@@ -63,29 +62,4 @@ fn pooled_linker(compiler: Compiler, abi: Abi) -> Option<component::Linker<Compo
     linker
         .inspect_err(|error| tracing::warn!(%error, "cannot create the instance pool; HTTP components run without it"))
         .ok()
-}
-
-/// Returns a linker with WASI, and with the interfaces that plugins have too.
-pub(crate) fn component_linker(engine: &Engine) -> wasmtime::Result<component::Linker<ComponentState>> {
-    let mut linker = component::Linker::new(engine);
-    wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
-    wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
-    if Abi::of(engine) == Abi::Async {
-        wasmtime_wasi::p3::add_to_linker(&mut linker)?;
-        wasmtime_wasi_http::p3::add_to_linker(&mut linker)?;
-    }
-    crate::host::prelink(&mut linker)?;
-
-    linker.allow_shadowing(true);
-    environment::link(&mut linker)?;
-    service_sockets::link(&mut linker)?;
-    linker.allow_shadowing(false);
-    Ok(linker)
-}
-
-/// Returns a linker with WASI preview 1.
-fn module_linker(engine: &Engine) -> wasmtime::Result<wasmtime::Linker<ModuleState>> {
-    let mut linker = wasmtime::Linker::new(engine);
-    wasmtime_wasi::p1::add_to_linker_async(&mut linker, |state: &mut ModuleState| &mut state.wasi)?;
-    Ok(linker)
 }

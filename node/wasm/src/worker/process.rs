@@ -3,10 +3,10 @@
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::SigSet;
 use tokio::runtime::{Builder, Runtime};
+use wasm_host::output::{Output, Sink};
+use wasm_types::WorkerExit;
 use wasmtime::Engine;
 
-use super::WorkerExit;
-use super::output::{Output, Sink};
 use super::ticker::EpochTicker;
 
 /// Events processed in one check. With tokio's default the list of events is the largest part of an idle worker's

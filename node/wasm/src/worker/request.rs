@@ -11,14 +11,14 @@ use http_body_util::{BodyExt, Full};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
+use wasm_host::metrics::{Counters, RequestOutcome};
+use wasm_host::outgoing::TraceContext;
+use wasm_host::output::Output;
 use wasmtime_wasi_http::p2::bindings::http::types::ErrorCode;
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 
 use super::host_header::ensure_host;
 use super::instance_pool::{ConnectionId, Instance, InstancePool};
-use super::metrics::{Counters, RequestOutcome};
-use super::outgoing::TraceContext;
-use super::output::Output;
 use super::request_threads::RequestExecutor;
 use super::request_timeout::{Deadline, RequestTimeout, WatchedBody};
 use super::response_body::ResponseState;

@@ -16,12 +16,12 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use wasm_host::memory_budget::MemoryBudget;
+use wasm_types::{Reuse, WorkerSpec};
 
-use super::memory_budget::MemoryBudget;
 use super::process::new_runtime;
 use super::tasks::GuestTasks;
 use super::ticker::{GuestScheduler, to_nanos};
-use super::{Reuse, WorkerSpec};
 
 /// Maximum number of threads. The main thread has to transfer the requests and responses of all of them.
 const MAX_THREADS: usize = 8;
@@ -187,8 +187,9 @@ fn limit_on(machine_cpus: usize, spec: &WorkerSpec) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use wasm_types::{BinaryFormat, EntryPoint};
+
     use super::*;
-    use crate::{BinaryFormat, EntryPoint};
 
     #[test]
     fn threads_follow_the_cpu_limit_and_the_machine() {

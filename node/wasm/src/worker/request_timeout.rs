@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use http_body::{Body, Frame, SizeHint};
 use tokio::time::{Instant, sleep_until};
+use wasm_types::WorkerSpec;
 
-use super::WorkerSpec;
 use super::ticker::to_nanos;
 
 /// Time limit of a request.

@@ -11,13 +11,13 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use wasm_host::{component_linker, interfaces};
 use wasmtime::component::Component;
 use wasmtime::{Config, Engine, PoolingAllocationConfig};
 
-use super::preloaded_engines::component_linker;
 use super::ticker::GuestScheduler;
 use super::worlds::ServerPre;
-use crate::{Compiler, engine, host, sys};
+use crate::{Compiler, engine, sys};
 
 /// The period in which requests are counted.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -109,7 +109,7 @@ impl ResidentPool {
         self.scheduler.add_engine(&engine);
 
         let component = sys::load_component(&engine, self.code.try_clone()?)?;
-        ServerPre::new(host::link(&component_linker(&engine)?, &component)?)
+        ServerPre::new(interfaces::link(&component_linker(&engine)?, &component)?)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -15,24 +15,24 @@ use hyper_util::server::conn::auto;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use wasm_host::StoreFactory;
+use wasm_host::output::Output;
+use wasm_types::{WorkerExit, WorkerSpec};
 
 use super::call::ExportCalls;
 use super::code::{CompiledCode, LinkedProgram, LinkedServer, start_error};
 use super::connection_limit::{ConnectionLimit, ConnectionPermit};
-use super::guest::{GuestContext, SharedResources, StopSource};
+use super::guest::{GuestContext, SharedResources, StopSource, store_factory};
 use super::host_header::own_host;
 use super::instance_pool::{ConnectionGuard, InstancePool};
 use super::listen::bind_listeners;
-use super::output::Output;
 use super::preloaded_engines::PreloadedEngines;
 use super::request::{Incoming, RequestHandler, RequestQueue, ResponseBody};
 use super::request_threads::{RequestExecutor, RequestThreads, thread_limit};
 use super::request_timeout::RequestTimeout;
-use super::state::StoreFactory;
 use super::subscriptions::{self, MessageSettings, Subscriber};
 use super::tasks::GuestTasks;
 use super::worlds::ServerPre;
-use super::{WorkerExit, WorkerSpec};
 
 /// Most open connections. For a further one, an idle connection is closed, or else it waits. Keeps idle clients from
 /// using up file descriptors.
@@ -175,7 +175,7 @@ fn prepare(
     export_calls: ExportCalls,
     shared: Option<&SharedResources>,
 ) -> Result<(RequestHandler, Option<Subscriber>), WorkerExit> {
-    let stores = Arc::new(StoreFactory::new(spec, &output, shared)?);
+    let stores = Arc::new(store_factory(spec, &output, shared)?);
     let (linked, idle_limit) = match shared {
         None => (code.server(preloaded, &export_calls.scheduler)?, usize::MAX),
         // The pool is too small for many guests.

@@ -7,7 +7,6 @@ mod network;
 mod protocol;
 mod resolver;
 mod sockets;
-mod stdio;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,25 +21,25 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::{Id, JoinError, JoinSet};
+use wasm_host::memory_budget::MemoryBudget;
+use wasm_host::output::{Output, Sink};
+use wasm_types::{WorkerExit, WorkerSpec};
 
 pub(super) use network::PodNetwork;
 pub use protocol::{DnsFiles, FromShared, GuestUsage, SocketKind, ToShared};
 pub(crate) use sockets::PendingSockets;
 pub(super) use sockets::ShimSender;
-pub use stdio::{StdioChannel, StdioPacket};
+pub use wasm_host::output::{StdioChannel, StdioPacket};
 
 use super::call::{ExportCalls, too_many_calls};
 use super::call_channel::{CallChannel, ReceivedMessage};
 use super::code::{CompiledCode, LinkedProgram};
 use super::guest::{self, DesiredState, GuestContext, SharedResources, StopSource};
 use super::link::{FromWorker, Link, ToWorker};
-use super::memory_budget::MemoryBudget;
-use super::output::{Output, Sink};
 use super::preloaded_engines::PreloadedEngines;
 use super::process::WorkerProcess;
 use super::tasks::GuestTasks;
 use super::ticker::{CpuTime, GuestScheduler};
-use super::{WorkerExit, WorkerSpec};
 use crate::sys;
 
 /// Most guests of one process. Each uses four to eight memory mappings, and a process has 65,530 of them.

@@ -3,7 +3,6 @@
 //! The components share the container's memory limit, backends and HTTP client. Each has its own environment, files and
 //! grants, and sees neither the container's environment nor its volumes.
 
-mod grants;
 mod requests;
 mod server;
 mod settings;
@@ -15,22 +14,21 @@ use std::sync::Arc;
 
 use spin::{Application, OutboundHosts};
 use tokio::sync::Semaphore;
+use wasm_host::{ComponentGrants, StoreFactory};
+use wasm_types::{WorkerExit, WorkerSpec};
 
-pub(crate) use grants::ComponentGrants;
-use requests::ServerLink;
-pub(super) use requests::{ComponentRequests, Destination};
+use requests::{ComponentRequests, ServerLink};
 use server::SpinServer;
 use settings::Settings;
 
+use super::PreloadedEngines;
 use super::code::{CompiledCode, LinkedProgram, LinkedServer};
 use super::guest::GuestContext;
 use super::listen::bind_listeners;
 use super::request::RequestQueue;
 use super::request_threads::{RequestThreads, thread_limit};
 use super::serve::{HandlerFactory, request_limit, serve_until_stopped};
-use super::state::StoreFactory;
 use super::subscriptions::{MessageSettings, Subscriber, redis_trigger};
-use super::{PreloadedEngines, WorkerExit, WorkerSpec};
 
 /// Maximum number of requests within the application that one request of a client can be nested in.
 const MAX_DEPTH: usize = 6;
@@ -106,7 +104,7 @@ impl<'a> LinkedApplication<'a> {
         context: &'a GuestContext,
     ) -> Result<Self, WorkerExit> {
         let server = ServerLink::default();
-        let mut container = StoreFactory::new(&settings.spec, &context.output, None)?;
+        let mut container = StoreFactory::new(&settings.spec, &context.output)?;
         container.instance_memory = settings.instance_memory;
         let link = Arc::clone(&server);
         container.on_memory_shortage(move || requests::server(&link).is_some_and(|server| server.drop_idle()));
@@ -133,7 +131,7 @@ impl<'a> LinkedApplication<'a> {
     /// Returns the stores of a component's instances at one depth.
     fn stores(&self, component: &LinkedComponent, depth: usize) -> Arc<StoreFactory> {
         let (grants, server) = (Arc::clone(&component.grants), Arc::clone(&self.server));
-        Arc::new(component.stores.with_spin_requests(ComponentRequests { grants, server, depth }))
+        Arc::new(component.stores.with_router(Arc::new(ComponentRequests { grants, server, depth })))
     }
 
     /// Returns a subscriber for each Redis trigger, and the number of instances that they use together.

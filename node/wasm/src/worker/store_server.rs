@@ -9,13 +9,14 @@ use std::sync::Arc;
 use backends::default_store::Server;
 use futures::future::select_all;
 use tokio::net::TcpListener;
+use wasm_host::StoreFactory;
+use wasm_types::{WorkerExit, WorkerSpec};
 
+use super::bind_listeners;
 use super::code::{CompiledCode, LinkedProgram};
 use super::command::run_until_stopped;
 use super::guest::GuestContext;
 use super::preloaded_engines::PreloadedEngines;
-use super::state::StoreFactory;
-use super::{WorkerExit, WorkerSpec, bind_listeners};
 
 /// Mount path of the volume with the stores.
 const DATA: &str = "/data";
@@ -44,7 +45,7 @@ pub(super) async fn run(
         let (directory, key_file) = (volume(spec, DATA)?, volume(spec, SECRET)?.join(KEY));
         let listeners = listen(spec)?;
 
-        let stores = Arc::new(StoreFactory::new(spec, &output, None)?);
+        let stores = Arc::new(StoreFactory::new(spec, &output)?);
         let placeholder = code.module(preloaded)?;
         export_calls.serve(LinkedProgram::Module(placeholder), stores);
 
@@ -62,7 +63,7 @@ pub(super) async fn run(
 /// Returns the worker's path of the volume at a mount path.
 fn volume(spec: &WorkerSpec, mount_path: &str) -> Result<PathBuf, WorkerExit> {
     let is_usable =
-        |volume: &&super::Preopen| volume.guest == mount_path && (mount_path == SECRET || !volume.read_only);
+        |volume: &&wasm_types::Preopen| volume.guest == mount_path && (mount_path == SECRET || !volume.read_only);
     let missing =
         || WorkerExit::not_started(ATTEMPT, format!("it needs a writable volume at {DATA}, and its key at {SECRET}"));
     spec.preopens.iter().find(is_usable).map(|volume| volume.host.clone()).ok_or_else(missing)

@@ -10,18 +10,18 @@ use std::time::Duration;
 use backends::config::DEFAULT_LABEL;
 use backends::messaging::is_valid_pattern;
 use tokio::sync::Semaphore;
+use wasm_host::interfaces::messaging::HandlerPre;
+use wasm_host::output::Output;
+use wasm_host::{ComponentState, StoreFactory};
+use wasm_types::{WorkerExit, WorkerSpec};
 use wasmtime::component::InstancePre;
 
 use super::code::{CompiledCode, LinkedProgram, start_error};
-use super::guest::{GuestContext, SharedResources};
-use super::output::Output;
+use super::guest::{GuestContext, SharedResources, store_factory};
 use super::preloaded_engines::PreloadedEngines;
-use super::state::{ComponentState, StoreFactory};
 use super::tasks::GuestTasks;
 use super::ticker::GuestScheduler;
-use super::{WorkerExit, WorkerSpec};
 use crate::engine::MAX_CONCURRENT_REQUESTS;
-use crate::host::messaging::HandlerPre;
 use dispatcher::Dispatcher;
 use subscriber::Source;
 pub(super) use subscriber::Subscriber;
@@ -76,7 +76,7 @@ pub(super) async fn run(
 ) -> WorkerExit {
     let GuestContext { output, export_calls, tasks, stop, shared } = context;
     let prepare = || {
-        let stores = Arc::new(StoreFactory::new(&spec, &output, shared.as_ref())?);
+        let stores = Arc::new(store_factory(&spec, &output, shared.as_ref())?);
         let linked = code.component(preloaded)?;
         let settings = MessageSettings::new(&spec, &output, &export_calls.scheduler, &tasks, shared.as_ref());
         let subscriber = subscriber(&linked, &stores, settings)?.ok_or_else(no_handler)?;

@@ -19,9 +19,8 @@ use std::time::{Duration, Instant};
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
+use wasm_host::output::LineBuffering;
 use wasmtime::{Engine, EngineWeak};
-
-use super::output::LineBuffering;
 
 /// Longest turn of a guest before other requests and signals are handled.
 pub(super) const TICK: Duration = Duration::from_millis(10);

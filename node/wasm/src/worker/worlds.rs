@@ -14,6 +14,7 @@ use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{Request, Response, Uri};
 use http_body_util::BodyExt;
 use tokio::sync::oneshot;
+use wasm_host::ComponentState;
 use wasmtime::component::InstancePre;
 use wasmtime::{Engine, Store, format_err};
 use wasmtime_wasi::{p2, p3};
@@ -21,7 +22,6 @@ use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 use wasmtime_wasi_http::{Error, WasiHttpView, p2 as http2, p3 as http3};
 
 use super::request::{GuestResponse, RequestBody};
-use super::state::ComponentState;
 
 /// Linked component that runs to its end.
 pub(super) enum CommandPre {

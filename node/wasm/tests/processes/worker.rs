@@ -51,7 +51,7 @@ pub(crate) fn role_main() -> ExitCode {
         }
         _ => code.into(),
     };
-    let exit = wasm::worker::run(&preloaded, spec, code, link, || println!("{READY}"));
+    let exit = wasm::worker::run(&preloaded, spec, code, link, Box::new(|| println!("{READY}")));
     println!("{EXIT}{}", serde_json::to_string(&exit).unwrap());
     std::io::stdout().flush().unwrap();
     ExitCode::from(u8::try_from(exit.code).unwrap())

@@ -1,6 +1,6 @@
 //! Plans for pods whose sandbox another release has started.
 
-use runtime::contract::SANDBOX_OUTDATED;
+use runtime_contract::SANDBOX_OUTDATED;
 
 use super::*;
 

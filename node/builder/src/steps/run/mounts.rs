@@ -10,7 +10,7 @@ use dockerfile::pattern::Patterns;
 use dockerfile::plan::{Mount, Permissions, Run, Sharing, Source};
 use registry_client::Digest;
 use registry_client::digest::Hasher;
-use runtime::contract::{self, Tmpfs};
+use runtime_contract::{self as contract, Tmpfs};
 use serde_json::{Value, json};
 use tokio::sync::OwnedMutexGuard;
 
@@ -50,7 +50,7 @@ impl Mounts {
         let measured = blocking("measure a cache mount", move || {
             self.caches
                 .iter()
-                .try_for_each(|(record, _)| record.save(runtime::disk::usage_of(&record.directory)?.bytes))
+                .try_for_each(|(record, _)| record.save(runtime_contract::disk::usage_of(&record.directory)?.bytes))
         });
         measured.await.unwrap_or_else(|error| tracing::warn!(%error, "the size of the build cache may be wrong"));
     }

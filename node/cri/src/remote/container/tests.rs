@@ -1,6 +1,6 @@
 //! Requests to the runtime, and the meaning of its responses.
 
-use runtime::contract::Security;
+use runtime_contract::Security;
 use serde_json::{Value, json};
 
 use super::*;

@@ -3,7 +3,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use crate::v1::{self, LinuxContainerSecurityContext, NamespaceMode};
-use runtime::contract::{
+use runtime_contract::{
     ClientContainer, ClientPod, ContainerConfig, Grants, Image, Limits, LogLimits, Sandbox, Security, WasmConfig,
 };
 use tonic::Status;

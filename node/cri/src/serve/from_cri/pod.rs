@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::v1::{self, LinuxContainerResources, LinuxPodSandboxConfig, NamespaceMode, Protocol};
-use runtime::contract::{ClientPod, Limits, QosClass, SandboxConfig, SandboxId, SandboxOwner};
-use runtime::sysctls::{Namespace, normalize_name};
+use runtime_contract::sysctls::{Namespace, normalize_name};
+use runtime_contract::{ClientPod, Limits, QosClass, SandboxConfig, SandboxId, SandboxOwner};
 use tonic::Status;
 
 use super::{handler_kind, is_node_namespace};

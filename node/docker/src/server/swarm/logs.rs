@@ -1,7 +1,7 @@
 //! Serves the logs of a service or a task.
 
 use futures::StreamExt;
-use runtime::logs::Stream;
+use runtime_contract::logs::Stream;
 use serde_json::Value;
 
 use super::{active, search};

@@ -4,11 +4,11 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 
 use nix::sys::stat::{major, minor};
+use runtime_contract::{CgroupOptions, Device};
 
 use super::Cgroup;
 use crate::cgroup::hierarchy::CgroupMounts;
 use crate::cgroup::{CgroupError, Controller, files, subtree_control};
-use crate::contract::{CgroupOptions, Device};
 
 impl Cgroup {
     /// Applies options. `memory` is the cgroup's memory limit.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt};
 use registry_client::manifest::ProcessConfig;
+use runtime_contract::{Image, SandboxKind};
 
 use super::{ImageError, PARALLEL_LAYERS, PullJob};
-use crate::contract::{Image, SandboxKind};
 use crate::images::entrypoint::open_in_layers;
 use crate::images::spin_artifact::{SpinArtifact, SpinError};
 use crate::images::{ImageContent, StoredImage};

@@ -8,8 +8,9 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use runtime_contract::APPARMOR_DEFAULT;
+
 use super::super::LaunchError;
-use crate::contract::APPARMOR_DEFAULT;
 
 /// The kernel's list of profiles, one a line: `name (mode)`. Tools that reload an administrator's profiles may remove
 /// ours, so it is read before each use.

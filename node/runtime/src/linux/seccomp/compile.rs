@@ -3,13 +3,13 @@
 use std::fs;
 use std::sync::{Arc, OnceLock};
 
+use runtime_contract::{Seccomp, Security};
 use seccompiler::BpfProgram;
 
 use super::super::error::errno_of;
 use super::super::{LaunchError, capability, sys};
 use super::default::deciding_capabilities;
 use super::{Profile, default_profile, oci, program};
-use crate::contract::{Seccomp, Security};
 
 /// Largest profile file; Docker's has 20 KiB.
 const PROFILE_MAX: u64 = 1 << 20;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use registry_client::manifest::ProcessConfig;
+use runtime_contract::{Image, Limits, LogLimits, QosClass, SandboxId, SandboxOwner, Security, WasmConfig};
 
 use super::*;
-use crate::contract::{Image, Limits, LogLimits, QosClass, SandboxId, SandboxOwner, Security, WasmConfig};
 
 fn sandbox() -> SandboxConfig {
     SandboxConfig {

@@ -9,8 +9,7 @@ use nix::fcntl::OFlag;
 use nix::sys::stat::{FileStat, Mode, SFlag, mkdirat};
 use nix::unistd::{UnlinkatFlags, symlinkat, unlinkat};
 use tar::{Archive, Builder, EntryType, Header};
-
-use super::paths::{GuestPath, file_type};
+use wasm_host::files::{GuestPath, file_type};
 
 /// Messages about files that were skipped, one line each.
 pub(super) type ErrorMessages = Vec<String>;

@@ -5,8 +5,7 @@ use std::io::{self, Write};
 
 use jiff::Timestamp;
 use nix::sys::stat::{FileStat, SFlag};
-
-use super::paths::{GuestPath, ResolvedPath, file_type};
+use wasm_host::files::{GuestPath, ResolvedPath, file_type};
 
 /// Lists a directory, or a file.
 pub(super) fn list(resolved: &ResolvedPath, name: &str, options: ListOptions, out: &mut impl Write) -> io::Result<()> {

@@ -5,11 +5,11 @@ use std::net::{SocketAddr, TcpStream as StdTcpStream};
 
 use futures::future::BoxFuture;
 use tokio::net::{TcpSocket, TcpStream};
+use wasm_host::outgoing::{RemoteNetwork, lookup_error};
 
 use super::protocol::{DnsFiles, SocketKind};
 use super::resolver;
 use super::sockets::SocketFactory;
-use crate::worker::outgoing::{RemoteNetwork, lookup_error};
 
 /// Connects from a pod's network.
 pub(in crate::worker) struct PodNetwork {

@@ -1,8 +1,8 @@
 //! Messages between a shim and its shared worker, over a [`super::super::link::Link`].
 
 use serde::{Deserialize, Serialize};
+use wasm_types::WorkerSpec;
 
-use crate::worker::WorkerSpec;
 use crate::worker::link::{FromWorker, ToWorker};
 
 /// Message to a shared worker. The shim numbers the guests.

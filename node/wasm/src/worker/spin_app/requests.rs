@@ -5,10 +5,11 @@ use std::sync::{Arc, OnceLock, Weak};
 use http::uri::Scheme;
 use http::{Request, Uri};
 use spin::InternalTarget;
+use wasm_host::ComponentGrants;
+use wasm_host::outgoing::{ApplicationRouter, Destination, SendResult};
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use super::{ComponentGrants, SpinServer};
-use crate::worker::outgoing::SendResult;
+use super::SpinServer;
 
 /// The server of an application, which is created after its components.
 pub(super) type ServerLink = Arc<OnceLock<Weak<SpinServer>>>;
@@ -17,19 +18,8 @@ pub(super) fn server(link: &ServerLink) -> Option<Arc<SpinServer>> {
     link.get()?.upgrade()
 }
 
-/// The destination of an outgoing request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::worker) enum Destination {
-    /// To a server, if the pod allows it too.
-    Network,
-    /// To a component or route of the application.
-    Application,
-    /// Nowhere.
-    Denied,
-}
-
 /// The outgoing requests of a component's instances at one depth.
-pub(in crate::worker) struct ComponentRequests {
+pub(super) struct ComponentRequests {
     pub(super) grants: Arc<ComponentGrants>,
     pub(super) server: ServerLink,
     /// Number of requests within the application that led to these instances.
@@ -37,7 +27,25 @@ pub(in crate::worker) struct ComponentRequests {
 }
 
 impl ComponentRequests {
-    pub(in crate::worker) fn destination(&self, uri: &Uri) -> Destination {
+    /// Sends a request whose destination is the application.
+    async fn send_internally(self: Arc<Self>, request: Request<WasiBody>) -> SendResult {
+        let server = server(&self.server).ok_or(Error::DestinationUnavailable)?;
+        let host = request.uri().host().unwrap_or_default().to_owned();
+
+        let response = server.respond_internally(&host, self.depth + 1, request).await.inspect_err(|error| {
+            let reason = match error {
+                Error::LoopDetected => "requests within the application are nested too deeply",
+                _ => "the application has no such component with an HTTP trigger",
+            };
+            self.grants.output.write_message(&format!("component {}: cannot call {host:?}: {reason}", self.grants.id));
+        })?;
+        // There is no connection to drive.
+        Ok((response, Box::new(std::future::ready(Ok(())))))
+    }
+}
+
+impl ApplicationRouter for ComponentRequests {
+    fn destination(&self, uri: &Uri) -> Destination {
         let host = uri.host().unwrap_or_default();
         let (scheme, default_port) = if uri.scheme() == Some(&Scheme::HTTPS) { ("https", 443) } else { ("http", 80) };
 
@@ -53,24 +61,11 @@ impl ComponentRequests {
         }
     }
 
-    /// Sends a request whose destination is the application.
-    pub(in crate::worker) async fn send(self: Arc<Self>, request: Request<WasiBody>) -> SendResult {
-        let server = server(&self.server).ok_or(Error::DestinationUnavailable)?;
-        let host = request.uri().host().unwrap_or_default().to_owned();
-
-        let response = server.respond_internally(&host, self.depth + 1, request).await.inspect_err(|error| {
-            let reason = match error {
-                Error::LoopDetected => "requests within the application are nested too deeply",
-                _ => "the application has no such component with an HTTP trigger",
-            };
-            self.grants.output.write_message(&format!("component {}: cannot call {host:?}: {reason}", self.grants.id));
-        })?;
-        // There is no connection to drive.
-        Ok((response, Box::new(std::future::ready(Ok(())))))
+    fn send(self: Arc<Self>, request: Request<WasiBody>) -> Box<dyn Future<Output = SendResult> + Send> {
+        Box::new(self.send_internally(request))
     }
 
-    /// Makes room in the engine's pool for another instance. Idle instances of any component can be in the way.
-    pub(in crate::worker) fn make_room(&self, instances: u64) {
+    fn make_room(&self, instances: u64) {
         if let Some(server) = server(&self.server).filter(|server| instances >= server.capacity as u64) {
             server.drop_idle();
         }

@@ -10,6 +10,8 @@ use http::uri::{Authority, PathAndQuery};
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full};
 use spin::{HttpTarget, InternalTarget, RouteMatch, Router, StaticResponse};
+use wasm_host::StoreFactory;
+use wasm_types::{WorkerExit, WorkerSpec};
 use wasmtime_wasi_http::Error;
 
 use super::Settings;
@@ -17,9 +19,7 @@ use crate::worker::host_header::{ensure_host, own_host};
 use crate::worker::instance_pool::ConnectionGuard;
 use crate::worker::request::{Incoming, RequestHandler, ResponseBody, error_response};
 use crate::worker::serve::HttpServer;
-use crate::worker::state::StoreFactory;
 use crate::worker::tasks::GuestTasks;
-use crate::worker::{WorkerExit, WorkerSpec};
 
 /// Prefix of the paths that no component receives from clients.
 const WELL_KNOWN: &str = "/.well-known/spin/";

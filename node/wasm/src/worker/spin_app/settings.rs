@@ -10,9 +10,7 @@ use backends::config::VariablesProvider;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use spin::{Application, VARIABLE_PREFIX, Variables};
-
-use crate::grants::{AccessKind, Grants};
-use crate::worker::{Preopen, WorkerExit, WorkerSpec};
+use wasm_types::{AccessKind, Grants, Preopen, WorkerExit, WorkerSpec};
 
 /// Path at which SpinKube mounts the runtime configuration.
 const RUNTIME_CONFIG: &str = "/runtime-config.toml";
@@ -171,8 +169,9 @@ fn read_container_file(preopens: &[Preopen], path: &str) -> io::Result<Option<St
 mod tests {
     use spin::manifest::Manifest;
 
+    use wasm_types::{BinaryFormat, EntryPoint};
+
     use super::*;
-    use crate::{BinaryFormat, EntryPoint};
 
     const MANIFEST: &str = r#"
         spin_manifest_version = 2

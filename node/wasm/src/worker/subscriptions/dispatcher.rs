@@ -8,14 +8,15 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
+use wasm_host::interfaces::messaging::HandlerPre;
+use wasm_host::{ComponentState, StoreFactory};
+use wasm_types::shortened;
 use wasmtime::Engine;
 use wasmtime::component::InstancePre;
 
 use super::MessageSettings;
 use super::queue::{MAX_WAITING_BYTES, MessageQueue};
-use crate::host::messaging::HandlerPre;
-use crate::worker::state::{ComponentState, StoreFactory};
-use crate::worker::{shortened, trap_message};
+use crate::worker::trap_message;
 
 /// Minimum time between two log lines about dropped messages.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);

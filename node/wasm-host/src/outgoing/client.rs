@@ -1,0 +1,198 @@
+//! The HTTP client of a container, which keeps connections for all its instances.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use http::header::{CONTENT_TYPE, HOST};
+use http::{Extensions, HeaderMap, Request, Response, Version};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper_util::client::legacy::connect::capture_connection;
+use hyper_util::client::legacy::{self, Client};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
+
+use super::body::{ReplayBody, TimeoutBody};
+use super::connector::{Connector, UsedFlag};
+use super::container_network::ContainerNetwork;
+use super::failure::{Failure, Retry};
+use super::target::Target;
+
+/// Default connect timeout: longer than any working network takes.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Default timeout for the response's head, and between parts of its body.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Time after which an idle connection is no longer used: less than the 60 s after which many load balancers drop it.
+/// hyper's timer stops with the last idle connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Maximum number of servers to which connections are kept.
+const MAX_SERVERS: usize = 16;
+
+/// Maximum number of idle connections to one server: one for each concurrent request of a container.
+const MAX_IDLE_PER_SERVER: usize = 64;
+
+/// Maximum number of open connections of a container. Idle ones can take only half of them.
+const MAX_CONNECTIONS: usize = 2 * MAX_SERVERS * MAX_IDLE_PER_SERVER;
+
+/// Maximum number of times that a request is sent.
+const MAX_ATTEMPTS: u32 = 3;
+
+/// HTTP/2 receive windows in bytes. That of a connection holds many streams, so that responses which a guest has not
+/// read yet do not block the others.
+const STREAM_WINDOW: u32 = 256 << 10;
+const CONNECTION_WINDOW: u32 = 256 * STREAM_WINDOW;
+
+/// HTTP client of one container. It checks no grants.
+pub(crate) struct HttpClient {
+    network: Arc<ContainerNetwork>,
+    permits: Arc<Semaphore>,
+    /// The most recently used one is first.
+    pools: Mutex<VecDeque<Arc<ServerPool>>>,
+}
+
+/// Connections to one server. hyper limits idle connections only per server, so each has a client of its own.
+struct ServerPool {
+    target: Target,
+    is_h2c: bool,
+    client: Client<Connector, ReplayBody>,
+}
+
+impl HttpClient {
+    pub(crate) fn new(network: Arc<ContainerNetwork>) -> Self {
+        Self { network, permits: Arc::new(Semaphore::new(MAX_CONNECTIONS)), pools: Mutex::default() }
+    }
+
+    /// Sends a request, and returns the response when its head has arrived.
+    pub(crate) async fn send(
+        &self,
+        request: Request<WasiBody>,
+        target: &Target,
+        options: RequestOptions,
+    ) -> Result<Response<WasiBody>, Error> {
+        let (mut head, body) = request.into_parts();
+        let is_h2c = !target.tls && is_grpc(&head.headers);
+        let is_idempotent = head.method.is_idempotent() || head.headers.contains_key("idempotency-key");
+        // The connection decides the version.
+        head.version = Version::HTTP_11;
+        // Some servers refuse an HTTP/2 request with both `:authority` and `Host`. hyper adds `Host` for HTTP/1.1.
+        let authority = head.uri.authority().map_or("", |authority| authority.as_str());
+        if (target.tls || is_h2c) && head.headers.get(HOST).is_some_and(|host| host == authority) {
+            head.headers.remove(HOST);
+        }
+
+        let body = ReplayBody::new(body);
+        let mut last_error = Error::ConnectionTerminated;
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(copy) = body.replay() else { break };
+            let pool = self.pool(target, is_h2c);
+            let failure = match pool.send(Request::from_parts(head.clone(), copy), options).await {
+                Ok(response) => {
+                    let limit = options.between_bytes_timeout.unwrap_or(RESPONSE_TIMEOUT);
+                    return Ok(response.map(|body| TimeoutBody::new(body, limit).boxed_unsync()));
+                }
+                Err(failure) => failure,
+            };
+
+            if let Some(error) = body.take_error() {
+                return Err(error);
+            }
+            if failure.retry != Retry::Never {
+                // The server has probably closed its other connections as well.
+                self.pools().retain(|other| !Arc::ptr_eq(other, &pool));
+            }
+            last_error = failure.error;
+            match failure.retry {
+                Retry::Always => {}
+                Retry::IfIdempotent if is_idempotent => {}
+                Retry::IfIdempotent | Retry::Never => break,
+            }
+        }
+        Err(last_error)
+    }
+
+    /// Returns the pool for a server. A new one displaces the least recently used.
+    fn pool(&self, target: &Target, is_h2c: bool) -> Arc<ServerPool> {
+        let mut pools = self.pools();
+        let position = pools.iter().position(|pool| pool.target == *target && pool.is_h2c == is_h2c);
+        let pool = position.and_then(|position| pools.remove(position)).unwrap_or_else(|| {
+            let (network, permits) = (Arc::clone(&self.network), Arc::clone(&self.permits));
+            Arc::new(ServerPool::new(Connector { target: target.clone(), is_h2c, network, permits }))
+        });
+
+        pools.push_front(Arc::clone(&pool));
+        pools.truncate(MAX_SERVERS);
+        pool
+    }
+
+    fn pools(&self) -> MutexGuard<'_, VecDeque<Arc<ServerPool>>> {
+        self.pools.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ServerPool {
+    fn new(connector: Connector) -> Self {
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(MAX_IDLE_PER_SERVER);
+        builder.http2_only(connector.is_h2c);
+        builder.http2_initial_stream_window_size(STREAM_WINDOW).http2_initial_connection_window_size(CONNECTION_WINDOW);
+        Self { target: connector.target.clone(), is_h2c: connector.is_h2c, client: builder.build(connector) }
+    }
+
+    async fn send(
+        &self,
+        mut request: Request<ReplayBody>,
+        options: RequestOptions,
+    ) -> Result<Response<Incoming>, Failure> {
+        let mut connection = capture_connection(&mut request);
+        let mut response = self.client.request(request);
+
+        let connecting = timeout(options.connect_timeout.unwrap_or(CONNECT_TIMEOUT), async {
+            tokio::select! {
+                biased;
+                result = &mut response => Some(result),
+                () = async { drop(connection.wait_for_connection_metadata().await) } => None,
+            }
+        });
+        let result = match connecting.await.map_err(|_| Error::ConnectionTimeout)? {
+            Some(result) => result,
+            None => {
+                let head = timeout(options.first_byte_timeout.unwrap_or(RESPONSE_TIMEOUT), response);
+                head.await.map_err(|_| Error::ConnectionReadTimeout)?
+            }
+        };
+
+        let response = result.map_err(|error| Failure::of(&error, was_reused(&error)))?;
+        if let Some(UsedFlag(used)) = response.extensions().get() {
+            used.store(true, Ordering::Relaxed);
+        }
+        Ok(response)
+    }
+}
+
+/// Whether a request failed on a connection that had carried a response before.
+fn was_reused(error: &legacy::Error) -> bool {
+    let mut extensions = Extensions::new();
+    if let Some(connected) = error.connect_info() {
+        connected.get_extras(&mut extensions);
+    }
+    extensions.get().is_some_and(|UsedFlag(used)| used.load(Ordering::Relaxed))
+}
+
+/// Whether a request is one of gRPC, which needs HTTP/2. gRPC-Web does not.
+fn is_grpc(headers: &HeaderMap) -> bool {
+    let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    content_type.split(['+', ';']).next().is_some_and(|name| name.trim().eq_ignore_ascii_case("application/grpc"))
+}

@@ -1,0 +1,206 @@
+//! The HTTP client against servers on loopback.
+
+use std::convert::Infallible;
+use std::io::{Read, Write};
+use std::net::SocketAddr;
+use std::sync::mpsc;
+
+use bytes::Bytes;
+use http_body_util::{Collected, Full};
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use hyper_util::server::conn::auto;
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
+use wasm_types::{BinaryFormat, EntryPoint, Preopen, WorkerSpec};
+
+use super::*;
+use crate::outgoing::body::InstanceBody;
+use crate::output::{Output, Sink};
+
+fn client(preopens: Vec<Preopen>) -> HttpClient {
+    let spec = WorkerSpec { preopens, ..WorkerSpec::without_grants(BinaryFormat::Component, EntryPoint::Http, "test") };
+    HttpClient::new(Arc::new(ContainerNetwork::new(&spec, &Output::start(Sink::Own).unwrap(), None)))
+}
+
+fn request(method: &str, url: &str, content_type: &str) -> Request<WasiBody> {
+    let body = Full::new(Bytes::from("ping")).map_err(Error::from).boxed_unsync();
+    let host = url.split('/').nth(2).unwrap();
+    Request::builder().method(method).uri(url).header(HOST, host).header(CONTENT_TYPE, content_type).body(body).unwrap()
+}
+
+async fn send(client: &HttpClient, request: Request<WasiBody>) -> Result<(HeaderMap, Collected<Bytes>), Error> {
+    let target = Target::of(request.uri())?;
+    let (head, body) = client.send(request, &target, RequestOptions::default()).await?.into_parts();
+    Ok((head.headers, body.collect().await?))
+}
+
+/// Starts a server that returns each body with its trailers, and describes the request in the header `seen`.
+async fn echo_server(tls: Option<TlsAcceptor>) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        for number in 1..u32::MAX {
+            let (stream, tls) = (listener.accept().await.unwrap().0, tls.clone());
+            let service = service_fn(move |request: Request<Incoming>| async move {
+                let host = request.headers().contains_key(HOST);
+                let seen = format!("connection {number}, {:?}, host: {host}", request.version());
+                let body = request.into_body().collect().await.unwrap();
+                Ok::<_, Infallible>(Response::builder().header("seen", seen).body(body).unwrap())
+            });
+            tokio::spawn(async move {
+                let builder = auto::Builder::new(TokioExecutor::new());
+                match tls {
+                    Some(tls) => builder.serve_connection(TokioIo::new(tls.accept(stream).await?), service).await,
+                    None => builder.serve_connection(TokioIo::new(stream), service).await,
+                }
+            });
+        }
+    });
+    address
+}
+
+/// Reads a request with the body `ping` from a connection.
+fn read_request(stream: &mut std::net::TcpStream) {
+    let mut request = Vec::new();
+    while !request.ends_with(b"ping") {
+        let mut byte = [0];
+        stream.read_exact(&mut byte).unwrap();
+        request.extend(byte);
+    }
+}
+
+/// Starts a server that answers the first request of each connection, calls `then`, and closes the connection.
+fn closing_server(then: impl Fn(std::net::TcpStream) + Send + 'static) -> String {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            read_request(&mut stream);
+            stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+            then(stream);
+        }
+    });
+    url
+}
+
+#[tokio::test]
+async fn connections_are_reused_by_one_client_only() {
+    let url = format!("http://{}/", echo_server(None).await);
+    let (first, second) = (client(Vec::new()), client(Vec::new()));
+    for (client, number) in [(&first, 1), (&first, 1), (&second, 2), (&first, 1)] {
+        let (headers, _) = send(client, request("POST", &url, "application/grpc-web")).await.unwrap();
+        assert_eq!(headers["seen"], format!("connection {number}, HTTP/1.1, host: true"));
+    }
+}
+
+#[tokio::test]
+async fn connections_to_the_least_recently_used_server_are_closed() {
+    let client = client(Vec::new());
+    let mut urls = Vec::new();
+    for _ in 0..=MAX_SERVERS {
+        let url = format!("http://{}/", echo_server(None).await);
+        send(&client, request("POST", &url, "")).await.unwrap();
+        urls.push(url);
+    }
+    for (url, number) in [(&urls[1], 1), (&urls[0], 2)] {
+        let (headers, _) = send(&client, request("POST", url, "")).await.unwrap();
+        assert_eq!(headers["seen"], format!("connection {number}, HTTP/1.1, host: true"));
+    }
+}
+
+#[tokio::test]
+async fn grpc_uses_http2_with_trailers() {
+    let url = format!("http://{}/", echo_server(None).await);
+    let client = client(Vec::new());
+    for content_type in ["application/grpc", "application/grpc+proto"] {
+        let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), "0".parse().unwrap())]);
+        let sent = std::future::ready(Some(Ok(trailers.clone())));
+        let request = request("POST", &url, content_type).map(|body| {
+            let frames = http_body_util::BodyStream::new(body.with_trailers(sent));
+            http_body_util::StreamBody::new(frames).boxed_unsync()
+        });
+        let (headers, body) = send(&client, request).await.unwrap();
+        assert_eq!(headers["seen"], "connection 1, HTTP/2.0, host: false");
+        assert_eq!(body.trailers(), Some(&trailers));
+        assert_eq!(body.to_bytes(), "ping");
+    }
+}
+
+#[tokio::test]
+async fn tls_negotiates_the_version_and_trusts_a_mounted_bundle() {
+    let certified = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let volume = tempfile::tempdir().unwrap();
+    std::fs::write(volume.path().join("ca-certificates.crt"), certified.cert.pem()).unwrap();
+    let mount = Preopen { host: volume.path().to_owned(), guest: "/etc/ssl/certs".to_owned(), read_only: true };
+    let (trusting, other) = (client(vec![mount]), client(Vec::new()));
+
+    for (protocol, expected) in [("h2", "HTTP/2.0, host: false"), ("http/1.1", "HTTP/1.1, host: true")] {
+        let key = certified.signing_key.serialize_der().try_into().unwrap();
+        let config = rustls::ServerConfig::builder_with_provider(Arc::new(crypto::provider()));
+        let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let mut config = config.with_single_cert(vec![certified.cert.der().clone()], key).unwrap();
+        config.alpn_protocols = vec![protocol.into()];
+        let url = format!("https://{}/", echo_server(Some(Arc::new(config).into())).await);
+
+        for _ in 0..2 {
+            let (headers, _) = send(&trusting, request("POST", &url, "")).await.unwrap();
+            assert_eq!(headers["seen"], format!("connection 1, {expected}"));
+        }
+        assert!(matches!(send(&other, request("POST", &url, "")).await, Err(Error::TlsCertificateError)));
+    }
+}
+
+#[tokio::test]
+async fn a_connection_that_was_closed_while_the_thread_was_busy_is_not_used() {
+    let (close, closing) = mpsc::channel();
+    let (closed, has_closed) = mpsc::channel();
+    let url = closing_server(move |stream| {
+        if closing.recv().is_ok() {
+            // Closing then waits until the client's kernel has acknowledged it.
+            let linger = libc::linger { l_onoff: 1, l_linger: 60 };
+            nix::sys::socket::setsockopt(&stream, nix::sys::socket::sockopt::Linger, &linger).unwrap();
+            drop(stream);
+            closed.send(()).unwrap();
+        }
+    });
+
+    // As a task, the test does not give the runtime a turn to poll for events before the connection's task runs.
+    let requests = tokio::spawn(async move {
+        let client = client(Vec::new());
+        for _ in 0..3 {
+            send(&client, request("POST", &url, "")).await.unwrap();
+            close.send(()).unwrap();
+            has_closed.recv().unwrap();
+        }
+    });
+    requests.await.unwrap();
+}
+
+#[tokio::test]
+async fn only_idempotent_requests_are_repeated_after_the_server_has_read_them() {
+    let url = closing_server(|mut stream| read_request(&mut stream));
+    let client = client(Vec::new());
+    send(&client, request("PUT", &url, "")).await.unwrap();
+    send(&client, request("PUT", &url, "")).await.unwrap();
+    assert!(matches!(send(&client, request("POST", &url, "")).await, Err(Error::ConnectionTerminated)));
+}
+
+#[tokio::test]
+async fn the_body_of_a_dropped_instance_fails() {
+    let instance = Arc::new(());
+    let mut body =
+        InstanceBody { body: request("POST", "http://a/", "").into_body(), instance: Arc::downgrade(&instance) };
+    assert!(body.frame().await.unwrap().is_ok());
+    drop(instance);
+    assert!(body.frame().await.unwrap().is_err());
+}
+
+#[tokio::test]
+async fn large_bodies_are_not_kept_for_a_retry() {
+    for (size, is_kept) in [(64 << 10, true), ((64 << 10) + 1, false)] {
+        let body = ReplayBody::new(Full::new(Bytes::from(vec![0; size])).map_err(Error::from).boxed_unsync());
+        assert_eq!(body.replay().unwrap().collect().await.unwrap().to_bytes().len(), size);
+        assert_eq!(body.replay().is_some(), is_kept);
+    }
+}

@@ -1,0 +1,233 @@
+//! Exports spans in batches over OTLP. Its task exists only while spans wait, so an idle container sleeps.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, TE};
+use http::{HeaderValue, Method, Request, StatusCode};
+use http_body_util::{BodyExt, Full, Limited};
+use prost::Message;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
+
+use super::otlp::{ExportTraceServiceRequest, KeyValue, Span};
+use super::settings::{Protocol, Settings};
+use crate::outgoing::HttpClient;
+use crate::output::Output;
+
+/// Maximum number of spans that wait. Further ones are dropped.
+const MAX_QUEUED_SPANS: usize = 2048;
+
+/// Maximum number of spans in one export.
+const MAX_BATCH_SIZE: usize = 512;
+
+/// Pauses before the retries of an export that failed temporarily.
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(4)];
+
+/// Maximum time by which the last export delays the end of a container.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Maximum size of the collector's response in bytes.
+const MAX_RESPONSE_SIZE: usize = 64 << 10;
+
+/// gRPC status codes after which OTLP allows a retry.
+const RETRYABLE_GRPC_CODES: [&str; 6] = ["1", "4", "10", "11", "14", "15"];
+
+/// Span exporter of one container.
+pub(super) struct Exporter {
+    pub(super) settings: Settings,
+    client: Arc<HttpClient>,
+    output: Output,
+    queue: Mutex<SpanQueue>,
+    batch_is_full: Arc<Notify>,
+    /// Held during an export, so that a flush waits for it.
+    exporting: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct SpanQueue {
+    spans: VecDeque<Span>,
+    has_task: bool,
+    /// Whether the log says that spans were lost, and no export has emptied the queue since.
+    is_loss_reported: bool,
+}
+
+/// A failed export.
+#[derive(Debug, thiserror::Error)]
+enum ExportError {
+    #[error(transparent)]
+    Request(#[from] Error),
+    #[error("no response in time")]
+    Timeout,
+    #[error("cannot read the response: {0}")]
+    Response(String),
+    #[error("HTTP status {0}")]
+    HttpStatus(StatusCode),
+    #[error("gRPC status {0}")]
+    GrpcStatus(String),
+}
+
+impl ExportError {
+    fn is_temporary(&self) -> bool {
+        match self {
+            Self::Request(_) | Self::Timeout => true,
+            Self::Response(_) => false,
+            Self::HttpStatus(status) => matches!(status.as_u16(), 429 | 502..=504),
+            Self::GrpcStatus(code) => RETRYABLE_GRPC_CODES.contains(&code.as_str()),
+        }
+    }
+}
+
+impl Exporter {
+    pub(super) fn new(settings: Settings, client: Arc<HttpClient>, output: Output) -> Self {
+        let exporting = tokio::sync::Mutex::default();
+        Self { settings, client, output, queue: Mutex::default(), batch_is_full: Arc::default(), exporting }
+    }
+
+    /// Adds a span that has ended to the next batch.
+    pub(super) fn enqueue(self: &Arc<Self>, span: Span) {
+        let mut queue = self.queue();
+        if queue.spans.len() >= MAX_QUEUED_SPANS {
+            drop(queue);
+            return self.report_loss("the queue is full");
+        }
+
+        queue.spans.push_back(span);
+        if queue.spans.len() == MAX_BATCH_SIZE {
+            self.batch_is_full.notify_one();
+        }
+        // Spans are also dropped while the runtime shuts down.
+        if let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| !queue.has_task) {
+            queue.has_task = true;
+            drop(queue);
+            runtime.spawn(self.export_until_empty());
+        }
+    }
+
+    /// Exports all spans that wait, without retries.
+    pub(super) async fn flush(&self) {
+        let flushing = async { while self.export_batch(&[]).await {} };
+        if timeout(FLUSH_TIMEOUT, flushing).await.is_err() {
+            self.report_loss("no response before the container stopped");
+        }
+    }
+
+    /// Returns the task that exports batches. It does not keep the connections of a stopped container open.
+    fn export_until_empty(self: &Arc<Self>) -> impl Future<Output = ()> + Send + use<> {
+        let (exporter, batch_is_full) = (Arc::downgrade(self), Arc::clone(&self.batch_is_full));
+        let delay = self.settings.delay;
+        async move {
+            loop {
+                timeout(delay, batch_is_full.notified()).await.unwrap_or_default();
+                let Some(exporter) = exporter.upgrade() else { return };
+                exporter.export_batch(&RETRY_DELAYS).await;
+
+                let mut queue = exporter.queue();
+                if queue.spans.is_empty() {
+                    (queue.has_task, queue.spans) = (false, VecDeque::new());
+                    return;
+                }
+                if queue.spans.len() >= MAX_BATCH_SIZE {
+                    batch_is_full.notify_one();
+                }
+            }
+        }
+    }
+
+    /// Exports the oldest spans, and returns whether there were any.
+    async fn export_batch(&self, retry_delays: &[Duration]) -> bool {
+        let _exporting = self.exporting.lock().await;
+        let Some(message) = self.take_batch() else { return false };
+
+        let mut result = self.export(message.clone()).await;
+        for delay in retry_delays {
+            if result.as_ref().is_err_and(ExportError::is_temporary) {
+                sleep(*delay).await;
+                result = self.export(message.clone()).await;
+            }
+        }
+
+        match result {
+            Ok(()) => {
+                let mut queue = self.queue();
+                queue.is_loss_reported &= !queue.spans.is_empty();
+            }
+            Err(error) => self.report_loss(&error.to_string()),
+        }
+        true
+    }
+
+    /// Removes the oldest spans from the queue, and returns the body of a request with them.
+    fn take_batch(&self) -> Option<Bytes> {
+        let mut queue = self.queue();
+        let count = queue.spans.len().min(MAX_BATCH_SIZE);
+        let spans: Vec<Span> = queue.spans.drain(..count).collect();
+        drop(queue);
+        if spans.is_empty() {
+            return None;
+        }
+
+        let resource = self.settings.resource.iter().map(|(key, value)| KeyValue::string(key, value)).collect();
+        let message = ExportTraceServiceRequest::new(resource, spans).encode_to_vec();
+        Some(Bytes::from(match self.settings.protocol {
+            Protocol::HttpProtobuf => message,
+            // A flag for no compression, and the length.
+            Protocol::Grpc => [&[0][..], &u32::try_from(message.len()).ok()?.to_be_bytes(), &message].concat(),
+        }))
+    }
+
+    async fn export(&self, message: Bytes) -> Result<(), ExportError> {
+        let exchange = async {
+            let request = self.request(message);
+            let response = self.client.send(request, &self.settings.target, RequestOptions::default()).await?;
+            let (head, body) = response.into_parts();
+            let body = Limited::new(body, MAX_RESPONSE_SIZE).collect().await;
+            if !head.status.is_success() {
+                return Err(ExportError::HttpStatus(head.status));
+            }
+
+            let body = body.map_err(|error| ExportError::Response(error.to_string()))?;
+            // A gRPC response without a message has its status among the headers.
+            let status = body.trailers().unwrap_or(&head.headers).get("grpc-status");
+            match (self.settings.protocol, status.and_then(|status| status.to_str().ok())) {
+                (Protocol::HttpProtobuf, _) | (Protocol::Grpc, Some("0")) => Ok(()),
+                (Protocol::Grpc, status) => Err(ExportError::GrpcStatus(status.unwrap_or("missing").to_owned())),
+            }
+        };
+        timeout(self.settings.timeout, exchange).await.unwrap_or(Err(ExportError::Timeout))
+    }
+
+    fn request(&self, message: Bytes) -> Request<WasiBody> {
+        let mut request = Request::new(Full::new(message).map_err(Error::from).boxed_unsync());
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = self.settings.url.clone();
+
+        let headers = request.headers_mut();
+        headers.clone_from(&self.settings.headers);
+        let content_type = match self.settings.protocol {
+            Protocol::HttpProtobuf => "application/x-protobuf",
+            Protocol::Grpc => {
+                headers.insert(TE, HeaderValue::from_static("trailers"));
+                "application/grpc"
+            }
+        };
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+        request
+    }
+
+    /// Logs the first loss of spans since the exporter last worked.
+    fn report_loss(&self, reason: &str) {
+        if !std::mem::replace(&mut self.queue().is_loss_reported, true) {
+            let collector = &self.settings.target;
+            self.output
+                .write_message(&format!("cannot export OpenTelemetry spans to {collector}, dropping them: {reason}"));
+        }
+    }
+
+    fn queue(&self) -> MutexGuard<'_, SpanQueue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
