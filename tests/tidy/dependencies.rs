@@ -9,7 +9,7 @@ use super::check;
 use super::files::root;
 
 /// The packages of the workspace, and those that each may use. Only the binary may use all of them.
-const MAY_USE: [(&str, &[&str]); 31] = [
+const MAY_USE: [(&str, &[&str]); 32] = [
     ("api", &[]),
     ("api-wire", &["api"]),
     ("api-kinds", &["api", "api-wire"]),
@@ -24,6 +24,7 @@ const MAY_USE: [(&str, &[&str]); 31] = [
     ("streams", &[]),
     ("dockerfile", &[]),
     ("xtask", &[]),
+    ("tidy", &[]),
     ("scheduler", &["api"]),
     ("controllers", &["api", "api-kinds"]),
     ("network", &["api"]),
