@@ -1,12 +1,15 @@
 //! The Docker Engine API, driven by the real `docker` and `docker compose`. The scenarios are the scripts in `docker/`.
 
+mod builds;
+mod services;
+
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use nix::sched::{CloneFlags, unshare};
 
-use crate::reboot::cut_power;
+use crate::node::reboot::cut_power;
 use crate::support::cluster::Cluster;
 use crate::support::debian_registry::{DebianRegistry, PASSWORD};
 use crate::support::images::Images;

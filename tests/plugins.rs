@@ -2,18 +2,19 @@
 
 mod admission;
 mod cases;
+mod cloud;
 mod controller;
 mod policies;
 mod scheduler;
 mod signatures;
 mod templates;
+mod toolchains;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use registry_client::BlobStore;
 use serde_json::{Value, json};
 
-use crate::scheduling::{add_node, wait_until};
 use crate::support::control_plane::ControlPlane;
 use crate::support::debian_registry::{DebianRegistry, PASSWORD, USER};
 use crate::support::images::{self, Images};
@@ -23,6 +24,7 @@ use crate::support::objects::field;
 use crate::support::recorded_events;
 use crate::support::wait::LIMIT;
 use crate::support::{repository, wait};
+use crate::workloads::scheduling::{add_node, wait_until};
 
 /// Timeout of calls unless a test sets one: the maximum, because a busy machine can exceed the default of a second.
 const CALL_MILLISECONDS: u32 = 30_000;

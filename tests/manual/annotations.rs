@@ -10,7 +10,7 @@ use crate::support::repository;
 const PAGE: &str = "docs/annotations.md";
 const DOMAIN: &str = "bireme.dev/";
 /// Directories with the source of the product.
-const SOURCES: [&str; 3] = ["control", "node", "registry-client"];
+const SOURCES: [&str; 4] = ["src", "control", "node", "registry-client"];
 /// Words that stand for the variable end of a key on the page.
 const PLACEHOLDERS: [&str; 3] = ["CONTAINER", "NETWORK", "PLUGIN"];
 

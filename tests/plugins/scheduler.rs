@@ -3,11 +3,11 @@
 use serde_json::json;
 
 use super::{apply, wait_for_output};
-use crate::scheduling::add_node;
 use crate::support::control_plane::ControlPlane;
 use crate::support::images::Images;
 use crate::support::kubectl::Kubectl;
 use crate::support::wait::{self, LIMIT};
+use crate::workloads::scheduling::add_node;
 
 /// Waits until the node of a pod, or the reason why it has none, contains a text.
 #[track_caller]

@@ -12,8 +12,8 @@ use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
 
 use super::{apply, reviews_config_maps, wait_for_output};
-use crate::cri;
 use crate::docker;
+use crate::node::cri;
 use crate::support::cluster::Cluster;
 use crate::support::images::{self, Images};
 use crate::support::{BIREME, repository};

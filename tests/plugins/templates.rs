@@ -1,10 +1,10 @@
 //! The manifests of new projects leave a cluster working.
 
 use super::wait_for_output;
-use crate::scheduling::add_node;
 use crate::support::control_plane::ControlPlane;
 use crate::support::images::Images;
 use crate::support::wasm_tool::WasmTool;
+use crate::workloads::scheduling::add_node;
 
 /// Creates a project in each language. Returns their manifest and the printed steps, which must not depend on the language.
 fn template(world: &str) -> (String, String) {

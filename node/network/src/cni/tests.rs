@@ -1,4 +1,4 @@
-//! Tests of the CNI plugin's responses. `tests/foreign.rs` runs it with a real container runtime.
+//! Tests of the CNI plugin's responses. `tests/node/containerd.rs` runs it with a real container runtime.
 
 use std::collections::BTreeMap;
 

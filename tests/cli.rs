@@ -1,0 +1,9 @@
+//! Commands of `bireme` that do not belong to another subject.
+
+mod ci;
+mod ci_nodes;
+mod demo;
+mod doctor;
+mod kubeconfig;
+mod objects;
+mod up_failures;

@@ -1,0 +1,10 @@
+//! The control plane: high availability, restarts, its state and its certificates.
+
+mod backup;
+mod ca_rotation;
+mod durability;
+mod encryption;
+mod members;
+mod monitoring;
+mod recovery;
+mod restarts;

@@ -1,0 +1,76 @@
+//! Static checks of the code that is not written in Rust.
+
+use std::process::Command;
+
+use crate::support::{repository, tool};
+
+/// Directory with the files of the dashboard.
+const DASHBOARD: &str = "src/roles/dashboard/web";
+
+/// Runs a checker in the repository, and returns its standard output if it finds nothing.
+#[track_caller]
+fn check(command: &mut Command) -> String {
+    let output = command.current_dir(repository("")).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{command:?}\n{printed}{}", String::from_utf8_lossy(&output.stderr));
+    printed
+}
+
+#[test]
+fn the_recorders_pass_the_type_checker() {
+    let packages = tool("mypy/mypy/__init__.py");
+    let mut mypy = Command::new("python3");
+    mypy.args(["-m", "mypy", "--strict", "--cache-dir=/dev/null", "xtask/tools/record"]);
+
+    let printed = check(mypy.env("PYTHONPATH", packages.ancestors().nth(2).unwrap()));
+    assert!(printed.starts_with("Success: "), "{printed}");
+}
+
+#[test]
+fn the_samples_for_spins_sdk_pass_the_type_checker() {
+    let packages = [tool("mypy/mypy/__init__.py"), tool("componentize-py/spin_sdk/__init__.py")];
+    let path = std::env::join_paths(packages.iter().map(|file| file.ancestors().nth(2).unwrap())).unwrap();
+    let cache = tempfile::tempdir().unwrap();
+    for file in ["samples/jobs/app.py", "samples/python/http/app.py"] {
+        let mut mypy = Command::new("python3");
+        mypy.args(["-m", "mypy", "--strict", file, "--cache-dir"]).arg(cache.path());
+        let printed = check(mypy.env("PYTHONPATH", &path));
+        assert!(printed.starts_with("Success: "), "{printed}");
+    }
+}
+
+#[test]
+fn the_javascript_of_the_dashboard_is_formatted() {
+    // To fix a failure, run the same command with --write. Each of the three tools fails if it finds no file.
+    check(Command::new(tool("prettier/node_modules/.bin/prettier")).args(["--check", DASHBOARD]));
+}
+
+#[test]
+fn the_javascript_of_the_dashboard_passes_the_linter() {
+    let mut oxlint = Command::new(tool("javascript-checks/node_modules/.bin/oxlint"));
+    check(oxlint.args(["--deny-warnings", "--config", &format!("{DASHBOARD}/.oxlintrc.json"), DASHBOARD]));
+}
+
+#[test]
+fn the_javascript_of_the_dashboard_passes_the_type_checker() {
+    check(Command::new(tool("javascript-checks/node_modules/.bin/tsc")).args(["--project", DASHBOARD]));
+}
+
+#[test]
+fn the_scripts_of_releases_pass_the_linter() {
+    let debian = ["postinst", "postrm", "prerm"].map(|name| format!("packaging/debian/{name}"));
+    let others = ["install.sh", "packaging/action/install.sh", "packaging/action/run.sh", "packaging/end-pods"];
+    check(
+        Command::new(tool("linters/bin/shellcheck"))
+            .args(debian)
+            .args(others)
+            .arg("tests/packaging/packages/release.sh"),
+    );
+}
+
+/// This also checks the inputs of `action.yml`, because the workflow uses it.
+#[test]
+fn the_release_workflow_passes_the_linter() {
+    let mut actionlint = Command::new(tool("linters/bin/actionlint"));
+    check(actionlint.arg("-shellcheck").arg(tool("linters/bin/shellcheck")).arg(".github/workflows/release.yml"));
+}

@@ -1,0 +1,14 @@
+//! Networking: the pod network, Services, DNS, network policies and ingress.
+
+mod dns;
+mod dual_stack;
+mod endpoints;
+mod helm_application;
+mod ingress;
+mod packet_delivery;
+mod pod_network;
+mod policies;
+mod port_probe;
+mod scale_to_zero;
+mod services;
+mod trace;

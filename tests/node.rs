@@ -1,0 +1,11 @@
+//! Nodes: joining, outages, resource pressure and container runtimes.
+
+mod api_outage;
+mod containerd;
+pub(crate) mod cri;
+mod host_settings;
+pub(crate) mod joining;
+mod loss;
+mod pressure;
+pub(crate) mod reboot;
+mod rootless;

@@ -1,0 +1,4 @@
+//! Installation and packages.
+
+mod installer;
+mod packages;

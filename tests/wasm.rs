@@ -1,0 +1,16 @@
+//! WebAssembly containers, their host interfaces, and `bireme wasm`.
+
+mod artifacts;
+mod backends;
+mod compiled_code;
+mod composition;
+mod default_store;
+mod files;
+mod grants;
+mod http;
+mod probes_and_hooks;
+mod resource_limits;
+mod shared_process;
+mod spin;
+pub(crate) mod templates;
+mod wasi;
