@@ -138,7 +138,7 @@ fn run_in_context<T: Default>(
 ) -> anyhow::Result<T> {
     let local = roles::settings::default_data_dir(privileges).ok().map(|dir| dir.join("kubeconfig"));
     let outcome = single_threaded_runtime()?.block_on(async {
-        let client = cli::Client::connect_in(target, context, local.as_deref()).await?;
+        let client = cli::connect_in(target, context, local.as_deref()).await?;
         command(&client).await
     });
     match outcome {

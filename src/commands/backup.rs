@@ -23,7 +23,7 @@ pub(crate) async fn save(options: &Backup, privileges: Privileges) -> anyhow::Re
     let passphrase = options.passphrase_file.as_deref().map(Passphrase::read).transpose()?;
     let local = settings::default_data_dir(privileges).ok().map(|dir| dir.join("kubeconfig"));
     let target = Target { kubeconfig: options.kubeconfig.clone(), namespace: None };
-    let client = cli::Client::connect(&target, local.as_deref()).await?;
+    let client = cli::connect(&target, local.as_deref()).await?;
 
     let manifest = backup::save(&client, &options.file, passphrase.as_ref()).await?;
     let keys = if passphrase.is_some() { ", with keys and settings" } else { "" };

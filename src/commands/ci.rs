@@ -109,7 +109,7 @@ async fn run_with_cluster(options: &Ci, privileges: Privileges) -> anyhow::Resul
 
 async fn connect(kubeconfig: &Path) -> anyhow::Result<Client> {
     let target = Target { kubeconfig: Some(kubeconfig.to_owned()), namespace: None };
-    Ok(Client::connect(&target, None).await?)
+    Ok(cli::connect(&target, None).await?)
 }
 
 /// Writes `junit.xml`, and with `logs` everything that helps to understand a failure.

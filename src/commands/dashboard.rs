@@ -14,7 +14,7 @@ use crate::roles::dashboard::{ANY_PORT, LINK_FILE, Page};
 /// Opens the page of the server that wrote the kubeconfig. For other kubeconfigs it serves one until it is interrupted.
 pub(crate) async fn run(client: &Client, options: &Dashboard) -> Result<(), CommandError> {
     // A link is valid only while its server runs, and a page without a server is of no use.
-    client.json(cli::client::empty_request(Method::GET, "/version", "application/json")?).await?;
+    client.json(api_client::empty_request(Method::GET, "/version", "application/json")?).await?;
     let shown = match server_link(client).filter(|_| options.listen.is_none()) {
         Some(link) => show(&link, options),
         None => serve(client, options).await,

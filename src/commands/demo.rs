@@ -59,7 +59,7 @@ pub(crate) async fn run(demo: &Demo, privileges: Privileges) -> anyhow::Result<(
 
 async fn show(demo: &Demo, cluster: &Cluster, progress: &Progress) -> anyhow::Result<()> {
     let target = Target { kubeconfig: Some(cluster.kubeconfig.clone()), namespace: None };
-    let client = Client::connect(&target, None).await?;
+    let client = cli::connect(&target, None).await?;
 
     let step = progress.step("pushing two images to a local registry");
     let registry = publish(demo, &cluster.instance.data.join("registry")).await?;
@@ -160,7 +160,7 @@ async fn ready_pods(client: &Client) -> anyhow::Result<Vec<String>> {
 }
 
 async fn json(client: &Client, path: &str) -> anyhow::Result<Value> {
-    Ok(client.json(cli::client::empty_request(http::Method::GET, path, "application/json")?).await?)
+    Ok(client.json(api_client::empty_request(http::Method::GET, path, "application/json")?).await?)
 }
 
 /// Sends a request to the Service's cluster address, and retries until the rules for it are in the kernel.
@@ -234,7 +234,7 @@ fn nonce() -> anyhow::Result<String> {
 /// Prints pods, events and the end of the logs after a failure.
 async fn explain(cluster: &Cluster, progress: &Progress) {
     let target = Target { kubeconfig: Some(cluster.kubeconfig.clone()), namespace: None };
-    if let Ok(client) = Client::connect(&target, None).await {
+    if let Ok(client) = cli::connect(&target, None).await {
         for resource in ["pods", "events"] {
             if let Err(error) = cli::get::run(&client, &get(resource, true, &target)).await {
                 progress.print_line(&format!("cannot show {resource}: {error}"));

@@ -3,8 +3,8 @@
 use api::bootstrap_token::{self, BootstrapToken};
 use api::meta::Timestamp;
 use api::requester::JOINING_MEMBERS;
+use api_client::{empty_request, json_request};
 use cli::arguments::{ReportFormat, Token, TokenCommand};
-use cli::client::{empty_request, json_request};
 use cli::{Client, CommandError, output};
 use http::Method;
 use seam::Seam;

@@ -6,9 +6,8 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use api::json::{items, text};
-use cli::Client;
+use api_client::empty_request;
 use cli::arguments::{ReportFormat, Target, Up, Upgrade};
-use cli::client::empty_request;
 use http::Method;
 use runtime_contract::privileges::Privileges;
 use store::DirectoryFormat;
@@ -80,7 +79,7 @@ pub(crate) async fn run(options: &Upgrade, privileges: Privileges) -> anyhow::Re
 /// The releases of the server and of all nodes.
 async fn running_versions(kubeconfig: &std::path::Path) -> anyhow::Result<Vec<(String, String)>> {
     anyhow::ensure!(kubeconfig.exists(), "{} is missing", kubeconfig.display());
-    let client = Client::connect(&Target { kubeconfig: Some(kubeconfig.to_owned()), namespace: None }, None).await?;
+    let client = cli::connect(&Target { kubeconfig: Some(kubeconfig.to_owned()), namespace: None }, None).await?;
     let get = async |path| client.json(empty_request(Method::GET, path, "application/json")?).await;
     let server = get("/version").await?;
     let mut versions = vec![("the server".to_owned(), text(&server, "/gitVersion").to_owned())];

@@ -2,10 +2,10 @@
 
 use api::meta::Timestamp;
 use api::name;
+use api_client::{empty_request, json_request};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cli::arguments::{AddUser, ReportFormat, User, UserCommand};
-use cli::client::{empty_request, json_request};
 use cli::{Client, CommandError, output};
 use http::Method;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};

@@ -14,8 +14,8 @@ pub(crate) use scheduler_plugins::load as load_scheduler_plugins;
 use std::time::Duration;
 
 use api::json::{items, text};
+use api_client::json_request;
 use cli::arguments::{Logs, Target, Why};
-use cli::client::json_request;
 use cli::{Client, CommandError, output, workload};
 use futures::AsyncReadExt;
 use http::Method;

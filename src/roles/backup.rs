@@ -17,8 +17,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
+use api_client::empty_request;
 use cli::Client;
-use cli::client::empty_request;
 use futures::AsyncBufReadExt;
 use http::Method;
 use serde_json::Value;

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use anyhow::Context;
 use api::requester::NODES;
+use api_client::{empty_request, json_request};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cli::Client;
-use cli::client::{empty_request, json_request};
 use http::Method;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 use seam::Seam;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use cli::client::{SERVER_NAME, empty_request};
+use api_client::{SERVER_NAME, empty_request};
 use cli::{Client, CommandError};
 use http::{Method, Request};
 use rustls::pki_types::pem::PemObject;
@@ -139,7 +139,7 @@ impl JoinClient {
         parse_versioned(document, &self.address, version)
     }
 
-    /// Sends a request of [`cli::client`], and parses the response as JSON.
+    /// Sends a request of [`api_client`], and parses the response as JSON.
     pub(crate) async fn json(&self, request: Request<Vec<u8>>) -> anyhow::Result<Value> {
         let response = self.client.json(request).await;
         response.map_err(|error| match error {
@@ -187,7 +187,7 @@ pub(super) async fn fetch_certificates(address: &str) -> anyhow::Result<Vec<Cert
     let remedy = "use the address of one of the cluster's API servers, such as 192.0.2.1:6443";
     let config = agent::insecure_client_config()?;
     let connect = async {
-        let stream = cli::client::connect(address).await.map_err(anyhow::Error::from_boxed);
+        let stream = api_client::connect(address).await.map_err(anyhow::Error::from_boxed);
         let stream = stream.with_context(|| format!("cannot reach {address}: {remedy}"))?;
         let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
         let stream = connector.connect(ServerName::try_from(SERVER_NAME)?, stream).await;

@@ -2,7 +2,7 @@
 
 use api::bootstrap_token::{self, BootstrapToken};
 use api::meta::Timestamp;
-use cli::client::json_request;
+use api_client::json_request;
 use cli::{Client, CommandError};
 use http::Method;
 use seam::Seam;

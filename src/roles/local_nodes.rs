@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use api::meta::Timestamp;
-use cli::Client;
 use cli::arguments::Target;
 use cli::progress::Progress;
 use futures::future::join_all;
@@ -52,7 +51,7 @@ pub(crate) async fn start(
     settings: &Settings,
 ) -> anyhow::Result<Vec<Cluster>> {
     let target = Target { kubeconfig: Some(kubeconfig.to_owned()), namespace: None };
-    let client = Client::connect(&target, None).await?;
+    let client = cli::connect(&target, None).await?;
     let seam = Seam::real();
     let expiration = Timestamp::from_second(seam.now().as_second() + TOKEN_LIFE)?;
     let token = join_token::issue(&client, Vec::new(), Some(expiration), &seam).await?.to_string();

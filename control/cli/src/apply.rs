@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use api::json::text;
 use api::schema::Schema;
+use api_client::{Client, CommandError, Result, SendOnce, json_request};
 use futures::{FutureExt, TryFutureExt};
 use http::Method;
 use serde_json::{Value, json};
 
 use crate::arguments::{Apply, DryRun};
-use crate::client::{Client, CommandError, Result, SendOnce, json_request};
+use crate::client::{print_warning, summarize};
 use crate::resource::{Discovery, ObjectRef, check_name};
 use crate::{manifest, output};
 
@@ -64,7 +65,7 @@ async fn apply_all(client: &Client, objects: Vec<Value>, dry_run: DryRun) -> Res
             Err(error) => failures.push(error),
         }
     }
-    CommandError::summarize(failures, total)
+    summarize(failures, total)
 }
 
 async fn apply_object(client: &Client, discovery: &Discovery, mut manifest: Value, dry_run: DryRun) -> Result<String> {
@@ -132,7 +133,7 @@ impl ObjectApply<'_> {
         let path = self.object.resource.path(Some(&self.object.namespace), None);
         let mut request = json_request(Method::POST, &self.url(&path), JSON, &self.annotated(&Value::Null))?;
         request.extensions_mut().insert(SendOnce);
-        self.client.json_with_warnings(request).await.map(drop)
+        self.client.json_with_warnings(request, print_warning).await.map(drop)
     }
 
     async fn patch(&self, live: &Value) -> Result<&'static str> {
@@ -148,7 +149,7 @@ impl ObjectApply<'_> {
 
         let content_type = if ty.is_some() { STRATEGIC } else { MERGE };
         let request = json_request(Method::PATCH, &self.url(&self.object.path()), content_type, &Value::Object(patch))?;
-        let patched = self.client.json_with_warnings(request).await?;
+        let patched = self.client.json_with_warnings(request, print_warning).await?;
         // A patch changes nothing if it only removes defaults, which the server sets again.
         Ok(if patched == *live { "unchanged" } else { "configured" })
     }

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use api::json::{items, text};
+use api_client::{Client, CommandError, Result, json_request};
 use http::Method;
 use serde_json::{Value, json};
 
 use crate::arguments::{Cascade, Delete, DryRun};
-use crate::client::{Client, CommandError, Result, json_request};
+use crate::client::{print_warning, summarize};
 use crate::resource::{Discovery, ObjectRef, Resource, targets};
 use crate::{manifest, output};
 
@@ -46,7 +47,7 @@ pub async fn run(client: &Client, delete: &Delete) -> Result<()> {
         let timed_out = |_| CommandError::Usage("timed out waiting for the objects to be deleted".into());
         tokio::time::timeout(limit, wait_until_gone(client, &deleted)).await.map_err(timed_out)??;
     }
-    CommandError::summarize(failures, objects.len())
+    summarize(failures, objects.len())
 }
 
 /// Whether the command selects objects instead of naming them.
@@ -103,7 +104,7 @@ async fn send(client: &Client, delete: &Delete, object: &ObjectRef) -> Result<Va
         DryRun::Client => return client.get(&object.path()).await,
         DryRun::Server => options["dryRun"] = json!(["All"]),
     }
-    client.json_with_warnings(json_request(Method::DELETE, &object.path(), JSON, &options)?).await
+    client.json_with_warnings(json_request(Method::DELETE, &object.path(), JSON, &options)?, print_warning).await
 }
 
 fn resource_name(resource: &Resource) -> String {

@@ -4,6 +4,7 @@ mod table;
 mod template;
 
 use api::json::{items, text};
+use api_client::{Client, CommandError, Result, empty_request};
 use futures::{AsyncBufReadExt, StreamExt};
 use http::Method;
 use serde_json::{Value, json};
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 use self::table::Layout;
 pub use self::template::{Column, FieldPath, Template};
 use crate::arguments::{Get, GetFormat, Selection};
-use crate::client::{Client, CommandError, Result, empty_request};
+use crate::client::summarize;
 use crate::progress::Progress;
 use crate::resource::{Discovery, Resource, targets};
 use crate::{manifest, output};
@@ -61,7 +62,7 @@ pub async fn run(client: &Client, get: &Get) -> Result<()> {
     if let (true, [query], [(_, response)]) = (get.watch, queries.as_slice(), responses.as_slice()) {
         watch(client, get, query, response).await?;
     }
-    CommandError::summarize(failures, queries.len())
+    summarize(failures, queries.len())
 }
 
 async fn queries(client: &Client, get: &Get) -> Result<Vec<Query>> {

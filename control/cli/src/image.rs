@@ -1,11 +1,11 @@
 //! `image`: manages the images of nodes, over the API like every other command.
 
+use api_client::{Client, CommandError, Result, empty_request, json_request};
 use futures::AsyncBufReadExt;
 use http::Method;
 use serde_json::Value;
 
 use crate::arguments::{Image, ImageCommand, Login};
-use crate::client::{Client, CommandError, Result, empty_request, json_request};
 use crate::get::percent_encode;
 use crate::output;
 use crate::progress::{Gauge, Progress, Step};

@@ -6,7 +6,7 @@
 pub mod arguments;
 pub mod progress;
 pub mod output;
-pub mod client;
+mod client;
 pub mod resource;
 mod selection;
 pub mod workload;
@@ -18,4 +18,5 @@ pub mod delete;
 pub mod logs;
 pub mod members;
 
-pub use client::{Client, CommandError};
+pub use api_client::{Client, CommandError};
+pub use client::{connect, connect_in};

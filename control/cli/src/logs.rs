@@ -1,12 +1,13 @@
 //! `logs`: prints the output of containers, or of a plugin.
 
 use api::json::{items, text};
+use api_client::{Client, CommandError, Result, empty_request};
 use futures::{AsyncBufReadExt, AsyncReadExt};
 use http::Method;
 use serde_json::Value;
 
 use crate::arguments::{Logs, PrintLogs};
-use crate::client::{Client, CommandError, Result, empty_request};
+use crate::client::summarize;
 use crate::get::percent_encode;
 use crate::progress::Progress;
 use crate::resource::check_name;
@@ -49,7 +50,7 @@ pub async fn print(client: &Client, options: &PrintLogs) -> Result<()> {
             results.push(copy.await);
         }
     }
-    CommandError::summarize(results.into_iter().filter_map(Result::err).collect(), logs.len())
+    summarize(results.into_iter().filter_map(Result::err).collect(), logs.len())
 }
 
 /// Resolves the arguments into the logs of single containers.

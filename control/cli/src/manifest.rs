@@ -3,10 +3,9 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use api_client::{CommandError, Result};
 use api_wire::yaml;
 use serde_json::Value;
-
-use crate::client::{CommandError, Result};
 
 /// Largest manifest that is read, in bytes. The API takes objects of up to 3 MiB, and a file may have many.
 const SIZE_MAX: u64 = 256 << 20;

@@ -1,11 +1,11 @@
 //! `members`: lists the members of the control plane, and removes one of them.
 
+use api_client::{Client, Result, empty_request};
 use http::Method;
 use indicatif::DecimalBytes;
 use serde_json::Value;
 
 use crate::arguments::{Members, MembersCommand};
-use crate::client::{Client, Result, empty_request};
 use crate::output;
 
 /// Path of the members in the API.

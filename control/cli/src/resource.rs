@@ -1,11 +1,11 @@
 //! Finds resources by all their names: plural, singular, short name or kind, with or without the group.
 
 use api::json::text;
+use api_client::{Client, CommandError, Result};
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::apply::name_of;
-use crate::client::{Client, CommandError, Result};
 
 /// A resource that the server serves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,8 @@
 //! Requests for the objects that `-A`, `-l` and `--field-selector` select.
 
+use api_client::{CommandError, Result};
+
 use crate::arguments::Selection;
-use crate::client::{CommandError, Result};
 use crate::get::percent_encode;
 use crate::resource::Resource;
 

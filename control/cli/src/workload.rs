@@ -2,9 +2,9 @@
 
 use api::json::{items, text};
 use api::selector::LabelSelector;
+use api_client::{Client, CommandError, Result};
 use serde_json::Value;
 
-use crate::client::{Client, CommandError, Result};
 use crate::get::percent_encode;
 use crate::resource::{Discovery, check_name};
 

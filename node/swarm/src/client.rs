@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use api::docker_swarm::NAMESPACE;
-use cli::CommandError;
-use cli::client::{BodyStream, empty_request, json_request};
+use api_client::{BodyStream, CommandError, empty_request, json_request};
 use docker::error::{Error, Result};
 use futures::AsyncBufRead;
 use http::Method;
@@ -22,11 +21,11 @@ const JSON: &str = "application/json";
 
 /// A client of the API server. Objects are in [`NAMESPACE`] unless a path or an object says otherwise.
 #[derive(Clone, Debug)]
-pub(crate) struct Client(cli::Client);
+pub(crate) struct Client(api_client::Client);
 
 impl Client {
     pub(crate) async fn connect(kubeconfig: &str) -> Result<Self> {
-        let client = cli::Client::from_kubeconfig(kubeconfig).await.and_then(cli::Client::without_proxy);
+        let client = api_client::Client::from_kubeconfig(kubeconfig).await.and_then(api_client::Client::without_proxy);
         client.map(Self).map_err(Error::system("connect to the API server"))
     }
 
@@ -117,7 +116,7 @@ impl Client {
     }
 }
 
-async fn within<T>(limit: Duration, path: &str, request: impl Future<Output = cli::client::Result<T>>) -> Result<T> {
+async fn within<T>(limit: Duration, path: &str, request: impl Future<Output = api_client::Result<T>>) -> Result<T> {
     let attempt = || format!("request {path} from the API server");
     let response = tokio::time::timeout(limit, request).await.map_err(|elapsed| Error::system(attempt())(elapsed))?;
     response.map_err(|error| match error {

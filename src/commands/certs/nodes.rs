@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use agent::renewal::{CONFIRMED, REQUESTED, fingerprint};
 use anyhow::Context;
+use api_client::{empty_request, json_request};
 use cli::Client;
-use cli::client::{empty_request, json_request};
 use http::Method;
 use serde_json::{Value, json};
 use tokio::time::Instant;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use api::{bootstrap_token, error_chain, json};
+use api_client::empty_request;
 use cli::Client;
 use cli::arguments::{Rotate, Target};
-use cli::client::empty_request;
 use cli::progress::Progress;
 use futures::future::join_all;
 use http::{Method, Uri};
@@ -86,7 +86,7 @@ pub(super) async fn run(options: &Rotate, data: &Path) -> anyhow::Result<()> {
 /// Returns a client of this machine's API server with a newly issued certificate, and the server's `HOST:PORT`.
 async fn connect(options: &Rotate, data: &Path, keys: &KeySet, seam: &Seam) -> anyhow::Result<(Client, String)> {
     let kubeconfig = Some(options.kubeconfig.clone().unwrap_or_else(|| data.join(KUBECONFIG)));
-    let url: Uri = Client::connect(&Target { kubeconfig, namespace: None }, None).await?.server().parse()?;
+    let url: Uri = cli::connect(&Target { kubeconfig, namespace: None }, None).await?.server().parse()?;
     let address = url.authority().context("the kubeconfig has no server address")?.to_string();
 
     let admin = keys.new_from(Stage::Issue).admin(seam.now())?;

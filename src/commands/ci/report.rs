@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use api::json::{items, text};
+use api_client::empty_request;
 use cli::Client;
 use cli::arguments::{Logs, Target};
-use cli::client::empty_request;
 use futures::AsyncReadExt;
 use http::Method;
 use serde_json::Value;

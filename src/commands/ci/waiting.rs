@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use api::json::{items, text};
+use api_client::empty_request;
 use cli::Client;
-use cli::client::empty_request;
 use cli::resource::Discovery;
 use http::Method;
 use serde_json::Value;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::json::{items, text};
 use api::meta::{Revision, Timestamp};
-use cli::client::empty_request;
+use api_client::empty_request;
 use cli::{Client, CommandError};
 use futures::AsyncBufReadExt;
 use http::Method;

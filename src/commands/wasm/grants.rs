@@ -4,8 +4,8 @@ mod annotations;
 
 use api::json::{items, text};
 use api::wasm_grants::{CONFIG_PREFIX, config_map_names};
+use api_client::empty_request;
 use cli::arguments::ShowGrants;
-use cli::client::empty_request;
 use cli::{Client, CommandError, output};
 use futures::AsyncReadExt;
 use http::Method;

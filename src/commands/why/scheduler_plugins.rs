@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use api::json::{integer, items, text};
 use api::plugins::{GROUP, PLURAL, SchedulingPlugin};
-use cli::client::empty_request;
+use api_client::empty_request;
 use cli::{Client, CommandError};
 use http::Method;
 use plugins::LocalPlugin;

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use api::meta::Timestamp;
+use api_client::empty_request;
 use cli::Client;
-use cli::client::empty_request;
 use cli::progress::Progress;
 use http::Method;
 use seam::Seam;

@@ -10,8 +10,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use anyhow::Context;
+use api_client::ResponseBody;
 use cli::Client;
-use cli::client::ResponseBody;
 use http::header::{
     AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, COOKIE, HOST, ORIGIN, UPGRADE,
     X_CONTENT_TYPE_OPTIONS,

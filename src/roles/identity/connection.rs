@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use cli::client::empty_request;
+use api_client::empty_request;
 use cli::progress::Progress;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;

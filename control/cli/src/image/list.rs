@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use api_client::Result;
 use http::Method;
 use indicatif::DecimalBytes;
 use serde_json::Value;
 
 use super::{Nodes, print_line};
 use crate::arguments::{InspectImage, Ls, OutputFormat, Rm};
-use crate::client::Result;
 use crate::get::{self, percent_encode};
 use crate::output;
 

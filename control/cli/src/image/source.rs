@@ -6,11 +6,10 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
+use api_client::{BodyStream, CommandError, Result};
 use futures::StreamExt;
 use tokio::sync::mpsc;
 use tokio_util::io::ReaderStream;
-
-use crate::client::{BodyStream, CommandError, Result};
 
 /// Bytes read at a time, and chunks that are buffered for the slowest node.
 const CHUNK_SIZE: usize = 1 << 17;

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::PermissionsExt;
 
+use api_client::{CommandError, Result, empty_request};
 use futures::AsyncReadExt;
 use futures::future::join_all;
 use http::Method;
@@ -11,7 +12,6 @@ use serde_json::Value;
 use super::source::Source;
 use super::{Credentials, Nodes, print_line, step};
 use crate::arguments::{Export, Import};
-use crate::client::{CommandError, Result, empty_request};
 use crate::get::percent_encode;
 use crate::progress::{Gauge, Progress, Step};
 

@@ -7,7 +7,6 @@ use kube::config::{Kubeconfig, KubeconfigError};
 use serde_json::Value;
 
 use super::{CommandError, Result};
-use crate::arguments::Target;
 
 /// Fields with paths, which are relative to the kubeconfig: the list, and the field in its items.
 const PATH_FIELDS: [(&str, &str); 5] = [
@@ -32,9 +31,9 @@ pub(super) struct FoundKubeconfig {
 
 /// Reads the file that the command names or those of `KUBECONFIG`, else that of `up` on this machine (`local`) or
 /// the user's.
-pub(super) fn find(target: &Target, local: Option<&Path>) -> Result<FoundKubeconfig> {
-    if let Some(path) = &target.kubeconfig {
-        return read([path.clone()].into(), true);
+pub(super) fn find(named: Option<&Path>, local: Option<&Path>) -> Result<FoundKubeconfig> {
+    if let Some(path) = named {
+        return read([path.to_owned()].into(), true);
     }
     let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
     let listed: Vec<PathBuf> = std::env::split_paths(&listed).filter(|path| !path.as_os_str().is_empty()).collect();

@@ -8,7 +8,7 @@ use tower::retry::Policy;
 
 /// Extension of a request that must not be repeated if the server may have executed it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SendOnce;
+pub struct SendOnce;
 
 /// Extension of a request of another client, which decides on retries itself.
 #[derive(Clone, Copy, Debug)]
