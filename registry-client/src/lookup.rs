@@ -1,5 +1,6 @@
 //! Requests to a registry that fetch no image: login, tags, and the platforms of a reference.
 
+use futures::future::BoxFuture;
 use serde::Deserialize;
 
 use crate::authenticator::Actions;
@@ -29,67 +30,77 @@ impl Client {
     ///
     /// # Errors
     /// [`PullError::Denied`], or the registry cannot be reached.
-    pub async fn check_login(&self, reference: &Reference, credentials: &Credentials) -> Result<(), PullError> {
-        let source = self.source(reference, Some(credentials))?;
-        let failed = |error| source.pull_error("the login", error);
+    pub fn check_login<'a>(
+        &'a self,
+        reference: &'a Reference,
+        credentials: &'a Credentials,
+    ) -> BoxFuture<'a, Result<(), PullError>> {
+        Box::pin(async move {
+            let source = self.source(reference, Some(credentials))?;
+            let failed = |error| source.pull_error("the login", error);
 
-        let root = self.repository(reference, "", Some(credentials), Actions::Pull);
-        let root = root.map_err(|error| failed(RequestError::Permanent(error.to_string())))?;
-        root.fetch_document("").await.map(drop).map_err(failed)
+            let root = self.repository(reference, "", Some(credentials), Actions::Pull);
+            let root = root.map_err(|error| failed(RequestError::Permanent(error.to_string())))?;
+            root.fetch_document("").await.map(drop).map_err(failed)
+        })
     }
 
     /// Lists the tags of a reference's repository, at the first of its mirrors and its registry that answers.
     ///
     /// # Errors
     /// See [`PullError`].
-    pub async fn tags(
-        &self,
-        reference: &Reference,
-        credentials: Option<&Credentials>,
-    ) -> Result<Vec<String>, PullError> {
-        let source = self.source(reference, credentials)?;
-        let failed = |error| source.pull_error("the tags", error);
-        let invalid = |error: &dyn std::error::Error| failed(RequestError::Permanent(error.to_string()));
+    pub fn tags<'a>(
+        &'a self,
+        reference: &'a Reference,
+        credentials: Option<&'a Credentials>,
+    ) -> BoxFuture<'a, Result<Vec<String>, PullError>> {
+        Box::pin(async move {
+            let source = self.source(reference, credentials)?;
+            let failed = |error| source.pull_error("the tags", error);
+            let invalid = |error: &dyn std::error::Error| failed(RequestError::Permanent(error.to_string()));
 
-        let mut document = Err(RequestError::Permanent("there is no registry".to_owned()));
-        for (remote, _) in &source.remotes {
-            document = remote.fetch_document("tags/list").await;
-            if document.is_ok() {
-                break;
+            let mut document = Err(RequestError::Permanent("there is no registry".to_owned()));
+            for (remote, _) in &source.remotes {
+                document = remote.fetch_document("tags/list").await;
+                if document.is_ok() {
+                    break;
+                }
             }
-        }
-        let list: TagList = serde_json::from_slice(&document.map_err(failed)?).map_err(|error| invalid(&error))?;
-        Ok(list.tags.unwrap_or_default())
+            let list: TagList = serde_json::from_slice(&document.map_err(failed)?).map_err(|error| invalid(&error))?;
+            Ok(list.tags.unwrap_or_default())
+        })
     }
 
     /// Describes the manifest or index that a reference names.
     ///
     /// # Errors
     /// See [`PullError`].
-    pub async fn distribution(
-        &self,
-        reference: &Reference,
-        credentials: Option<&Credentials>,
-    ) -> Result<Distribution, PullError> {
-        let source = self.source(reference, credentials)?;
-        let invalid =
-            |error: serde_json::Error| PullError::Manifest { reference: source.name(), why: error.to_string() };
+    pub fn distribution<'a>(
+        &'a self,
+        reference: &'a Reference,
+        credentials: Option<&'a Credentials>,
+    ) -> BoxFuture<'a, Result<Distribution, PullError>> {
+        Box::pin(async move {
+            let source = self.source(reference, credentials)?;
+            let invalid =
+                |error: serde_json::Error| PullError::Manifest { reference: source.name(), why: error.to_string() };
 
-        let (_, bytes) = source.named_manifest().await?;
-        let (media_type, platforms) = match Document::parse(&bytes).map_err(invalid)? {
-            Document::Index(index) => {
-                (media::INDEX.to_owned(), index.manifests.into_iter().filter_map(|entry| entry.platform).collect())
-            }
-            Document::Manifest(manifest) => {
-                let config = self.remote_image(reference, credentials)?.blob(&manifest.config).await?;
-                let platform = serde_json::from_slice(&config).ok();
-                (manifest.media_type.unwrap_or_else(|| media::MANIFEST.to_owned()), Vec::from_iter(platform))
-            }
-        };
+            let (_, bytes) = source.named_manifest().await?;
+            let (media_type, platforms) = match Document::parse(&bytes).map_err(invalid)? {
+                Document::Index(index) => {
+                    (media::INDEX.to_owned(), index.manifests.into_iter().filter_map(|entry| entry.platform).collect())
+                }
+                Document::Manifest(manifest) => {
+                    let config = self.remote_image(reference, credentials)?.blob(&manifest.config).await?;
+                    let platform = serde_json::from_slice(&config).ok();
+                    (manifest.media_type.unwrap_or_else(|| media::MANIFEST.to_owned()), Vec::from_iter(platform))
+                }
+            };
 
-        let (digest, size) = (Digest::of(&bytes), bytes.len() as u64);
-        let descriptor = Descriptor { media_type, digest, size, platform: None, annotations: Default::default() };
-        Ok(Distribution { descriptor, platforms })
+            let (digest, size) = (Digest::of(&bytes), bytes.len() as u64);
+            let descriptor = Descriptor { media_type, digest, size, platform: None, annotations: Default::default() };
+            Ok(Distribution { descriptor, platforms })
+        })
     }
 
     /// Whether this client's cache shows that it has pulled from the repository of a reference.

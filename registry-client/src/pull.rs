@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 
@@ -124,35 +125,39 @@ impl Client {
     ///
     /// # Errors
     /// See [`PullError`].
-    pub async fn resolve(
-        &self,
-        reference: &Reference,
-        credentials: Option<&Credentials>,
-    ) -> Result<ResolvedImage, PullError> {
-        let source = self.source(reference, credentials)?;
-        let ResolvedManifest { digest, manifest, bytes } =
-            source.resolve(self.preferred, self.platform.as_ref()).await?;
-        Ok(ResolvedImage { digest, manifest, bytes, source })
+    pub fn resolve<'a>(
+        &'a self,
+        reference: &'a Reference,
+        credentials: Option<&'a Credentials>,
+    ) -> BoxFuture<'a, Result<ResolvedImage, PullError>> {
+        Box::pin(async move {
+            let source = self.source(reference, credentials)?;
+            let ResolvedManifest { digest, manifest, bytes } =
+                source.resolve(self.preferred, self.platform.as_ref()).await?;
+            Ok(ResolvedImage { digest, manifest, bytes, source })
+        })
     }
 
     /// Fetches and verifies the manifest, config and layers that the store does not have yet.
     ///
     /// # Errors
     /// See [`PullError`].
-    pub async fn pull(
-        &self,
-        reference: &Reference,
-        credentials: Option<&Credentials>,
-        blobs: &Arc<BlobStore>,
+    pub fn pull<'a>(
+        &'a self,
+        reference: &'a Reference,
+        credentials: Option<&'a Credentials>,
+        blobs: &'a Arc<BlobStore>,
         progress: Option<mpsc::Sender<Progress>>,
-    ) -> Result<PulledImage, PullError> {
-        let image = self.resolve(reference, credentials).await?;
-        image.store_manifest(blobs)?;
-        let meter = image.meter(progress);
-        // Futures that are created beforehand let the compiler see that the whole pull is `Send`.
-        let fetches: Vec<_> = image.parts().into_iter().map(|part| image.fetch(part, blobs, &meter)).collect();
-        futures::stream::iter(fetches).buffer_unordered(PARALLEL_BLOBS).try_collect::<Vec<()>>().await?;
-        Ok(PulledImage { digest: image.digest, manifest: image.manifest })
+    ) -> BoxFuture<'a, Result<PulledImage, PullError>> {
+        Box::pin(async move {
+            let image = self.resolve(reference, credentials).await?;
+            image.store_manifest(blobs)?;
+            let meter = image.meter(progress);
+            // Futures that are created beforehand let the compiler see that the whole pull is `Send`.
+            let fetches: Vec<_> = image.parts().into_iter().map(|part| image.fetch(part, blobs, &meter)).collect();
+            futures::stream::iter(fetches).buffer_unordered(PARALLEL_BLOBS).try_collect::<Vec<()>>().await?;
+            Ok(PulledImage { digest: image.digest, manifest: image.manifest })
+        })
     }
 }
 
@@ -199,7 +204,12 @@ impl ResolvedImage {
     ///
     /// # Errors
     /// See [`PullError`].
-    pub async fn fetch(&self, part: &Descriptor, blobs: &Arc<BlobStore>, meter: &Meter) -> Result<(), PullError> {
-        self.source.fetch_blob(part, blobs, meter).await
+    pub fn fetch<'a>(
+        &'a self,
+        part: &'a Descriptor,
+        blobs: &'a Arc<BlobStore>,
+        meter: &'a Meter,
+    ) -> BoxFuture<'a, Result<(), PullError>> {
+        Box::pin(self.source.fetch_blob(part, blobs, meter))
     }
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use http::HeaderValue;
 use tokio::sync::mpsc;
 
@@ -61,36 +62,39 @@ impl Client {
     ///
     /// # Errors
     /// See [`PushError`].
-    pub async fn push(
-        &self,
-        reference: &Reference,
-        credentials: Option<&Credentials>,
-        blobs: &BlobStore,
-        manifest: &Digest,
+    pub fn push<'a>(
+        &'a self,
+        reference: &'a Reference,
+        credentials: Option<&'a Credentials>,
+        blobs: &'a BlobStore,
+        manifest: &'a Digest,
         progress: Option<mpsc::Sender<Progress>>,
-    ) -> Result<(), PushError> {
-        let unreadable =
-            |what: &str, cause| PushError::Disk { reference: reference.to_string(), what: what.to_owned(), cause };
-        let bytes = read_document(blobs, manifest).map_err(|cause| unreadable(MANIFEST, cause))?;
-        let links = ManifestLinks::parse(&bytes, None);
-        let links = links.map_err(|why| unreadable(MANIFEST, io::Error::other(why)))?;
-        let media_type = HeaderValue::from_str(links.media_type());
-        let media_type = media_type.map_err(|error| unreadable(MANIFEST, io::Error::other(error)))?;
-        let invalid = |error: HostError| push_error(reference, "anything", RequestError::Permanent(error.to_string()));
-        let registry = self.registry(reference, credentials, Actions::PullAndPush).map_err(invalid)?;
-        let parts: Vec<_> = links.blobs().collect();
-        let meter = &Arc::new(Meter::new(parts.iter().map(|part| part.size).sum(), progress));
-        for part in parts {
-            let what = format!("blob {}", part.digest);
-            let path = &blobs.path(&part.digest);
-            let length = std::fs::metadata(path).map_err(|cause| unreadable(&what, cause))?.len();
-            let blob = &Upload { digest: &part.digest, path, length, meter };
-            let sent = with_retries(TRIES, || send_missing(&registry, blob)).await;
-            sent.map_err(|error| push_error(reference, &what, error))?;
-        }
-        let name = reference.name_in_repository();
-        let sent = with_retries(TRIES, || registry.put_manifest(name, &media_type, &bytes)).await;
-        sent.map_err(|error| push_error(reference, MANIFEST, error))
+    ) -> BoxFuture<'a, Result<(), PushError>> {
+        Box::pin(async move {
+            let unreadable =
+                |what: &str, cause| PushError::Disk { reference: reference.to_string(), what: what.to_owned(), cause };
+            let bytes = read_document(blobs, manifest).map_err(|cause| unreadable(MANIFEST, cause))?;
+            let links = ManifestLinks::parse(&bytes, None);
+            let links = links.map_err(|why| unreadable(MANIFEST, io::Error::other(why)))?;
+            let media_type = HeaderValue::from_str(links.media_type());
+            let media_type = media_type.map_err(|error| unreadable(MANIFEST, io::Error::other(error)))?;
+            let invalid =
+                |error: HostError| push_error(reference, "anything", RequestError::Permanent(error.to_string()));
+            let registry = self.registry(reference, credentials, Actions::PullAndPush).map_err(invalid)?;
+            let parts: Vec<_> = links.blobs().collect();
+            let meter = &Arc::new(Meter::new(parts.iter().map(|part| part.size).sum(), progress));
+            for part in parts {
+                let what = format!("blob {}", part.digest);
+                let path = &blobs.path(&part.digest);
+                let length = std::fs::metadata(path).map_err(|cause| unreadable(&what, cause))?.len();
+                let blob = &Upload { digest: &part.digest, path, length, meter };
+                let sent = with_retries(TRIES, || send_missing(&registry, blob)).await;
+                sent.map_err(|error| push_error(reference, &what, error))?;
+            }
+            let name = reference.name_in_repository();
+            let sent = with_retries(TRIES, || registry.put_manifest(name, &media_type, &bytes)).await;
+            sent.map_err(|error| push_error(reference, MANIFEST, error))
+        })
     }
 }
 

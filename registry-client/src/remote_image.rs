@@ -1,5 +1,7 @@
 //! Reads an image's manifest and config at its registry, without pulling it.
 
+use futures::future::BoxFuture;
+
 use crate::client::{Client, Credentials};
 use crate::manifest::{DOCUMENT_LENGTH_MAX, Descriptor, Manifest, PlatformPreference};
 use crate::pull::PullError;
@@ -32,28 +34,36 @@ impl RemoteImage {
     ///
     /// # Errors
     /// See [`PullError`].
-    pub async fn manifest(&self) -> Result<Manifest, PullError> {
-        self.source.resolve(self.preferred, None).await.map(|found| found.manifest)
+    pub fn manifest(&self) -> BoxFuture<'_, Result<Manifest, PullError>> {
+        Box::pin(async move { self.source.resolve(self.preferred, None).await.map(|found| found.manifest) })
     }
 
     /// Reads a blob that the manifest names, of at most [`DOCUMENT_LENGTH_MAX`] bytes.
     ///
     /// # Errors
     /// See [`PullError`].
-    pub async fn blob(&self, descriptor: &Descriptor) -> Result<Vec<u8>, PullError> {
-        if descriptor.size > DOCUMENT_LENGTH_MAX as u64 {
-            let why =
-                format!("blob {} has {} bytes: the limit is {DOCUMENT_LENGTH_MAX}", descriptor.digest, descriptor.size);
-            return Err(PullError::Manifest { reference: self.source.name(), why });
-        }
-        self.source.fetch_small_blob(descriptor).await
+    pub fn blob<'a>(&'a self, descriptor: &'a Descriptor) -> BoxFuture<'a, Result<Vec<u8>, PullError>> {
+        Box::pin(async move {
+            if descriptor.size > DOCUMENT_LENGTH_MAX as u64 {
+                let why = format!(
+                    "blob {} has {} bytes: the limit is {DOCUMENT_LENGTH_MAX}",
+                    descriptor.digest, descriptor.size
+                );
+                return Err(PullError::Manifest { reference: self.source.name(), why });
+            }
+            self.source.fetch_small_blob(descriptor).await
+        })
     }
 
     /// Reads at most the first `length` bytes of a blob. Unlike a whole blob, they cannot be checked against its digest.
     ///
     /// # Errors
     /// See [`PullError`].
-    pub async fn blob_start(&self, descriptor: &Descriptor, length: usize) -> Result<Vec<u8>, PullError> {
-        self.source.fetch_blob_start(descriptor, length).await
+    pub fn blob_start<'a>(
+        &'a self,
+        descriptor: &'a Descriptor,
+        length: usize,
+    ) -> BoxFuture<'a, Result<Vec<u8>, PullError>> {
+        Box::pin(self.source.fetch_blob_start(descriptor, length))
     }
 }

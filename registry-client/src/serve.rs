@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -77,15 +78,17 @@ impl Registry {
     ///
     /// # Errors
     /// When the address cannot be bound.
-    pub async fn start(config: RegistryConfig, store: Arc<RepositoryStore>) -> std::io::Result<Self> {
-        let listener = listen(config.listen)?;
-        let address = listener.local_addr()?;
-        store.set_hosts(hosts(address, config.hosts));
-        let uploads = Arc::new(Uploads::new(config.upload_timeout, config.quota));
-        let uses_tls = config.tls.is_some();
-        let service = Arc::new(RegistryService { store, uploads, access: config.access, uses_tls });
-        let task = tokio::spawn(accept(listener, config.tls.map(TlsAcceptor::from), service));
-        Ok(Self { address, task })
+    pub fn start(config: RegistryConfig, store: Arc<RepositoryStore>) -> BoxFuture<'static, std::io::Result<Self>> {
+        Box::pin(async move {
+            let listener = listen(config.listen)?;
+            let address = listener.local_addr()?;
+            store.set_hosts(hosts(address, config.hosts));
+            let uploads = Arc::new(Uploads::new(config.upload_timeout, config.quota));
+            let uses_tls = config.tls.is_some();
+            let service = Arc::new(RegistryService { store, uploads, access: config.access, uses_tls });
+            let task = tokio::spawn(accept(listener, config.tls.map(TlsAcceptor::from), service));
+            Ok(Self { address, task })
+        })
     }
 
     /// Address on which it listens.

@@ -14,6 +14,7 @@ use crate::manifest::Document;
 use crate::pull::PullError;
 use crate::reference::Reference;
 use crate::repositories::RepositoryStore;
+use futures::future::BoxFuture;
 pub use key::PublicKey;
 pub use policy::{PolicyError, SignaturePolicy, SignatureRules};
 use repository::SignedRepository;
@@ -53,14 +54,16 @@ impl Client {
     ///
     /// # Errors
     /// See [`SignatureError`].
-    pub async fn verify_signature(
-        &self,
-        reference: &Reference,
-        credentials: Option<&Credentials>,
-        keys: &[PublicKey],
-    ) -> Result<Verified, SignatureError> {
-        let source = self.source(reference, credentials).map_err(SignatureError::Unavailable)?;
-        verify(&SignedRepository::Remote(source), keys).await
+    pub fn verify_signature<'a>(
+        &'a self,
+        reference: &'a Reference,
+        credentials: Option<&'a Credentials>,
+        keys: &'a [PublicKey],
+    ) -> BoxFuture<'a, Result<Verified, SignatureError>> {
+        Box::pin(async move {
+            let source = self.source(reference, credentials).map_err(SignatureError::Unavailable)?;
+            verify(&SignedRepository::Remote(source), keys).await
+        })
     }
 }
 
@@ -69,12 +72,12 @@ impl RepositoryStore {
     ///
     /// # Errors
     /// See [`SignatureError`].
-    pub async fn verify_signature(
-        &self,
-        reference: &Reference,
-        keys: &[PublicKey],
-    ) -> Result<Verified, SignatureError> {
-        verify(&SignedRepository::Local(self, reference), keys).await
+    pub fn verify_signature<'a>(
+        &'a self,
+        reference: &'a Reference,
+        keys: &'a [PublicKey],
+    ) -> BoxFuture<'a, Result<Verified, SignatureError>> {
+        Box::pin(async move { verify(&SignedRepository::Local(self, reference), keys).await })
     }
 }
 

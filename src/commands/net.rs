@@ -2,11 +2,10 @@
 
 use std::process::ExitCode;
 
-use agent::{TraceCheck, TracePort, TraceState, TraceTarget, TracedObjects, trace};
+use agent::{TraceCheck, TracePort, TraceState, TraceTarget, TracedKind, TracedObjects, trace};
 use cli::arguments::{Net, NetCommand, NetworkKind, NetworkObject, TraceConnection};
 use cli::{Client, CommandError, output, workload};
 use network::contract::Protocol;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::roles::node_config::CLUSTER_DOMAIN;
@@ -83,14 +82,17 @@ fn parse_port(text: &str) -> Result<TracePort, CommandError> {
     Ok(TracePort { port: port.to_owned(), protocol })
 }
 
-async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, CommandError> {
-    let object = client.get(path).await?;
-    serde_json::from_value(object).map_err(|error| CommandError::Unreachable(format!("cannot parse {path}: {error}")))
+async fn get<T: TracedKind>(client: &Client, path: &str) -> Result<T, CommandError> {
+    parse_object(&client.get(path).await?, path)
 }
 
-async fn list<T: DeserializeOwned>(client: &Client, path: &str) -> Result<Vec<T>, CommandError> {
-    let mut list: Value = get(client, path).await?;
-    serde_json::from_value(list["items"].take())
+async fn list<T: TracedKind>(client: &Client, path: &str) -> Result<Vec<T>, CommandError> {
+    let list = client.get(path).await?;
+    api::json::items(&list, "/items").iter().map(|item| parse_object(item, path)).collect()
+}
+
+fn parse_object<T: TracedKind>(object: &Value, path: &str) -> Result<T, CommandError> {
+    T::from_json(&object.to_string())
         .map_err(|error| CommandError::Unreachable(format!("cannot parse {path}: {error}")))
 }
 

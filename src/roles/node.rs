@@ -78,7 +78,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
                         docker.stop_containers().await;
                     }
                 };
-                tokio::join!(running.end_pods(), Box::pin(containers));
+                tokio::join!(running.end_pods(), containers);
             }
             () = Box::pin(follow_rotations(&running, &mut renewed)) => {}
         }

@@ -187,7 +187,7 @@ async fn open(
 
     let wait_status = config.wait_status.subscribe();
     let store = tokio::select! {
-        store = Box::pin(Store::open(config, seam.clone())) => store?,
+        store = Store::open(config, seam.clone()) => store?,
         Err(error) = report_waits(wait_status) => return Err(error).context("cannot report to the parent process"),
     };
     Ok((bound_server, store))

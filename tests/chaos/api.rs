@@ -4,8 +4,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use api_client::{empty_request, json_request};
 use cli::arguments::Target;
-use cli::client::{empty_request, json_request};
 use cli::{Client, CommandError};
 use futures::{AsyncBufReadExt, StreamExt};
 use http::Method;
@@ -30,7 +30,7 @@ pub(crate) fn revision(object: &Value) -> u64 {
 }
 
 async fn connect(member: &Member) -> Client {
-    Client::connect(&Target { kubeconfig: Some(member.kubeconfig()), namespace: None }, None).await.unwrap()
+    cli::connect(&Target { kubeconfig: Some(member.kubeconfig()), namespace: None }, None).await.unwrap()
 }
 
 impl Api {

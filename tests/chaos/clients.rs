@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use api_client::{empty_request, json_request};
 use cli::CommandError;
-use cli::client::{empty_request, json_request};
 use http::Method;
 use seam::Random;
 use serde_json::{Value, json};

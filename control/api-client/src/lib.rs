@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::{Method, Request, header};
 use http_body_util::BodyExt;
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
@@ -116,21 +117,28 @@ impl Client {
     ///
     /// # Errors
     /// When there is no kubeconfig, it cannot be used, or the context does not exist.
-    pub async fn from_files(path: Option<&Path>, context: Option<&str>, local: Option<&Path>) -> Result<Self> {
-        let kubeconfig::FoundKubeconfig { config: mut kubeconfig, paths, only_path } = kubeconfig::find(path, local)?;
-        if let Some(name) = context {
-            if !kubeconfig.contexts.iter().any(|context| context.name == name) {
-                return Err(CommandError::Kubeconfig(paths, format!("context \"{name}\" does not exist")));
+    pub fn from_files<'a>(
+        path: Option<&'a Path>,
+        context: Option<&'a str>,
+        local: Option<&'a Path>,
+    ) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            let kubeconfig::FoundKubeconfig { config: mut kubeconfig, paths, only_path } =
+                kubeconfig::find(path, local)?;
+            if let Some(name) = context {
+                if !kubeconfig.contexts.iter().any(|context| context.name == name) {
+                    return Err(CommandError::Kubeconfig(paths, format!("context \"{name}\" does not exist")));
+                }
+                kubeconfig.current_context = Some(name.to_owned());
             }
-            kubeconfig.current_context = Some(name.to_owned());
-        }
 
-        let unusable =
-            |cause: &dyn std::error::Error| CommandError::Kubeconfig(paths.clone(), upload::error_chain(cause));
-        let config = configure(kubeconfig).await.map_err(|error| unusable(&error))?;
-        let namespace = config.default_namespace.clone();
-        let kube = connector::api_client(&config).map_err(|error| unusable(&error))?;
-        Ok(Self { kube, config, kubeconfig: only_path, namespace })
+            let unusable =
+                |cause: &dyn std::error::Error| CommandError::Kubeconfig(paths.clone(), upload::error_chain(cause));
+            let config = configure(kubeconfig).await.map_err(|error| unusable(&error))?;
+            let namespace = config.default_namespace.clone();
+            let kube = connector::api_client(&config).map_err(|error| unusable(&error))?;
+            Ok(Self { kube, config, kubeconfig: only_path, namespace })
+        })
     }
 
     /// Connects with the text of a kubeconfig. The server may have any address, since the certificate authority
@@ -138,12 +146,14 @@ impl Client {
     ///
     /// # Errors
     /// When it cannot be used.
-    pub async fn from_kubeconfig(kubeconfig: &str) -> Result<Self> {
-        let unusable =
-            |cause: &dyn std::fmt::Display| CommandError::Kubeconfig("of this machine".into(), cause.to_string());
-        let kubeconfig = Kubeconfig::from_yaml(kubeconfig).map_err(|error| unusable(&error))?;
-        let config = configure(kubeconfig).await.map_err(|error| unusable(&error))?;
-        Self::with_any_address(config).map_err(|error| unusable(&error))
+    pub fn from_kubeconfig(kubeconfig: &str) -> BoxFuture<'_, Result<Self>> {
+        Box::pin(async move {
+            let unusable =
+                |cause: &dyn std::fmt::Display| CommandError::Kubeconfig("of this machine".into(), cause.to_string());
+            let kubeconfig = Kubeconfig::from_yaml(kubeconfig).map_err(|error| unusable(&error))?;
+            let config = configure(kubeconfig).await.map_err(|error| unusable(&error))?;
+            Self::with_any_address(config).map_err(|error| unusable(&error))
+        })
     }
 
     fn with_any_address(mut config: kube::Config) -> std::result::Result<Self, kube::Error> {
@@ -208,8 +218,8 @@ impl Client {
     ///
     /// # Errors
     /// When the server cannot be reached or returns an error.
-    pub async fn json(&self, request: Request<Vec<u8>>) -> Result<Value> {
-        Ok(self.kube.request(request).await?)
+    pub fn json(&self, request: Request<Vec<u8>>) -> BoxFuture<'_, Result<Value>> {
+        Box::pin(async move { Ok(self.kube.request(request).await?) })
     }
 
     /// Reads an object or a list.

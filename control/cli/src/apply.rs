@@ -9,6 +9,7 @@ use std::time::Duration;
 use api::json::text;
 use api::schema::Schema;
 use api_client::{Client, CommandError, Result, SendOnce, json_request};
+use futures::future::LocalBoxFuture;
 use futures::{FutureExt, TryFutureExt};
 use http::Method;
 use serde_json::{Value, json};
@@ -31,15 +32,17 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// When an object fails. If several fail, the error holds their number.
-pub async fn run(client: &Client, apply: &Apply) -> Result<()> {
-    if let Some(directory) = &apply.kustomize {
-        return Err(needs_kustomize(directory));
-    }
-    let objects = manifest::read(&manifest::expand(&apply.filename, apply.recursive)?)?;
-    if objects.iter().any(|object| text(object, "/apiVersion").starts_with("kustomize.config.k8s.io/")) {
-        return Err(needs_kustomize(Path::new("DIR")));
-    }
-    apply_all(client, objects, apply.dry_run).await
+pub fn run<'a>(client: &'a Client, apply: &'a Apply) -> LocalBoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        if let Some(directory) = &apply.kustomize {
+            return Err(needs_kustomize(directory));
+        }
+        let objects = manifest::read(&manifest::expand(&apply.filename, apply.recursive)?)?;
+        if objects.iter().any(|object| text(object, "/apiVersion").starts_with("kustomize.config.k8s.io/")) {
+            return Err(needs_kustomize(Path::new("DIR")));
+        }
+        apply_all(client, objects, apply.dry_run).await
+    })
 }
 
 fn needs_kustomize(directory: &Path) -> CommandError {
@@ -51,8 +54,8 @@ fn needs_kustomize(directory: &Path) -> CommandError {
 ///
 /// # Errors
 /// Same as [`run`].
-pub async fn apply_objects(client: &Client, objects: Vec<Value>) -> Result<()> {
-    apply_all(client, objects, DryRun::None).await
+pub fn apply_objects(client: &Client, objects: Vec<Value>) -> LocalBoxFuture<'_, Result<()>> {
+    Box::pin(apply_all(client, objects, DryRun::None))
 }
 
 async fn apply_all(client: &Client, objects: Vec<Value>, dry_run: DryRun) -> Result<()> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::json::{items, text};
 use api_client::{Client, CommandError, Result, json_request};
+use futures::future::LocalBoxFuture;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -20,34 +21,36 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// When an object does not exist (unless that is permitted) or the server refuses.
-pub async fn run(client: &Client, delete: &Delete) -> Result<()> {
-    let objects = find_objects(client, delete).await?;
-    if objects.is_empty() {
-        return Ok(output::line("No resources found")?);
-    }
-    // A selected object may disappear by itself before it is deleted.
-    let ignores_missing = delete.ignore_not_found || is_selection(delete);
-
-    let (mut deleted, mut failures) = (Vec::new(), Vec::new());
-    for object in &objects {
-        match send(client, delete, object).await {
-            Ok(response) => {
-                let (resource, force) = (resource_name(&object.resource), if delete.force { "force " } else { "" });
-                output::line(&format!("{resource} \"{}\" {force}deleted{}", object.name, delete.dry_run.suffix()))?;
-                let uid = response.pointer("/details/uid").or_else(|| response.pointer("/metadata/uid"));
-                deleted.push((object.path(), uid.cloned()));
-            }
-            Err(error) if error.is_not_found() && ignores_missing => {}
-            Err(error) => failures.push(error),
+pub fn run<'a>(client: &'a Client, delete: &'a Delete) -> LocalBoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let objects = find_objects(client, delete).await?;
+        if objects.is_empty() {
+            return Ok(output::line("No resources found")?);
         }
-    }
+        // A selected object may disappear by itself before it is deleted.
+        let ignores_missing = delete.ignore_not_found || is_selection(delete);
 
-    if delete.wait && !delete.no_wait && delete.dry_run == DryRun::None {
-        let limit = delete.timeout.filter(|seconds| *seconds > 0).map_or(Duration::MAX, Duration::from_secs);
-        let timed_out = |_| CommandError::Usage("timed out waiting for the objects to be deleted".into());
-        tokio::time::timeout(limit, wait_until_gone(client, &deleted)).await.map_err(timed_out)??;
-    }
-    summarize(failures, objects.len())
+        let (mut deleted, mut failures) = (Vec::new(), Vec::new());
+        for object in &objects {
+            match send(client, delete, object).await {
+                Ok(response) => {
+                    let (resource, force) = (resource_name(&object.resource), if delete.force { "force " } else { "" });
+                    output::line(&format!("{resource} \"{}\" {force}deleted{}", object.name, delete.dry_run.suffix()))?;
+                    let uid = response.pointer("/details/uid").or_else(|| response.pointer("/metadata/uid"));
+                    deleted.push((object.path(), uid.cloned()));
+                }
+                Err(error) if error.is_not_found() && ignores_missing => {}
+                Err(error) => failures.push(error),
+            }
+        }
+
+        if delete.wait && !delete.no_wait && delete.dry_run == DryRun::None {
+            let limit = delete.timeout.filter(|seconds| *seconds > 0).map_or(Duration::MAX, Duration::from_secs);
+            let timed_out = |_| CommandError::Usage("timed out waiting for the objects to be deleted".into());
+            tokio::time::timeout(limit, wait_until_gone(client, &deleted)).await.map_err(timed_out)??;
+        }
+        summarize(failures, objects.len())
+    })
 }
 
 /// Whether the command selects objects instead of naming them.

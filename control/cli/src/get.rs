@@ -5,6 +5,7 @@ mod template;
 
 use api::json::{items, text};
 use api_client::{Client, CommandError, Result, empty_request};
+use futures::future::LocalBoxFuture;
 use futures::{AsyncBufReadExt, StreamExt};
 use http::Method;
 use serde_json::{Value, json};
@@ -32,37 +33,39 @@ struct Query {
 ///
 /// # Errors
 /// When the server refuses, or the output cannot be written.
-pub async fn run(client: &Client, get: &Get) -> Result<()> {
-    let queries = queries(client, get).await?;
-    if get.watch && queries.len() > 1 {
-        return Err(CommandError::Usage("watch is only supported on one object or one resource type".into()));
-    }
-
-    let (mut responses, mut failures) = (Vec::new(), Vec::new());
-    for query in &queries {
-        match client.json(empty_request(Method::GET, &url(get, query), accept(get))?).await {
-            Ok(response) => responses.push((&query.resource, response)),
-            Err(error) if error.is_not_found() && get.ignore_not_found => {}
-            Err(error) => failures.push(error),
+pub fn run<'a>(client: &'a Client, get: &'a Get) -> LocalBoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let queries = queries(client, get).await?;
+        if get.watch && queries.len() > 1 {
+            return Err(CommandError::Usage("watch is only supported on one object or one resource type".into()));
         }
-    }
 
-    match &get.output {
-        None | Some(GetFormat::Wide) => print_tables(get, &responses)?,
-        Some(format) => print_objects(get, format, &responses, !get.no_headers)?,
-    }
-    let is_empty = responses.iter().all(|(_, response)| elements(response).is_empty());
-    let is_for_people = matches!(get.output, None | Some(GetFormat::Wide | GetFormat::Name));
-    if is_empty && is_for_people && failures.is_empty() && !get.ignore_not_found && !get.watch {
-        let is_namespaced = !get.selection.all_namespaces && queries.iter().any(|query| query.resource.namespaced);
-        let location = if is_namespaced { format!(" in {} namespace", client.namespace) } else { String::new() };
-        Progress::new().print_line(&format!("No resources found{location}."));
-    }
+        let (mut responses, mut failures) = (Vec::new(), Vec::new());
+        for query in &queries {
+            match client.json(empty_request(Method::GET, &url(get, query), accept(get))?).await {
+                Ok(response) => responses.push((&query.resource, response)),
+                Err(error) if error.is_not_found() && get.ignore_not_found => {}
+                Err(error) => failures.push(error),
+            }
+        }
 
-    if let (true, [query], [(_, response)]) = (get.watch, queries.as_slice(), responses.as_slice()) {
-        watch(client, get, query, response).await?;
-    }
-    summarize(failures, queries.len())
+        match &get.output {
+            None | Some(GetFormat::Wide) => print_tables(get, &responses)?,
+            Some(format) => print_objects(get, format, &responses, !get.no_headers)?,
+        }
+        let is_empty = responses.iter().all(|(_, response)| elements(response).is_empty());
+        let is_for_people = matches!(get.output, None | Some(GetFormat::Wide | GetFormat::Name));
+        if is_empty && is_for_people && failures.is_empty() && !get.ignore_not_found && !get.watch {
+            let is_namespaced = !get.selection.all_namespaces && queries.iter().any(|query| query.resource.namespaced);
+            let location = if is_namespaced { format!(" in {} namespace", client.namespace) } else { String::new() };
+            Progress::new().print_line(&format!("No resources found{location}."));
+        }
+
+        if let (true, [query], [(_, response)]) = (get.watch, queries.as_slice(), responses.as_slice()) {
+            watch(client, get, query, response).await?;
+        }
+        summarize(failures, queries.len())
+    })
 }
 
 async fn queries(client: &Client, get: &Get) -> Result<Vec<Query>> {

@@ -2,6 +2,7 @@
 
 use api_client::{Client, CommandError, Result, empty_request, json_request};
 use futures::AsyncBufReadExt;
+use futures::future::LocalBoxFuture;
 use http::Method;
 use serde_json::Value;
 
@@ -21,31 +22,37 @@ pub type Credentials = Option<(String, String)>;
 ///
 /// # Errors
 /// When the server or a node refuses, or a file cannot be read or written.
-pub async fn run(client: &Client, image: &Image, saved_login: &dyn Fn(&str) -> Result<Credentials>) -> Result<()> {
-    let nodes = Nodes::find(client, image.node.as_deref()).await?;
-    let credentials = |login: &Login, reference: &str| match &login.username {
-        Some(name) => Ok(Some((name.clone(), password()?))),
-        None => saved_login(reference),
-    };
-    match &image.command {
-        ImageCommand::Ls(options) => list::ls(&nodes, options).await,
-        ImageCommand::Inspect(options) => list::inspect(&nodes, options).await,
-        ImageCommand::Pull(options) => {
-            transfer::pull(&nodes, &options.image, &credentials(&options.login, &options.image)?).await
+pub fn run<'a>(
+    client: &'a Client,
+    image: &'a Image,
+    saved_login: &'a dyn Fn(&str) -> Result<Credentials>,
+) -> LocalBoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let nodes = Nodes::find(client, image.node.as_deref()).await?;
+        let credentials = |login: &Login, reference: &str| match &login.username {
+            Some(name) => Ok(Some((name.clone(), password()?))),
+            None => saved_login(reference),
+        };
+        match &image.command {
+            ImageCommand::Ls(options) => list::ls(&nodes, options).await,
+            ImageCommand::Inspect(options) => list::inspect(&nodes, options).await,
+            ImageCommand::Pull(options) => {
+                transfer::pull(&nodes, &options.image, &credentials(&options.login, &options.image)?).await
+            }
+            ImageCommand::Push(options) => {
+                let to = options.to.as_deref().unwrap_or(&options.image);
+                transfer::push(&nodes, &options.image, to, &credentials(&options.login, to)?).await
+            }
+            ImageCommand::Tag(options) => {
+                let query =
+                    format!("/images/tag?name={}&to={}", percent_encode(&options.image), percent_encode(&options.name));
+                nodes.on_each_holder(&options.image, async |node| node.json(Method::POST, &query).await.map(drop)).await
+            }
+            ImageCommand::Rm(options) => list::rm(&nodes, options).await,
+            ImageCommand::Import(options) => transfer::import(&nodes, options).await,
+            ImageCommand::Export(options) => transfer::export(&nodes, options).await,
         }
-        ImageCommand::Push(options) => {
-            let to = options.to.as_deref().unwrap_or(&options.image);
-            transfer::push(&nodes, &options.image, to, &credentials(&options.login, to)?).await
-        }
-        ImageCommand::Tag(options) => {
-            let query =
-                format!("/images/tag?name={}&to={}", percent_encode(&options.image), percent_encode(&options.name));
-            nodes.on_each_holder(&options.image, async |node| node.json(Method::POST, &query).await.map(drop)).await
-        }
-        ImageCommand::Rm(options) => list::rm(&nodes, options).await,
-        ImageCommand::Import(options) => transfer::import(&nodes, options).await,
-        ImageCommand::Export(options) => transfer::export(&nodes, options).await,
-    }
+    })
 }
 
 fn password() -> Result<String> {

@@ -2,6 +2,7 @@
 
 use api::json::{items, text};
 use api_client::{Client, CommandError, Result, empty_request};
+use futures::future::LocalBoxFuture;
 use futures::{AsyncBufReadExt, AsyncReadExt};
 use http::Method;
 use serde_json::Value;
@@ -25,32 +26,36 @@ const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 ///
 /// # Errors
 /// When the server refuses, or the output cannot be written.
-pub async fn print(client: &Client, options: &PrintLogs) -> Result<()> {
-    if let Some(("plugin" | "plugins", name)) = options.log.pod.split_once('/') {
-        return print_plugin(client, name).await;
-    }
-    let logs = find_logs(client, options).await?;
-    if logs.is_empty() {
-        Progress::new().print_line(&format!("No resources found in {} namespace.", client.namespace));
-    }
-    if let ([log], false) = (logs.as_slice(), options.prefix) {
-        return run(client, log).await;
-    }
-    if options.log.follow && logs.len() > FOLLOWED_MAX {
-        let count = logs.len();
-        return Err(CommandError::Usage(format!("cannot follow {count} logs at once: the maximum is {FOLLOWED_MAX}")));
-    }
-
-    let mut results = Vec::new();
-    let copies = logs.iter().map(|log| copy_lines(client, log, options.prefix));
-    if options.log.follow {
-        results = futures::future::join_all(copies).await;
-    } else {
-        for copy in copies {
-            results.push(copy.await);
+pub fn print<'a>(client: &'a Client, options: &'a PrintLogs) -> LocalBoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        if let Some(("plugin" | "plugins", name)) = options.log.pod.split_once('/') {
+            return print_plugin(client, name).await;
         }
-    }
-    summarize(results.into_iter().filter_map(Result::err).collect(), logs.len())
+        let logs = find_logs(client, options).await?;
+        if logs.is_empty() {
+            Progress::new().print_line(&format!("No resources found in {} namespace.", client.namespace));
+        }
+        if let ([log], false) = (logs.as_slice(), options.prefix) {
+            return run(client, log).await;
+        }
+        if options.log.follow && logs.len() > FOLLOWED_MAX {
+            let count = logs.len();
+            return Err(CommandError::Usage(format!(
+                "cannot follow {count} logs at once: the maximum is {FOLLOWED_MAX}"
+            )));
+        }
+
+        let mut results = Vec::new();
+        let copies = logs.iter().map(|log| copy_lines(client, log, options.prefix));
+        if options.log.follow {
+            results = futures::future::join_all(copies).await;
+        } else {
+            for copy in copies {
+                results.push(copy.await);
+            }
+        }
+        summarize(results.into_iter().filter_map(Result::err).collect(), logs.len())
+    })
 }
 
 /// Resolves the arguments into the logs of single containers.

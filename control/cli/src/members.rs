@@ -1,6 +1,7 @@
 //! `members`: lists the members of the control plane, and removes one of them.
 
 use api_client::{Client, Result, empty_request};
+use futures::future::LocalBoxFuture;
 use http::Method;
 use indicatif::DecimalBytes;
 use serde_json::Value;
@@ -15,16 +16,18 @@ const PATH: &str = "/bireme/members";
 ///
 /// # Errors
 /// When the server refuses, or the cluster has no leader.
-pub async fn run(client: &Client, options: &Members) -> Result<()> {
-    let (method, path) = match &options.command {
-        None => (Method::GET, PATH.to_owned()),
-        Some(MembersCommand::Rm { id }) => (Method::DELETE, format!("{PATH}/{id}")),
-    };
-    let members = client.json(empty_request(method, &path, "application/json")?).await?;
-    if options.output.is_some() {
-        return Ok(output::line(&format!("{members:#}"))?);
-    }
-    Ok(output::table(&rows(&members)).iter().try_for_each(|line| output::line(line))?)
+pub fn run<'a>(client: &'a Client, options: &'a Members) -> LocalBoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let (method, path) = match &options.command {
+            None => (Method::GET, PATH.to_owned()),
+            Some(MembersCommand::Rm { id }) => (Method::DELETE, format!("{PATH}/{id}")),
+        };
+        let members = client.json(empty_request(method, &path, "application/json")?).await?;
+        if options.output.is_some() {
+            return Ok(output::line(&format!("{members:#}"))?);
+        }
+        Ok(output::table(&rows(&members)).iter().try_for_each(|line| output::line(line))?)
+    })
 }
 
 /// Titles of the columns, and JSON pointers to their values. Times are 99th percentiles.

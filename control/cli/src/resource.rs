@@ -2,6 +2,7 @@
 
 use api::json::text;
 use api_client::{Client, CommandError, Result};
+use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -133,15 +134,17 @@ impl Discovery {
     ///
     /// # Errors
     /// When it cannot be reached.
-    pub async fn load(client: &Client) -> Result<Self> {
-        let groups: GroupList = parse(client.get("/apis").await?)?;
-        let mut versions = vec![String::from("v1")];
-        versions.extend(groups.groups.into_iter().map(|group| group.preferred_version.group_version));
-        let mut resources = Vec::new();
-        for group_version in versions {
-            resources.extend(Self::load_version(client, &group_version).await?.0);
-        }
-        Ok(Self(resources))
+    pub fn load(client: &Client) -> BoxFuture<'_, Result<Self>> {
+        Box::pin(async move {
+            let groups: GroupList = parse(client.get("/apis").await?)?;
+            let mut versions = vec![String::from("v1")];
+            versions.extend(groups.groups.into_iter().map(|group| group.preferred_version.group_version));
+            let mut resources = Vec::new();
+            for group_version in versions {
+                resources.extend(Self::load_version(client, &group_version).await?.0);
+            }
+            Ok(Self(resources))
+        })
     }
 
     async fn load_version(client: &Client, group_version: &str) -> Result<Self> {

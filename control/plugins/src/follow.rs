@@ -7,6 +7,7 @@ use std::time::Duration;
 use api::meta::{Epoch, Resource, Revision};
 use api::plugins::{GROUP, PLURAL, SchedulingPlugin};
 use api::verbs::Verbs;
+use futures::future::BoxFuture;
 use seam::Seam;
 use tokio::sync::watch;
 
@@ -79,19 +80,21 @@ impl Plugins {
 
     /// Follows the Plugin objects until it is dropped. `revisions` announces each write to the cluster, and `member` is the
     /// name under which calls are counted.
-    pub async fn run(
+    pub fn run(
         self: Arc<Self>,
         verbs: Arc<dyn Verbs>,
         revisions: watch::Receiver<Revision>,
         leadership: watch::Receiver<Option<Epoch>>,
         member: String,
-    ) {
-        let follower = Follower::new(Arc::clone(&self), StatusWriter::new(Arc::clone(&verbs), member));
-        // Side by side, because loading may wait for a registry.
-        tokio::select! {
-            () = self.publish_rules(&*verbs, revisions.clone(), leadership.clone()) => {}
-            () = Box::pin(self.load_plugins(follower, revisions, leadership)) => {}
-        }
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let follower = Follower::new(Arc::clone(&self), StatusWriter::new(Arc::clone(&verbs), member));
+            // Side by side, because loading may wait for a registry.
+            tokio::select! {
+                () = self.publish_rules(&*verbs, revisions.clone(), leadership.clone()) => {}
+                () = Box::pin(self.load_plugins(follower, revisions, leadership)) => {}
+            }
+        })
     }
 
     /// Keeps the rules of the scheduler in line with the Plugin objects, whether these are loaded or not.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::plugins::{ReviewAnswer, ReviewedRequest, SchedulingPlugin};
+use futures::future::LocalBoxFuture;
 use serde_json::Value;
 use wasm::Cache;
 use wasm::plugins::World;
@@ -114,28 +115,31 @@ impl LocalPlugin {
         Self::start(program, directory, component, PluginObject::of(object), None, FixedObjects::default()).await
     }
 
-    async fn start(
-        program: &Path,
-        directory: &Path,
-        component: &Path,
+    fn start<'a>(
+        program: &'a Path,
+        directory: &'a Path,
+        component: &'a Path,
         object: PluginObject,
         only_server: Option<SocketAddr>,
         objects: FixedObjects,
-    ) -> Result<Self, LoadError> {
-        let cache = Cache::open(directory)?;
-        let output = Arc::new(OutputLog::default());
-        let guests = Guests::new(Arc::clone(&output), Arc::new(objects)).with_only_server(only_server);
-        let process = Arc::new(PluginProcess::start(program, guests).map_err(LoadError::StartProcess)?);
-        let host = LocalHost { program: program.to_owned(), component: component.to_owned(), cache, process, output };
-        Arc::new(host).load(object).await
+    ) -> LocalBoxFuture<'a, Result<Self, LoadError>> {
+        Box::pin(async move {
+            let cache = Cache::open(directory)?;
+            let output = Arc::new(OutputLog::default());
+            let guests = Guests::new(Arc::clone(&output), Arc::new(objects)).with_only_server(only_server);
+            let process = Arc::new(PluginProcess::start(program, guests).map_err(LoadError::StartProcess)?);
+            let host =
+                LocalHost { program: program.to_owned(), component: component.to_owned(), cache, process, output };
+            Arc::new(host).load(object).await
+        })
     }
 
     /// Loads the component once more into the same process, from its compiled code.
     ///
     /// # Errors
     /// If the component cannot be read, compiled or instantiated.
-    pub async fn load_again(&self) -> Result<Self, LoadError> {
-        Arc::clone(&self.host).load(self.plugin.object().clone()).await
+    pub fn load_again(&self) -> LocalBoxFuture<'_, Result<Self, LoadError>> {
+        Box::pin(Arc::clone(&self.host).load(self.plugin.object().clone()))
     }
 
     /// Id of its process, while that runs.
@@ -161,58 +165,63 @@ impl LocalPlugin {
     ///
     /// # Errors
     /// The reason why it did not answer.
-    pub async fn review(&self, request: &ReviewedRequest<'_>) -> Result<ReviewAnswer, PluginError> {
-        answers::review(&self.plugin, request).await
+    pub fn review<'a>(
+        &'a self,
+        request: &'a ReviewedRequest<'_>,
+    ) -> LocalBoxFuture<'a, Result<ReviewAnswer, PluginError>> {
+        Box::pin(answers::review(&self.plugin, request))
     }
 
     /// Asks a controller component about an object. `owned` and `read` are the other objects that it sees.
     ///
     /// # Errors
     /// The reason why it did not answer, or an answer that no cluster accepts.
-    pub async fn reconcile(
-        &self,
-        object: &Value,
-        owned: &[Value],
-        read: &[Value],
-    ) -> Result<ReconcileAnswer, PluginError> {
-        let texts = |objects: &[Value]| objects.iter().map(Value::to_string).collect();
-        let is_deleted = object["metadata"]["deletionTimestamp"].is_string();
-        let (owned_texts, read) = (texts(owned), texts(read));
-        let call = Call::Reconcile { object: object.to_string(), owned: owned_texts, read, is_deleted };
-        let Reply::Outcome(outcome) = self.plugin.call(&call, Ok).await? else {
-            return Err(PluginError::UnexpectedReply);
-        };
+    pub fn reconcile<'a>(
+        &'a self,
+        object: &'a Value,
+        owned: &'a [Value],
+        read: &'a [Value],
+    ) -> LocalBoxFuture<'a, Result<ReconcileAnswer, PluginError>> {
+        Box::pin(async move {
+            let texts = |objects: &[Value]| objects.iter().map(Value::to_string).collect();
+            let is_deleted = object["metadata"]["deletionTimestamp"].is_string();
+            let (owned_texts, read) = (texts(owned), texts(read));
+            let call = Call::Reconcile { object: object.to_string(), owned: owned_texts, read, is_deleted };
+            let Reply::Outcome(outcome) = self.plugin.call(&call, Ok).await? else {
+                return Err(PluginError::UnexpectedReply);
+            };
 
-        let mut answer = ReconcileAnswer::default();
-        let parse = |json: &str| {
-            serde_json::from_str(json).map_err(|error| {
-                PluginError::InvalidReply(format!("it returned {json:?}, which is not valid JSON: {error}"))
-            })
-        };
-        for change in outcome.changes {
-            match change {
-                Change::Apply(object) => answer.applied.push(parse(&object.json)?),
-                Change::SetStatus(status) => answer.statuses.push(parse(&status)?),
-                Change::Delete(index) => {
-                    let unknown = || {
-                        PluginError::InvalidReply(format!(
-                            "it deletes the owned object at index {index}, but there are only {}",
-                            owned.len()
-                        ))
-                    };
-                    answer.deleted.push(owned.get(index as usize).ok_or_else(unknown)?.clone());
+            let mut answer = ReconcileAnswer::default();
+            let parse = |json: &str| {
+                serde_json::from_str(json).map_err(|error| {
+                    PluginError::InvalidReply(format!("it returned {json:?}, which is not valid JSON: {error}"))
+                })
+            };
+            for change in outcome.changes {
+                match change {
+                    Change::Apply(object) => answer.applied.push(parse(&object.json)?),
+                    Change::SetStatus(status) => answer.statuses.push(parse(&status)?),
+                    Change::Delete(index) => {
+                        let unknown = || {
+                            PluginError::InvalidReply(format!(
+                                "it deletes the owned object at index {index}, but there are only {}",
+                                owned.len()
+                            ))
+                        };
+                        answer.deleted.push(owned.get(index as usize).ok_or_else(unknown)?.clone());
+                    }
                 }
             }
-        }
-        Ok(answer)
+            Ok(answer)
+        })
     }
 
     /// Calls a function of a cloud component.
     ///
     /// # Errors
     /// The reason why it did not answer. The inner error is its own.
-    pub async fn ask_provider(&self, call: CloudCall) -> Result<Result<CloudReply, String>, PluginError> {
-        self.plugin.call(&Call::Cloud(call.clone()), |reply| cloud::accept(&call, reply)).await
+    pub fn ask_provider(&self, call: CloudCall) -> LocalBoxFuture<'_, Result<Result<CloudReply, String>, PluginError>> {
+        Box::pin(async move { self.plugin.call(&Call::Cloud(call.clone()), |reply| cloud::accept(&call, reply)).await })
     }
 
     /// Returns a scheduler component as a rule of the scheduler.

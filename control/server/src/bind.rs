@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use seam::Seam;
 use store::{Transport, WaitStatus};
 use tokio::net::TcpListener;
@@ -42,27 +43,29 @@ impl BoundServer {
     ///
     /// # Errors
     /// See [`StartError`].
-    pub async fn open(config: ServerConfig, seam: Seam) -> Result<Self, StartError> {
-        let audit =
-            config.audit.clone().map(|audit| Audit::start(audit, &seam)).transpose().map_err(StartError::Audit)?;
-        let keyring = Arc::new(Keyring::open(&config, &seam)?);
-        seam.metrics().register_collector(CertificateFiles(config.pki_dir.clone()));
-        let (members, incoming) = member_transport::incoming_channel();
-        let (sockets, addresses) = bind(&config.listen)?;
-        let stop = CancellationToken::new();
-        let listener = Listener::new(Arc::clone(&keyring), members, seam.clone(), stop.clone());
-        for socket in sockets {
-            seam.spawn("listener", listener.clone().accept(socket));
-        }
-        Ok(Self {
-            config,
-            seam,
-            keyring,
-            addresses,
-            listener,
-            stop: stop.drop_guard(),
-            audit,
-            incoming: Some(incoming),
+    pub fn open(config: ServerConfig, seam: Seam) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let audit =
+                config.audit.clone().map(|audit| Audit::start(audit, &seam)).transpose().map_err(StartError::Audit)?;
+            let keyring = Arc::new(Keyring::open(&config, &seam)?);
+            seam.metrics().register_collector(CertificateFiles(config.pki_dir.clone()));
+            let (members, incoming) = member_transport::incoming_channel();
+            let (sockets, addresses) = bind(&config.listen)?;
+            let stop = CancellationToken::new();
+            let listener = Listener::new(Arc::clone(&keyring), members, seam.clone(), stop.clone());
+            for socket in sockets {
+                seam.spawn("listener", listener.clone().accept(socket));
+            }
+            Ok(Self {
+                config,
+                seam,
+                keyring,
+                addresses,
+                listener,
+                stop: stop.drop_guard(),
+                audit,
+                incoming: Some(incoming),
+            })
         })
     }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use api::error_chain;
 use api::status::Status;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use seam::Seam;
 use seam::socket::Stream;
@@ -108,19 +109,25 @@ impl RotationClient {
     ///
     /// # Errors
     /// See [`RequestError`].
-    pub async fn send(&self, address: &str, request: &Request) -> Result<KeyStatus, RequestError> {
-        let connect = async {
-            http_client::start_tls(http_client::dial(address).await?, &self.tls, member_transport::NAME).await
-        };
-        let stream = self.seam.timeout(TIMEOUT, connect).await?;
-        let mut stream = stream.map_err(|error| RequestError::Connect(error.into()))?;
+    pub fn send<'a>(
+        &'a self,
+        address: &'a str,
+        request: &'a Request,
+    ) -> BoxFuture<'a, Result<KeyStatus, RequestError>> {
+        Box::pin(async move {
+            let connect = async {
+                http_client::start_tls(http_client::dial(address).await?, &self.tls, member_transport::NAME).await
+            };
+            let stream = self.seam.timeout(TIMEOUT, connect).await?;
+            let mut stream = stream.map_err(|error| RequestError::Connect(error.into()))?;
 
-        let exchange = async {
-            write(&mut stream, request).await?;
-            read::<Result<KeyStatus, String>>(&mut stream).await
-        };
-        let timeout = if matches!(request, Request::Status) { TIMEOUT } else { ADVANCE_TIMEOUT };
-        self.seam.timeout(timeout, exchange).await??.map_err(RequestError::Refused)
+            let exchange = async {
+                write(&mut stream, request).await?;
+                read::<Result<KeyStatus, String>>(&mut stream).await
+            };
+            let timeout = if matches!(request, Request::Status) { TIMEOUT } else { ADVANCE_TIMEOUT };
+            self.seam.timeout(timeout, exchange).await??.map_err(RequestError::Refused)
+        })
     }
 }
 

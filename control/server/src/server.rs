@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use api::status::Status;
 use api::verbs::Verbs;
+use futures::future::LocalBoxFuture;
 use futures::stream::BoxStream;
 use seam::Seam;
 use serde_json::{Value, json};
@@ -64,9 +65,8 @@ impl BoundServer {
     ///
     /// # Errors
     /// See [`StartError`]. Nothing is left running after an error.
-    pub async fn serve(self, store: Store) -> Result<RunningServer, StartError> {
-        // Boxed: the future is large, and runs once.
-        Box::pin(serve(self, store)).await
+    pub fn serve(self, store: Store) -> LocalBoxFuture<'static, Result<RunningServer, StartError>> {
+        Box::pin(serve(self, store))
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use api::meta::{Epoch, Resource, Revision};
 use api::verbs::RevisionTooOld;
 use api::view::{Event, View};
+use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use seam::{EncryptionKeys, Seam, Task, Worker};
 use tokio::sync::{Semaphore, watch};
@@ -158,8 +159,8 @@ impl Store {
     ///
     /// # Errors
     /// See [`OpenError`].
-    pub async fn open(config: StoreConfig, seam: Seam) -> Result<Self, OpenError> {
-        open::open(config, seam).await
+    pub fn open(config: StoreConfig, seam: Seam) -> BoxFuture<'static, Result<Self, OpenError>> {
+        Box::pin(open::open(config, seam))
     }
 
     /// The newest applied state.
@@ -269,8 +270,8 @@ impl Store {
     }
 
     /// All members known to this one, with their progress and latencies.
-    pub async fn members(&self) -> Vec<MemberStatus> {
-        self.member.replica.members().await
+    pub fn members(&self) -> BoxFuture<'_, Vec<MemberStatus>> {
+        Box::pin(self.member.replica.members())
     }
 
     /// Returns the IDs of the voters once they differ from `known`; never if the store has stopped.
@@ -294,8 +295,8 @@ impl Store {
     ///
     /// # Errors
     /// See [`ChangeError`].
-    pub async fn remove_member(&self, id: MemberId) -> Result<(), ChangeError> {
-        self.member.replica.remove(id).await
+    pub fn remove_member(&self, id: MemberId) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(self.member.replica.remove(id))
     }
 
     /// Creates an id for one request and all its retries.
@@ -309,46 +310,48 @@ impl Store {
     ///
     /// # Errors
     /// See [`CloseError`].
-    pub async fn close(self) -> Result<(), CloseError> {
-        let member = &*self.member;
-        let disk = member.disk.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let Some(OpenFiles { checkpoint, log_ended, dir }) = disk else { return Ok(()) };
-        member.replica.transfer_leadership().await;
-        member.in_flight.close();
-        // A write that waits for free space would block the workers' end.
-        member.seam.disk().free_space().set_wait_when_full(false);
-        for task in &member.tasks.0 {
-            task.abort();
-            task.ended().await;
-        }
-        let close_error = |operation, source| CloseError { operation, source };
-        member
-            .replica
-            .raft
-            .shutdown()
-            .await
-            .map_err(|error| close_error("stop the replicated log", std::io::Error::other(error)))?;
-        member.leadership.send_replace(None);
-        let (request, response) = tokio::sync::oneshot::channel();
-        let checkpoint_operation = "write the last checkpoint";
-        checkpoint
-            .send(request)
-            .await
-            .map_err(|stopped| close_error(checkpoint_operation, std::io::Error::other(stopped)))?;
-        let written =
-            response.await.map_err(|error| close_error(checkpoint_operation, std::io::Error::other(error)))?;
-        let stopped = async {
-            checkpoint.finish().await;
-            log_ended.await;
-        };
-        let timeout_error = |elapsed| {
-            let source = std::io::Error::new(std::io::ErrorKind::TimedOut, elapsed);
-            close_error("wait for the disk's threads to end", source)
-        };
-        member.seam.timeout(CLOSE_MAX, stopped).await.map_err(timeout_error)?;
-        drop(dir);
-        drop(written.map_err(|source| close_error(checkpoint_operation, source))?);
-        Ok(())
+    pub fn close(self) -> BoxFuture<'static, Result<(), CloseError>> {
+        Box::pin(async move {
+            let member = &*self.member;
+            let disk = member.disk.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let Some(OpenFiles { checkpoint, log_ended, dir }) = disk else { return Ok(()) };
+            member.replica.transfer_leadership().await;
+            member.in_flight.close();
+            // A write that waits for free space would block the workers' end.
+            member.seam.disk().free_space().set_wait_when_full(false);
+            for task in &member.tasks.0 {
+                task.abort();
+                task.ended().await;
+            }
+            let close_error = |operation, source| CloseError { operation, source };
+            member
+                .replica
+                .raft
+                .shutdown()
+                .await
+                .map_err(|error| close_error("stop the replicated log", std::io::Error::other(error)))?;
+            member.leadership.send_replace(None);
+            let (request, response) = tokio::sync::oneshot::channel();
+            let checkpoint_operation = "write the last checkpoint";
+            checkpoint
+                .send(request)
+                .await
+                .map_err(|stopped| close_error(checkpoint_operation, std::io::Error::other(stopped)))?;
+            let written =
+                response.await.map_err(|error| close_error(checkpoint_operation, std::io::Error::other(error)))?;
+            let stopped = async {
+                checkpoint.finish().await;
+                log_ended.await;
+            };
+            let timeout_error = |elapsed| {
+                let source = std::io::Error::new(std::io::ErrorKind::TimedOut, elapsed);
+                close_error("wait for the disk's threads to end", source)
+            };
+            member.seam.timeout(CLOSE_MAX, stopped).await.map_err(timeout_error)?;
+            drop(dir);
+            drop(written.map_err(|source| close_error(checkpoint_operation, source))?);
+            Ok(())
+        })
     }
 }
 

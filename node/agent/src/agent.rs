@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures::future::LocalBoxFuture;
 use ingress::Activity;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
@@ -99,75 +100,84 @@ impl Agent {
     /// # Errors
     /// If a setting is invalid or the runtime's pods cannot be listed. An unreachable API server is no error: the agent
     /// waits for it, and running pods stay.
-    pub async fn start(
+    pub fn start(
         config: AgentConfig,
         runtime: Arc<dyn Runtime>,
         network: Arc<dyn PodNetworking>,
         seam: Seam,
-    ) -> Result<RunningAgent, StartError> {
-        let (failover, client, client_credentials) = connect_api(&config, &seam).await?;
-        let capacity = prepare_directory(&config)?;
-        let endpoint = Endpoint::bind(&config).await?;
-        let address = endpoint.address;
-        let (context, mut tasks) =
-            start_context(&config, &capacity, &seam, &client, &runtime, network, failover.configured_address()).await?;
-        let members = failover.clone().watch_members(context.services.clone());
-        tasks.push(seam.spawn("members of the control plane", members));
-        runtime.limit_all_pods(capacity::total_pod_limits(&capacity, &config.protection)).await?;
-        let runtime_events = runtime.events();
-        let pods = Arc::new(Pods::new(Arc::clone(&context)).await?);
-        let renewal = start_node_watch(&context, &pods, &client, &config, &mut tasks);
-        tasks.extend(start_resource_tasks(&context, &pods, &config));
-        let usages = Arc::new(LatestUsage::default());
-        let usage_task = usage::watch(Arc::clone(&context), Arc::clone(&pods), Arc::clone(&usages));
-        tasks.push(seam.spawn("use of resources", usage_task));
-        // Reads the folder before the API's pods are watched, so that none of its pods counts as an orphan.
-        let sources = config.static_pods.clone();
-        let static_pods =
-            StaticPodManager::new(sources, Arc::clone(&pods), &config.node_name, context.events.clone()).await;
-        tasks.extend(static_pods.start(&seam, Arc::new(ApiServer(client.clone()))));
-        let endpoint_context = EndpointContext {
-            pods: Arc::clone(&pods),
-            usages,
-            capacity,
-            configuration: Arc::new(configz::document(&config, &capacity, address)),
-            serves_system_logs: config.protection.serves_system_logs,
-            probes: Arc::clone(&context.probes),
-            seam: seam.clone(),
-            address: config.addresses.first().copied(),
-        };
-        let (serving, endpoint_credentials) =
-            endpoint.serve(&seam, client.clone(), config.node_name.clone(), endpoint_context);
-        tasks.push(serving);
-        tasks.push(seam.spawn("runtime events", Arc::clone(&pods).handle_runtime_events(runtime_events)));
-        let sandboxes = runtime.list_pod_sandboxes().await?;
-        tasks.extend(context.policies.start(&seam, &client, config.node_name.clone(), &config.dir, sandboxes));
-        tasks.push(local_volumes::start(&context, client.clone()));
-        let activity = Activity::default();
-        tasks.extend(service_demand::start(&context, &client, &activity));
-        tasks.extend(crate::ingress::start(&context, &client, activity, &config.ingress));
-        tasks.push(seam.spawn("watch pods", Arc::clone(&pods).watch_api(client.clone())));
-        let shutdown_groups = config.protection.shutdown.clone();
-        let (sender, ready) = watch::channel(false);
-        let node = NodeStatusManager {
-            description: NodeDescription {
-                info: capacity::system_info(&config.version, runtime.version()),
-                config,
-                capacity,
-                port: address.port(),
-            },
-            client,
-            failover,
-            runtime,
-            seam: seam.clone(),
-            ready: sender,
-            mirrors: Arc::clone(&context.mirrors),
-            context: Arc::clone(&context),
-        };
-        tasks.push(seam.spawn("node", node.run()));
-        let credentials = CredentialHandles { renewal, client: client_credentials, endpoint: endpoint_credentials };
-        Ok(RunningAgent { endpoint: address, ready, context, pods, groups: shutdown_groups, tasks, credentials })
+    ) -> LocalBoxFuture<'static, Result<RunningAgent, StartError>> {
+        Box::pin(start(config, runtime, network, seam))
     }
+}
+
+async fn start(
+    config: AgentConfig,
+    runtime: Arc<dyn Runtime>,
+    network: Arc<dyn PodNetworking>,
+    seam: Seam,
+) -> Result<RunningAgent, StartError> {
+    let (failover, client, client_credentials) = connect_api(&config, &seam).await?;
+    let capacity = prepare_directory(&config)?;
+    let endpoint = Endpoint::bind(&config).await?;
+    let address = endpoint.address;
+    let (context, mut tasks) =
+        start_context(&config, &capacity, &seam, &client, &runtime, network, failover.configured_address()).await?;
+    let members = failover.clone().watch_members(context.services.clone());
+    tasks.push(seam.spawn("members of the control plane", members));
+    runtime.limit_all_pods(capacity::total_pod_limits(&capacity, &config.protection)).await?;
+    let runtime_events = runtime.events();
+    let pods = Arc::new(Pods::new(Arc::clone(&context)).await?);
+    let renewal = start_node_watch(&context, &pods, &client, &config, &mut tasks);
+    tasks.extend(start_resource_tasks(&context, &pods, &config));
+    let usages = Arc::new(LatestUsage::default());
+    let usage_task = usage::watch(Arc::clone(&context), Arc::clone(&pods), Arc::clone(&usages));
+    tasks.push(seam.spawn("use of resources", usage_task));
+    // Reads the folder before the API's pods are watched, so that none of its pods counts as an orphan.
+    let sources = config.static_pods.clone();
+    let static_pods =
+        StaticPodManager::new(sources, Arc::clone(&pods), &config.node_name, context.events.clone()).await;
+    tasks.extend(static_pods.start(&seam, Arc::new(ApiServer(client.clone()))));
+    let endpoint_context = EndpointContext {
+        pods: Arc::clone(&pods),
+        usages,
+        capacity,
+        configuration: Arc::new(configz::document(&config, &capacity, address)),
+        serves_system_logs: config.protection.serves_system_logs,
+        probes: Arc::clone(&context.probes),
+        seam: seam.clone(),
+        address: config.addresses.first().copied(),
+    };
+    let (serving, endpoint_credentials) =
+        endpoint.serve(&seam, client.clone(), config.node_name.clone(), endpoint_context);
+    tasks.push(serving);
+    tasks.push(seam.spawn("runtime events", Arc::clone(&pods).handle_runtime_events(runtime_events)));
+    let sandboxes = runtime.list_pod_sandboxes().await?;
+    tasks.extend(context.policies.start(&seam, &client, config.node_name.clone(), &config.dir, sandboxes));
+    tasks.push(local_volumes::start(&context, client.clone()));
+    let activity = Activity::default();
+    tasks.extend(service_demand::start(&context, &client, &activity));
+    tasks.extend(crate::ingress::start(&context, &client, activity, &config.ingress));
+    tasks.push(seam.spawn("watch pods", Arc::clone(&pods).watch_api(client.clone())));
+    let shutdown_groups = config.protection.shutdown.clone();
+    let (sender, ready) = watch::channel(false);
+    let node = NodeStatusManager {
+        description: NodeDescription {
+            info: capacity::system_info(&config.version, runtime.version()),
+            config,
+            capacity,
+            port: address.port(),
+        },
+        client,
+        failover,
+        runtime,
+        seam: seam.clone(),
+        ready: sender,
+        mirrors: Arc::clone(&context.mirrors),
+        context: Arc::clone(&context),
+    };
+    tasks.push(seam.spawn("node", node.run()));
+    let credentials = CredentialHandles { renewal, client: client_credentials, endpoint: endpoint_credentials };
+    Ok(RunningAgent { endpoint: address, ready, context, pods, groups: shutdown_groups, tasks, credentials })
 }
 
 /// Creates the agent's directory, and returns the capacity of the node, which includes that of the directory's file system.
@@ -348,22 +358,24 @@ impl RunningAgent {
     ///
     /// # Errors
     /// If they are invalid.
-    pub async fn renew(&self, credentials: Credentials<'_>) -> Result<(), StartError> {
-        let CredentialHandles { renewal, client, endpoint } = &self.credentials;
-        if renewal.has(credentials.user_cas) {
-            return Ok(());
-        }
+    pub fn renew<'a>(&'a self, credentials: Credentials<'a>) -> LocalBoxFuture<'a, Result<(), StartError>> {
+        Box::pin(async move {
+            let CredentialHandles { renewal, client, endpoint } = &self.credentials;
+            if renewal.has(credentials.user_cas) {
+                return Ok(());
+            }
 
-        client.replace(parse_kubeconfig(credentials.kubeconfig).await?).map_err(kubeconfig_error)?;
-        endpoint.replace(credentials, self.context.seam.now())?;
-        renewal.set_own(credentials.user_cas);
-        Ok(())
+            client.replace(parse_kubeconfig(credentials.kubeconfig).await?).map_err(kubeconfig_error)?;
+            endpoint.replace(credentials, self.context.seam.now())?;
+            renewal.set_own(credentials.user_cas);
+            Ok(())
+        })
     }
 
     /// Terminates all pods before the machine shuts down: by priority, each group with its configured time. The node
     /// reports that it is not ready, and rejects new pods. [`RunningAgent::shutdown`] must still be called afterwards.
-    pub async fn end_pods(&self) {
-        shutdown::end_all_pods(&self.context, &self.pods, &self.groups).await;
+    pub fn end_pods(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(shutdown::end_all_pods(&self.context, &self.pods, &self.groups))
     }
 
     /// Stops the agent. Pods keep running if `leave_pods` is set; otherwise they are removed first.

@@ -4,6 +4,7 @@
 
 mod aliases;
 mod listeners;
+mod parse;
 mod pods;
 mod policies;
 mod service;
@@ -18,6 +19,7 @@ use network::contract::Protocol;
 use crate::pod;
 use crate::spec::dns::asks_cluster_dns;
 
+pub use self::parse::TracedKind;
 use self::policies::PolicyTrace;
 
 /// Maximum number of endpoints that are listed by name; the others are counted.

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures::future::LocalBoxFuture;
 use runtime::images::ImageStore;
 use runtime::local::writable_layers;
 use tokio::sync::Semaphore;
@@ -97,24 +98,26 @@ impl Builder {
     ///
     /// # Errors
     /// A directory cannot be used.
-    pub async fn open(
+    pub fn open(
         config: BuilderConfig,
         store: Arc<ImageStore>,
         executor: Box<dyn Executor>,
-    ) -> Result<Self, Error> {
-        let cache = Cache::open(&config.data.join("cache"), Arc::clone(&store)).await?;
-        let node =
-            Arc::new(Node { config, store, executor, cache, containers: Arc::new(Semaphore::new(CONTAINERS_MAX)) });
+    ) -> LocalBoxFuture<'static, Result<Self, Error>> {
+        Box::pin(async move {
+            let cache = Cache::open(&config.data.join("cache"), Arc::clone(&store)).await?;
+            let node =
+                Arc::new(Node { config, store, executor, cache, containers: Arc::new(Semaphore::new(CONTAINERS_MAX)) });
 
-        let directories = [node.temporary(), node.writable_layers(), node.mount_point(), node.config.run.clone()];
-        let layers = node.writable_layers();
-        let prepared = blocking("prepare the builder's directories", move || {
-            directories
-                .iter()
-                .try_for_each(|path| scratch::create_private(path).and_then(|()| scratch::clear(path)))?;
-            Ok(writable_layers::prepare(&layers)?)
-        });
-        prepared.await.map(|()| Self(node))
+            let directories = [node.temporary(), node.writable_layers(), node.mount_point(), node.config.run.clone()];
+            let layers = node.writable_layers();
+            let prepared = blocking("prepare the builder's directories", move || {
+                directories
+                    .iter()
+                    .try_for_each(|path| scratch::create_private(path).and_then(|()| scratch::clear(path)))?;
+                Ok(writable_layers::prepare(&layers)?)
+            });
+            prepared.await.map(|()| Self(node))
+        })
     }
 }
 

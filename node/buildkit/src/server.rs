@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use builder::contract::{BuildService, Built};
+use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
@@ -76,22 +77,24 @@ impl Server {
         }
     }
 
-    async fn serve_calls(&self, stream: Box<dyn Connection>) {
-        let (executor, _tasks) = ScopedExecutor::new();
-        let state = self.0.clone();
-        let connection = http2::Builder::new(executor)
-            .timer(TokioTimer::new())
-            .keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_WAIT_MAX)
-            .max_concurrent_streams(CALLS_MAX)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .serve_connection(TokioIo::new(stream), service_fn(move |request| route(state.clone(), request)));
+    fn serve_calls(&self, stream: Box<dyn Connection>) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let (executor, _tasks) = ScopedExecutor::new();
+            let state = self.0.clone();
+            let connection = http2::Builder::new(executor)
+                .timer(TokioTimer::new())
+                .keep_alive_interval(PING_INTERVAL)
+                .keep_alive_timeout(PING_WAIT_MAX)
+                .max_concurrent_streams(CALLS_MAX)
+                .initial_stream_window_size(STREAM_WINDOW_BYTES)
+                .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+                .serve_connection(TokioIo::new(stream), service_fn(move |request| route(state.clone(), request)));
 
-        // Clients routinely close connections abruptly, some before the first byte.
-        if let Err(error) = connection.await {
-            tracing::debug!(%error, "BuildKit connection closed");
-        }
+            // Clients routinely close connections abruptly, some before the first byte.
+            if let Err(error) = connection.await {
+                tracing::debug!(%error, "BuildKit connection closed");
+            }
+        })
     }
 }
 

@@ -51,39 +51,41 @@ pub(crate) struct Session {
 }
 
 /// Keeps a session in the table until its connection ends.
-pub(crate) async fn serve(
-    sessions: &Rendezvous<Session>,
-    headers: &HeaderMap,
+pub(crate) fn serve<'a>(
+    sessions: &'a Rendezvous<Session>,
+    headers: &'a HeaderMap,
     stream: Box<dyn Connection>,
-) -> Result<(), Error> {
-    let header = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-    let id = header(ID_HEADER).ok_or_else(|| Error::invalid(ID_HEADER, "", "the id of the session"))?;
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let header = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        let id = header(ID_HEADER).ok_or_else(|| Error::invalid(ID_HEADER, "", "the id of the session"))?;
 
-    let (executor, _tasks) = ScopedExecutor::new();
-    let handshake = http2::Builder::new(executor)
-        .timer(TokioTimer::new())
-        .keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_WAIT_MAX)
-        .keep_alive_while_idle(true)
-        .max_header_list_size(HEADER_BYTES_MAX)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .handshake(TokioIo::new(stream));
+        let (executor, _tasks) = ScopedExecutor::new();
+        let handshake = http2::Builder::new(executor)
+            .timer(TokioTimer::new())
+            .keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_WAIT_MAX)
+            .keep_alive_while_idle(true)
+            .max_header_list_size(HEADER_BYTES_MAX)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .handshake(TokioIo::new(stream));
 
-    // A client that needs nothing from its session may close it before the handshake.
-    let closed = match handshake.await {
-        Ok((sender, connection)) => {
-            let session =
-                Session { channel: Channel(sender), shared_key: header(SHARED_KEY_HEADER).unwrap_or_default() };
-            let _registration = sessions.register(&id, session)?;
-            connection.await
+        // A client that needs nothing from its session may close it before the handshake.
+        let closed = match handshake.await {
+            Ok((sender, connection)) => {
+                let session =
+                    Session { channel: Channel(sender), shared_key: header(SHARED_KEY_HEADER).unwrap_or_default() };
+                let _registration = sessions.register(&id, session)?;
+                connection.await
+            }
+            Err(error) => Err(error),
+        };
+        if let Err(error) = closed {
+            tracing::debug!(%error, session = id, "BuildKit session closed");
         }
-        Err(error) => Err(error),
-    };
-    if let Err(error) = closed {
-        tracing::debug!(%error, session = id, "BuildKit session closed");
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 impl Session {

@@ -29,6 +29,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
+use futures::future::LocalBoxFuture;
 use runtime::config::LocalConfig;
 use runtime::layout::Layout;
 use runtime::pod_cgroups::PodCgroups;
@@ -75,28 +76,30 @@ impl RemoteRuntime {
     ///
     /// # Errors
     /// The socket does not answer for a while, or the runtime has unsupported settings.
-    pub async fn open(endpoint: Endpoint, node: LocalConfig) -> Result<Arc<Self>> {
-        let client = CriClient::new(endpoint);
-        let info = RuntimeInfo::query(&client).await?;
-        let layout = Layout::new(&node);
-        let groups = PodCgroups::open(node.privileges, layout.clone())?;
-        let (events, receiver) = mpsc::channel(EVENT_QUEUE);
-        let inner = Arc::new(Inner { node, layout, groups, client, info, state: Mutex::default(), events });
-        sandboxes::adopt(&inner).await?;
-        resources::update_qos_weights(&inner).await?;
-        let tasks = [
-            tokio::spawn(watch::watch(Arc::clone(&inner))),
-            tokio::spawn(log_rotation::rotate_logs(Arc::clone(&inner))),
-        ];
-        Ok(Arc::new(Self { inner, receiver: Mutex::new(Some(receiver)), tasks }))
+    pub fn open(endpoint: Endpoint, node: LocalConfig) -> LocalBoxFuture<'static, Result<Arc<Self>>> {
+        Box::pin(async move {
+            let client = CriClient::new(endpoint);
+            let info = RuntimeInfo::query(&client).await?;
+            let layout = Layout::new(&node);
+            let groups = PodCgroups::open(node.privileges, layout.clone())?;
+            let (events, receiver) = mpsc::channel(EVENT_QUEUE);
+            let inner = Arc::new(Inner { node, layout, groups, client, info, state: Mutex::default(), events });
+            sandboxes::adopt(&inner).await?;
+            resources::update_qos_weights(&inner).await?;
+            let tasks = [
+                tokio::spawn(watch::watch(Arc::clone(&inner))),
+                tokio::spawn(log_rotation::rotate_logs(Arc::clone(&inner))),
+            ];
+            Ok(Arc::new(Self { inner, receiver: Mutex::new(Some(receiver)), tasks }))
+        })
     }
 
     /// Returns the runtime's image directory, whose disk may fill.
     ///
     /// # Errors
     /// The runtime does not report it.
-    pub async fn image_dir(&self) -> Result<PathBuf> {
-        images::image_dir(&self.inner).await
+    pub fn image_dir(&self) -> LocalBoxFuture<'_, Result<PathBuf>> {
+        Box::pin(images::image_dir(&self.inner))
     }
 }
 

@@ -31,6 +31,7 @@ use std::sync::Arc;
 use crate::v1::image_service_server::ImageServiceServer;
 use crate::v1::runtime_service_server::RuntimeServiceServer;
 use async_trait::async_trait;
+use futures::future::LocalBoxFuture;
 use runtime_contract::{Runtime, RuntimeError, SandboxId};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
@@ -130,31 +131,34 @@ impl Server {
     ///
     /// # Errors
     /// Another process serves the socket, or a directory or address is not available.
-    pub async fn start(
+    pub fn start(
         config: ServeConfig,
         runtime: Arc<dyn Runtime>,
         network: Arc<dyn PodNetwork>,
-    ) -> Result<Self, ServeError> {
-        let pods = runtime.list_pod_sandboxes().await?.into_iter().map(|pod| pod.config.id.0);
-        let cleaned = remove_stale_logs(&config.logs, &pods.collect());
-        cleaned.map_err(|cause| ServeError::Logs { dir: config.logs.clone(), cause })?;
-        let listener = open_socket(&config.listen)?;
-        let listen = config.listen.clone();
-        let (sessions, streaming) = StreamingServer::serve(Arc::clone(&runtime)).await.map_err(ServeError::Sessions)?;
-        let config = Arc::new(config);
-        let cpu_rates = Arc::default();
-        let creation_lock = Arc::default();
-        let service = CriService { runtime, network, sessions, config, cpu_rates, creation_lock };
-        let runtime_service = RuntimeServiceServer::new(service.clone()).max_decoding_message_size(MESSAGE_MAX);
-        let image_service = ImageServiceServer::new(service).max_decoding_message_size(MESSAGE_MAX);
-        let mut server = tonic::transport::Server::builder().max_concurrent_streams(REQUESTS_MAX);
-        let router = server.add_service(runtime_service).add_service(image_service);
-        let serving = tokio::spawn(async move {
-            if let Err(error) = router.serve_with_incoming(UnixListenerStream::new(listener)).await {
-                tracing::error!(%error, "CRI server failed");
-            }
-        });
-        Ok(Self { listen, tasks: [serving, streaming] })
+    ) -> LocalBoxFuture<'static, Result<Self, ServeError>> {
+        Box::pin(async move {
+            let pods = runtime.list_pod_sandboxes().await?.into_iter().map(|pod| pod.config.id.0);
+            let cleaned = remove_stale_logs(&config.logs, &pods.collect());
+            cleaned.map_err(|cause| ServeError::Logs { dir: config.logs.clone(), cause })?;
+            let listener = open_socket(&config.listen)?;
+            let listen = config.listen.clone();
+            let (sessions, streaming) =
+                StreamingServer::serve(Arc::clone(&runtime)).await.map_err(ServeError::Sessions)?;
+            let config = Arc::new(config);
+            let cpu_rates = Arc::default();
+            let creation_lock = Arc::default();
+            let service = CriService { runtime, network, sessions, config, cpu_rates, creation_lock };
+            let runtime_service = RuntimeServiceServer::new(service.clone()).max_decoding_message_size(MESSAGE_MAX);
+            let image_service = ImageServiceServer::new(service).max_decoding_message_size(MESSAGE_MAX);
+            let mut server = tonic::transport::Server::builder().max_concurrent_streams(REQUESTS_MAX);
+            let router = server.add_service(runtime_service).add_service(image_service);
+            let serving = tokio::spawn(async move {
+                if let Err(error) = router.serve_with_incoming(UnixListenerStream::new(listener)).await {
+                    tracing::error!(%error, "CRI server failed");
+                }
+            });
+            Ok(Self { listen, tasks: [serving, streaming] })
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrStorage, bind, setsockopt, socket, sockopt};
 use seam::{Moment, Seam, Task};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -51,22 +52,24 @@ impl Server {
     ///
     /// # Errors
     /// If the address does not exist or is in use.
-    pub async fn open(resolver: &Arc<Resolver>, address: SocketAddr) -> io::Result<Self> {
-        let listener = TcpListener::bind(address).await?;
-        let tcp = listener.local_addr()?;
-        let mut sockets = vec![datagram_socket(address)?];
-        let udp = sockets[0].local_addr()?;
-        let count = std::thread::available_parallelism().map_or(1, usize::from).min(SOCKETS_MAX);
-        for _ in 1..count {
-            sockets.push(datagram_socket(udp)?);
-        }
-        let seam = &resolver.seam;
-        let mut tasks = vec![seam.spawn("dns over tcp", accept(Arc::clone(resolver), listener))];
-        tasks.extend(sockets.into_iter().map(|socket| {
-            let served = serve_datagrams(Arc::clone(resolver), Arc::new(socket));
-            seam.spawn("dns over udp", served)
-        }));
-        Ok(Self { udp, tcp, tasks })
+    pub fn open(resolver: &Arc<Resolver>, address: SocketAddr) -> BoxFuture<'_, io::Result<Self>> {
+        Box::pin(async move {
+            let listener = TcpListener::bind(address).await?;
+            let tcp = listener.local_addr()?;
+            let mut sockets = vec![datagram_socket(address)?];
+            let udp = sockets[0].local_addr()?;
+            let count = std::thread::available_parallelism().map_or(1, usize::from).min(SOCKETS_MAX);
+            for _ in 1..count {
+                sockets.push(datagram_socket(udp)?);
+            }
+            let seam = &resolver.seam;
+            let mut tasks = vec![seam.spawn("dns over tcp", accept(Arc::clone(resolver), listener))];
+            tasks.extend(sockets.into_iter().map(|socket| {
+                let served = serve_datagrams(Arc::clone(resolver), Arc::new(socket));
+                seam.spawn("dns over udp", served)
+            }));
+            Ok(Self { udp, tcp, tasks })
+        })
     }
 }
 

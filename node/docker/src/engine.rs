@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use api::ip_range::IpRange;
+use futures::future::LocalBoxFuture;
 use network::Network;
 use network::containers::ContainerFilter;
 use runtime::local::{LocalRuntime, writable_layers};
@@ -109,50 +110,58 @@ impl Engine {
     ///
     /// # Errors
     /// A directory cannot be used, or the rules of running containers cannot be loaded.
-    pub async fn open(config: EngineConfig, runtime: Arc<LocalRuntime>, network: Arc<Network>) -> Result<Arc<Self>> {
-        let is_first_start_since_boot = !config.run.exists();
-        prepare_directories(&config).map_err(Error::system(format!("prepare {}", config.data.display())))?;
-        let [container_files, network_files, volume_files] =
-            ["containers", "networks", "volumes"].map(|name| Collection::open(config.data.join(name)));
-        let (container_files, network_files, volume_files) = (container_files?, network_files?, volume_files?);
+    pub fn open(
+        config: EngineConfig,
+        runtime: Arc<LocalRuntime>,
+        network: Arc<Network>,
+    ) -> LocalBoxFuture<'static, Result<Arc<Self>>> {
+        Box::pin(async move {
+            let is_first_start_since_boot = !config.run.exists();
+            prepare_directories(&config).map_err(Error::system(format!("prepare {}", config.data.display())))?;
+            let [container_files, network_files, volume_files] =
+                ["containers", "networks", "volumes"].map(|name| Collection::open(config.data.join(name)));
+            let (container_files, network_files, volume_files) = (container_files?, network_files?, volume_files?);
 
-        let (mut objects, mut warnings) = (Objects::default(), Vec::new());
-        let networks =
-            network_files.load::<NetworkRecord>(&mut warnings)?.into_iter().chain(NetworkRecord::built_in(&config.id));
-        objects.networks = networks.map(|network| (network.spec.name.clone(), Arc::new(network))).collect();
-        let volumes = volume_files.load::<VolumeRecord>(&mut warnings)?.into_iter();
-        objects.volumes = volumes.map(|volume| (volume.spec.name.clone(), Arc::new(volume))).collect();
-        for record in container_files.load(&mut warnings)? {
-            objects.insert_container(record);
-        }
-        warnings.iter().for_each(|warning| tracing::error!("{warning}"));
+            let (mut objects, mut warnings) = (Objects::default(), Vec::new());
+            let networks = network_files
+                .load::<NetworkRecord>(&mut warnings)?
+                .into_iter()
+                .chain(NetworkRecord::built_in(&config.id));
+            objects.networks = networks.map(|network| (network.spec.name.clone(), Arc::new(network))).collect();
+            let volumes = volume_files.load::<VolumeRecord>(&mut warnings)?.into_iter();
+            objects.volumes = volumes.map(|volume| (volume.spec.name.clone(), Arc::new(volume))).collect();
+            for record in container_files.load(&mut warnings)? {
+                objects.insert_container(record);
+            }
+            warnings.iter().for_each(|warning| tracing::error!("{warning}"));
 
-        let filter = ContainerFilter::open(Arc::clone(&network), config.pod_ranges.clone());
-        let stopped = CancellationToken::new();
-        let engine = Arc::new(Self {
-            filter: filter.map_err(Error::system("prepare the packet filter"))?,
-            config,
-            runtime,
-            network,
-            seam: Seam::real(),
-            events: EventLog::new(),
-            builds: OnceLock::new(),
-            container_files,
-            network_files,
-            volume_files,
-            warnings,
-            network_lock: tokio::sync::Mutex::default(),
-            volume_lock: tokio::sync::Mutex::default(),
-            image_lock: Arc::default(),
-            closing: stopped.child_token(),
-            stopped,
-            objects: Mutex::new(objects),
-        });
+            let filter = ContainerFilter::open(Arc::clone(&network), config.pod_ranges.clone());
+            let stopped = CancellationToken::new();
+            let engine = Arc::new(Self {
+                filter: filter.map_err(Error::system("prepare the packet filter"))?,
+                config,
+                runtime,
+                network,
+                seam: Seam::real(),
+                events: EventLog::new(),
+                builds: OnceLock::new(),
+                container_files,
+                network_files,
+                volume_files,
+                warnings,
+                network_lock: tokio::sync::Mutex::default(),
+                volume_lock: tokio::sync::Mutex::default(),
+                image_lock: Arc::default(),
+                closing: stopped.child_token(),
+                stopped,
+                objects: Mutex::new(objects),
+            });
 
-        engine.restore(is_first_start_since_boot).await?;
-        storage::private_directory(&engine.config.run).map_err(Error::system("create the run directory"))?;
-        engine.open_builder().await?;
-        Ok(engine)
+            engine.restore(is_first_start_since_boot).await?;
+            storage::private_directory(&engine.config.run).map_err(Error::system("create the run directory"))?;
+            engine.open_builder().await?;
+            Ok(engine)
+        })
     }
 
     pub(crate) fn objects(&self) -> MutexGuard<'_, Objects> {

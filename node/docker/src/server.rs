@@ -24,6 +24,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::LocalBoxFuture;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -60,8 +61,8 @@ pub struct Server(Arc<Engine>);
 
 impl Server {
     /// Stops all containers, because the machine shuts down.
-    pub async fn stop_containers(&self) {
-        self.0.stop_all().await;
+    pub fn stop_containers(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(self.0.stop_all())
     }
 }
 

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures::future::BoxFuture;
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::socket::{setsockopt, sockopt};
 use rustls::ClientConfig;
@@ -146,27 +147,29 @@ impl Proxy {
     ///
     /// # Errors
     /// If the address is taken, or not that of this machine.
-    pub async fn listen(&self, address: SocketAddr, port: u16, is_https: bool) -> io::Result<Listener> {
-        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        socket.set_reuseaddr(true)?;
-        // Accepted connections inherit it.
-        socket.set_nodelay(true)?;
-        // Frees the slots of clients that vanish while an upgraded connection is idle.
-        socket.set_keepalive(true)?;
-        setsockopt(&socket, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE)?;
-        if address.is_ipv6() {
-            // The default depends on `net.ipv6.bindv6only`.
-            setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
-        }
-        socket.bind(address)?;
-        // On a worker's thread, its share of the clients needs no other thread to wake up.
-        let runtime = self.workers.first().map_or_else(Handle::current, |worker| worker.runtime.clone());
-        let _context = runtime.enter();
-        let listener = socket.listen(BACKLOG)?;
-        let address = listener.local_addr()?;
-        let port = Port { number: port, is_https };
-        let task = runtime.spawn(accept(listener, Arc::clone(&self.workers), Arc::clone(&self.quota), port));
-        Ok(Listener { task, address })
+    pub fn listen(&self, address: SocketAddr, port: u16, is_https: bool) -> BoxFuture<'_, io::Result<Listener>> {
+        Box::pin(async move {
+            let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+            socket.set_reuseaddr(true)?;
+            // Accepted connections inherit it.
+            socket.set_nodelay(true)?;
+            // Frees the slots of clients that vanish while an upgraded connection is idle.
+            socket.set_keepalive(true)?;
+            setsockopt(&socket, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE)?;
+            if address.is_ipv6() {
+                // The default depends on `net.ipv6.bindv6only`.
+                setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
+            }
+            socket.bind(address)?;
+            // On a worker's thread, its share of the clients needs no other thread to wake up.
+            let runtime = self.workers.first().map_or_else(Handle::current, |worker| worker.runtime.clone());
+            let _context = runtime.enter();
+            let listener = socket.listen(BACKLOG)?;
+            let address = listener.local_addr()?;
+            let port = Port { number: port, is_https };
+            let task = runtime.spawn(accept(listener, Arc::clone(&self.workers), Arc::clone(&self.quota), port));
+            Ok(Listener { task, address })
+        })
     }
 }
 

@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
+use futures::future::LocalBoxFuture;
 use netlink_packet_route::link::{InfoData, InfoVeth};
 use nix::sched::{CloneFlags, setns};
 use rtnetlink::{Handle, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth};
@@ -31,22 +32,29 @@ impl NodeBridge {
     ///
     /// # Errors
     /// When the kernel refuses.
-    pub async fn create(config: NetworkConfig, range: (Ipv4Addr, u8)) -> Result<Self, NetworkError> {
-        let (handle, name) = (links::connect()?, name(&config));
-        let attempt = format!("create bridge {name}");
-        handle.link().add(LinkBridge::new(&name).build()).execute().await.map_err(NetworkError::netlink(&attempt))?;
-        let missing = || NetworkError::netlink(attempt)(rtnetlink::Error::RequestFailed);
-        let link = links::index(&handle, &name).await?.ok_or_else(missing)?;
-        let (base, length) = range;
-        links::add_address(&handle, link, address(base, 1).into(), length).await?;
-        let rules = format!(
-            "add table ip {name}\n\
-             add chain ip {name} postrouting {{ type nat hook postrouting priority 100; }}\n\
-             add rule ip {name} postrouting ip saddr {base}/{length} oifname != \"{}*\" masquerade\n",
-            config.name
-        );
-        nft::load(&name, &rules).await?;
-        Ok(Self { config, handle, range, link })
+    pub fn create(config: NetworkConfig, range: (Ipv4Addr, u8)) -> LocalBoxFuture<'static, Result<Self, NetworkError>> {
+        Box::pin(async move {
+            let (handle, name) = (links::connect()?, name(&config));
+            let attempt = format!("create bridge {name}");
+            handle
+                .link()
+                .add(LinkBridge::new(&name).build())
+                .execute()
+                .await
+                .map_err(NetworkError::netlink(&attempt))?;
+            let missing = || NetworkError::netlink(attempt)(rtnetlink::Error::RequestFailed);
+            let link = links::index(&handle, &name).await?.ok_or_else(missing)?;
+            let (base, length) = range;
+            links::add_address(&handle, link, address(base, 1).into(), length).await?;
+            let rules = format!(
+                "add table ip {name}\n\
+                 add chain ip {name} postrouting {{ type nat hook postrouting priority 100; }}\n\
+                 add rule ip {name} postrouting ip saddr {base}/{length} oifname != \"{}*\" masquerade\n",
+                config.name
+            );
+            nft::load(&name, &rules).await?;
+            Ok(Self { config, handle, range, link })
+        })
     }
 
     /// The address of a node; the first one has number 1.
@@ -59,28 +67,32 @@ impl NodeBridge {
     ///
     /// # Errors
     /// When the kernel refuses.
-    pub async fn add_node(&self, number: u8) -> Result<PathBuf, NetworkError> {
-        let dir = dir(&self.config);
-        fs::create_dir_all(&dir).map_err(NetworkError::io(format!("create {}", dir.display())))?;
-        let path = dir.join(number.to_string());
-        netns::make(&path).await?;
-        let namespace = fs::File::open(&path).map_err(NetworkError::io(format!("open {}", path.display())))?;
-        let peer =
-            LinkMessageBuilder::<LinkUnspec>::new().name("eth0".to_owned()).setns_by_fd(namespace.as_raw_fd()).build();
-        let name = format!("{}-node{number}", self.config.name);
-        let message = LinkMessageBuilder::<LinkVeth>::new(&name, "eth0")
-            .up()
-            .controller(self.link)
-            .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
-            .build();
-        self.handle
-            .link()
-            .add(message)
-            .execute()
-            .await
-            .map_err(NetworkError::netlink(format!("create link {name}")))?;
-        links::connect_node(&path, (self.address(number), self.range.1), self.address(1)).await?;
-        Ok(path)
+    pub fn add_node(&self, number: u8) -> LocalBoxFuture<'_, Result<PathBuf, NetworkError>> {
+        Box::pin(async move {
+            let dir = dir(&self.config);
+            fs::create_dir_all(&dir).map_err(NetworkError::io(format!("create {}", dir.display())))?;
+            let path = dir.join(number.to_string());
+            netns::make(&path).await?;
+            let namespace = fs::File::open(&path).map_err(NetworkError::io(format!("open {}", path.display())))?;
+            let peer = LinkMessageBuilder::<LinkUnspec>::new()
+                .name("eth0".to_owned())
+                .setns_by_fd(namespace.as_raw_fd())
+                .build();
+            let name = format!("{}-node{number}", self.config.name);
+            let message = LinkMessageBuilder::<LinkVeth>::new(&name, "eth0")
+                .up()
+                .controller(self.link)
+                .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
+                .build();
+            self.handle
+                .link()
+                .add(message)
+                .execute()
+                .await
+                .map_err(NetworkError::netlink(format!("create link {name}")))?;
+            links::connect_node(&path, (self.address(number), self.range.1), self.address(1)).await?;
+            Ok(path)
+        })
     }
 }
 

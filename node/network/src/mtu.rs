@@ -1,6 +1,7 @@
 //! The maximum transmission unit (MTU) of pods and tunnels.
 
 use futures::TryStreamExt;
+use futures::future::LocalBoxFuture;
 use netlink_packet_route::link::{LinkAttribute, LinkMessage};
 
 use super::error::NetworkError;
@@ -26,10 +27,12 @@ pub fn inside_tunnel(link_mtu: u32, is_over_ipv6: bool, carries_ipv6: bool) -> u
 ///
 /// # Errors
 /// When there is no such interface.
-pub async fn of_interface(name: &str) -> Result<Option<u32>, NetworkError> {
-    let handle = links::connect()?;
-    let link = handle.link().get().match_name(name.to_owned()).execute().try_next().await;
-    Ok(link.map_err(NetworkError::netlink(format!("read the MTU of {name}")))?.as_ref().and_then(of_link))
+pub fn of_interface(name: &str) -> LocalBoxFuture<'_, Result<Option<u32>, NetworkError>> {
+    Box::pin(async move {
+        let handle = links::connect()?;
+        let link = handle.link().get().match_name(name.to_owned()).execute().try_next().await;
+        Ok(link.map_err(NetworkError::netlink(format!("read the MTU of {name}")))?.as_ref().and_then(of_link))
+    })
 }
 
 pub(crate) fn of_link(link: &LinkMessage) -> Option<u32> {

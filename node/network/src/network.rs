@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::ip_range::IpRange;
+use futures::future::BoxFuture;
 use rtnetlink::Handle;
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
@@ -75,37 +76,39 @@ impl Network {
     /// # Errors
     /// When the configuration is invalid, the allocation file cannot be read, or the kernel refuses (not root, no
     /// nftables).
-    pub async fn open(config: NetworkConfig) -> Result<Arc<Self>, NetworkError> {
-        config.validate()?;
-        let netns_dir = config.netns_dir();
-        fs::create_dir_all(&netns_dir).map_err(NetworkError::io(format!("create {}", netns_dir.display())))?;
-        let allocations = Allocations::load(&config.allocation_file())?;
-        let known_ranges = if config.pod_cidrs.is_empty() { &allocations.ranges } else { &config.pod_cidrs };
-        let own_ranges = known_ranges.clone();
-        let handle = links::connect()?;
-        for interface in allocations.interfaces() {
-            // Interfaces that earlier releases made lack it. One may be gone after a crash.
-            if let Err(error) = links::route_loopback(interface) {
-                tracing::debug!(%error, "host ports of a pod are not open at 127.0.0.1");
+    pub fn open(config: NetworkConfig) -> BoxFuture<'static, Result<Arc<Self>, NetworkError>> {
+        Box::pin(async move {
+            config.validate()?;
+            let netns_dir = config.netns_dir();
+            fs::create_dir_all(&netns_dir).map_err(NetworkError::io(format!("create {}", netns_dir.display())))?;
+            let allocations = Allocations::load(&config.allocation_file())?;
+            let known_ranges = if config.pod_cidrs.is_empty() { &allocations.ranges } else { &config.pod_cidrs };
+            let own_ranges = known_ranges.clone();
+            let handle = links::connect()?;
+            for interface in allocations.interfaces() {
+                // Interfaces that earlier releases made lack it. One may be gone after a crash.
+                if let Err(error) = links::route_loopback(interface) {
+                    tracing::debug!(%error, "host ports of a pod are not open at 127.0.0.1");
+                }
             }
-        }
-        let config = watch::Sender::new(Arc::new(NetworkConfig { pod_cidrs: Vec::new(), ..config }));
-        let allocations = Arc::new(Mutex::new(allocations));
-        let services = Mutex::new(ServiceRules {
-            services: None,
-            remote_ranges: Vec::new(),
-            relays: Relays::default(),
-            tables: ServiceTables::open()?,
-            announcements: Announcements::default(),
-            held: OnceCell::new(),
-            routed: None,
-        });
-        let (waiting, port_use) = (Arc::default(), Mutex::default());
-        let network = Arc::new(Self { config, handle, allocations, services, waiting, port_use });
-        if !own_ranges.is_empty() {
-            network.set_nodes(&ClusterNodes { own_ranges, remote_nodes: Vec::new() }).await?;
-        }
-        Ok(network)
+            let config = watch::Sender::new(Arc::new(NetworkConfig { pod_cidrs: Vec::new(), ..config }));
+            let allocations = Arc::new(Mutex::new(allocations));
+            let services = Mutex::new(ServiceRules {
+                services: None,
+                remote_ranges: Vec::new(),
+                relays: Relays::default(),
+                tables: ServiceTables::open()?,
+                announcements: Announcements::default(),
+                held: OnceCell::new(),
+                routed: None,
+            });
+            let (waiting, port_use) = (Arc::default(), Mutex::default());
+            let network = Arc::new(Self { config, handle, allocations, services, waiting, port_use });
+            if !own_ranges.is_empty() {
+                network.set_nodes(&ClusterNodes { own_ranges, remote_nodes: Vec::new() }).await?;
+            }
+            Ok(network)
+        })
     }
 
     pub(crate) fn config(&self) -> Arc<NetworkConfig> {
@@ -123,27 +126,29 @@ impl Network {
     ///
     /// # Errors
     /// When the kernel refuses. The other changes are made, and another call tries the rest again.
-    pub async fn set_nodes(&self, nodes: &ClusterNodes) -> Result<(), NetworkError> {
-        let mut rules = self.services.lock().await;
-        if !nodes.own_ranges.is_empty() && self.config().pod_cidrs != nodes.own_ranges {
-            self.set_own_ranges(&nodes.own_ranges).await?;
-            rules.routed = None;
-        }
-        let config = self.config();
-        if config.pod_cidrs.is_empty() {
-            return Ok(());
-        }
-        rules.remote_ranges = nodes.remote_nodes.iter().flat_map(|node| node.ranges.clone()).collect();
-        // The rules of an earlier run stay until this one has the Services.
-        if rules.services.is_some()
-            || rules.tables.is_loaded()
-            || !rules.tables.exist_earlier(&FixedRules::new(&config))?
-        {
-            self.load(&mut rules).await?;
-        } else {
-            service_routes::extend(&self.handle, &config.node_addresses(), &config.service_cidrs).await?;
-        }
-        node_routes::set(&self.handle, &config, &nodes.remote_nodes).await
+    pub fn set_nodes<'a>(&'a self, nodes: &'a ClusterNodes) -> BoxFuture<'a, Result<(), NetworkError>> {
+        Box::pin(async move {
+            let mut rules = self.services.lock().await;
+            if !nodes.own_ranges.is_empty() && self.config().pod_cidrs != nodes.own_ranges {
+                self.set_own_ranges(&nodes.own_ranges).await?;
+                rules.routed = None;
+            }
+            let config = self.config();
+            if config.pod_cidrs.is_empty() {
+                return Ok(());
+            }
+            rules.remote_ranges = nodes.remote_nodes.iter().flat_map(|node| node.ranges.clone()).collect();
+            // The rules of an earlier run stay until this one has the Services.
+            if rules.services.is_some()
+                || rules.tables.is_loaded()
+                || !rules.tables.exist_earlier(&FixedRules::new(&config))?
+            {
+                self.load(&mut rules).await?;
+            } else {
+                service_routes::extend(&self.handle, &config.node_addresses(), &config.service_cidrs).await?;
+            }
+            node_routes::set(&self.handle, &config, &nodes.remote_nodes).await
+        })
     }
 
     /// Changes the ranges of this node's pods.
@@ -198,36 +203,42 @@ impl Network {
     ///
     /// # Errors
     /// When no address is free or the kernel refuses. The pod then has no interface and no addresses.
-    pub async fn attach(&self, pod_uid: &str, namespace: Option<OwnedFd>) -> Result<PodNetwork, NetworkError> {
-        let netns = self.netns_path(pod_uid)?;
-        let config = self.wait_for_ranges().await?;
-        let allocation = self.allocate(&config, pod_uid).await?;
-        let pod_network = PodNetwork { netns: Some(netns.clone()), addresses: allocation.addresses.clone() };
-        let link = links::index(&self.handle, &allocation.interface).await?;
-        if namespace.is_none() && link.is_some() && netns::is_pinned(&netns) {
-            return Ok(pod_network);
-        }
-
-        self.tear_down(&netns, &allocation.interface).await?;
-        let connect = async {
-            let namespace = match namespace {
-                Some(namespace) => namespace,
-                None => netns::create().await?,
-            };
-            links::attach(&self.handle, &namespace, &allocation, &config).await?;
-            // The pin comes last, because after an interruption it proves that the network is complete.
-            netns::pin(&netns, &namespace)
-        };
-        match connect.await {
-            Ok(()) => Ok(pod_network),
-            Err(error) => {
-                if let Err(cleanup_error) = self.tear_down(&netns, &allocation.interface).await {
-                    tracing::warn!(uid = pod_uid, error = %cleanup_error, "cannot clean up after attaching a pod failed");
-                }
-                self.release(pod_uid).await?;
-                Err(error)
+    pub fn attach<'a>(
+        &'a self,
+        pod_uid: &'a str,
+        namespace: Option<OwnedFd>,
+    ) -> BoxFuture<'a, Result<PodNetwork, NetworkError>> {
+        Box::pin(async move {
+            let netns = self.netns_path(pod_uid)?;
+            let config = self.wait_for_ranges().await?;
+            let allocation = self.allocate(&config, pod_uid).await?;
+            let pod_network = PodNetwork { netns: Some(netns.clone()), addresses: allocation.addresses.clone() };
+            let link = links::index(&self.handle, &allocation.interface).await?;
+            if namespace.is_none() && link.is_some() && netns::is_pinned(&netns) {
+                return Ok(pod_network);
             }
-        }
+
+            self.tear_down(&netns, &allocation.interface).await?;
+            let connect = async {
+                let namespace = match namespace {
+                    Some(namespace) => namespace,
+                    None => netns::create().await?,
+                };
+                links::attach(&self.handle, &namespace, &allocation, &config).await?;
+                // The pin comes last, because after an interruption it proves that the network is complete.
+                netns::pin(&netns, &namespace)
+            };
+            match connect.await {
+                Ok(()) => Ok(pod_network),
+                Err(error) => {
+                    if let Err(cleanup_error) = self.tear_down(&netns, &allocation.interface).await {
+                        tracing::warn!(uid = pod_uid, error = %cleanup_error, "cannot clean up after attaching a pod failed");
+                    }
+                    self.release(pod_uid).await?;
+                    Err(error)
+                }
+            }
+        })
     }
 
     /// Returns the pod's addresses and interface, and allocates them if necessary. They are saved before the kernel
@@ -252,12 +263,14 @@ impl Network {
     ///
     /// # Errors
     /// When the kernel refuses. The addresses then stay reserved.
-    pub async fn detach(&self, pod_uid: &str) -> Result<(), NetworkError> {
-        let netns = self.netns_path(pod_uid)?;
-        let allocation = self.allocations.lock().await.get(pod_uid).cloned();
-        let Some(allocation) = allocation else { return netns::unpin(&netns) };
-        self.tear_down(&netns, &allocation.interface).await?;
-        self.release(pod_uid).await
+    pub fn detach<'a>(&'a self, pod_uid: &'a str) -> BoxFuture<'a, Result<(), NetworkError>> {
+        Box::pin(async move {
+            let netns = self.netns_path(pod_uid)?;
+            let allocation = self.allocations.lock().await.get(pod_uid).cloned();
+            let Some(allocation) = allocation else { return netns::unpin(&netns) };
+            self.tear_down(&netns, &allocation.interface).await?;
+            self.release(pod_uid).await
+        })
     }
 
     /// Returns the UIDs of the attached pods, sorted.
@@ -270,10 +283,12 @@ impl Network {
     ///
     /// # Errors
     /// When `nft` is missing or fails. The earlier rules then stay.
-    pub async fn set_services(&self, services: &Services) -> Result<(), NetworkError> {
-        let mut rules = self.services.lock().await;
-        rules.services = Some(services.clone());
-        self.load(&mut rules).await
+    pub fn set_services<'a>(&'a self, services: &'a Services) -> BoxFuture<'a, Result<(), NetworkError>> {
+        Box::pin(async move {
+            let mut rules = self.services.lock().await;
+            rules.services = Some(services.clone());
+            self.load(&mut rules).await
+        })
     }
 
     /// Ports with `is_on_demand` for which connections wait until there is an endpoint.
@@ -286,11 +301,13 @@ impl Network {
     ///
     /// # Errors
     /// When the kernel does not tell.
-    pub async fn used_ports(&self) -> Result<BTreeSet<PortAddress>, NetworkError> {
-        let ports = self.services.lock().await.tables.ports();
-        let attempt = "list the connections to Services";
-        let used = self.port_use.lock().await.update(ports.as_deref().unwrap_or_default()).await;
-        used.map_err(NetworkError::io(attempt))
+    pub fn used_ports(&self) -> BoxFuture<'_, Result<BTreeSet<PortAddress>, NetworkError>> {
+        Box::pin(async move {
+            let ports = self.services.lock().await.tables.ports();
+            let attempt = "list the connections to Services";
+            let used = self.port_use.lock().await.update(ports.as_deref().unwrap_or_default()).await;
+            used.map_err(NetworkError::io(attempt))
+        })
     }
 
     async fn load(&self, rules: &mut ServiceRules) -> Result<(), NetworkError> {

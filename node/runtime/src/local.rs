@@ -34,6 +34,7 @@ use std::os::fd::OwnedFd;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
+use futures::future::LocalBoxFuture;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{
     Container, ContainerConfig, ContainerDetails, ContainerId, ContainerState, Credentials, DiskUsage, Duplex,
@@ -91,49 +92,51 @@ impl LocalRuntime {
     ///
     /// # Errors
     /// A directory, the cgroup hierarchy or the zygote cannot be used.
-    pub async fn open(config: LocalConfig) -> Result<Arc<LocalRuntime>> {
-        let privileges = config.privileges;
-        let protocol = config.protocol;
-        let layout = Layout::new(&config);
-        restore::make_directories(&layout)?;
-        if privileges == Privileges::Root {
-            let prepared = writable_layers::prepare(&layout.writable_layers());
-            prepared.map_err(|errno| system_error("prepare the directory of writable layers", errno.into()))?;
-        }
-        let groups = PodCgroups::open(privileges, layout.clone())?;
-        groups.create(&layout.shims_cgroup(), Limits::default(), "create the cgroup of the shims").await?;
-        let images_dir = layout.images();
-        let code_dir = layout.compiled();
-        let sharing = config.code_sharing;
-        let images = ImageStore::open(&images_dir, &code_dir, &config.exe, config.registry, privileges, sharing)
-            .map_err(|error| system_error("open the image store", io::Error::other(error_chain(&error))))?
-            .with_compile_limits(config.compile_limits)
-            .requiring_signatures(config.signatures);
-        let cgroup = layout.shims_cgroup();
-        let LocalConfig { exe, ephemeral, open_files, .. } = config;
-        let zygote_config = zygote::ZygoteConfig { exe, privileges, cgroup, open_files, ephemeral };
-        let (zygote, zygote_task) = zygote::Zygote::start(zygote_config)
-            .await
-            .map_err(|error| system_error("start the zygote", io::Error::other(error_chain(&error))))?;
-        let (events, receiver) = mpsc::channel(EVENT_QUEUE);
-        let state = Mutex::new(state::State::default());
-        let images = Arc::new(images);
-        let inner = Arc::new(Inner {
-            privileges,
-            protocol,
-            layout,
-            groups,
-            images,
-            zygote,
-            state,
-            worker_creation: tokio::sync::Mutex::default(),
-            usage_cache: tokio::sync::Mutex::default(),
-            events,
-        });
-        restore::restore_pods(&inner).await?;
-        resources::update_qos_weights(&inner).await?;
-        let compile_task = tokio::spawn(Arc::clone(&inner.images).refresh_compiled_code());
-        Ok(Arc::new(LocalRuntime { inner, receiver: Mutex::new(Some(receiver)), zygote_task, compile_task }))
+    pub fn open(config: LocalConfig) -> LocalBoxFuture<'static, Result<Arc<LocalRuntime>>> {
+        Box::pin(async move {
+            let privileges = config.privileges;
+            let protocol = config.protocol;
+            let layout = Layout::new(&config);
+            restore::make_directories(&layout)?;
+            if privileges == Privileges::Root {
+                let prepared = writable_layers::prepare(&layout.writable_layers());
+                prepared.map_err(|errno| system_error("prepare the directory of writable layers", errno.into()))?;
+            }
+            let groups = PodCgroups::open(privileges, layout.clone())?;
+            groups.create(&layout.shims_cgroup(), Limits::default(), "create the cgroup of the shims").await?;
+            let images_dir = layout.images();
+            let code_dir = layout.compiled();
+            let sharing = config.code_sharing;
+            let images = ImageStore::open(&images_dir, &code_dir, &config.exe, config.registry, privileges, sharing)
+                .map_err(|error| system_error("open the image store", io::Error::other(error_chain(&error))))?
+                .with_compile_limits(config.compile_limits)
+                .requiring_signatures(config.signatures);
+            let cgroup = layout.shims_cgroup();
+            let LocalConfig { exe, ephemeral, open_files, .. } = config;
+            let zygote_config = zygote::ZygoteConfig { exe, privileges, cgroup, open_files, ephemeral };
+            let (zygote, zygote_task) = zygote::Zygote::start(zygote_config)
+                .await
+                .map_err(|error| system_error("start the zygote", io::Error::other(error_chain(&error))))?;
+            let (events, receiver) = mpsc::channel(EVENT_QUEUE);
+            let state = Mutex::new(state::State::default());
+            let images = Arc::new(images);
+            let inner = Arc::new(Inner {
+                privileges,
+                protocol,
+                layout,
+                groups,
+                images,
+                zygote,
+                state,
+                worker_creation: tokio::sync::Mutex::default(),
+                usage_cache: tokio::sync::Mutex::default(),
+                events,
+            });
+            restore::restore_pods(&inner).await?;
+            resources::update_qos_weights(&inner).await?;
+            let compile_task = tokio::spawn(Arc::clone(&inner.images).refresh_compiled_code());
+            Ok(Arc::new(LocalRuntime { inner, receiver: Mutex::new(Some(receiver)), zygote_task, compile_task }))
+        })
     }
 
     /// Repositories of the built-in registry, in the node's image store.

@@ -111,8 +111,7 @@ impl Client {
             Some(body) => json_request(method, path, content_type, body),
             None => empty_request(method, path, JSON),
         };
-        // Boxed, so that the futures of operations with many requests stay small.
-        Box::pin(within(REQUEST_TIMEOUT, path, async { self.0.json(request?).await })).await
+        within(REQUEST_TIMEOUT, path, async { self.0.json(request?).await }).await
     }
 }
 

@@ -76,7 +76,7 @@ impl Swarm {
         let client = match cached.as_ref().filter(|(source, _)| *source == kubeconfig) {
             Some((_, client)) => client.clone(),
             None => {
-                let client = Box::pin(Client::connect(&kubeconfig)).await?;
+                let client = Client::connect(&kubeconfig).await?;
                 cached.insert((kubeconfig, client)).1.clone()
             }
         };
@@ -115,7 +115,7 @@ impl Orchestrator for Swarm {
     }
 
     async fn leave(&self, force: bool) -> Result<()> {
-        self.manager().await?.leave(force).await?;
+        Box::pin(self.manager().await?.leave(force)).await?;
         self.set_active(false).await
     }
 

@@ -148,7 +148,7 @@ impl Deployer<'_> {
     }
 
     async fn apply(&self, objects: &[Value]) -> anyhow::Result<()> {
-        Ok(Box::pin(cli::apply::apply_objects(&self.client, objects.to_vec())).await?)
+        Ok(cli::apply::apply_objects(&self.client, objects.to_vec()).await?)
     }
 
     /// Shows a step while it runs.

@@ -118,7 +118,7 @@ async fn fetch(
     meter: &Meter,
 ) -> Result<Lease> {
     let lease = build.node.store.lease(vec![blob.digest.clone()]).await;
-    Box::pin(image.fetch(blob, build.node.store.blobs(), meter)).await.map_err(Error::system("download the cache"))?;
+    image.fetch(blob, build.node.store.blobs(), meter).await.map_err(Error::system("download the cache"))?;
     Ok(lease)
 }
 

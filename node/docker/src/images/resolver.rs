@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use registry_client::{Credentials, Reference};
 use runtime::linux::ContainerFiles;
@@ -50,20 +51,22 @@ impl ImageResolver {
     ///
     /// # Errors
     /// The reference is invalid, or neither the node nor the registry has the image.
-    pub async fn resolve(&self, name: &str) -> Result<ResolvedImage> {
-        let (reference, store) = (parse_reference(name)?, self.engine.runtime.images());
-        let Some(stored) = store.get(name) else {
-            let lookup = tokio::time::timeout(LOOKUP_TIMEOUT, self.remote_config(&reference)).await;
-            let document = lookup.map_err(Error::system(format!("look up {name}")))??;
-            let is_linux = document["os"] == "linux" && document["architecture"] != "wasm";
-            return Ok(ResolvedImage::new(name, is_linux, model::decode(document["config"].clone())?));
-        };
+    pub fn resolve<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<ResolvedImage>> {
+        Box::pin(async move {
+            let (reference, store) = (parse_reference(name)?, self.engine.runtime.images());
+            let Some(stored) = store.get(name) else {
+                let lookup = tokio::time::timeout(LOOKUP_TIMEOUT, self.remote_config(&reference)).await;
+                let document = lookup.map_err(Error::system(format!("look up {name}")))??;
+                let is_linux = document["os"] == "linux" && document["architecture"] != "wasm";
+                return Ok(ResolvedImage::new(name, is_linux, model::decode(document["config"].clone())?));
+            };
 
-        let image = self.engine.image(&stored.image.id).await?;
-        let is_local = store.is_local(&reference.to_string());
-        let reference = if is_local { &stored.image.id } else { name };
-        let resolved = ResolvedImage::new(reference, image.kind() == SandboxKind::Linux, image.container_config()?);
-        Ok(ResolvedImage { is_local, ..resolved })
+            let image = self.engine.image(&stored.image.id).await?;
+            let is_local = store.is_local(&reference.to_string());
+            let reference = if is_local { &stored.image.id } else { name };
+            let resolved = ResolvedImage::new(reference, image.kind() == SandboxKind::Linux, image.container_config()?);
+            Ok(ResolvedImage { is_local, ..resolved })
+        })
     }
 
     async fn remote_config(&self, reference: &Reference) -> Result<Value> {
@@ -80,25 +83,28 @@ impl ImageResolver {
     ///
     /// # Errors
     /// The pull fails, or the image has no such user or group.
-    pub async fn owner(&self, image: &str, user: &str) -> Result<(u32, u32)> {
-        let store = self.engine.runtime.images();
-        let stored = match store.get(image) {
-            Some(stored) => stored,
-            None => Box::pin(store.pull(image, None, self.credentials.as_ref(), None))
-                .await
-                .map_err(Error::system(format!("pull {image} to find {user} in it")))?,
-        };
+    pub fn owner<'a>(&'a self, image: &'a str, user: &'a str) -> BoxFuture<'a, Result<(u32, u32)>> {
+        Box::pin(async move {
+            let store = self.engine.runtime.images();
+            let stored = match store.get(image) {
+                Some(stored) => stored,
+                None => store
+                    .pull(image, None, self.credentials.as_ref(), None)
+                    .await
+                    .map_err(Error::system(format!("pull {image} to find {user} in it")))?,
+            };
 
-        let mut layers = self.engine.layers(&self.engine.image(&stored.image.id).await?);
-        layers.push(self.engine.base_layer());
-        let (mount_point, user) = (self.engine.config.run.join("image"), user.to_owned());
-        blocking(move || {
-            let files = storage::private_directory(&mount_point)
-                .and_then(|()| ContainerFiles::of_layers(&layers, &mount_point))
-                .map_err(Error::system("mount the image"))?;
-            files.owner(&user).map_err(|error| Error::Invalid(format!("cannot find {user} in the image: {error}")))
+            let mut layers = self.engine.layers(&self.engine.image(&stored.image.id).await?);
+            layers.push(self.engine.base_layer());
+            let (mount_point, user) = (self.engine.config.run.join("image"), user.to_owned());
+            blocking(move || {
+                let files = storage::private_directory(&mount_point)
+                    .and_then(|()| ContainerFiles::of_layers(&layers, &mount_point))
+                    .map_err(Error::system("mount the image"))?;
+                files.owner(&user).map_err(|error| Error::Invalid(format!("cannot find {user} in the image: {error}")))
+            })
+            .await
         })
-        .await
     }
 
     /// Writes an image of the node as an archive.

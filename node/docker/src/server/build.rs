@@ -97,8 +97,8 @@ pub(super) fn upgrade(engine: &Engine, mut request: Request) -> Result<Response>
     engine.spawn(async move {
         let Ok(stream) = upgrade.await.map(TokioIo::new) else { return };
         match request.path.as_str() {
-            "session" => Box::pin(server.serve_session(request.head.headers, stream)).await,
-            _ => Box::pin(server.serve_grpc(stream)).await,
+            "session" => server.serve_session(request.head.headers, stream).await,
+            _ => server.serve_grpc(stream).await,
         }
         drop(request.slot);
     });

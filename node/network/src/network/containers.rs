@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use api::ip_range::IpRange;
+use futures::future::BoxFuture;
 
 use super::Network;
 use crate::allocation::Allocation;
@@ -33,11 +34,13 @@ impl Network {
     ///
     /// # Errors
     /// When the kernel refuses.
-    pub async fn attach_loopback(&self, id: &str) -> Result<PathBuf, NetworkError> {
-        let path = self.netns_path(id)?;
-        netns::make(&path).await?;
-        links::raise_loopback(&path).await?;
-        Ok(path)
+    pub fn attach_loopback<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<PathBuf, NetworkError>> {
+        Box::pin(async move {
+            let path = self.netns_path(id)?;
+            netns::make(&path).await?;
+            links::raise_loopback(&path).await?;
+            Ok(path)
+        })
     }
 
     /// Returns the interface of an attached container.
@@ -62,24 +65,27 @@ impl Network {
     ///
     /// # Errors
     /// When the container is not attached, or the kernel refuses.
-    pub async fn configure(
-        &self,
-        id: &str,
-        old: &InterfaceSettings,
-        new: &InterfaceSettings,
-    ) -> Result<(), NetworkError> {
-        if old == new {
-            return Ok(());
-        }
-        let allocation = self.allocations.lock().await.get(id).cloned();
-        let allocation = allocation.ok_or_else(|| NetworkError::Invalid(format!("{id} has no network interface")))?;
-        for (address, _) in &new.addresses {
-            sysctls::forwarding(address.is_ipv6()).raise()?;
-        }
+    pub fn configure<'a>(
+        &'a self,
+        id: &'a str,
+        old: &'a InterfaceSettings,
+        new: &'a InterfaceSettings,
+    ) -> BoxFuture<'a, Result<(), NetworkError>> {
+        Box::pin(async move {
+            if old == new {
+                return Ok(());
+            }
+            let allocation = self.allocations.lock().await.get(id).cloned();
+            let allocation =
+                allocation.ok_or_else(|| NetworkError::Invalid(format!("{id} has no network interface")))?;
+            for (address, _) in &new.addresses {
+                sysctls::forwarding(address.is_ipv6()).raise()?;
+            }
 
-        let removed = old.addresses.iter().filter(|address| !new.addresses.contains(address));
-        let removed: Vec<IpAddr> = removed.map(|(address, _)| *address).collect();
-        let change = links::InterfaceChange { allocation: &allocation, removed: &removed, settings: new };
-        links::reconfigure(&self.handle, &self.netns_path(id)?, &change, &self.node_addresses()).await
+            let removed = old.addresses.iter().filter(|address| !new.addresses.contains(address));
+            let removed: Vec<IpAddr> = removed.map(|(address, _)| *address).collect();
+            let change = links::InterfaceChange { allocation: &allocation, removed: &removed, settings: new };
+            links::reconfigure(&self.handle, &self.netns_path(id)?, &change, &self.node_addresses()).await
+        })
     }
 }

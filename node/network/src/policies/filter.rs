@@ -6,6 +6,7 @@ use std::process::Stdio;
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use serde::Deserialize;
 use tokio::process::Command;
 use tokio::sync::Mutex;
@@ -64,25 +65,29 @@ impl PolicyFilter {
     ///
     /// # Errors
     /// When `nft` is missing or fails. The earlier rules then stay.
-    pub async fn set(&self, rules: &PolicyRules, node: &[IpAddr]) -> Result<(), NetworkError> {
-        let new = Ruleset::of(rules, node, &self.name);
-        let mut loaded = self.loaded.lock().await;
-        if loaded.as_ref() == Some(&new) {
-            return Ok(());
-        }
-        let none = Ruleset::default();
-        if let Some(old) = loaded.as_ref().filter(|old| **old != none && new != none) {
-            match nft::load(&self.name, &new.render_changes(old, &self.name)).await {
-                Ok(()) => {
-                    *loaded = Some(new);
-                    return Ok(());
-                }
-                Err(error) => tracing::warn!(%error, "somebody changed the rules of network policies; replacing all"),
+    pub fn set<'a>(&'a self, rules: &'a PolicyRules, node: &'a [IpAddr]) -> BoxFuture<'a, Result<(), NetworkError>> {
+        Box::pin(async move {
+            let new = Ruleset::of(rules, node, &self.name);
+            let mut loaded = self.loaded.lock().await;
+            if loaded.as_ref() == Some(&new) {
+                return Ok(());
             }
-        }
-        nft::load(&self.name, &new.render(&self.name)).await?;
-        *loaded = Some(new);
-        Ok(())
+            let none = Ruleset::default();
+            if let Some(old) = loaded.as_ref().filter(|old| **old != none && new != none) {
+                match nft::load(&self.name, &new.render_changes(old, &self.name)).await {
+                    Ok(()) => {
+                        *loaded = Some(new);
+                        return Ok(());
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "somebody changed the rules of network policies; replacing all");
+                    }
+                }
+            }
+            nft::load(&self.name, &new.render(&self.name)).await?;
+            *loaded = Some(new);
+            Ok(())
+        })
     }
 
     /// Lets pods communicate only with their node, until [`PolicyFilter::set`] is called for the first time.
@@ -101,31 +106,33 @@ impl PolicyFilter {
     ///
     /// # Errors
     /// When `nft` is missing or fails.
-    pub async fn dropped(&self) -> Result<DroppedPackets, NetworkError> {
-        if self.loaded.lock().await.as_ref().is_none_or(|ruleset| *ruleset == Ruleset::default()) {
-            return Ok(DroppedPackets::default());
-        }
-        let mut nft = Command::new("nft");
-        nft.args(["-j", "list", "counters", "table", "inet", &self.name]).stdin(Stdio::null()).kill_on_drop(true);
-        let attempt = "read the counters of network policies with nft";
-        let output = timeout(READ_TIMEOUT, nft.output()).await;
-        let output =
-            output.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(NetworkError::io(attempt))?;
-        if !output.status.success() {
-            // Somebody has removed the table, as `nft flush ruleset` does. The next call of `set` restores it.
-            *self.loaded.lock().await = None;
-            return Ok(DroppedPackets::default());
-        }
-        let listed: Listing = serde_json::from_slice(&output.stdout).map_err(NetworkError::io(attempt))?;
-        let counters = listed.nftables.iter().filter_map(|object| object.counter.as_ref());
-        Ok(counters.fold(DroppedPackets::default(), |mut dropped, counter| {
-            match counter.name.as_str() {
-                "ingress" => dropped.ingress = counter.packets,
-                "egress" => dropped.egress = counter.packets,
-                _ => {}
+    pub fn dropped(&self) -> BoxFuture<'_, Result<DroppedPackets, NetworkError>> {
+        Box::pin(async move {
+            if self.loaded.lock().await.as_ref().is_none_or(|ruleset| *ruleset == Ruleset::default()) {
+                return Ok(DroppedPackets::default());
             }
-            dropped
-        }))
+            let mut nft = Command::new("nft");
+            nft.args(["-j", "list", "counters", "table", "inet", &self.name]).stdin(Stdio::null()).kill_on_drop(true);
+            let attempt = "read the counters of network policies with nft";
+            let output = timeout(READ_TIMEOUT, nft.output()).await;
+            let output =
+                output.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(NetworkError::io(attempt))?;
+            if !output.status.success() {
+                // Somebody has removed the table, as `nft flush ruleset` does. The next call of `set` restores it.
+                *self.loaded.lock().await = None;
+                return Ok(DroppedPackets::default());
+            }
+            let listed: Listing = serde_json::from_slice(&output.stdout).map_err(NetworkError::io(attempt))?;
+            let counters = listed.nftables.iter().filter_map(|object| object.counter.as_ref());
+            Ok(counters.fold(DroppedPackets::default(), |mut dropped, counter| {
+                match counter.name.as_str() {
+                    "ingress" => dropped.ingress = counter.packets,
+                    "egress" => dropped.egress = counter.packets,
+                    _ => {}
+                }
+                dropped
+            }))
+        })
     }
 }
 

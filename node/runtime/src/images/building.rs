@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use registry_client::image_builder::{PackedLayer, pack_layer};
 use registry_client::manifest::{PlatformPreference, ProcessConfig};
 use registry_client::{BlobStore, Digest, PulledImage, Reference};
@@ -74,13 +75,17 @@ impl ImageStore {
     ///
     /// # Errors
     /// A layer is invalid, or the disk cannot be written.
-    pub async fn unpack_layers(&self, layers: &[PackedLayer]) -> Result<Vec<Digest>, LayerError> {
-        let (diff_ids, mut names) = (diff_ids(layers), Vec::new());
-        for (index, layer) in layers.iter().enumerate() {
-            let (blob, lower) = (self.blobs.path(&layer.blob.digest), Some(self.layer_paths(&names)));
-            names.extend(self.layers.ensure_unpacked(&self.exe, blob, &layer.blob, &diff_ids[..=index], lower).await?);
-        }
-        Ok(names)
+    pub fn unpack_layers<'a>(&'a self, layers: &'a [PackedLayer]) -> BoxFuture<'a, Result<Vec<Digest>, LayerError>> {
+        Box::pin(async move {
+            let (diff_ids, mut names) = (diff_ids(layers), Vec::new());
+            for (index, layer) in layers.iter().enumerate() {
+                let (blob, lower) = (self.blobs.path(&layer.blob.digest), Some(self.layer_paths(&names)));
+                names.extend(
+                    self.layers.ensure_unpacked(&self.exe, blob, &layer.blob, &diff_ids[..=index], lower).await?,
+                );
+            }
+            Ok(names)
+        })
     }
 
     /// Records the image of a leased manifest. Without a name it is kept by its digest.

@@ -4,6 +4,7 @@ use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use registry_client::archive::{self, ExportedImage};
 use registry_client::manifest::{Document, ImageConfig, Manifest};
 use registry_client::{Credentials, Digest, Progress, PushError, Reference};
@@ -106,24 +107,26 @@ impl ImageStore {
     ///
     /// # Errors
     /// The image is incomplete, the target is invalid, or the registry refuses.
-    pub async fn push(
-        &self,
-        name: &str,
-        to: &str,
-        credentials: Option<&Credentials>,
+    pub fn push<'a>(
+        &'a self,
+        name: &'a str,
+        to: &'a str,
+        credentials: Option<&'a Credentials>,
         progress: Option<mpsc::Sender<Progress>>,
-    ) -> Result<Reference, ExportError> {
-        let to: Reference = to.parse()?;
-        if to.digest().is_some() {
-            return Err(ExportError::Pinned(to.to_string()));
-        }
-        let _lock = self.pull_lock.read().await;
-        let complete = self.find_complete(name)?;
-        self.client.push(&to, credentials, &self.blobs, &complete.digest, progress).await?;
-        if let Err(error) = self.mark_pushed(&to) {
-            tracing::warn!(image = %to, %error, "cannot record that an image was pushed");
-        }
-        Ok(to.pinned(&complete.digest))
+    ) -> BoxFuture<'a, Result<Reference, ExportError>> {
+        Box::pin(async move {
+            let to: Reference = to.parse()?;
+            if to.digest().is_some() {
+                return Err(ExportError::Pinned(to.to_string()));
+            }
+            let _lock = self.pull_lock.read().await;
+            let complete = self.find_complete(name)?;
+            self.client.push(&to, credentials, &self.blobs, &complete.digest, progress).await?;
+            if let Err(error) = self.mark_pushed(&to) {
+                tracing::warn!(image = %to, %error, "cannot record that an image was pushed");
+            }
+            Ok(to.pinned(&complete.digest))
+        })
     }
 }
 

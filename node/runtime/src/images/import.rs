@@ -3,6 +3,7 @@
 use std::io::{self, Cursor, Read};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use registry_client::archive::{Archive, ArchiveError, ArchivedImage, ImageName};
 use registry_client::image_builder::{WasmComponent, wasm_artifact};
 use registry_client::manifest::PlatformPreference;
@@ -77,6 +78,9 @@ struct ImportedImage {
     pulled: PulledImage,
 }
 
+/// A stored image with the name under which it was imported.
+type NamedImage = (Reference, Arc<StoredImage>);
+
 impl ImageStore {
     /// Imports the images of an archive, or a Wasm binary, as if they had been pulled under their names.
     ///
@@ -86,38 +90,38 @@ impl ImageStore {
         self: &Arc<Self>,
         source: impl Read + Send + 'static,
         name: Option<String>,
-    ) -> Result<Vec<(Reference, Arc<StoredImage>)>, ImportError> {
+    ) -> Result<Vec<NamedImage>, ImportError> {
         let name = name.map(|name| name.parse::<Reference>()).transpose()?;
-        self.import_as(source, name.map_or(Naming::Required, Naming::Given)).await
+        self.import_as(Box::new(source), name.map_or(Naming::Required, Naming::Given)).await
     }
 
     /// Imports the images of an archive as `docker load` does: those without a name are kept by their digests.
     ///
     /// # Errors
     /// Same as [`ImageStore::import`].
-    pub async fn load(
-        self: &Arc<Self>,
-        source: impl Read + Send + 'static,
-    ) -> Result<Vec<(Reference, Arc<StoredImage>)>, ImportError> {
-        self.import_as(source, Naming::Optional).await
+    pub async fn load(self: &Arc<Self>, source: impl Read + Send + 'static) -> Result<Vec<NamedImage>, ImportError> {
+        self.import_as(Box::new(source), Naming::Optional).await
     }
 
-    async fn import_as(
+    fn import_as(
         self: &Arc<Self>,
-        source: impl Read + Send + 'static,
+        source: Box<dyn Read + Send>,
         naming: Naming,
-    ) -> Result<Vec<(Reference, Arc<StoredImage>)>, ImportError> {
-        // Prevents garbage collection until each image is recorded.
-        let _lock = self.pull_lock.read().await;
-        let store = Arc::clone(self);
-        let joined = tokio::task::spawn_blocking(move || store.read_images(source, &naming)).await;
-        let imported = joined.map_err(|error| ImportError::Read(io::Error::other(error)))??;
-        let mut images = Vec::new();
-        for ImportedImage { reference, kind, pulled } in imported {
-            let image = self.prepare_stored(&reference, &reference.to_string(), kind, &pulled, Origin::Local).await?;
-            images.push((reference, image));
-        }
-        Ok(images)
+    ) -> BoxFuture<'_, Result<Vec<NamedImage>, ImportError>> {
+        Box::pin(async move {
+            // Prevents garbage collection until each image is recorded.
+            let _lock = self.pull_lock.read().await;
+            let store = Arc::clone(self);
+            let joined = tokio::task::spawn_blocking(move || store.read_images(source, &naming)).await;
+            let imported = joined.map_err(|error| ImportError::Read(io::Error::other(error)))??;
+            let mut images = Vec::new();
+            for ImportedImage { reference, kind, pulled } in imported {
+                let image =
+                    self.prepare_stored(&reference, &reference.to_string(), kind, &pulled, Origin::Local).await?;
+                images.push((reference, image));
+            }
+            Ok(images)
+        })
     }
 
     fn read_images(&self, mut source: impl Read, naming: &Naming) -> Result<Vec<ImportedImage>, ImportError> {

@@ -5,6 +5,7 @@ mod spin_application;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use registry_client::manifest::{Descriptor, ImageConfig, Manifest, PlatformPreference, ProcessConfig};
 use registry_client::progress::Meter;
@@ -161,27 +162,29 @@ impl ImageStore {
     ///
     /// # Errors
     /// A step failed. Fetched blobs stay for the next attempt.
-    pub async fn pull(
-        self: &Arc<Self>,
-        reference: &str,
+    pub fn pull<'a>(
+        self: &'a Arc<Self>,
+        reference: &'a str,
         kind: Option<SandboxKind>,
-        credentials: Option<&Credentials>,
+        credentials: Option<&'a Credentials>,
         progress: Option<mpsc::Sender<registry_client::Progress>>,
-    ) -> Result<Arc<StoredImage>, ImageError> {
-        let parsed: Reference = reference.parse()?;
-        let _lock = self.pull_lock.read().await;
-        if reference == runtime_contract::STORE_IMAGE {
-            return self.prepare_built_in(&parsed, reference, kind).await;
-        }
+    ) -> BoxFuture<'a, Result<Arc<StoredImage>, ImageError>> {
+        Box::pin(async move {
+            let parsed: Reference = reference.parse()?;
+            let _lock = self.pull_lock.read().await;
+            if reference == runtime_contract::STORE_IMAGE {
+                return self.prepare_built_in(&parsed, reference, kind).await;
+            }
 
-        let verified = self.verify_signature(&parsed, credentials).await?;
-        // The tag may have moved since the signature was verified.
-        let source = verified.as_ref().map_or_else(|| parsed.clone(), |verified| parsed.pinned(&verified.digest));
-        let stored = self.pull_from(&source, reference, kind, credentials, progress).await?;
-        if let Some(verified) = verified {
-            self.record_signer(&stored, &verified.key)?;
-        }
-        Ok(stored)
+            let verified = self.verify_signature(&parsed, credentials).await?;
+            // The tag may have moved since the signature was verified.
+            let source = verified.as_ref().map_or_else(|| parsed.clone(), |verified| parsed.pinned(&verified.digest));
+            let stored = self.pull_from(&source, reference, kind, credentials, progress).await?;
+            if let Some(verified) = verified {
+                self.record_signer(&stored, &verified.key)?;
+            }
+            Ok(stored)
+        })
     }
 
     /// Pulls the image that `source` names, and records it under `reference`. The caller holds `pull_lock`.
@@ -218,17 +221,20 @@ impl ImageStore {
 
     /// Prepares an image whose content is in the store, and records it. The caller holds `pull_lock`, which prevents
     /// garbage collection.
-    pub(super) async fn prepare_stored(
-        self: &Arc<Self>,
-        parsed: &Reference,
-        reference: &str,
+    pub(super) fn prepare_stored<'a>(
+        self: &'a Arc<Self>,
+        parsed: &'a Reference,
+        reference: &'a str,
         kind: Option<SandboxKind>,
-        pulled: &PulledImage,
+        pulled: &'a PulledImage,
         origin: Origin,
-    ) -> Result<Arc<StoredImage>, ImageError> {
-        let id = image_id(parsed, &pulled.digest);
-        let image = PullJob { store: self, reference, id, manifest: &pulled.manifest, source: None }.prepare().await?;
-        Ok(self.record(parsed, kind, image, origin)?)
+    ) -> BoxFuture<'a, Result<Arc<StoredImage>, ImageError>> {
+        Box::pin(async move {
+            let id = image_id(parsed, &pulled.digest);
+            let image =
+                PullJob { store: self, reference, id, manifest: &pulled.manifest, source: None }.prepare().await?;
+            Ok(self.record(parsed, kind, image, origin)?)
+        })
     }
 
     /// Prepares the Wasm images again that an earlier release has stored, which kept only their programs. Images of

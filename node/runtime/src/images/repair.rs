@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use runtime_contract::SandboxKind;
 use runtime_contract::runfile::{self, RunFileError};
 
@@ -39,22 +40,28 @@ pub(super) fn open_cache(dir: &Path) -> Result<wasm::Cache, StoreError> {
 impl ImageStore {
     /// Returns the image of a reference if containers can be created from it. Damaged layers are unpacked again. If their
     /// blobs are gone too, the image counts as absent, so that it is pulled.
-    pub async fn find_intact(self: &Arc<Self>, reference: &str, kind: Option<SandboxKind>) -> Option<Arc<StoredImage>> {
-        let image = self.get_for_kind(reference, kind)?;
-        if self.is_intact(&image).await {
-            return Some(image);
-        }
-
-        let id = &image.image.id;
-        match Box::pin(self.prepare_again(&image)).await {
-            Ok(true) => {
-                tracing::warn!(image = id, "repaired a damaged image from its blobs");
-                return self.get(id);
+    pub fn find_intact<'a>(
+        self: &'a Arc<Self>,
+        reference: &'a str,
+        kind: Option<SandboxKind>,
+    ) -> BoxFuture<'a, Option<Arc<StoredImage>>> {
+        Box::pin(async move {
+            let image = self.get_for_kind(reference, kind)?;
+            if self.is_intact(&image).await {
+                return Some(image);
             }
-            Ok(false) => tracing::warn!(image = id, "an image is damaged; it must be pulled or imported again"),
-            Err(error) => tracing::warn!(image = id, error = error_chain(&error), "cannot repair a damaged image"),
-        }
-        None
+
+            let id = &image.image.id;
+            match Box::pin(self.prepare_again(&image)).await {
+                Ok(true) => {
+                    tracing::warn!(image = id, "repaired a damaged image from its blobs");
+                    return self.get(id);
+                }
+                Ok(false) => tracing::warn!(image = id, "an image is damaged; it must be pulled or imported again"),
+                Err(error) => tracing::warn!(image = id, error = error_chain(&error), "cannot repair a damaged image"),
+            }
+            None
+        })
     }
 
     /// Whether the layers and the Wasm artifact of an image are here and undamaged.

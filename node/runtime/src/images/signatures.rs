@@ -90,9 +90,9 @@ impl ImageStore {
     ) -> Result<Option<Verified>, SignatureError> {
         let Some(keys) = self.signatures.required_keys(reference) else { return Ok(None) };
         if self.repositories.serves(reference) {
-            return Box::pin(self.repositories.verify_signature(reference, keys)).await.map(Some);
+            return self.repositories.verify_signature(reference, keys).await.map(Some);
         }
-        Box::pin(self.client.verify_signature(reference, credentials, keys)).await.map(Some)
+        self.client.verify_signature(reference, credentials, keys).await.map(Some)
     }
 
     /// Records a key that has signed an image.

@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use runtime_contract::{
     CgroupOptions, ContainerId, ContainerState, ExecOptions, Exit, Result, Runtime, RuntimeError, Session,
     StreamOptions, TerminalSize,
@@ -37,22 +38,26 @@ impl LocalRuntime {
     ///
     /// # Errors
     /// The container does not exist, or its shim does not answer.
-    pub async fn attach_lossless(&self, id: &ContainerId, options: StreamOptions) -> Result<PendingSession> {
-        attach::attach_lossless(&self.inner, id, options).await
+    pub fn attach_lossless<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        options: StreamOptions,
+    ) -> BoxFuture<'a, Result<PendingSession>> {
+        Box::pin(attach::attach_lossless(&self.inner, id, options))
     }
 
     /// Runs a command with its own user, environment and directory.
     ///
     /// # Errors
     /// The container does not run.
-    pub async fn exec_with(
-        &self,
-        id: &ContainerId,
-        command: &[String],
+    pub fn exec_with<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        command: &'a [String],
         streams: StreamOptions,
         options: ExecOptions,
-    ) -> Result<Session> {
-        exec::exec(&self.inner, id, command, streams, Some(Box::new(options))).await
+    ) -> BoxFuture<'a, Result<Session>> {
+        Box::pin(exec::exec(&self.inner, id, command, streams, Some(Box::new(options))))
     }
 
     /// Sends a signal to the first process of a container.

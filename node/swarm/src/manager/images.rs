@@ -27,22 +27,20 @@ impl Manager<'_> {
             return Ok(Definition { spec, ..earlier.clone() });
         }
 
-        let image = match (
-            Box::pin(images.resolve(name)).await,
-            earlier.filter(|earlier| earlier.spec.container().image == *name),
-        ) {
-            (Ok(image), _) => image,
-            (Err(error @ Error::Invalid(_)), _) => return Err(error),
-            (Err(_), Some(earlier)) => earlier.image.clone(),
-            // Other nodes may have the image, or be able to pull it.
-            (Err(error), None) => {
-                warnings.push(format!(
-                    "the health check and the ports of the image are unknown: {}",
-                    error::message(&error)
-                ));
-                ResolvedImage { reference: name.clone(), ..ResolvedImage::default() }
-            }
-        };
+        let image =
+            match (images.resolve(name).await, earlier.filter(|earlier| earlier.spec.container().image == *name)) {
+                (Ok(image), _) => image,
+                (Err(error @ Error::Invalid(_)), _) => return Err(error),
+                (Err(_), Some(earlier)) => earlier.image.clone(),
+                // Other nodes may have the image, or be able to pull it.
+                (Err(error), None) => {
+                    warnings.push(format!(
+                        "the health check and the ports of the image are unknown: {}",
+                        error::message(&error)
+                    ));
+                    ResolvedImage { reference: name.clone(), ..ResolvedImage::default() }
+                }
+            };
         let identity = identity(container, &image.reference, images, warnings).await?;
 
         if image.is_local {
