@@ -8,7 +8,7 @@ set -eu
 cd "$(dirname "$0")/.."
 [ $# -gt 0 ] || set -- plugin-annotations plugin-cases plugin-details plugin-effects plugin-reads plugin-scores \
     plugin-c-admission plugin-rust-controller
-[ -n "${BIREME:-}" ] || cargo build --bin bireme
+[ -n "${BIREME:-}" ] || cargo xtask build
 for name; do
     project=samples/fixtures/$name
     # plugin-c-admission is built from samples/c/admission.

@@ -3,7 +3,6 @@
 
 mod roles;
 mod commands;
-mod sys;
 
 use std::process::ExitCode;
 

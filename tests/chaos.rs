@@ -4,7 +4,7 @@
 //! Lease may be marked unreachable.
 //!
 //! The test suite injects a short, fixed list of faults. For a long run with all of them, in an order that the seed repeats:
-//! `CHAOS_SECONDS=3600 CHAOS_SEED=7 cargo test --test e2e -- --nocapture chaos::torment`
+//! `CHAOS_SECONDS=3600 CHAOS_SEED=7 cargo xtask test -p bireme chaos::torment -- --nocapture`
 
 #![allow(clippy::print_stdout, reason = "a long run reports its progress")]
 

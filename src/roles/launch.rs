@@ -22,7 +22,7 @@ use super::registry::RegistrySettings;
 use super::remote_runtime::RemoteRuntimeSettings;
 
 /// Hidden first argument of each child.
-pub(crate) const SERVER: &str = "server-role";
+pub(crate) const SERVER: &str = allocator::SERVER_ROLE;
 pub(crate) const NODE: &str = "node-role";
 pub(crate) const JANITOR: &str = "janitor-role";
 

@@ -69,7 +69,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
             }
             Err(error) => return parent_pipe::write(&Report::<()>::from(Err(error))).map_err(Into::into),
         };
-        tokio::spawn(crate::sys::release_free_memory(RELEASE_INTERVAL));
+        tokio::spawn(allocator::release_free_memory(RELEASE_INTERVAL));
         tokio::select! {
             result = tokio::task::spawn_blocking(parent_pipe::wait_for_end) => result??,
             _ = power.recv() => {

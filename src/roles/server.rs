@@ -27,7 +27,6 @@ use super::launch::{Report, ServerLaunch, ServerReport};
 use super::plugin_artifacts::PulledArtifacts;
 use super::registry_imports::RegistryImports;
 use super::{member_join, parent_pipe, process_setup, server_files};
-use crate::sys;
 
 /// Components that the manager runs, under their names in Kubernetes.
 const MANAGED: [&str; 2] = ["scheduler", "controller-manager"];
@@ -47,7 +46,10 @@ pub(crate) fn run() -> anyhow::Result<()> {
     let launch: ServerLaunch = parent_pipe::read().context("cannot read the launch data")?;
     process_setup::raise_open_files()?;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    runtime.on_thread_unpark(sys::keep_blocks).on_thread_park(sys::release_blocks).on_thread_stop(sys::release_blocks);
+    runtime
+        .on_thread_unpark(allocator::keep_blocks)
+        .on_thread_park(allocator::release_blocks)
+        .on_thread_stop(allocator::release_blocks);
     let runtime =
         runtime.enable_all().event_interval(TASKS_PER_POLL).build().context("cannot start the async runtime")?;
     let outcome = runtime.block_on(async {
@@ -63,7 +65,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
         };
         let mut key_changes = running.server.key_changes();
         parent_pipe::write(&Report::from(running.report(&launch).await))?;
-        tokio::spawn(sys::release_free_memory(RELEASE_INTERVAL));
+        tokio::spawn(allocator::release_free_memory(RELEASE_INTERVAL));
         loop {
             tokio::select! {
                 request = report_requests.recv() => match request {

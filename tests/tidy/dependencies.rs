@@ -9,7 +9,8 @@ use super::check;
 use super::files::root;
 
 /// The packages of the workspace, and those that each may use. Only the binary may use all of them.
-const MAY_USE: [(&str, &[&str]); 32] = [
+const MAY_USE: &[(&str, &[&str])] = &[
+    ("allocator", &[]),
     ("api", &[]),
     ("api-wire", &["api"]),
     ("api-kinds", &["api", "api-wire"]),
@@ -17,10 +18,13 @@ const MAY_USE: [(&str, &[&str]); 32] = [
     ("crypto", &[]),
     ("base2histogram", &[]),
     ("registry-client", &[]),
-    ("cli", &["api", "api-kinds", "api-wire", "registry-client"]),
+    ("api-client", &["api-wire", "registry-client"]),
+    ("cli", &["api", "api-client", "api-kinds", "api-wire"]),
     ("backends", &[]),
     ("spin", &[]),
-    ("wasm", &["backends", "crypto", "spin"]),
+    ("wasm-types", &["backends"]),
+    ("wasm-host", &["backends", "crypto", "spin", "wasm-types"]),
+    ("wasm", &["backends", "spin", "wasm-host", "wasm-types"]),
     ("streams", &[]),
     ("dockerfile", &[]),
     ("xtask", &[]),
@@ -30,15 +34,16 @@ const MAY_USE: [(&str, &[&str]); 32] = [
     ("network", &["api"]),
     ("dns", &["seam"]),
     ("ingress", &["api", "crypto"]),
-    ("swarm", &["api", "cli", "docker", "seam"]),
+    ("swarm", &["api", "api-client", "docker", "seam"]),
     ("store", &["api", "seam"]),
     ("server", &["api", "api-wire", "api-kinds", "crypto", "seam", "store"]),
     ("manager", &["api", "seam", "scheduler", "controllers"]),
     ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "wasm"]),
-    ("runtime", &["spin", "wasm", "registry-client", "streams"]),
-    ("builder", &["dockerfile", "registry-client", "runtime"]),
+    ("runtime-contract", &["registry-client", "streams", "wasm-types"]),
+    ("runtime", &["spin", "wasm", "registry-client", "runtime-contract", "streams"]),
+    ("builder", &["dockerfile", "registry-client", "runtime", "runtime-contract"]),
     ("buildkit", &["builder", "dockerfile"]),
-    ("cri", &["runtime", "streams"]),
+    ("cri", &["runtime", "runtime-contract", "streams"]),
     (
         "docker",
         &[
@@ -50,6 +55,7 @@ const MAY_USE: [(&str, &[&str]); 32] = [
             "network",
             "registry-client",
             "runtime",
+            "runtime-contract",
             "seam",
             "streams",
         ],
@@ -64,20 +70,28 @@ const MAY_USE: [(&str, &[&str]); 32] = [
             "api-kinds",
             "registry-client",
             "runtime",
+            "runtime-contract",
             "spin",
             "streams",
             "dns",
             "ingress",
         ],
     ),
-    ("agent", &["api", "api-wire", "api-kinds", "crypto", "seam", "runtime", "network", "dns", "ingress", "streams"]),
+    (
+        "agent",
+        &["api", "api-wire", "api-kinds", "crypto", "seam", "runtime-contract", "network", "dns", "ingress", "streams"],
+    ),
 ];
 /// Packages without side effects, and the libraries that would allow some.
 const PURE: [&str; 6] = ["api", "api-wire", "api-kinds", "scheduler", "controllers", "dockerfile"];
 const SIDE_EFFECTS: [&str; 6] = ["tokio", "hyper", "redb", "openraft", "rand", "socket2"];
 /// External packages, by the start of their names, with the only packages of the workspace that may use them.
-const WRAPPED: [(&str, &[&str]); 4] =
-    [("openraft", &["store"]), ("redb", &["store"]), ("wasmtime", &["wasm"]), ("tonic", &["cri", "buildkit"])];
+const WRAPPED: [(&str, &[&str]); 4] = [
+    ("openraft", &["store"]),
+    ("redb", &["store"]),
+    ("wasmtime", &["wasm", "wasm-host"]),
+    ("tonic", &["cri", "buildkit"]),
+];
 
 /// Cargo's metadata of the workspace, for the current platform.
 pub(crate) fn metadata() -> &'static Metadata {

@@ -153,6 +153,23 @@ fn a_container_waits_for_a_missing_config_map() {
 }
 
 #[test]
+fn an_event_lists_the_imports_that_are_not_implemented() {
+    const COMMAND: &str = r#"(component
+      (import "fermyon:spin/llm@2.0.0" (instance (export "infer" (func))))
+      (core module $module (func (export "run") (result i32) i32.const 0))
+      (core instance $core (instantiate $module))
+      (func $run (result (result)) (canon lift (core func $core "run")))
+      (instance $cli (export "run" (func $run)))
+      (export "wasi:cli/run@0.2.0" (instance $cli)))"#;
+    let (fixture, kubectl) = fixture("unimplemented");
+    let guest = wasm_artifact(&fixture.images.blobs, &wat::parse_str(COMMAND).unwrap(), None).unwrap();
+    let container = format!("{{name: app, image: '{}'}}", fixture.images.publish("llm", &guest));
+
+    kubectl.create(&objects::pod("llm", &[&container], &["restartPolicy: Never"]));
+    wait_for_event(&kubectl, "llm", "are not implemented, and calls to them fail: fermyon:spin@2.0.0 (llm)");
+}
+
+#[test]
 fn an_event_lists_the_imports_of_a_component() {
     let (fixture, kubectl) = fixture("described");
     kubectl.create(&grants_pod(&fixture.images, "found", "", ""));

@@ -2,7 +2,7 @@
 //! interleaving.
 //!
 //! Every run is determined by its seed, bit by bit, and a failure names the seed. To try random seeds for ten minutes:
-//! `SIMULATION_SECONDS=600 cargo test -p store --lib -- --nocapture clients_see_one_order`. To repeat one run, set
+//! `SIMULATION_SECONDS=600 cargo xtask test -p store clients_see_one_order -- --nocapture`. To repeat one run, set
 //! `SIMULATION_SEED=N` instead.
 //!
 //! Each test with faults has a control: the same run with a deliberate bug must fail.

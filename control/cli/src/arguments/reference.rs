@@ -12,7 +12,7 @@ This page lists every `bireme` command. `bireme COMMAND --help` prints the same 
 Every command also accepts `--help` and `--version`. A flag takes precedence over its environment variable.
 For the keys of the configuration file, see [Configuration](configuration.md).
 
-<!-- Generated from control/cli/src/arguments.rs. To update: UPDATE_EXPECT=1 cargo test -p cli command_reference -->
+<!-- Generated from control/cli/src/arguments.rs. To update: UPDATE_EXPECT=1 cargo xtask test -p cli command_reference -->
 ";
 
 /// Beginning of a default that a help text states itself, because clap does not know it.

@@ -2,7 +2,7 @@
 //! every later release must open it, because members are upgraded one by one.
 //!
 //! After a change of the format, add a directory of the new one, once, and commit it:
-//! `STORE_CREATE_SAMPLE=1 cargo test -p store --lib -- a_directory_of_every_format`.
+//! `STORE_CREATE_SAMPLE=1 cargo xtask test -p store a_directory_of_every_format`.
 
 use std::io::{Read, Write as _};
 use std::path::{Path, PathBuf};

@@ -67,12 +67,12 @@ pub(super) unsafe fn keep(block: *mut u8, size: usize) {
 }
 
 /// Makes this thread keep blocks, until it calls [`release_blocks`].
-pub(crate) fn keep_blocks() {
+pub fn keep_blocks() {
     empty_lists(BLOCKS_MAX);
 }
 
 /// Frees the blocks of this thread, and keeps no more. Each would keep its whole page from being given back.
-pub(crate) fn release_blocks() {
+pub fn release_blocks() {
     empty_lists(0);
 }
 

@@ -1,6 +1,4 @@
-//! The memory allocator of this program. The server allocates and frees many objects of all sizes on several threads, which
-//! mimalloc does twice as fast as that of libc. All other roles keep the one of libc, because a small process is smaller with it,
-//! and workers of pods are many. Huge pages are off: an idle server would have half as much memory again with them.
+//! The global allocator, which chooses between mimalloc and libc.
 #![allow(unsafe_code, reason = "an allocator is unsafe by nature")]
 
 mod block_cache;
@@ -11,9 +9,9 @@ use std::time::Duration;
 
 use libmimalloc_sys::{mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc_aligned};
 
-use crate::roles::launch::SERVER;
+use crate::SERVER_ROLE;
 use block_cache::rounded;
-pub(crate) use block_cache::{keep_blocks, release_blocks};
+pub use block_cache::{keep_blocks, release_blocks};
 
 /// Bytes of the command line that are read: the name of the program, which is `/proc/self/exe` for the server, and the role.
 const COMMAND_LINE_MAX: usize = 64;
@@ -51,7 +49,7 @@ unsafe extern "C" {
 
 /// Returns free memory to the system at intervals, forever. By itself, mimalloc does so only while it is busy, and glibc
 /// only at the end of a heap.
-pub(crate) async fn release_free_memory(interval: Duration) {
+pub async fn release_free_memory(interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
         if ALLOCATOR.is_mimalloc() {
@@ -76,7 +74,7 @@ fn is_server() -> bool {
         length
     };
     let line = usize::try_from(length).ok().and_then(|length| line.get(..length)).unwrap_or_default();
-    line.split(|byte| *byte == 0).nth(1) == Some(SERVER.as_bytes())
+    line.split(|byte| *byte == 0).nth(1) == Some(SERVER_ROLE.as_bytes())
 }
 
 /// Alignment of every block of mimalloc. Its functions for a given one take a longer way, which few types need.
