@@ -22,6 +22,7 @@ mod vm;
 mod volumes;
 mod worker_filter;
 
+use std::io::Write;
 use std::panic::catch_unwind;
 use std::process::ExitCode;
 
@@ -124,9 +125,13 @@ fn run(checks: &[Check], filters: &[String]) -> (u32, u32) {
     let is_selected = |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()));
     let (mut passed, mut failed) = (0, 0);
     for (name, check) in checks.iter().filter(|(name, _)| is_selected(name)) {
+        // The name comes first, so that a check that hangs can be identified.
+        print!("test {name} ... ");
+        std::io::stdout().flush().unwrap();
+
         let succeeded = catch_unwind(check).is_ok();
         *if succeeded { &mut passed } else { &mut failed } += 1;
-        println!("{name} ... {}", if succeeded { "ok" } else { "FAILED" });
+        println!("{}", if succeeded { "ok" } else { "FAILED" });
     }
     (passed, failed)
 }

@@ -24,6 +24,7 @@ mod upgrades;
 mod wasm;
 mod wasm_files;
 
+use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use tokio::runtime::Runtime;
@@ -124,11 +125,15 @@ fn main() {
     let is_selected = |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()));
     let (mut passed, mut failed) = (0, 0);
     for (name, check) in CHECKS.iter().filter(|(name, _)| is_selected(name)) {
+        // The name comes first, so that a check that hangs can be identified.
+        print!("test {name} ... ");
+        std::io::stdout().flush().unwrap();
+
         let started = std::time::Instant::now();
         let succeeded = catch_unwind(AssertUnwindSafe(|| check(&tokio))).is_ok();
         *if succeeded { &mut passed } else { &mut failed } += 1;
         let outcome = if succeeded { "ok" } else { "FAILED" };
-        println!("test {name} ... {outcome} ({:.2} s)", started.elapsed().as_secs_f64());
+        println!("{outcome} ({:.2} s)", started.elapsed().as_secs_f64());
     }
     // The format of libtest, which `cargo xtask test` sums.
     println!("test result: {}. {passed} passed; {failed} failed", if failed == 0 { "ok" } else { "FAILED" });
