@@ -1,4 +1,4 @@
-# Builds, tries and publishes the release of a version tag. Started by hand, it stops before publishing.
+# Tests, builds, tries and publishes the release of a version tag. Started by hand, it stops before publishing.
 name: Release
 
 on:
@@ -10,6 +10,9 @@ permissions:
   contents: read
 
 jobs:
+  test-all:
+    uses: ./.github/workflows/test-all.yml
+
   build:
     strategy:
       fail-fast: false
@@ -63,7 +66,7 @@ jobs:
       run: sudo "$(command -v bireme)" demo
 
   publish:
-    needs: try
+    needs: [test-all, try]
     if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     timeout-minutes: 15

@@ -1,0 +1,22 @@
+# Runs every suite, in parts: each night, and before a release is published.
+name: All tests
+
+on:
+  schedule:
+  - cron: "17 2 * * *"
+  workflow_call:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  part:
+    strategy:
+      fail-fast: false
+      matrix:
+        # A test of xtask compares this line with its list of suites.
+        suites: [workflows gate, extended overhead, upgrade, docker sdks, s3 release]
+    uses: ./.github/workflows/suites.yml
+    with:
+      suites: ${{ matrix.suites }}
