@@ -3,8 +3,9 @@
 use anyhow::Context;
 
 use crate::workspace::Workspace;
-use crate::{process, report, setup};
+use crate::{debug_build, process, report, setup, test};
 
+const SCRIPT: &str = "tests/docker/docker-py.sh";
 const CLIENTS: [&str; 3] = ["docker-cli=29.5.2", "docker-buildx=0.34.1", "docker-compose=5.5.1"];
 
 /// Downloads `docker`, buildx and Compose, unless they are there.
@@ -22,10 +23,8 @@ pub(crate) fn fetch_clients(workspace: &Workspace) -> anyhow::Result<()> {
 /// Builds the binary, and runs the tests.
 pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<()> {
     setup::for_tests(workspace)?;
-    process::run(process::cargo(&workspace.root).args(["build", "--locked", "--bin", "bireme"]))?;
+    let binary = debug_build::binary(workspace)?;
 
     let mut script = process::command("bash", &workspace.root);
-    process::run(
-        script.arg("tests/docker/docker-py.sh").arg(workspace.target.join("debug/bireme")).arg(workspace.tools()),
-    )
+    test::run_script(SCRIPT, script.arg(SCRIPT).arg(binary).arg(workspace.tools())).map(drop)
 }

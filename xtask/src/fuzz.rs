@@ -4,7 +4,6 @@
 //! corpus stays in the target directory's `fuzz`. Inputs that fail are printed; add them to the seeds with the fix.
 
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use anyhow::Context;
 
@@ -20,10 +19,11 @@ const COVERAGE: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-l
 /// Limits for an input: its length in bytes, the time in seconds, and the memory in megabytes.
 const LIMITS: [&str; 3] = ["-max_len=8192", "-timeout=10", "-rss_limit_mb=2048"];
 /// Targets that need the node's crates.
-const NODE_TARGETS: [&str; 3] = ["frame", "log-entries", "log-output"];
+const NODE_TARGETS: [&str; 7] =
+    ["request-target", "frame", "store-message", "log-entries", "log-output", "docker-body", "docker-parameter"];
 
 /// Runs one target, or all one after another, up to the first input that fails.
-pub(crate) fn run(workspace: &Workspace, target: Option<&str>, seconds: Option<&str>) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(workspace: &Workspace, target: Option<&str>, seconds: Option<&str>) -> anyhow::Result<()> {
     let seconds: u32 = seconds.unwrap_or(SECONDS).parse().context("the time must be a number of seconds")?;
     let seeds = workspace.root.join("fuzz/seeds");
     let mut names = Vec::new();
@@ -45,7 +45,7 @@ pub(crate) fn run(workspace: &Workspace, target: Option<&str>, seconds: Option<&
         process::run(engine.arg("-print_final_stats=1"))
             .with_context(|| format!("target {name} failed: see above, and add the input to fuzz/seeds/{name}"))?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Builds the binary with libFuzzer. The option `--target` keeps the counters out of build scripts and macros.
@@ -61,4 +61,17 @@ fn build(workspace: &Workspace, node: bool) -> anyhow::Result<PathBuf> {
     report("building the fuzz targets (libFuzzer needs a C++ compiler)");
     process::run(&mut cargo)?;
     Ok(folder.join(host).join("debug/fuzz"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_node_targets_are_those_behind_the_feature() {
+        let source = std::fs::read_to_string(Workspace::find().unwrap().root.join("fuzz/src/lib.rs")).unwrap();
+        let gated = source.split(r#"#[cfg(feature = "node")]"#);
+        let names = gated.filter_map(|item| item.trim_start().strip_prefix("Target {")?.split('"').nth(1));
+        assert_eq!(names.collect::<Vec<_>>(), NODE_TARGETS);
+    }
 }

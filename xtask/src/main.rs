@@ -13,6 +13,8 @@ mod go;
 mod redis;
 mod guests;
 mod setup;
+mod debug_build;
+mod dist_build;
 mod demo;
 mod test;
 mod fuzz;
@@ -24,6 +26,9 @@ mod image;
 mod notices;
 mod package;
 mod release;
+mod upgrade;
+mod workflows;
+mod suites;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -35,16 +40,21 @@ const USAGE: &str = "\
 usage: cargo xtask <command>
 
   demo             set this machine up, build, and show one pod of a Linux process and a Wasm component
-  test [filter]    set this machine up and check format and lints, and run all tests that have no command below;
-                   with a filter only the tests whose names contain it
+  build            build target/debug/bireme
+  test             run the gate: set this machine up, check format and lints, and run all tests of no other suite
+  test [-p crate] [name...] [-- harness arguments]
+                   run only the tests of one crate, or those whose names contain one of the names
+  test-all [suite...]
+                   run all suites or the named ones, and print a line for each; --list prints their names
   test-extended    run the long tests: the remaining transcripts of kubectl and Helm, templates, packages, 500 pods at once,
                    and longer runs of the store's simulation and the fuzz targets
   test-s3          install SeaweedFS with micromamba, and test backups and blobs in S3 against it
   test-docker      run the integration tests of Docker's Python SDK against the Docker Engine API
   test-sdks        install Spin's SDKs for Python and JavaScript, and run applications built with them on two nodes
-  package [binary] make a tarball, a Debian package and a container image in target/package, of a release build or of that binary
-  bench [--against binary] [--rounds count]
-                   measure the headline figures, and mark those that are over 10 % worse than the other binary's
+  package [binary] make a tarball, a Debian package and a container image in target/package, of a dist build or of that binary
+  bench [name] [--dist] [options]
+                   run a benchmark of benches/README.md on the release or the dist build; by default the headline
+                   figures, where --against binary marks those that are over 10 % worse than the other binary's
   pgo              build target/pgo/bireme with profile-guided optimization, for `release`
   release [binary] make all files of a release in target/dist: those of `package`, an RPM, SBOMs, install.sh and checksums
   test-release [binary]
@@ -68,43 +78,37 @@ fn main() -> ExitCode {
 fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
     let workspace = Workspace::find()?;
     match arguments {
-        ["demo"] => demo::run(&workspace),
-        ["test"] => test::run(&workspace, Selection::Gate),
-        ["test", filter] => test::run(&workspace, Selection::Named(filter)),
-        ["test-extended"] => test::run(&workspace, Selection::Extended),
-        ["test-s3"] => s3::run(&workspace).map(|()| ExitCode::SUCCESS),
-        ["test-docker"] => docker::run(&workspace).map(|()| ExitCode::SUCCESS),
-        ["test-sdks"] => sdks::run(&workspace).map(|()| ExitCode::SUCCESS),
-        ["bench", options @ ..] => bench::run(&workspace, options).map(|()| ExitCode::SUCCESS),
-        ["fuzz", rest @ ..] if rest.len() <= 2 => match rest {
-            // A number alone is the time for all targets.
-            [seconds] if seconds.bytes().all(|byte| byte.is_ascii_digit()) => {
-                fuzz::run(&workspace, None, Some(seconds))
-            }
-            _ => fuzz::run(&workspace, rest.first().copied(), rest.get(1).copied()),
-        },
-        ["pgo"] => pgo::run(&workspace).map(|()| ExitCode::SUCCESS),
-        ["package"] => package::run(&workspace, None).map(|()| ExitCode::SUCCESS),
-        ["package", binary] => package::run(&workspace, Some(binary)).map(|()| ExitCode::SUCCESS),
-        ["release", binary @ ..] if binary.len() <= 1 => {
-            release::run(&workspace, binary.first().copied()).map(|_| ExitCode::SUCCESS)
-        }
-        ["test-release", binary @ ..] if binary.len() <= 1 => {
-            release::checks::run(&workspace, binary.first().copied()).map(|()| ExitCode::SUCCESS)
-        }
-        ["setup"] => setup::for_tests(&workspace).map(|()| ExitCode::SUCCESS),
-        ["fixtures"] => {
-            process::run(process::command("sh", &workspace.root).arg("samples/build.sh")).map(|()| ExitCode::SUCCESS)
-        }
-        ["help" | "--help" | "-h"] => {
-            report(USAGE);
-            Ok(ExitCode::SUCCESS)
-        }
+        ["demo"] => demo::run(&workspace)?,
+        ["build"] => report(&debug_build::binary(&workspace)?.display().to_string()),
+        ["test", rest @ ..] => return run_tests(&workspace, &Selection::parse(rest)?),
+        ["test-extended"] => return run_tests(&workspace, &Selection::extended()),
+        ["test-all", "--list"] => suites::list()?,
+        ["test-all", names @ ..] => suites::run(&workspace, names)?,
+        ["test-s3"] => s3::run(&workspace)?,
+        ["test-docker"] => docker::run(&workspace)?,
+        ["test-sdks"] => sdks::run(&workspace)?,
+        ["test-release", rest @ ..] if rest.len() <= 1 => release::checks::run(&workspace, rest.first().copied())?,
+        ["bench", rest @ ..] => bench::run(&workspace, rest)?,
+        // A number alone is the time for all targets.
+        ["fuzz", seconds] if seconds.parse::<u32>().is_ok() => fuzz::run(&workspace, None, Some(seconds))?,
+        ["fuzz", rest @ ..] if rest.len() <= 2 => fuzz::run(&workspace, rest.first().copied(), rest.get(1).copied())?,
+        ["pgo"] => pgo::run(&workspace)?,
+        ["package", binary @ ..] if binary.len() <= 1 => package::run(&workspace, binary.first().copied())?,
+        ["release", binary @ ..] if binary.len() <= 1 => release::run(&workspace, binary.first().copied()).map(drop)?,
+        ["setup"] => setup::for_tests(&workspace)?,
+        ["fixtures"] => process::run(process::command("sh", &workspace.root).arg("samples/build.sh"))?,
+        ["help" | "--help" | "-h"] => report(USAGE),
         _ => {
             report(USAGE);
-            Ok(ExitCode::from(2))
+            return Ok(ExitCode::from(2));
         }
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs tests. Their failure prints no further error, so that the counts remain the last line.
+fn run_tests(workspace: &Workspace, selection: &Selection<'_>) -> anyhow::Result<ExitCode> {
+    Ok(if test::run(workspace, selection)?.check().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Prints a line to standard error. Standard output is for the tests.

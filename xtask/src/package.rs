@@ -2,6 +2,7 @@
 
 mod glibc;
 mod origin;
+mod output_directory;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 
 use crate::workspace::Workspace;
-use crate::{image, notices, packages, process, report};
+use crate::{dist_build, image, notices, packages, process, report};
 pub(crate) use glibc::GlibcVersion;
 pub(crate) use origin::Origin;
 
@@ -49,7 +50,7 @@ const CONTROL: [(&str, bool); 5] =
 
 /// Makes all packages in `target/package`. Without a binary, it is built.
 pub(crate) fn run(workspace: &Workspace, binary: Option<&str>) -> anyhow::Result<()> {
-    let contents = Contents::stage(workspace, &binary_or_build(workspace, binary)?, &workspace.target.join("package"))?;
+    let contents = Contents::stage(workspace, binary, &workspace.target.join("package"))?;
     report(&contents.write_tarball()?.display().to_string());
 
     if !packages::is_program("dpkg-deb") {
@@ -65,15 +66,6 @@ pub(crate) fn run(workspace: &Workspace, binary: Option<&str>) -> anyhow::Result
     Ok(())
 }
 
-/// Returns the path of the given binary, or else of a release build.
-pub(crate) fn binary_or_build(workspace: &Workspace, binary: Option<&str>) -> anyhow::Result<PathBuf> {
-    if let Some(binary) = binary {
-        return fs::canonicalize(binary).with_context(|| format!("cannot find {binary}"));
-    }
-    process::run(process::cargo(&workspace.root).args(["build", "--release", "--locked", "--bin", "bireme"]))?;
-    Ok(workspace.target.join("release/bireme"))
-}
-
 /// The files that every package installs, and the facts that packages declare about them.
 pub(crate) struct Contents {
     /// Directory that receives the packages.
@@ -87,8 +79,13 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
-    /// Empties a directory, and installs the files below it.
-    pub(crate) fn stage(workspace: &Workspace, binary: &Path, directory: &Path) -> anyhow::Result<Self> {
+    /// Empties a directory, and installs the files below it. Without a binary, the `dist` build is used.
+    pub(crate) fn stage(workspace: &Workspace, binary: Option<&str>, directory: &Path) -> anyhow::Result<Self> {
+        let find = |binary| fs::canonicalize(binary).with_context(|| format!("cannot find {binary}"));
+        let given = binary.map(find).transpose()?;
+        output_directory::check_disposable(directory, given.as_deref())?;
+        let binary = &given.map_or_else(|| dist_build::binary(workspace), Ok)?;
+
         let architecture = ARCHITECTURES.iter().find(|(rust, _)| *rust == std::env::consts::ARCH);
         let contents = Self {
             directory: directory.to_owned(),

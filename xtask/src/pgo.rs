@@ -9,8 +9,9 @@ use std::process::Command;
 
 use anyhow::Context;
 
+use crate::debug_build::{self, Scope};
 use crate::workspace::Workspace;
-use crate::{packages, process, report};
+use crate::{bench, dist_build, packages, process, report};
 
 /// LLVM options that both builds need. The continuous mode of the counters does not support value profiling.
 const COMMON_OPTIONS: [&str; 1] = ["-disable-vp"];
@@ -67,18 +68,17 @@ fn ask_compiler(workspace: &Workspace, item: &str) -> anyhow::Result<String> {
         .with_context(|| format!("`rustc --print {item}` failed"))
 }
 
-/// Builds the binary in the release profile with a compiler flag and LLVM options, and copies it to `output`.
+/// Builds the binary in the `dist` profile with a compiler flag and LLVM options, and copies it to `output`.
 fn build(workspace: &Workspace, flag: String, options: &[&str], output: &Path) -> anyhow::Result<()> {
     let options = options.iter().chain(&COMMON_OPTIONS).map(|option| format!("-Cllvm-args={option}"));
     let flags: Vec<String> = std::iter::once(flag).chain(options).collect();
     let (host, directory) = (ask_compiler(workspace, "host-tuple")?, output.with_file_name("build"));
 
-    let mut cargo = process::cargo(&workspace.root);
+    let mut cargo = dist_build::command(workspace, &directory);
     // With an explicit target, the flags do not apply to build scripts and macros.
-    cargo.args(["build", "--release", "--locked", "--bin", "bireme", "--target", &host]);
-    process::run(cargo.arg("--target-dir").arg(&directory).env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")))?;
+    process::run(cargo.args(["--target", &host]).env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")))?;
 
-    let built = directory.join(host).join("release/bireme");
+    let built = directory.join(host).join(dist_build::PROFILE).join("bireme");
     fs::copy(&built, output).with_context(|| format!("cannot copy {} to {}", built.display(), output.display()))?;
     Ok(())
 }
@@ -100,10 +100,9 @@ fn remove_counters() -> anyhow::Result<()> {
 /// Runs the training with an instrumented binary.
 fn train(workspace: &Workspace, binary: &Path) -> anyhow::Result<()> {
     // An unoptimized client is fast enough, and saves a third build with link-time optimization.
-    let mut cargo = process::cargo(&workspace.root);
-    cargo.args(["--config", "profile.dev.debug=false", "bench", "--locked", "--workspace", "--profile", "dev"]);
-    cargo.args(["--bench", "benchmarks", "--", "training"]);
-    process::run(cargo.env("BIREME_MEASURED", binary).env_remove(PROFILE_VARIABLE))
+    let mut benchmarks = Command::new(debug_build::compile(workspace, Scope::Benchmarks)?.executable("benchmarks")?);
+    benchmarks.arg("training").current_dir(&workspace.root);
+    process::run(benchmarks.env(bench::MEASURED_BINARY, binary).env_remove(PROFILE_VARIABLE))
 }
 
 /// Converts the counters to a profile for the compiler.

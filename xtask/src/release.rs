@@ -28,7 +28,7 @@ pub(crate) fn run(workspace: &Workspace, binary: Option<&str>) -> anyhow::Result
     packages::install_missing(&[packages::RPM])?;
 
     let directory = workspace.target.join("dist");
-    let contents = Contents::stage(workspace, &package::binary_or_build(workspace, binary)?, &directory)?;
+    let contents = Contents::stage(workspace, binary, &directory)?;
     check_tag(&origin, &contents.version)?;
 
     contents.write_tarball()?;

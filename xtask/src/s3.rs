@@ -2,8 +2,13 @@
 
 use anyhow::Context;
 
+use crate::debug_build::{self, Scope};
 use crate::workspace::Workspace;
-use crate::{process, setup};
+use crate::{process, setup, test};
+
+const SCRIPT: &str = "tests/control_plane/backup/s3.sh";
+/// The unit test of the crate `backends` that the script runs against its server.
+pub(crate) const BLOB_TEST: &str = "blobs::s3::tests::objects_are_stored_in_a_real_server";
 
 /// Installs the server, builds the binary, and runs the tests.
 pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<()> {
@@ -15,17 +20,12 @@ pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<()> {
             .context("cannot install SeaweedFS, which needs micromamba in the PATH")?;
     }
 
-    process::run(process::cargo(&workspace.root).args(["build", "--locked", "--bin", "bireme"]))?;
-    let binary = workspace.target.join("debug/bireme");
-    let blob_tests = ["test", "--locked", "--package", "backends", "--lib"];
-    process::run(process::cargo(&workspace.root).args(blob_tests).arg("--no-run"))?;
+    let binary = debug_build::binary(workspace)?;
+    let programs = debug_build::compile(workspace, Scope::Tests("backends"))?.tests;
+    let unit_tests = programs.iter().find(|program| program.is_unit).context("the crate backends has no unit tests")?;
 
-    let cargo = process::cargo(&workspace.root);
     let mut script = process::command("bash", &workspace.root);
-    for (removed, _) in cargo.get_envs() {
-        script.env_remove(removed);
-    }
-    script.arg("tests/backup/s3.sh").arg(binary).arg(server);
-    script.arg(cargo.get_program()).args(blob_tests).args(["--", "--ignored", "blobs::s3::"]);
-    process::run(&mut script)
+    script.arg(SCRIPT).arg(binary).arg(server);
+    script.arg(&unit_tests.executable).args(["--ignored", "--test-threads=1", BLOB_TEST]);
+    test::run_script(SCRIPT, &mut script)?.check()
 }

@@ -1,14 +1,18 @@
 //! `cargo xtask test-sdks`: tests applications that are built with Spin's SDKs. They take minutes, so `test` skips them.
 
+use crate::debug_build::Scope;
+use crate::test::{self, Selection};
 use crate::workspace::Workspace;
-use crate::{process, setup, tools};
+use crate::{setup, tools};
+
+/// The module of the tests.
+pub(crate) const TESTS: &str = "wasm::backends::sdks::";
 
 /// Installs the SDKs, and runs the tests.
 pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<()> {
-    setup::for_tests(workspace)?;
-    let manifest = "tests/wasm_backends/javascript/package.json";
+    setup::packages_for_tests()?;
+    let manifest = "tests/wasm/backends/javascript/package.json";
     tools::fetch_npm_packages(workspace, "spin-javascript", manifest, "spin-javascript-lock.json")?;
 
-    let tests = ["test", "--locked", "--test", "e2e", "--", "--ignored", "--test-threads=1", "wasm_backends::sdks::"];
-    process::run(process::cargo(&workspace.root).args(tests))
+    test::check(workspace, &Selection::ignored(Scope::BINARY_TESTS, TESTS))
 }

@@ -1,22 +1,25 @@
 //! `cargo xtask test`: checks the format, lints, and runs the tests of the workspace. It ends with the time of each phase and
 //! test program, the messages of failed tests, and a line with the numbers of passed and failed tests.
 
-mod build;
 mod failures;
 mod program;
+mod runner;
 mod selection;
 mod tally;
+mod time_limit;
 mod timings;
 
-use std::io::Write;
-use std::process::ExitCode;
+use std::io::{self, Write};
+use std::process::Command;
 use std::thread;
+use std::time::Duration;
 
 use anyhow::Context;
 
+use crate::debug_build::{self, Scope};
 use crate::workspace::Workspace;
-use crate::{process, report, setup};
-use program::{Output, TestProgram};
+use crate::{process, report, setup, upgrade};
+pub(crate) use program::TestProgram;
 pub(crate) use selection::Selection;
 use tally::Tally;
 use timings::Timings;
@@ -25,68 +28,97 @@ use timings::Timings;
 const END_TO_END: &str = "e2e";
 
 /// Runs the selected tests, and prints the summary.
-pub(crate) fn run(workspace: &Workspace, selection: Selection<'_>) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(workspace: &Workspace, selection: &Selection<'_>) -> anyhow::Result<Tally> {
+    let limit = time_limit::from_environment(if selection.is_gate() { time_limit::GATE } else { time_limit::LONG })?;
     let timings = Timings::start();
-    let outcome = prepare(workspace, selection, &timings)
-        .and_then(|programs| timings.phase("run the tests", || run_programs(&programs, selection, &timings)));
+    let outcome = prepare(workspace, selection, &timings).and_then(|programs| {
+        let mut total = Tally::default();
+        for filter in selection.filters() {
+            total += timings.phase("run the tests", || run_programs(&programs, selection, &filter, limit, &timings))?;
+        }
+        Ok(total)
+    });
     report(&timings.to_string());
 
     let tally = outcome?;
-    write!(std::io::stdout().lock(), "{}", tally.failures)?;
-    if tally.ignored > 0 {
-        report(&format!("{} ignored tests, which count as failures: enable or remove them", tally.ignored));
-    }
-    writeln!(std::io::stdout().lock(), "{} passed, {} failed", tally.passed, tally.failed)?;
-    let success = tally.failed == 0 && tally.ignored == 0 && tally.passed > 0;
-    Ok(if success { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    write!(io::stdout(), "{tally}")?;
+    Ok(tally)
 }
 
-/// Sets the machine up, checks format and lints unless tests are selected by name, and returns the compiled test programs.
-fn prepare(workspace: &Workspace, selection: Selection<'_>, timings: &Timings) -> anyhow::Result<Vec<TestProgram>> {
-    // Nothing runs beside this, because packages may replace the C compiler and its libraries.
-    timings.phase("install packages", setup::packages_for_tests)?;
+/// Runs the selected tests, and fails unless all pass.
+pub(crate) fn check(workspace: &Workspace, selection: &Selection<'_>) -> anyhow::Result<()> {
+    run(workspace, selection)?.check()
+}
 
-    if selection == Selection::Gate {
-        timings
-            .phase("check the format", || {
-                process::run(process::cargo(&workspace.root).args(["fmt", "--all", "--check"]))
-            })
-            .context("some files are not formatted: cargo fmt --all")?;
+/// Runs a test script, and fails unless it succeeds within the time limit. Returns the counts of the Rust tests that it ran.
+pub(crate) fn run_script(label: &str, script: &mut Command) -> anyhow::Result<Tally> {
+    let tally = runner::run(label, script, time_limit::from_environment(time_limit::LONG)?, &mut io::stdout())?;
+    tally.check_no_failure()?;
+    Ok(tally)
+}
+
+/// Sets the machine up, checks format and lints for the gate, and returns the compiled test programs.
+fn prepare(workspace: &Workspace, selection: &Selection<'_>, timings: &Timings) -> anyhow::Result<Vec<TestProgram>> {
+    let compile = || timings.phase("compile and lint", || debug_build::compile(workspace, selection.scope));
+    if !matches!(selection.scope, Scope::Workspace | Scope::BINARY_TESTS) {
+        // Most crates need no tools, so their tests should need neither root nor minutes of downloads.
+        return Ok(compile()?.tests);
     }
 
-    let compile = || match selection {
-        Selection::Named(_) => timings.phase("compile", || build::without_lints(workspace)),
-        _ => timings.phase("compile and lint", || build::with_lints(workspace, selection)),
-    };
-    let download = || match selection {
-        Selection::Gate => setup::tools_for_gate(workspace),
-        _ => setup::tools_for_tests(workspace),
-    };
-    let (programs, tools) = side_by_side(compile, || timings.phase("download tools (while compiling)", download));
-    tools.and(programs)
+    // Nothing runs beside this, because packages may replace the C compiler and its libraries.
+    timings.phase("install packages", setup::packages_for_tests)?;
+    if selection.is_gate() {
+        let check = || process::run(process::cargo(&workspace.root).args(["fmt", "--all", "--check"]));
+        timings.phase("check the format", check).context("some files are not formatted: cargo fmt --all")?;
+    }
+
+    let download = if selection.names.is_empty() { setup::tools_for_gate } else { setup::tools_for_tests };
+    let (build, tools) =
+        side_by_side(compile, || timings.phase("download tools (while compiling)", || download(workspace)));
+    let build = tools.and(build)?;
+    if selection.is_gate() {
+        anyhow::ensure!(build.warnings == 0, "the gate allows no warnings, but the build above has {}", build.warnings);
+    }
+    Ok(build.tests)
 }
 
 /// Runs the end-to-end tests, and beside them the other programs one after another. Either alone leaves CPUs idle.
-fn run_programs(programs: &[TestProgram], selection: Selection<'_>, timings: &Timings) -> anyhow::Result<Tally> {
+fn run_programs(
+    programs: &[TestProgram],
+    selection: &Selection<'_>,
+    filter: &str,
+    limit: Duration,
+    timings: &Timings,
+) -> anyhow::Result<Tally> {
     let cores = thread::available_parallelism().context("cannot count the CPUs")?.get();
-    let run_each = |programs: Vec<&TestProgram>, threads: usize, output: Output| {
+    let run_each = |programs: &[&TestProgram], threads: usize, is_streamed: bool| {
         let mut total = Tally::default();
         for program in programs {
-            total += timings
-                .program(&program.label(), || program.run(selection, threads, output, &mut std::io::stdout()))?;
+            let (label, mut command) = (program.label(), program.command(threads));
+            command.arg(filter).args(selection.options());
+            command.envs(selection.old_binary.map(|binary| (upgrade::OLD_BINARY, binary)));
+
+            let mut buffer = Vec::new();
+            let log: &mut dyn Write = if is_streamed { &mut io::stdout() } else { &mut buffer };
+            total += timings.program(&label, || runner::run(&label, &mut command, limit, log))?;
+            io::stdout().write_all(&buffer)?;
         }
         anyhow::Ok(total)
     };
 
-    let (end_to_end, others) = programs.iter().partition(|program| program.target == END_TO_END);
+    let (end_to_end, others): (Vec<_>, Vec<_>) = programs.iter().partition(|program| program.target == END_TO_END);
     let (total, others) = side_by_side(
         // More tests than CPUs, because they often wait for clusters. Even more would only slow each other down.
-        || run_each(end_to_end, 2 * cores, Output::Streamed),
-        || run_each(others, cores, Output::Buffered),
+        || run_each(&end_to_end, 2 * cores, true),
+        // Only one side prints line by line, so that the output of two programs does not mix.
+        || run_each(&others, cores, end_to_end.is_empty()),
     );
 
     let mut total = total?;
     total += others?;
+    if total == Tally::default() {
+        total.add_error(format!("no test matches `{filter}`"));
+    }
     Ok(total)
 }
 

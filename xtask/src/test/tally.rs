@@ -1,5 +1,7 @@
 //! Number of passed, failed and ignored tests, from the output of test programs.
 
+use std::fmt;
+
 use super::failures::Failures;
 
 /// Sums over all test programs.
@@ -9,6 +11,8 @@ pub(crate) struct Tally {
     pub(crate) failed: u64,
     pub(crate) ignored: u64,
     pub(super) failures: Failures,
+    /// Failures that no test has reported, such as crashes and timeouts.
+    pub(super) errors: Vec<String>,
 }
 
 impl Tally {
@@ -33,6 +37,38 @@ impl Tally {
             }
         }
     }
+
+    /// Counts a failure that no test has reported.
+    pub(super) fn add_error(&mut self, error: String) {
+        self.failed += 1;
+        self.errors.push(error);
+    }
+
+    /// Fails unless at least one test ran, and all passed.
+    pub(crate) fn check(&self) -> anyhow::Result<()> {
+        self.check_no_failure()?;
+        anyhow::ensure!(self.passed > 0, "no test ran");
+        Ok(())
+    }
+
+    /// Fails if a test failed or was ignored.
+    pub(super) fn check_no_failure(&self) -> anyhow::Result<()> {
+        let Self { passed, failed, ignored, errors, .. } = self;
+        anyhow::ensure!(errors.is_empty(), "{}", errors.join("; "));
+        anyhow::ensure!(failed + ignored == 0, "{passed} passed, {failed} failed, {ignored} ignored");
+        Ok(())
+    }
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.failures)?;
+        self.errors.iter().try_for_each(|error| writeln!(f, "error: {error}"))?;
+        if self.ignored > 0 {
+            writeln!(f, "{} ignored tests, which count as failures: enable or remove them", self.ignored)?;
+        }
+        writeln!(f, "{} passed, {} failed", self.passed, self.failed)
+    }
 }
 
 impl std::ops::AddAssign for Tally {
@@ -41,12 +77,19 @@ impl std::ops::AddAssign for Tally {
         self.failed += other.failed;
         self.ignored += other.ignored;
         self.failures.append(other.failures);
+        self.errors.extend(other.errors);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_run_fails_without_tests_or_with_failed_or_ignored_ones() {
+        let passes = |(passed, failed, ignored)| Tally { passed, failed, ignored, ..Tally::default() }.check().is_ok();
+        assert_eq!([(1, 0, 0), (0, 0, 0), (1, 1, 0), (1, 0, 1)].map(passes), [true, false, false, false]);
+    }
 
     #[test]
     fn only_the_last_lines_of_test_programs_are_summed() {
