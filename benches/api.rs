@@ -2,7 +2,7 @@
 //! an idle watcher, and syncs of the disk. The same writes go to etcd and to a kube-apiserver, if they are installed;
 //! `KUBE_APISERVER` may name the latter.
 //!
-//! `cargo bench -- api` takes some minutes and needs root and an otherwise idle machine: clients and server share it. The
+//! `cargo xtask bench api` takes some minutes and needs root and an otherwise idle machine: clients and server share it. The
 //! load average is printed with the results. `--quick` is a short run, which only shows that the benchmark works;
 //! `--part=flood` measures one part.
 

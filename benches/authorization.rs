@@ -1,6 +1,6 @@
 //! Duration of an authorization decision with 10,000 RoleBindings, and of a new binding.
 //!
-//! `cargo bench -- authorization` prints microseconds. The goal is less than 20 for a decision. Compare
+//! `cargo xtask bench authorization` prints microseconds. The goal is less than 20 for a decision. Compare
 //! `apiserver_authorization_duration_seconds` of a kube-apiserver with as many bindings.
 
 #![allow(clippy::unwrap_used, reason = "a failure ends the benchmark")]

@@ -1,6 +1,6 @@
 //! Benchmark of a whole cluster: its start, the creation of pods, memory, and the size of the binary, each with its goal.
 //!
-//! `cargo bench -- cluster` takes a few minutes and needs root and an otherwise idle machine. The load average is printed
+//! `cargo xtask bench cluster` takes a few minutes and needs root and an otherwise idle machine. The load average is printed
 //! with the results. `--quick` is a short run, which only shows that the benchmark works.
 
 mod on_demand;

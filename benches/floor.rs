@@ -1,7 +1,7 @@
 //! Wasm pods beside bare sandboxes, which have the same isolation and do nothing else, and beside pods that each
 //! use objects of their own.
 //!
-//! `cargo bench -- floor` takes about four minutes and needs root and an otherwise idle machine. The sandboxes are those of
+//! `cargo xtask bench floor` takes about four minutes and needs root and an otherwise idle machine. The sandboxes are those of
 //! the example `sandboxes`.
 
 mod bare_sandboxes;

@@ -1,7 +1,7 @@
 //! Benchmark of work that grows with the number of objects: the server's CPU time for each of the first applications in a
 //! namespace, and for each of the last. The two are equal if nothing searches all objects of a kind.
 //!
-//! `cargo bench -- growth` takes about three minutes. An argument names the only scenario to measure, and `BIREME_MEASURED`
+//! `cargo xtask bench growth` takes about three minutes. An argument names the only scenario to measure, and `BIREME_MEASURED`
 //! another binary. There are no nodes, so pods stay pending.
 
 mod scenarios;

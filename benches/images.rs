@@ -2,7 +2,7 @@
 //! with skopeo and umoci; its import from an archive, compared with containerd; exec, port-forward and logs of containers; and
 //! the memory for all of them.
 //!
-//! `cargo bench -- images` takes some minutes and needs root, an otherwise idle machine, and Debian's packages `containerd`,
+//! `cargo xtask bench images` takes some minutes and needs root, an otherwise idle machine, and Debian's packages `containerd`,
 //! `skopeo` and `umoci`. `--quick` is a short run with 20 MB, which only shows that the benchmark works.
 
 mod imports;

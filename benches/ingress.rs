@@ -1,5 +1,5 @@
 //! Requests and new connections a second through a node's Ingress proxy, beside nginx and bare hyper with the same
-//! upstream. Needs root, `nginx` and `wrk`: `cargo bench -- ingress`.
+//! upstream. Needs root, `nginx` and `wrk`: `cargo xtask bench ingress`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failure ends the benchmark")]
 
 mod bare_proxy;

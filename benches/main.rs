@@ -1,4 +1,4 @@
-//! All benchmarks, as one program: `cargo bench -- NAME [OPTIONS]`. `README.md` in this directory describes them.
+//! All benchmarks, as one program: `cargo xtask bench NAME [OPTIONS]`. `README.md` in this directory describes them.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "benchmarks print tables and their progress")]
 
@@ -66,7 +66,7 @@ fn main() -> anyhow::Result<()> {
     let Some((_, benchmark)) = BENCHMARKS.iter().find(|(name, _)| arguments.first().is_some_and(|first| first == name))
     else {
         let names = BENCHMARKS.map(|(name, _)| name).join(", ");
-        anyhow::bail!("usage: cargo bench -- NAME [OPTIONS], where NAME is one of {names}");
+        anyhow::bail!("usage: cargo xtask bench NAME [OPTIONS], where NAME is one of {names}");
     };
 
     rustls::crypto::ring::default_provider()

@@ -1,7 +1,7 @@
 //! Benchmark of a control plane of three members over HTTPS: writes through the leader and through a follower, the time without
 //! acknowledged writes after the leader is killed, and the delay of the next write for ten thousand watchers of a follower.
 //!
-//! `cargo bench -- members` takes some minutes and needs root and an otherwise idle machine: three members and their
+//! `cargo xtask bench members` takes some minutes and needs root and an otherwise idle machine: three members and their
 //! clients share it. `--quick` is a short run, which only shows that the benchmark works.
 
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
 //! Measures the latency of connections between two pods of a node, and their number a second, without network policies
-//! and with a thousand that all apply to the server. `cargo bench -- policies`, as root.
+//! and with a thousand that all apply to the server. `cargo xtask bench policies`, as root.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failure ends the benchmark")]
 

@@ -1,6 +1,6 @@
 //! Benchmark of many HTTPRoutes and BackendTLSPolicies on one Gateway: the CPU time and memory until all have a status.
 //!
-//! `cargo bench -- routes` needs root. The cost per object should not grow with their number.
+//! `cargo xtask bench routes` needs root. The cost per object should not grow with their number.
 
 use std::time::{Duration, Instant};
 

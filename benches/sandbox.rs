@@ -1,6 +1,6 @@
 //! Benchmark of Linux containers: single ones compared with runc and crun, many pods at once, and idle pods.
 //!
-//! `cargo bench -- sandbox` takes some minutes and needs root, an otherwise idle machine, and Debian's packages `runc` and
+//! `cargo xtask bench sandbox` takes some minutes and needs root, an otherwise idle machine, and Debian's packages `runc` and
 //! `crun`. `--quick` is a short run, which only shows that the benchmark works.
 
 mod many_pods;

@@ -1,6 +1,6 @@
 //! Pods placed a second on 5,000 nodes, without writing the bindings.
 //!
-//! `cargo bench -- scheduler` prints the rate for plain pods, and for pods that are spread over zones and keep apart
+//! `cargo xtask bench scheduler` prints the rate for plain pods, and for pods that are spread over zones and keep apart
 //! from their own group. The goal for the latter is 10,000.
 
 #![allow(clippy::unwrap_used, reason = "a failure ends the benchmark")]

@@ -1,7 +1,7 @@
 //! Measures connections to a Service beside direct ones, and changes among ten thousand Services. If kube-proxy is
 //! installed (in the `PATH`, or named by `KUBE_PROXY`), its changes are measured in the same run, in its nftables mode.
 //!
-//! `cargo bench -- services`. Needs root: pods and nodes are network namespaces.
+//! `cargo xtask bench services`. Needs root: pods and nodes are network namespaces.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failure ends the benchmark")]
 

@@ -1,6 +1,6 @@
 //! Compares the store with etcd: the same gRPC calls on the same disk, in turns.
 //!
-//! `cargo bench -- store` takes a minute and measures writes and linearizable reads with one and three
+//! `cargo xtask bench store` takes a minute and measures writes and linearizable reads with one and three
 //! members. Options: `--part restart` (or `writes`, `reads`, `failover`, `memory`), `--members 3`, `--rounds 9`,
 //! `--seconds 5`, `--objects 1000000`, `--kills 30`. It needs Debian's `etcd-server`, and an otherwise idle machine,
 //! since clients and members share it.

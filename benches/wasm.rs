@@ -1,7 +1,7 @@
 //! Benchmark of Wasm containers: starts compared with Linux containers, compilation, requests compared with bare wasmtime and
 //! hyper, a thousand idle pods, a busy neighbour, and dense pods.
 //!
-//! `cargo bench -- wasm` takes some minutes and needs root and an otherwise idle machine. `--quick` is a short run, which
+//! `cargo xtask bench wasm` takes some minutes and needs root and an otherwise idle machine. `--quick` is a short run, which
 //! only shows that the benchmark works, and `--dense=10000` measures only that many dense containers.
 
 mod bare_server;

@@ -3,7 +3,7 @@
 //! kube-scheduler and etcd, if they are installed; `KUBE_APISERVER`, `KUBE_CONTROLLER_MANAGER` and `KUBE_SCHEDULER` may name
 //! the first three. These components may send as many requests as they want, and work on as many objects at once as Bireme.
 //!
-//! `cargo bench -- workloads` takes some minutes and needs an otherwise idle machine: clients and servers share it.
+//! `cargo xtask bench workloads` takes some minutes and needs an otherwise idle machine: clients and servers share it.
 //! `--pods=1000 --nodes=100` is a short run, `--part=placing`, `plugin`, `rollout`, `scaling` or `dashboard` measures one
 //! part, and `BIREME_MEASURED` names another binary to measure instead.
 

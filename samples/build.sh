@@ -13,13 +13,14 @@ cd "$(dirname "$0")"
 tools=${WASM_TOOLS:-wasm-tools}
 target=${GUEST_TARGET_DIR:-target}
 
-(cd .. && ${BIREME:-cargo run --bin bireme --} wasm build samples/fixtures/spin-cases --output samples/fixtures/spin-cases.wasm)
+[ -n "${BIREME:-}" ] || (cd .. && cargo xtask build)
+(cd .. && ${BIREME:-${CARGO_TARGET_DIR:-target}/debug/bireme} wasm build samples/fixtures/spin-cases --output samples/fixtures/spin-cases.wasm)
 
 # First, because the variables below are not for them.
 sh build-plugins.sh
 for name in storage-cli storage-http sql-http sql-async \
     messaging-client messaging-handler messaging-both messaging-async redis-trigger redis-trigger-async; do
-    (cd .. && ${BIREME:-cargo run --bin bireme --} wasm build "samples/fixtures/$name" --output "samples/fixtures/$name.wasm")
+    (cd .. && ${BIREME:-${CARGO_TARGET_DIR:-target}/debug/bireme} wasm build "samples/fixtures/$name" --output "samples/fixtures/$name.wasm")
 done
 
 # A guest in C for WASI 0.3, whose WIT comes from the crate wasmtime-wasi-http in cargo's registry.

@@ -68,9 +68,15 @@ fn the_scripts_of_releases_pass_the_linter() {
     );
 }
 
-/// This also checks the inputs of `action.yml`, because the workflow uses it.
+/// This also checks the inputs of `action.yml`, because the release workflow uses it.
 #[test]
-fn the_release_workflow_passes_the_linter() {
+fn the_workflows_pass_the_linter() {
+    let workflows = std::fs::read_dir(repository(".github/workflows")).unwrap();
     let mut actionlint = Command::new(tool("linters/bin/actionlint"));
-    check(actionlint.arg("-shellcheck").arg(tool("linters/bin/shellcheck")).arg(".github/workflows/release.yml"));
+    check(
+        actionlint
+            .arg("-shellcheck")
+            .arg(tool("linters/bin/shellcheck"))
+            .args(workflows.map(|file| file.unwrap().path())),
+    );
 }

@@ -3,8 +3,8 @@
 //! A target gets any bytes and ignores those that its parser refuses. For the others it checks properties, such as: text
 //! survives a round trip, a patch changes nothing the second time, and quantities have a consistent order.
 //!
-//! `seeds/TARGET` has initial inputs, and inputs that once failed. `cargo xtask test -p fuzz` runs a few thousand variations of them,
-//! always the same ones; `cargo xtask fuzz [TARGET] [SECONDS]` runs libFuzzer.
+//! `seeds/TARGET` has initial inputs, and inputs that once failed. `cargo xtask test -p fuzz` runs a few thousand variations
+//! of them, always the same ones; `cargo xtask fuzz [TARGET] [SECONDS]` runs libFuzzer.
 #![allow(clippy::expect_used, clippy::panic, clippy::unwrap_used, reason = "targets report failures by a panic")]
 
 mod bodies;

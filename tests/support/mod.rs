@@ -39,10 +39,10 @@ pub(crate) fn first_release() -> PathBuf {
     std::env::var_os("BIREME_OLD").map_or_else(|| BIREME.into(), PathBuf::from)
 }
 
-/// Path of a tool that `cargo xtask setup` has installed.
+/// Path of a tool that `cargo xtask setup` has installed. A build in another target directory needs `BIREME_TOOLS`.
 pub(crate) fn tool(path: &str) -> PathBuf {
-    let tools = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap().join("tools");
-    let tool = tools.join(path);
+    let default = || Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap().join("tools");
+    let tool = std::env::var_os("BIREME_TOOLS").map_or_else(default, PathBuf::from).join(path);
     assert!(tool.is_file(), "{} is missing: run `cargo xtask setup`", tool.display());
     tool
 }

@@ -9,9 +9,14 @@ use crate::workspace::Workspace;
 /// Its profile in `Cargo.toml`.
 pub(crate) const PROFILE: &str = "dist";
 
+/// Returns its target directory.
+pub(crate) fn directory(workspace: &Workspace) -> PathBuf {
+    workspace.target.join("dist-build")
+}
+
 /// Builds the binary, and returns its path.
 pub(crate) fn binary(workspace: &Workspace) -> anyhow::Result<PathBuf> {
-    let directory = workspace.target.join("dist-build");
+    let directory = directory(workspace);
     process::run(&mut command(workspace, &directory))?;
     Ok(directory.join(PROFILE).join("bireme"))
 }

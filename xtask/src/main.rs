@@ -27,7 +27,6 @@ mod notices;
 mod package;
 mod release;
 mod upgrade;
-mod workflows;
 mod suites;
 
 use std::io::Write;

@@ -8,7 +8,7 @@ use anyhow::Context;
 use crate::debug_build::Scope;
 use crate::test::{self, Selection};
 use crate::workspace::Workspace;
-use crate::{docker, packages, release, report, s3, sdks, upgrade, workflows};
+use crate::{docker, packages, release, report, s3, sdks, upgrade};
 
 /// The ignored test that measures the host interfaces of Wasm guests.
 pub(crate) const OVERHEAD_TEST: &str = "overhead::of_host_interfaces";
@@ -16,25 +16,22 @@ pub(crate) const OVERHEAD_TEST: &str = "overhead::of_host_interfaces";
 /// A set of tests with its own setup.
 struct Suite {
     name: &'static str,
-    needs_root: bool,
     /// Fails if a test fails, or if none can run.
     run: fn(&Workspace) -> anyhow::Result<()>,
 }
 
-const SUITES: [Suite; 9] = [
-    Suite { name: "workflows", needs_root: false, run: workflows::check },
-    Suite { name: "gate", needs_root: true, run: |workspace| test::check(workspace, &Selection::default()) },
-    Suite { name: "extended", needs_root: true, run: |workspace| test::check(workspace, &Selection::extended()) },
+const SUITES: [Suite; 8] = [
+    Suite { name: "gate", run: |workspace| test::check(workspace, &Selection::default()) },
+    Suite { name: "extended", run: |workspace| test::check(workspace, &Selection::extended()) },
     Suite {
         name: "overhead",
-        needs_root: true,
         run: |workspace| test::check(workspace, &Selection::ignored(Scope::Workspace, OVERHEAD_TEST)),
     },
-    Suite { name: "upgrade", needs_root: true, run: upgrade::run },
-    Suite { name: "docker", needs_root: true, run: docker::run },
-    Suite { name: "sdks", needs_root: true, run: sdks::run },
-    Suite { name: "s3", needs_root: true, run: s3::run },
-    Suite { name: "release", needs_root: true, run: |workspace| release::checks::run(workspace, None) },
+    Suite { name: "upgrade", run: upgrade::run },
+    Suite { name: "docker", run: docker::run },
+    Suite { name: "sdks", run: sdks::run },
+    Suite { name: "s3", run: s3::run },
+    Suite { name: "release", run: |workspace| release::checks::run(workspace, None) },
 ];
 
 /// Prints the names of the suites.
@@ -46,7 +43,7 @@ pub(crate) fn list() -> anyhow::Result<()> {
 pub(crate) fn run(workspace: &Workspace, names: &[&str]) -> anyhow::Result<()> {
     let run_suite = |suite: &Suite| {
         report(&format!("\n== Suite {}", suite.name));
-        anyhow::ensure!(!suite.needs_root || packages::is_root(), "cannot run without root");
+        anyhow::ensure!(packages::is_root(), "cannot run without root");
         (suite.run)(workspace).inspect_err(|error| report(&format!("error: {error:#}")))
     };
     run_each(&select(names)?, run_suite, &mut std::io::stdout())

@@ -1,7 +1,7 @@
 //! Programs for tests, in pinned versions: downloaded once and unpacked below `target/tools`, but not installed.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context;
@@ -80,24 +80,18 @@ pub(crate) fn fetch(workspace: &Workspace) -> anyhow::Result<()> {
         fetch_kernel(&tools).context("cannot fetch a kernel for the tests' machine")?;
     }
     crate::docker::fetch_clients(workspace).context("cannot fetch Docker's clients")?;
-    linters(workspace)?;
+    if !tools.join("linters/bin/actionlint").is_file() {
+        crate::conda::install(&tools.join("linters"), &LINTERS)
+            .context("cannot fetch the linters, which needs micromamba")?;
+    }
     if !tools.join(postgresql::FILES).is_file() {
         postgresql::fetch(&tools).context("cannot fetch PostgreSQL")?;
     }
     Ok(())
 }
 
-/// The directory of actionlint and ShellCheck, which are installed if they are missing.
-pub(crate) fn linters(workspace: &Workspace) -> anyhow::Result<PathBuf> {
-    let prefix = workspace.tools().join("linters");
-    if !prefix.join("bin/actionlint").is_file() {
-        crate::conda::install(&prefix, &LINTERS).context("cannot fetch the linters, which needs micromamba")?;
-    }
-    Ok(prefix.join("bin"))
-}
-
 /// The folder of a small Debian, which is installed if it is missing.
-pub(crate) fn small_debian(workspace: &Workspace) -> anyhow::Result<PathBuf> {
+pub(crate) fn small_debian(workspace: &Workspace) -> anyhow::Result<std::path::PathBuf> {
     let tools = workspace.tools();
     if !tools.join(SYSTEM).join("etc/ssl/certs/ca-certificates.crt").is_file() {
         packages::install_missing(&packages::MMDEBSTRAP)?;
@@ -243,7 +237,7 @@ pub(crate) fn unpack(tools: &Path, names: &[&str]) -> anyhow::Result<Scratch> {
 }
 
 /// A temporary folder, removed on drop.
-pub(crate) struct Scratch(pub(crate) PathBuf);
+pub(crate) struct Scratch(pub(crate) std::path::PathBuf);
 
 impl Scratch {
     pub(crate) fn create(tools: &Path) -> anyhow::Result<Self> {
@@ -253,7 +247,7 @@ impl Scratch {
     }
 
     /// Folder of the unpacked package.
-    pub(crate) fn unpacked(&self) -> PathBuf {
+    pub(crate) fn unpacked(&self) -> std::path::PathBuf {
         self.0.join("unpacked")
     }
 }

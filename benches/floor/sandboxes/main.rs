@@ -1,4 +1,4 @@
-//! The least that the kernel must do for an isolated pod. `cargo bench -- floor` compares Bireme's pods with it.
+//! The least that the kernel must do for an isolated pod. `cargo xtask bench floor` compares Bireme's pods with it.
 //!
 //! A sandbox has the isolation of a Wasm pod: the cgroups of a pod and a container, a network namespace with a routed
 //! veth pair, mount, IPC and UTS namespaces, an empty root, its own user and a seccomp filter. It has one process, which

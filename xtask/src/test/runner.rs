@@ -45,7 +45,7 @@ pub(super) fn run(label: &str, command: &mut Command, limit: Duration, log: &mut
     if status.is_none() {
         process_tree::stop(&mut child).with_context(|| format!("cannot stop {label}"))?;
     }
-    for line in lines.finish()? {
+    for line in lines.finish() {
         writeln!(log, "{line}")?;
         tally.read(&line);
         progress.read(&line);

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// Marks the end of the output, and completes an unfinished last line.
 const END: &str = "\0end of output\0\n";
+/// Maximum number of lines that are read ahead.
+const QUEUED_LINES_MAX: usize = 1024;
 
 /// A pipe that a thread reads.
 pub(super) struct Lines {
@@ -17,7 +19,7 @@ pub(super) struct Lines {
 impl Lines {
     pub(super) fn open() -> io::Result<Self> {
         let (reader, writer) = io::pipe()?;
-        let (sender, receiver) = mpsc::channel();
+        let (sender, receiver) = mpsc::sync_channel(QUEUED_LINES_MAX);
         thread::spawn(move || {
             for line in BufReader::new(reader).split(b'\n').map_while(Result::ok) {
                 let line = String::from_utf8_lossy(&line);
@@ -43,8 +45,10 @@ impl Lines {
     }
 
     /// Returns the rest of what has been written so far.
-    pub(super) fn finish(mut self) -> io::Result<impl Iterator<Item = String>> {
-        self.writer.write_all(END.as_bytes())?;
-        Ok(self.receiver.into_iter())
+    pub(super) fn finish(self) -> impl Iterator<Item = String> {
+        let Self { mut writer, receiver } = self;
+        // The pipe may be full until the caller takes more lines.
+        thread::spawn(move || writer.write_all(END.as_bytes()));
+        receiver.into_iter()
     }
 }
