@@ -9,6 +9,7 @@ mod code;
 mod dependencies;
 mod layers;
 mod licences;
+mod profiles;
 mod sources;
 mod functions;
 mod texts;
