@@ -14,8 +14,8 @@ use crate::messaging::server::{Kind, Server};
 use crate::storage::{check, grant, open_store};
 use crate::worker::SPIN;
 
-/// Number of operations in a round.
-const OPERATIONS: u32 = 5_000;
+/// Number of operations in a round. A debug build only checks that the measurement works.
+const OPERATIONS: u32 = if cfg!(debug_assertions) { 50 } else { 5_000 };
 
 /// Number of rounds, of which the fastest counts.
 const ROUNDS: usize = 15;
@@ -115,11 +115,12 @@ fn chained_call() -> (Duration, Duration) {
         "http": [{"route": "/...", "target": {"component": "app"}}],
     });
     let server = serve_guest("spin-cases.wasm", |spec| spec.args = vec![SPIN.to_owned(), application.to_string()]);
-    let requests = |path: &'static str| {
+    let requests = |path: &str| {
+        // The server would close a connection that stays idle during a slow round of the other path.
         let mut connection = Client::connect(server.port);
-        move || (0..OPERATIONS).for_each(|_| assert_eq!(connection.get(path), (200, "value".to_owned())))
+        (0..OPERATIONS).for_each(|_| assert_eq!(connection.get(path), (200, "value".to_owned())));
     };
 
-    let (direct, chained) = measure(requests("/?config=name"), requests("/?get=app.spin.internal/?config=name"));
+    let (direct, chained) = measure(|| requests("/?config=name"), || requests("/?get=app.spin.internal/?config=name"));
     (direct, chained.saturating_sub(direct))
 }
