@@ -138,7 +138,11 @@ pub(crate) async fn reconfigure(
     let inside = connect_inside(netns_path).await?;
     for address in *removed {
         let route = handle.route().del(link_route(link, *address, host_length(*address), None)?);
-        route.execute().await.map_err(NetworkError::netlink(format!("delete the route to {address}")))?;
+        match route.execute().await {
+            // Turning IPv6 off has already removed the link's IPv6 routes.
+            Err(error) if errno(&error) == -libc::ESRCH => {}
+            deleted => deleted.map_err(NetworkError::netlink(format!("delete the route to {address}")))?,
+        }
         remove_address(&inside, POD_LINK, *address).await?;
     }
 
