@@ -14,10 +14,11 @@ use crate::{process, report};
 /// The commit of the previous release.
 const PREVIOUS_RELEASE: &str = "1cf325837c9c56cf89fa7287168bc0deda521b49";
 /// Options that give that commit's dependencies the profile and features of the debug build, so that they are reused.
-const MATCHING_OPTIONS: [&str; 3] = [
+const MATCHING_OPTIONS: [&str; 4] = [
     "--config=profile.dev.debug=false",
     "--config=profile.dev.package.validit.debug-assertions=false",
-    "--features=http-body-util/channel",
+    "--workspace",
+    "--features=http-body-util/channel,subtle/const-generics,subtle/i128",
 ];
 
 /// Variable that tells the tests which binary to begin with.

@@ -1,96 +1,78 @@
 //! Verification of the ECDSA signatures that ring does not support. Nothing here handles a secret.
 
-use eccoxide::curve::sec2::{p256r1, p384r1, p521r1};
-use eccoxide::protocol::ecdsa::{self, Signature};
+use p521::ecdsa::signature::Error;
+use p521::ecdsa::signature::hazmat::PrehashVerifier;
+use ring::digest;
 use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id};
 
-/// First byte of an uncompressed point (SEC 1, section 2.3.3).
-const UNCOMPRESSED: u8 = 4;
+/// Verifies a signature, given the public key and the digest of the message.
+type Verify = fn(&[u8], &[u8], Signature<'_>) -> Result<(), Error>;
 
 /// ECDSA on one curve with one hash.
 #[derive(Debug)]
 pub struct Ecdsa {
-    curve: AlgorithmIdentifier,
-    hash: AlgorithmIdentifier,
-    /// Length of a coordinate, and of each number of a signature, in bytes.
-    length: usize,
-    verify: fn(Numbers<'_>, &[u8]) -> Option<bool>,
+    curve_id: AlgorithmIdentifier,
+    signature_id: AlgorithmIdentifier,
+    hash: &'static digest::Algorithm,
+    verify: Verify,
 }
 
-/// A public key and a signature; big-endian, and of the curve's length.
-struct Numbers<'a> {
-    x: &'a [u8],
-    y: &'a [u8],
-    r: &'a [u8],
-    s: &'a [u8],
+/// An encoded signature.
+enum Signature<'a> {
+    /// As in certificates and TLS (RFC 3279, section 2.2.3).
+    Der(&'a [u8]),
+    /// Two numbers of the curve's length, as in JSON web tokens.
+    Fixed(&'a [u8]),
 }
 
-/// The library has a type for each curve, and no trait for decoding. Decoding refuses a point that is not on the curve, and a
-/// number that is out of range.
+/// Each curve has its own crate. Decoding refuses a point that is not on the curve, and a number that is out of range.
 macro_rules! algorithm {
-    ($curve:ident, $operations:ident, $curve_id:ident, $hash_id:ident) => {
+    ($curve:ident, $hash:ident, $curve_id:ident, $signature_id:ident) => {
         Ecdsa {
-            curve: alg_id::$curve_id,
-            hash: alg_id::$hash_id,
-            length: $curve::Scalar::SIZE_BYTES,
-            verify: |Numbers { x, y, r, s }, message| {
-                let [x, y] = [x, y].map($curve::FieldElement::from_slice_be);
-                let key = $curve::Point::from_affine(&$curve::PointAffine::from_coordinate(&x?, &y?)?);
-                let [r, s] = [r, s].map($curve::Scalar::from_slice_be);
-                Some(ecdsa::verify::<ecdsa::$operations>(&key, message, &Signature::from_scalars(r?, s?)?))
+            curve_id: alg_id::$curve_id,
+            signature_id: alg_id::$signature_id,
+            hash: &digest::$hash,
+            verify: |key, digest, signature| {
+                let signature = match signature {
+                    Signature::Der(bytes) => $curve::ecdsa::Signature::from_der(bytes)?,
+                    Signature::Fixed(bytes) => $curve::ecdsa::Signature::from_slice(bytes)?,
+                };
+                $curve::ecdsa::VerifyingKey::from_sec1_bytes(key)?.verify_prehash(digest, &signature)
             },
         }
     };
 }
 
-pub(crate) static P256_SHA512: Ecdsa = algorithm!(p256r1, P256R1_Sha512, ECDSA_P256, ECDSA_SHA512);
-pub(crate) static P384_SHA512: Ecdsa = algorithm!(p384r1, P384R1_Sha512, ECDSA_P384, ECDSA_SHA512);
-pub(crate) static P521_SHA256: Ecdsa = algorithm!(p521r1, P521R1_Sha256, ECDSA_P521, ECDSA_SHA256);
-pub(crate) static P521_SHA384: Ecdsa = algorithm!(p521r1, P521R1_Sha384, ECDSA_P521, ECDSA_SHA384);
+pub(crate) static P256_SHA512: Ecdsa = algorithm!(p256, SHA512, ECDSA_P256, ECDSA_SHA512);
+pub(crate) static P384_SHA512: Ecdsa = algorithm!(p384, SHA512, ECDSA_P384, ECDSA_SHA512);
+pub(crate) static P521_SHA256: Ecdsa = algorithm!(p521, SHA256, ECDSA_P521, ECDSA_SHA256);
+pub(crate) static P521_SHA384: Ecdsa = algorithm!(p521, SHA384, ECDSA_P521, ECDSA_SHA384);
 /// P-521 with SHA-512, which JSON web tokens call `ES512`.
-pub static P521_SHA512: Ecdsa = algorithm!(p521r1, P521R1_Sha512, ECDSA_P521, ECDSA_SHA512);
+pub static P521_SHA512: Ecdsa = algorithm!(p521, SHA512, ECDSA_P521, ECDSA_SHA512);
 
 impl Ecdsa {
-    /// Whether the key, an uncompressed point, has signed the message. The signature is two numbers of fixed length.
+    /// Whether the key, a point in the encoding of SEC 1, has signed the message. The signature is two numbers of fixed length.
     #[must_use]
     pub fn verifies_fixed(&self, key: &[u8], message: &[u8], signature: &[u8]) -> bool {
-        let verify = || {
-            let (x, y) = key.strip_prefix(&[UNCOMPRESSED])?.split_at_checked(self.length)?;
-            let (r, s) = signature.split_at_checked(self.length)?;
-            (self.verify)(Numbers { x, y, r, s }, message)
-        };
-        verify() == Some(true)
+        self.verifies(key, message, Signature::Fixed(signature))
     }
 
-    /// Converts a signature from DER (RFC 3279, section 2.2.3) to two numbers of fixed length.
-    fn to_fixed(&self, der: &[u8]) -> Option<Vec<u8>> {
-        let numbers = yasna::parse_der(der, |reader| {
-            reader.read_sequence(|fields| Ok([fields.next().read_bigint_bytes()?, fields.next().read_bigint_bytes()?]))
-        });
-
-        let mut fixed = Vec::new();
-        for (bytes, is_positive) in numbers.ok()? {
-            let digits = bytes.strip_prefix(&[0]).unwrap_or(&bytes);
-            let padding = self.length.checked_sub(digits.len()).filter(|_| is_positive)?;
-            fixed.resize(fixed.len() + padding, 0);
-            fixed.extend_from_slice(digits);
-        }
-        Some(fixed)
+    fn verifies(&self, key: &[u8], message: &[u8], signature: Signature<'_>) -> bool {
+        (self.verify)(key, digest::digest(self.hash, message).as_ref(), signature).is_ok()
     }
 }
 
 impl SignatureVerificationAlgorithm for Ecdsa {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let signature = self.to_fixed(signature).ok_or(InvalidSignature)?;
-        self.verifies_fixed(key, message, &signature).then_some(()).ok_or(InvalidSignature)
+        self.verifies(key, message, Signature::Der(signature)).then_some(()).ok_or(InvalidSignature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        self.curve
+        self.curve_id
     }
 
     fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        self.hash
+        self.signature_id
     }
 }
 
@@ -123,7 +105,7 @@ mod tests {
             for signature in [&zeros[..], &trailing, &signature[1..], &[]] {
                 assert!(!verifies(&key, b"message", signature), "{algorithm:?}");
             }
-            assert!(!algorithm.verifies_fixed(&key, b"message", &vec![0xff; 2 * algorithm.length]));
+            assert!(!algorithm.verifies_fixed(&key, b"message", &vec![0xff; key.len() - 1]));
         }
     }
 }
