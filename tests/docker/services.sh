@@ -60,6 +60,8 @@ refused 'update paused.*non-zero exit \(7\)' docker service update --quiet --arg
 docker node update --label-add disk=ssd "$worker"
 create --name once --mode global-job --constraint node.labels.disk==ssd --env 'NODE={{.Node.Hostname}}' box sh -c 'echo $NODE'
 is "$worker" docker service logs --raw once
+create --detach --name everywhere --mode global-job box true
+is "$manager $worker" sh -c 'docker service ps --format "{{.Node}}" everywhere | sort | xargs'
 
 # A refused service leaves nothing behind.
 refused 'not support --limit-pids' create --name bad --limit-pids 5 box

@@ -7,7 +7,7 @@ pub(crate) mod aliases;
 mod container;
 mod health;
 mod networking;
-mod placement;
+pub(crate) mod placement;
 mod pod;
 pub(crate) mod ports;
 mod support;

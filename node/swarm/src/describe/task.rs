@@ -8,6 +8,7 @@ use super::with_metadata;
 use crate::names::{self, REVISION, SERVICE};
 use crate::object::{self, condition, is_deleted, label};
 use crate::record::{Node, Service};
+use crate::translate::placement;
 
 /// Reasons for which a container waits that need no intervention.
 const ORDINARY_WAITS: [&str; 3] = ["", "ContainerCreating", "PodInitializing"];
@@ -105,7 +106,10 @@ pub(crate) fn describe_all(service: &Service, pods: &[Value], nodes: &[Node]) ->
 
 fn describe(task: &Task<'_>, slot: u64, service: &Service, nodes: &[Node]) -> Value {
     let (pod, mode, id) = (task.pod, service.spec().mode(), names::id_of(task.pod));
-    let node = nodes.iter().find(|node| pod["spec"]["nodeName"] == node.name).map_or("", |node| &node.id);
+    // A global task has its node from the start. Docker's client waits only for the nodes that it has seen first.
+    let pinned = placement::pinned_node(pod).filter(|_| mode.is_global());
+    let node_name = pod["spec"]["nodeName"].as_str().or(pinned);
+    let node = nodes.iter().find(|node| node_name == Some(node.name.as_str())).map_or("", |node| &node.id);
     let definition = service.previous.as_ref().filter(|_| !task.is_up_to_date).unwrap_or(&service.current);
     let desired_state = match (mode.is_job(), task.is_finished) {
         (true, _) if !is_deleted(pod) && task.is_up_to_date => "complete",

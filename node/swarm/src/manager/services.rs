@@ -5,6 +5,7 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
 
 use docker::error::{self, Error, Result};
 use docker::model::decode;
@@ -15,7 +16,7 @@ use tokio::net::TcpSocket;
 
 use super::{Manager, check_version, not_found, out_of_sequence, selector};
 use crate::describe;
-use crate::model::{PortConfig, ServiceSpec};
+use crate::model::{Mode, PortConfig, ServiceSpec};
 use crate::names::{self, HOST_NETWORK, SERVICE};
 use crate::object::{
     self, CONFIG_MAPS, DAEMON_SETS, DEPLOYMENTS, JOBS, Object, PODS, POLICIES, Resource, SECRETS, SERVICES,
@@ -26,6 +27,10 @@ use crate::translate::{self, Translation, ports};
 const WORKLOADS: [Resource; 3] = [DEPLOYMENTS, DAEMON_SETS, JOBS];
 /// The resources of a translation, in the order in which their objects are removed.
 const TRANSLATED: [Resource; 5] = [DEPLOYMENTS, DAEMON_SETS, JOBS, SERVICES, POLICIES];
+
+/// The maximum time that a request waits for the pods of a global job to be created. A quota can prevent that for good.
+const TASK_CREATION_TIMEOUT: Duration = Duration::from_secs(10);
+const TASK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A change of a service that the API server has accepted in a dry run.
 #[derive(Debug)]
@@ -196,6 +201,21 @@ impl Manager<'_> {
         self.delete_objects(&plan.service, &plan.translation.objects).await?;
         for object in plan.login.iter().chain(&plan.translation.objects) {
             self.client.apply(object).await?;
+        }
+
+        // Docker's client takes the first tasks that it sees for all of them, and would report success too early.
+        if plan.service.spec().mode() == Mode::GlobalJob {
+            return tokio::time::timeout(TASK_CREATION_TIMEOUT, self.wait_for_tasks(plan)).await.unwrap_or(Ok(()));
+        }
+        Ok(())
+    }
+
+    /// Waits until each Job of a service has a pod.
+    async fn wait_for_tasks(&self, plan: &Plan) -> Result<()> {
+        for job in plan.translation.objects.iter().filter(|object| object.resource == JOBS) {
+            while self.client.list(PODS, &format!("job-name={}", job.name())).await?.is_empty() {
+                tokio::time::sleep(TASK_POLL_INTERVAL).await;
+            }
         }
         Ok(())
     }

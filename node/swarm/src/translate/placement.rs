@@ -147,3 +147,10 @@ pub(super) fn pin(template: &mut Value, node: &Node) {
     let required = &mut template["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
     required["nodeSelectorTerms"][0]["matchFields"] = json!([Requirement::new(NAME, &[&node.name], false).to_json()]);
 }
+
+/// Returns the name of the node to which [`pin`] or a DaemonSet has restricted a pod.
+pub(crate) fn pinned_node(pod: &Value) -> Option<&str> {
+    let required = &pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
+    let requirement = &required["nodeSelectorTerms"][0]["matchFields"][0];
+    requirement["values"][0].as_str().filter(|_| requirement["operator"] == "In")
+}

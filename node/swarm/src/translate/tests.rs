@@ -93,6 +93,18 @@ fn a_global_job_runs_on_the_ready_nodes_that_its_constraints_select() {
 }
 
 #[test]
+fn the_tasks_of_a_global_job_name_their_nodes_before_they_are_scheduled() {
+    let spec = json!({"Mode": {"GlobalJob": {}}});
+    let pods: Vec<Value> = specs(spec.clone(), "Job").iter().map(|job| job["template"].clone()).collect();
+    let nodes: Vec<Node> = inventory().nodes.into_iter().map(|node| Node { id: node.name.clone(), ..node }).collect();
+
+    let tasks = crate::describe::task::describe_all(&service(spec), &pods, &nodes);
+
+    assert_eq!(tasks.iter().map(|task| task["NodeID"].as_str().unwrap()).collect::<Vec<_>>(), ["fast", "slow"]);
+    assert_eq!(tasks[0]["Status"]["State"], "pending");
+}
+
+#[test]
 fn an_unsafe_sysctl_needs_a_node_that_is_labelled_for_it() {
     let spec = container(&json!({"Sysctls": {"net.core.somaxconn": "1024"}}));
 
