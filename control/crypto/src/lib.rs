@@ -4,4 +4,4 @@ pub mod ecdsa;
 mod provider;
 pub mod rsa;
 
-pub use provider::provider;
+pub use provider::{cluster_provider, provider};

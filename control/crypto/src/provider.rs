@@ -1,4 +1,4 @@
-//! The one list of algorithms that TLS clients and servers use.
+//! The algorithms that TLS clients and servers use.
 
 use std::sync::LazyLock;
 
@@ -39,6 +39,24 @@ static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
 #[must_use]
 pub fn provider() -> CryptoProvider {
     CryptoProvider { signature_verification_algorithms: *ALGORITHMS, ..rustls::crypto::ring::default_provider() }
+}
+
+/// The provider for certificates of the cluster's own CAs, whose signatures ring alone verifies.
+///
+/// The handshake has all algorithms of [`provider`], because a CertificateSigningRequest may have a key on P-521.
+#[must_use]
+pub fn cluster_provider() -> CryptoProvider {
+    let mut provider = rustls::crypto::ring::default_provider();
+    provider.signature_verification_algorithms.mapping = ALGORITHMS.mapping;
+    provider
+}
+
+#[test]
+fn only_ring_verifies_certificates_of_the_cluster() {
+    let ids = |algorithm: &Algorithm| (algorithm.public_key_alg_id(), algorithm.signature_alg_id());
+    let accepted: Vec<_> = cluster_provider().signature_verification_algorithms.all.iter().map(ids).collect();
+
+    assert!(ADDED.iter().all(|(_, added)| !accepted.contains(&ids(added))));
 }
 
 #[test]

@@ -15,8 +15,6 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::tls;
-
 /// The certificates of a server that are accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trust<'a> {
@@ -71,7 +69,7 @@ pub(crate) fn client_config(
     trust: Trust<'_>,
     certificate: Option<Arc<dyn ResolvesClientCert>>,
 ) -> Result<ClientConfig, TlsConfigError> {
-    let provider = tls::provider();
+    let provider = Arc::new(crypto::provider());
     let authorities = match trust {
         Trust::Anyone => None,
         Trust::Authorities(pem) => {
@@ -262,7 +260,8 @@ mod tests {
         let [authority, strong, weak] = <[_; 3]>::try_from(chain.collect::<Vec<_>>()).unwrap();
         let issued = X509Certificate::from_der(&weak).unwrap().1.validity().not_before.timestamp();
         let now = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(issued + DAY).unwrap()));
-        let verifier = Authorities::new(vec![authority], &tls::provider(), TlsConfigError::EmptyBundle).unwrap();
+        let verifier =
+            Authorities::new(vec![authority], &Arc::new(crypto::provider()), TlsConfigError::EmptyBundle).unwrap();
         let name = ServerName::try_from("a.example").unwrap();
         let verify = |server| verifier.chain_verifier.verify_server_cert(server, &[], &name, &[], now);
 
@@ -275,7 +274,7 @@ mod tests {
     fn a_trusted_certificate_may_be_an_authority_itself() {
         let own = certificate();
         let outcome = |trusted: &CertificateDer<'static>, name: &str, days: i64| {
-            let provider = tls::provider();
+            let provider = Arc::new(crypto::provider());
             let authorities = Authorities::new(vec![trusted.clone()], &provider, TlsConfigError::EmptyBundle).unwrap();
             let verifier = ServerVerifier { provider, authorities: Some(authorities) };
             let now = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(NOW + days * DAY).unwrap()));

@@ -141,8 +141,8 @@ pub(crate) fn is_client_of(certificate: &CertificateDer<'_>, authorities: &str, 
     verifier.is_ok_and(|verifier| verifier.verify_client_cert(certificate, &[], now).is_ok())
 }
 
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(crypto::provider())
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(crypto::cluster_provider())
 }
 
 fn roots(pem: &str) -> Result<RootCertStore, String> {

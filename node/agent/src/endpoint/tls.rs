@@ -51,7 +51,7 @@ impl TlsSettings {
 
     /// Reads the certificate and key of the endpoint, and the authorities of the control plane and of users.
     pub(super) fn from_pem(serving: (&str, &str), control_plane: &str, users: &str) -> Result<Self, EndpointError> {
-        let provider = Arc::new(crypto::provider());
+        let provider = Arc::new(crypto::cluster_provider());
         let verifier = |roots: RootCertStore| {
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
                 .allow_unauthenticated()
