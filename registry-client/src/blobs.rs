@@ -234,8 +234,7 @@ impl BlobWriter {
         let actual = std::mem::take(&mut self.hasher).finish();
         self.on_drop = OnDrop::Delete;
         if actual == *expected {
-            self.file.sync_all()?;
-            std::fs::rename(&self.path, self.dir.join(expected.hex()))?;
+            file_io::rename_durably(&self.file, &self.path, &self.dir.join(expected.hex()))?;
             self.on_drop = OnDrop::Stored;
         }
         Ok(actual)

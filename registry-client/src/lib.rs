@@ -1,6 +1,6 @@
 //! Client and server of OCI registries: pull, push, safe unpacking of layers, archives, and the built-in registry.
 //!
-//! This crate knows nothing of pods, and depends on no other crate of the workspace.
+//! This crate knows nothing of pods.
 
 pub mod archive;
 pub mod blobs;

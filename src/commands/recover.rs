@@ -62,9 +62,7 @@ fn write_backup(store: &StoppedStore, path: &Path) -> anyhow::Result<()> {
         for part in store.backup() {
             file.write_all(&part?)?;
         }
-        file.as_file().sync_all()?;
-        file.persist(path)?;
-        fs::File::open(dir)?.sync_all()
+        file_io::rename_durably(file.as_file(), file.path(), path)
     };
     write().with_context(|| format!("cannot write {}", path.display()))?;
 

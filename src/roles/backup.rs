@@ -84,10 +84,10 @@ pub(crate) async fn save(client: &Client, path: &Path, passphrase: Option<&Passp
     let mut partial = PathBuf::from(path);
     partial.as_mut_os_string().push(PARTIAL);
 
-    let written = write(client, &partial, passphrase).await.and_then(|()| {
+    let written = write(client, &partial, passphrase).await.and_then(|file| {
         let verified = BackupFile::open(&partial, passphrase).and_then(|mut file| file.verify());
         let manifest = verified.context("the backup is incomplete; try again")?;
-        rename_durably(&partial, path).with_context(|| format!("cannot write {}", path.display()))?;
+        file_io::rename_durably(&file, &partial, path).with_context(|| format!("cannot write {}", path.display()))?;
         Ok(manifest)
     });
     if written.is_err() && partial.exists() {
@@ -96,7 +96,7 @@ pub(crate) async fn save(client: &Client, path: &Path, passphrase: Option<&Passp
     written
 }
 
-async fn write(client: &Client, path: &Path, passphrase: Option<&Passphrase>) -> anyhow::Result<()> {
+async fn write(client: &Client, path: &Path, passphrase: Option<&Passphrase>) -> anyhow::Result<File> {
     let cannot_write = || format!("cannot write {}", path.display());
     // A file that exists may be readable by others, or be a link to another one.
     if path.symlink_metadata().is_ok() {
@@ -112,7 +112,7 @@ async fn write(client: &Client, path: &Path, passphrase: Option<&Passphrase>) ->
         }
         None => download(client, "/bireme/backup", &mut file, path).await?,
     }
-    file.sync_all().with_context(cannot_write)
+    Ok(file)
 }
 
 /// Copies the response from a URL of the API server to `out`, which writes the file at `path`.
@@ -137,12 +137,6 @@ async fn download(client: &Client, url: &str, out: &mut dyn Write, path: &Path) 
         let length = bytes.len();
         body.consume_unpin(length);
     }
-}
-
-fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
-    fs::rename(from, to)?;
-    let directory = to.parent().filter(|directory| !directory.as_os_str().is_empty());
-    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 /// Describes the content of a backup for people.

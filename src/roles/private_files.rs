@@ -1,6 +1,6 @@
 //! Files and directories that only their owner can read.
 
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use anyhow::Context;
@@ -13,25 +13,12 @@ pub(crate) fn private_dir(dir: &Path) -> anyhow::Result<()> {
 
 /// Writes a file that holds a private key. Only its owner can read it, from the first byte.
 pub(crate) fn write_private(path: &Path, text: &str) -> anyhow::Result<()> {
-    replace(path, text, |_| Ok(()))
+    file_io::write_atomically(path, text.as_bytes(), file_io::OWNER_ONLY)
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The same as [`write_private`], for a file that a start cannot write again. A power failure does not leave it empty.
+/// The same as [`write_private`], for a file that a start cannot write again. It survives a power failure.
 pub(crate) fn write_private_durably(path: &Path, text: &str) -> anyhow::Result<()> {
-    replace(path, text, std::fs::File::sync_all)
-}
-
-fn replace(path: &Path, text: &str, sync: fn(&std::fs::File) -> std::io::Result<()>) -> anyhow::Result<()> {
-    let partial = path.with_extension("partial");
-    let write = || {
-        std::fs::remove_file(&partial).or_else(|error| match error.kind() {
-            std::io::ErrorKind::NotFound => Ok(()),
-            _ => Err(error),
-        })?;
-        let mut file = std::fs::File::options().create_new(true).write(true).mode(0o600).open(&partial)?;
-        std::io::Write::write_all(&mut file, text.as_bytes())?;
-        sync(&file)?;
-        std::fs::rename(&partial, path)
-    };
-    write().with_context(|| format!("cannot write {}", path.display()))
+    file_io::write_durably(path, text.as_bytes(), file_io::OWNER_ONLY)
+        .with_context(|| format!("cannot write {}", path.display()))
 }

@@ -309,8 +309,7 @@ fn generate_service_account_key() -> Result<String, PkiError> {
 
 /// Makes the names in a directory durable.
 fn sync_dir(dir: &Path) -> Result<(), PkiError> {
-    let synced = fs::File::open(dir).and_then(|file| file.sync_all());
-    synced.map_err(|source| PkiError::File { operation: "sync", path: dir.into(), source })
+    file_io::sync_directory(dir).map_err(|source| PkiError::File { operation: "sync", path: dir.into(), source })
 }
 
 /// Whether a directory contains keys, so that [`Pki::open`] would not create those of a new cluster.
@@ -339,7 +338,6 @@ pub fn install(dir: &Path, keys: &BTreeMap<String, String>) -> Result<(), PkiErr
     }
 
     // A store that outlived its keys in a power cut could not start.
-    sync_dir(&new_dir)?;
     fs::rename(&new_dir, dir).map_err(failed("rename", &new_dir))?;
     sync_dir(&dir.join(".."))
 }

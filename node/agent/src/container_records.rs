@@ -3,7 +3,7 @@
 //! Each container has a file `containers/NAME.ATTEMPT.json`. Its name alone proves that the container may have run, so a
 //! damaged record never lets a container run twice.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -63,7 +63,7 @@ impl ContainerRecords {
     pub(crate) fn into_durable(self) -> io::Result<DurableRecords> {
         fs::create_dir_all(&self.dir)?;
         // The directory of records and the pod's directory can both be new entries of their parents.
-        self.dir.ancestors().skip(1).take(2).try_for_each(sync_directory)?;
+        self.dir.ancestors().skip(1).take(2).try_for_each(file_io::sync_directory)?;
         Ok(DurableRecords(self))
     }
 
@@ -88,13 +88,8 @@ impl DurableRecords {
     pub(crate) fn write(&self, container: &Container) -> io::Result<()> {
         let Self(records) = self;
         runfile::write_durably(&records.file(&container.name, container.attempt), container).map_err(into_io_error)?;
-        sync_directory(&records.dir)?;
         records.remove_older(container)
     }
-}
-
-fn sync_directory(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }
 
 /// Keeps the file system's own error, such as a full disk, which the message of a run file's error leaves out.

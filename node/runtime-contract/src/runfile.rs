@@ -7,9 +7,8 @@
 //! This release writes version 1 and reads version 1; a release that writes n must read n, n-1 and n-2, because shims
 //! of the two previous releases may still be running.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
@@ -67,43 +66,34 @@ struct RunFile {
     body: serde_json::Value,
 }
 
-/// Events that a run file has to survive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Durability {
-    ProcessCrash,
-    PowerLoss,
-}
-
 /// Writes a run file about processes, and replaces an earlier one atomically. A power cut may damage it.
 ///
 /// # Errors
 /// [`RunFileError::Io`], or [`RunFileError::Damaged`] if the value has no JSON form.
 pub fn write<T: Serialize>(path: &Path, body: &T) -> Result<(), RunFileError> {
-    replace(path, body, Durability::ProcessCrash)
+    replace(path, body, file_io::write_atomically)
 }
 
-/// Writes a run file about files, and replaces an earlier one atomically. After a power cut it has the old text or the
-/// new one.
+/// Writes a run file about files, and replaces an earlier one durably: the new text survives a power failure.
 ///
 /// # Errors
 /// Same as [`write`].
 pub fn write_durably<T: Serialize>(path: &Path, body: &T) -> Result<(), RunFileError> {
-    replace(path, body, Durability::PowerLoss)
+    replace(path, body, file_io::write_durably)
 }
 
-fn replace<T: Serialize>(path: &Path, body: &T, durability: Durability) -> Result<(), RunFileError> {
+fn replace<T: Serialize>(
+    path: &Path,
+    body: &T,
+    write: fn(&Path, &[u8], u32) -> io::Result<()>,
+) -> Result<(), RunFileError> {
     let text = serde_json::to_vec(&RunFileRef { version: VERSION, body })
         .map_err(|source| RunFileError::Damaged { path: path.to_owned(), source })?;
-    let rename = || {
-        let new_path = path.with_extension("new");
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new_path)?;
-        file.write_all(&text)?;
-        if durability == Durability::PowerLoss {
-            file.sync_all()?;
-        }
-        std::fs::rename(&new_path, path)
-    };
-    rename().map_err(|source| RunFileError::Io { verb: "write", path: path.to_owned(), source })
+    write(path, &text, file_io::OWNER_ONLY).map_err(|source| RunFileError::Io {
+        verb: "write",
+        path: path.to_owned(),
+        source,
+    })
 }
 
 /// Reads a run file; `None` if it does not exist.

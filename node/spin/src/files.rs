@@ -139,11 +139,10 @@ impl FileWriter<'_> {
     fn extract(&mut self, bundle: &Path, wanted: &mut BTreeMap<&str, Vec<PathBuf>>) -> Result<()> {
         let failed = || Error::io("read a bundle of files");
         let decoder = flate2::read::GzDecoder::new(File::open(bundle).map_err(failed())?);
-        let mut archive = tar::Archive::new(decoder.take(self.remaining()));
+        let mut archive = file_io::TarReader::new(decoder.take(self.remaining()));
         let scratch = self.root.join(SCRATCH);
 
-        // Raw entries, because the reader would keep long names of any size in memory.
-        for entry in archive.entries().map_err(failed())?.raw(true) {
+        for entry in archive.entries().map_err(failed())? {
             let mut entry = entry.map_err(failed())?;
             let mut output = HashingWriter { file: File::create(&scratch).map_err(failed())?, hash: Sha256::new() };
             let size = io::copy(&mut entry, &mut output).map_err(failed())?;

@@ -288,6 +288,7 @@ fn load_or_create_key(path: &Path) -> Result<Key, CacheError> {
             SysRng.try_fill_bytes(&mut key).map_err(CacheError::Random)?;
             let mut file = create_private(path, 0o600).map_err(io_at("create", path))?;
             file.write_all(&key).and_then(|()| file.sync_all()).map_err(io_at("write", path))?;
+            file_io::sync_parent(path).map_err(io_at("write", path))?;
             Ok(Key(key))
         }
         Err(cause) => Err(io_at("read", path)(cause)),

@@ -114,8 +114,7 @@ impl<'a> ArchiveContents<'a> {
     /// Moves a blob into the store, durably.
     pub(super) fn move_to_store(&mut self, digest: &Digest) -> io::Result<()> {
         let Some(path) = self.new_blobs.remove(digest) else { return Ok(()) };
-        File::open(&path)?.sync_all()?;
-        std::fs::rename(&path, self.blobs.path(digest))
+        file_io::rename_durably(&File::open(&path)?, &path, &self.blobs.path(digest))
     }
 }
 

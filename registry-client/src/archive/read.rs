@@ -19,6 +19,8 @@ use crate::reference::Reference;
 
 /// Most entries of an archive: enough for hundreds of images with the most layers that an image can have.
 const ENTRIES_MAX: u64 = 100_000;
+/// Maximum length of a path in bytes. All paths are kept in memory, and no file of an image has a longer one.
+const PATH_LENGTH_MAX: usize = 512;
 /// First bytes of gzip.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
@@ -105,14 +107,16 @@ struct ImageLists {
 
 /// Reads all entries of a tar.
 fn read_entries(source: impl Read, contents: &mut ArchiveContents<'_>) -> Result<ImageLists, ArchiveError> {
-    let mut tar = tar::Archive::new(source);
+    let mut tar = file_io::TarReader::new(source);
     let mut lists = ImageLists::default();
     let mut count = 0;
     // Hard and symbolic links give a file a second path.
     let mut links = Vec::new();
     for entry in tar.entries().map_err(|cause| ArchiveError::Broken { entries: 0, cause })? {
-        let broken =
-            |cause| if count == 0 { ArchiveError::NotATar } else { ArchiveError::Broken { entries: count, cause } };
+        let broken = |cause: io::Error| {
+            let is_tar = count > 0 || cause.kind() == io::ErrorKind::FileTooLarge;
+            if is_tar { ArchiveError::Broken { entries: count, cause } } else { ArchiveError::NotATar }
+        };
         let mut entry = entry.map_err(broken)?;
         if count == ENTRIES_MAX {
             return Err(ArchiveError::TooMany(ENTRIES_MAX));
@@ -147,9 +151,13 @@ fn read_entries(source: impl Read, contents: &mut ArchiveContents<'_>) -> Result
     Ok(lists)
 }
 
-/// Normalizes a path within the archive. Returns `None` if it leads out of the archive. The result is no path on the
-/// disk.
+/// Normalizes a path within the archive. Returns `None` if it is too long or leads out of the archive. The result is
+/// no path on the disk.
 fn normalize_path(folder: &Path, path: &Path) -> Option<String> {
+    if folder.as_os_str().len() + path.as_os_str().len() > PATH_LENGTH_MAX {
+        return None;
+    }
+
     let mut parts: Vec<&str> = Vec::new();
     for part in folder.components().chain(path.components()) {
         match part {
@@ -234,5 +242,6 @@ mod tests {
         assert_eq!(of("a", "../b/layer.tar").as_deref(), Some("b/layer.tar"));
         assert_eq!(of("", "/index.json").as_deref(), Some("index.json"));
         assert_eq!((of("", "../x"), of("", "./")), (None, None));
+        assert_eq!(of("a", &"b".repeat(PATH_LENGTH_MAX)), None);
     }
 }

@@ -17,8 +17,7 @@ pub(super) fn write(partial: &Path, path: &Path, text: &str) -> io::Result<()> {
     // The temporary name is unique, because two threads may write the same file at once.
     let mut file = tempfile::NamedTempFile::new_in(partial)?;
     file.write_all(text.as_bytes())?;
-    file.as_file().sync_all()?;
-    file.persist(path).map(drop).map_err(|error| error.error)
+    file_io::rename_durably(file.as_file(), file.path(), path)
 }
 
 /// Opens a file, and creates it if it does not exist.
@@ -27,8 +26,11 @@ pub(super) fn touch(path: &Path) -> io::Result<std::fs::File> {
     std::fs::File::options().create(true).truncate(false).write(true).open(path)
 }
 
+/// Durably creates the missing directories above a file.
 fn create_parent(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), std::fs::create_dir_all)
+    let missing: Vec<&Path> = path.ancestors().skip(1).take_while(|directory| !directory.exists()).collect();
+    missing.first().map_or(Ok(()), std::fs::create_dir_all)?;
+    missing.into_iter().try_for_each(file_io::sync_parent)
 }
 
 /// Reads a file, if it exists.

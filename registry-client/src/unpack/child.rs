@@ -29,8 +29,7 @@ const OPAQUE: &[u8] = b".wh..wh..opq";
 const AUFS_METADATA: &[u8] = b".wh..wh.";
 /// Block size of a tar archive, in bytes (POSIX ustar).
 const BLOCK: u64 = 512;
-/// Memory limit of the child: enough for a large window of Zstandard and a list of very many directories. It stops
-/// archives with endless names.
+/// Memory limit of the child: enough for a large window of Zstandard and a list of very many directories.
 const MEMORY_MAX: u64 = 1 << 30;
 /// Bytes and entries after which the free space of the disk is checked again.
 const DISK_CHECK_BYTES: u64 = 64 << 20;
@@ -176,7 +175,7 @@ pub fn unpack(
     lower: Option<LowerLayers>,
 ) -> io::Result<Option<Unpacked>> {
     let bytes_max = Rc::new(Cell::new(length.saturating_mul(RATIO_MAX).clamp(RATIO_FROM, UNPACKED_MAX)));
-    let mut archive = tar::Archive::new(HashingReader::new(decompress(compressed)?, Rc::clone(&bytes_max)));
+    let mut archive = file_io::TarReader::new(HashingReader::new(decompress(compressed)?, Rc::clone(&bytes_max)));
     let mut usage = LayerUsage { bytes: 0, entries: 0, next_disk_check: (0, 0) };
     let is_lower_known = lower.is_some();
     let mut tree = Tree::new(root, lower)?;

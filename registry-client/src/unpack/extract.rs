@@ -1,8 +1,7 @@
 //! Extracts an archive into the file system of a container, as `docker cp` does.
 
-use std::cell::Cell;
 use std::fs::File;
-use std::io::{self, BufRead, Read};
+use std::io::{self, BufRead};
 use std::path::Path;
 
 use super::ENTRIES_MAX;
@@ -11,9 +10,6 @@ use super::decompress::decompress;
 use super::lower_layers::LowerLayers;
 use super::sparse::SparseFile;
 use super::tree::{Tree, relative};
-
-/// Maximum size of the headers of one entry. The tar library reads them into memory.
-const HEADERS_MAX: u64 = 1 << 20;
 
 /// Options of [`extract`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,8 +26,7 @@ pub struct ExtractOptions {
 /// # Errors
 /// For the first entry that is invalid or cannot be written. Earlier entries stay.
 pub fn extract(root: File, directory: &Path, archive: impl BufRead, options: ExtractOptions) -> io::Result<()> {
-    let remaining = Cell::new(HEADERS_MAX);
-    let mut archive = tar::Archive::new(LimitedReader { inner: decompress(archive)?, remaining: &remaining });
+    let mut archive = file_io::TarReader::new(decompress(archive)?);
     let mut tree = Tree::below(root, Some(LowerLayers::open(&[])?));
 
     for (entry, count) in archive.entries()?.zip(1..) {
@@ -39,7 +34,6 @@ pub fn extract(root: File, directory: &Path, archive: impl BufRead, options: Ext
         if count > ENTRIES_MAX {
             return Err(io::Error::other(format!("the archive has more than {ENTRIES_MAX} entries")));
         }
-        remaining.set(entry.size().saturating_add(HEADERS_MAX));
 
         let sparse = SparseFile::of(&mut entry)?;
         let name = match sparse.as_ref().and_then(|file| file.name.clone()) {
@@ -60,28 +54,8 @@ pub fn extract(root: File, directory: &Path, archive: impl BufRead, options: Ext
         };
         write()
             .map_err(|cause: io::Error| io::Error::new(cause.kind(), format!("entry {}: {cause}", name.display())))?;
-
-        // Content that was not read must not count as room for the next headers.
-        io::copy(&mut entry, &mut io::sink())?;
-        remaining.set(HEADERS_MAX);
     }
     tree.finish()
-}
-
-/// A reader that fails after a number of bytes, which its user can change.
-struct LimitedReader<'a, R> {
-    inner: R,
-    remaining: &'a Cell<u64>,
-}
-
-impl<R: Read> Read for LimitedReader<'_, R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.inner.read(buffer)?;
-        let remaining = self.remaining.get().checked_sub(count as u64);
-        let too_long = || io::Error::other(format!("an entry has more than {HEADERS_MAX} bytes of headers"));
-        self.remaining.set(remaining.ok_or_else(too_long)?);
-        Ok(count)
-    }
 }
 
 #[cfg(test)]

@@ -112,7 +112,8 @@ fn restore_encryption_keys(saved: &EncryptionKeys, key_file: Option<&Path>) -> a
             path.parent().map_or(Ok(()), fs::create_dir_all)?;
             let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
             file.write_all(saved.to_text().as_bytes())?;
-            file.sync_all()
+            file.sync_all()?;
+            file_io::sync_parent(path)
         };
         write().with_context(|| format!("cannot write {}", path.display()))?;
     }

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::{self, Permissions};
+use std::fs;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use prometheus_client::collector::Collector;
@@ -30,11 +29,7 @@ pub(super) struct DestinationStatus {
 
 /// Replaces the file. The directory belongs to the server's user, so no existing path in it is opened.
 pub(super) fn publish(server_dir: &Path, status: &BackupStatus) -> io::Result<()> {
-    let file = tempfile::NamedTempFile::new_in(server_dir)?;
-    serde_json::to_writer(file.as_file(), status)?;
-    file.as_file().set_permissions(Permissions::from_mode(0o644))?;
-    file.persist(server_dir.join(FILE))?;
-    Ok(())
+    file_io::write_atomically(&server_dir.join(FILE), &serde_json::to_vec(status)?, 0o644)
 }
 
 /// Reads the file in the server's working directory.

@@ -1,10 +1,8 @@
 //! A certificate authority on disk.
 
 use std::fs;
-use std::io::Write;
 use std::net::IpAddr;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use api::meta::Timestamp;
@@ -212,16 +210,11 @@ pub(super) fn read(path: &Path) -> Result<Option<String>, PkiError> {
     }
 }
 
-/// Atomically writes a file that only the owner may read.
+/// Durably writes a file that only the owner may read.
 pub(super) fn write_private(path: &Path, text: &str) -> Result<(), PkiError> {
-    let mut temporary = PathBuf::from(path);
-    temporary.as_mut_os_string().push(".new");
-    let write = || -> std::io::Result<()> {
-        let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-        file.set_permissions(fs::Permissions::from_mode(0o600))?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)
-    };
-    write().map_err(|source| PkiError::File { operation: "write", path: path.into(), source })
+    file_io::write_durably(path, text.as_bytes(), file_io::OWNER_ONLY).map_err(|source| PkiError::File {
+        operation: "write",
+        path: path.into(),
+        source,
+    })
 }

@@ -137,8 +137,7 @@ impl Rotation {
         let text = serde_json::to_string(self);
         let text =
             text.map_err(|error| PkiError::File { operation: "write", path: path.clone(), source: error.into() })?;
-        write_private(&path, &text)?;
-        sync_dir(dir)
+        write_private(&path, &text)
     }
 
     /// Can be repeated after an interruption, because the rotation's own file is removed last.
@@ -147,7 +146,6 @@ impl Rotation {
         let retired = read(&dir.join(RETIRED_SERVER_CAS))?.unwrap_or_default();
         if old != *shared_file(&self.keys, "server-ca.crt")? && !retired.contains(&old) {
             write_private(&dir.join(RETIRED_SERVER_CAS), &format!("{retired}{old}"))?;
-            sync_dir(dir)?;
         }
 
         for name in shared_files() {

@@ -1,10 +1,10 @@
 //! Reads tar archives into listings.
 
-use std::cell::Cell;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
+use file_io::TarReader;
 use registry_client::unpack::{UNPACKED_MAX, decompress};
 use tar::EntryType;
 use tokio_util::sync::CancellationToken;
@@ -21,8 +21,6 @@ const XZ_MEMORY_MAX: u32 = 256 << 10;
 /// Size of a header, and the place of its checksum (POSIX ustar).
 const BLOCK_SIZE: usize = 512;
 const CHECKSUM: std::ops::Range<usize> = 148..156;
-/// Maximum size of the headers of one entry, which the tar library reads into memory.
-const HEADERS_SIZE_MAX: u64 = 1 << 20;
 
 fn uncompressed<'a>(input: Box<dyn Read + 'a>) -> io::Result<Box<dyn Read + 'a>> {
     let mut input = BufReader::with_capacity(CHUNK_SIZE, input);
@@ -49,8 +47,7 @@ pub(crate) fn is_archive(input: Box<dyn Read + '_>) -> bool {
 
 /// Lists the files of an archive, parents first. Their content is copied to the file `pack`.
 pub(crate) fn read(input: Box<dyn Read + '_>, pack: &Path, cancelled: &CancellationToken) -> io::Result<Vec<Entry>> {
-    let allowance = Cell::new(HEADERS_SIZE_MAX);
-    let mut archive = tar::Archive::new(Rationed { inner: uncompressed(input)?, allowance: &allowance, cancelled });
+    let mut archive = TarReader::new(CancellableReader { inner: uncompressed(input)?, cancelled });
     let (mut contents, mut offset) = (BufWriter::with_capacity(CHUNK_SIZE, File::create(pack)?), 0_u64);
     let empty = Listing::default();
     let mut files = Changes::new(&empty, (0, 0));
@@ -61,7 +58,6 @@ pub(crate) fn read(input: Box<dyn Read + '_>, pack: &Path, cancelled: &Cancellat
         if offset.saturating_add(item.size()) > UNPACKED_MAX {
             return Err(io::Error::other(format!("the files have more than {UNPACKED_MAX} bytes")));
         }
-        allowance.set(item.size().saturating_add(HEADERS_SIZE_MAX));
 
         let Some(mut entry) = describe(&mut item)? else { continue };
         if let FileKind::HardLink(target) = &entry.info.kind {
@@ -76,9 +72,6 @@ pub(crate) fn read(input: Box<dyn Read + '_>, pack: &Path, cancelled: &Cancellat
             offset += size;
         }
         files.add(entry)?;
-
-        io::copy(&mut item, &mut io::sink())?;
-        allowance.set(HEADERS_SIZE_MAX);
     }
 
     contents.flush()?;
@@ -117,19 +110,15 @@ fn describe(item: &mut tar::Entry<'_, impl Read>) -> io::Result<Option<Entry>> {
     Ok(Some(entry))
 }
 
-/// A reader that stops at a cancellation, and when its allowance of bytes is used up.
-struct Rationed<'a> {
+/// A reader that stops at a cancellation.
+struct CancellableReader<'a> {
     inner: Box<dyn Read + 'a>,
-    allowance: &'a Cell<u64>,
     cancelled: &'a CancellationToken,
 }
 
-impl Read for Rationed<'_> {
+impl Read for CancellableReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         super::write::check_cancelled(self.cancelled)?;
-        let count = self.inner.read(buffer)?;
-        let too_long = || io::Error::other(format!("the headers of an entry have more than {HEADERS_SIZE_MAX} bytes"));
-        self.allowance.set(self.allowance.get().checked_sub(count as u64).ok_or_else(too_long)?);
-        Ok(count)
+        self.inner.read(buffer)
     }
 }

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -82,10 +81,7 @@ fn is_ours(plugin: &Path) -> bool {
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), NetworkError> {
     let result = || -> io::Result<()> {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        let new_file = path.with_extension("new");
-        fs::write(&new_file, text)?;
-        fs::set_permissions(&new_file, fs::Permissions::from_mode(mode))?;
-        fs::rename(&new_file, path)
+        file_io::write_atomically(path, text.as_bytes(), mode)
     };
     result().map_err(NetworkError::io(format!("write {}", path.display())))
 }

@@ -197,6 +197,8 @@ pub struct ImageStore {
     pub(super) leases: Arc<Leases>,
     index_file: PathBuf,
     index: Mutex<Index>,
+    /// Digest of the index that this process has last written durably.
+    saved_index: Mutex<Option<Digest>>,
 }
 
 impl ImageStore {
@@ -254,6 +256,7 @@ impl ImageStore {
             unindexed_layers: OnceLock::new(),
             leases: Arc::default(),
             index: Mutex::new(index),
+            saved_index: Mutex::default(),
             index_file,
         })
     }
@@ -335,7 +338,14 @@ impl ImageStore {
     pub(super) fn update_index<T>(&self, change: impl FnOnce(&mut Index) -> T) -> Result<T, StoreError> {
         let mut index = self.lock_index();
         let outcome = change(&mut index);
-        runfile::write_durably(&self.index_file, &*index)?;
+
+        // A pod with `imagePullPolicy: Always` records the same image at each start, and need not wait for the disk.
+        let digest = serde_json::to_vec(&*index).ok().map(|text| Digest::of(&text));
+        let mut saved = self.saved_index.lock().unwrap_or_else(PoisonError::into_inner);
+        if saved.take().is_none_or(|saved| Some(saved) != digest) {
+            runfile::write_durably(&self.index_file, &*index)?;
+        }
+        *saved = digest;
         Ok(outcome)
     }
 

@@ -90,6 +90,7 @@ impl Signer {
                 let mut file = create_private(&path, 0o600).map_err(io_at("create", &path))?;
                 io::Write::write_all(&mut file, document.as_ref())
                     .and_then(|()| file.sync_all())
+                    .and_then(|()| file_io::sync_parent(&path))
                     .map_err(io_at("write", &path))?;
                 document.as_ref().to_vec()
             }

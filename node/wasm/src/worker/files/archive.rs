@@ -8,7 +8,7 @@ use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::sys::stat::{FileStat, Mode, SFlag, mkdirat};
 use nix::unistd::{UnlinkatFlags, symlinkat, unlinkat};
-use tar::{Archive, Builder, EntryType, Header};
+use tar::{Builder, EntryType, Header};
 use wasm_host::files::{GuestPath, file_type};
 
 /// Messages about files that were skipped, one line each.
@@ -74,7 +74,7 @@ pub(super) fn unpack(directory: &GuestPath, archive: impl Read, errors: &mut Err
     if directory.read_only {
         return Err(Errno::EROFS.into());
     }
-    for entry in Archive::new(archive).entries()? {
+    for entry in file_io::TarReader::new(archive).entries()? {
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
         let with_path = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));

@@ -1,0 +1,65 @@
+//! Tests of the crate `file-io`, which has no test program of its own.
+
+use std::fs;
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{MetadataExt, symlink};
+
+use file_io::TarReader;
+use tar::EntryType;
+
+use crate::BlobStore;
+use crate::archive::Archive;
+use crate::request_error::error_chain;
+
+/// A size above the limit of headers, and a multiple of tar's block size.
+const LARGE: u64 = 2 << 20;
+
+fn entry(kind: EntryType, size: u64) -> impl Read {
+    let mut header = tar::Header::new_gnu();
+    header.set_path("name").unwrap();
+    header.set_entry_type(kind);
+    header.set_size(size);
+    header.set_cksum();
+    io::Cursor::new(*header.as_bytes()).chain(io::repeat(b'a').take(size))
+}
+
+fn sizes(archive: impl Read) -> Result<Vec<u64>, ErrorKind> {
+    let mut reader = TarReader::new(archive);
+    reader.entries().unwrap().map(|entry| entry.map(|entry| entry.size()).map_err(|error| error.kind())).collect()
+}
+
+#[test]
+fn oversized_headers_of_every_kind_are_refused() {
+    for kind in [EntryType::GNULongName, EntryType::GNULongLink, EntryType::XHeader, EntryType::XGlobalHeader] {
+        let archive =
+            entry(EntryType::Regular, 2 * LARGE).chain(entry(kind, LARGE)).chain(entry(EntryType::Regular, 0));
+        assert_eq!(sizes(archive), Err(ErrorKind::FileTooLarge), "{kind:?}");
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    let blobs = BlobStore::open(&dir.path().join("blobs")).unwrap();
+    let error = Archive::read(entry(EntryType::GNULongName, LARGE), &blobs, dir.path()).unwrap_err();
+    assert!(error_chain(&error).contains("bytes of headers"), "{error:?}");
+}
+
+#[test]
+fn unread_content_is_skipped_but_must_be_complete() {
+    let archive = || entry(EntryType::Regular, LARGE).chain(entry(EntryType::Regular, 512));
+    assert_eq!(sizes(archive()), Ok(vec![LARGE, 512]));
+    assert_eq!(sizes(archive().take(LARGE)), Err(ErrorKind::UnexpectedEof));
+}
+
+#[test]
+fn a_write_replaces_the_file_and_does_not_follow_a_leftover_link() {
+    let dir = tempfile::tempdir().unwrap();
+    let [path, leftover, other] = ["a.json", "a.json.new", "other"].map(|name| dir.path().join(name));
+    let state = || (fs::read_to_string(&path).unwrap(), fs::metadata(&path).unwrap().mode() & 0o777);
+
+    file_io::write_atomically(&path, b"public", 0o644).unwrap();
+    assert_eq!(state(), ("public".to_owned(), 0o644));
+
+    symlink(&other, &leftover).unwrap();
+    file_io::write_durably(&path, b"key", file_io::OWNER_ONLY).unwrap();
+    assert_eq!(state(), ("key".to_owned(), 0o600));
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+}
