@@ -3,23 +3,31 @@
 //! every watch must see all events in order, no pod with `restartPolicy: Never` may start twice, and no node that renews its
 //! Lease may be marked unreachable.
 //!
+//! The workers hold PVCs and default stores, while their disks go missing and return, fill up, or are wiped. Every read of that
+//! data must return all acknowledged records or an error.
+//!
 //! The test suite injects a short, fixed list of faults. For a long run with all of them, in an order that the seed repeats:
 //! `CHAOS_SECONDS=3600 CHAOS_SEED=7 cargo xtask test -p bireme chaos::torment -- --nocapture`
 
 #![allow(clippy::print_stdout, reason = "a long run reports its progress")]
 
 mod api;
+mod applications;
 mod clients;
+mod disk;
+mod disk_faults;
 mod faults;
 mod history;
 mod machines;
 mod node_health;
 mod pods;
+mod records;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::Api;
+use applications::Applications;
 use clients::Clients;
 use faults::Injector;
 use history::{Event, History};
@@ -38,13 +46,23 @@ struct Load {
     write_pause_max: Duration,
     /// Longest pause between the creations of two pods.
     pod_pause_max: Duration,
+    /// Pause after the client of an application has written a record and read all of them.
+    record_pause: Duration,
 }
 
 impl Load {
-    const SHORT: Self =
-        Self { workers: 1, write_pause_max: Duration::from_secs(8), pod_pause_max: Duration::from_secs(30) };
-    const LONG: Self =
-        Self { workers: 2, write_pause_max: Duration::from_secs(1), pod_pause_max: Duration::from_secs(6) };
+    const SHORT: Self = Self {
+        workers: 1,
+        write_pause_max: Duration::from_secs(8),
+        pod_pause_max: Duration::from_secs(30),
+        record_pause: Duration::from_secs(2),
+    };
+    const LONG: Self = Self {
+        workers: 2,
+        write_pause_max: Duration::from_secs(1),
+        pod_pause_max: Duration::from_secs(6),
+        record_pause: Duration::from_millis(300),
+    };
 }
 
 fn setting(name: &str) -> Option<u64> {
@@ -66,6 +84,7 @@ fn torment_loses_no_write_repeats_no_pod_and_taints_no_healthy_node() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let api = Arc::new(runtime.block_on(Api::connect(machines.members())));
     let mut pods = runtime.block_on(Pods::start(&api, &machines, runs.path(), load, seed));
+    let mut applications = Applications::start(&machines, load);
     let clients = runtime.block_on(Clients::start(&api, &history, load, seed));
 
     let random = seam::Random::seeded(seed);
@@ -75,11 +94,13 @@ fn torment_loses_no_write_repeats_no_pod_and_taints_no_healthy_node() {
         api: &api,
         clients: &clients,
         pods: &mut pods,
+        applications: &applications,
         history: &history,
         random,
     };
     let faults = injector.run(length);
 
+    applications.finish(&machines);
     runtime.block_on(pods.finish(&machines));
     let first_revision = clients.first_revision;
     let (seen, reference) = runtime.block_on(clients.finish());
@@ -92,8 +113,15 @@ fn torment_loses_no_write_repeats_no_pod_and_taints_no_healthy_node() {
         seen.len()
     );
     println!("pods: {}\nnodes: {}", pods.summary(), health.summary());
+    println!("applications:\n{}", applications.summary());
 
-    let violations = [history.violations(&reference, &seen), pods.violations(), health.violations(&history)].concat();
+    let violations = [
+        history.violations(&reference, &seen),
+        pods.violations(),
+        health.violations(&history),
+        applications.violations(),
+    ]
+    .concat();
     assert!(violations.is_empty(), "CHAOS_SEED={seed}: {violations:#?}");
     println!("no violations");
 }

@@ -29,6 +29,10 @@ pub(crate) fn revision(object: &Value) -> u64 {
     object["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
+pub(crate) fn is_deleted(response: &Result<Value, CommandError>) -> bool {
+    response.as_ref().err().is_none_or(CommandError::is_not_found)
+}
+
 async fn connect(member: &Member) -> Client {
     cli::connect(&Target { kubeconfig: Some(member.kubeconfig()), namespace: None }, None).await.unwrap()
 }
@@ -77,6 +81,12 @@ impl Api {
 
     pub(crate) async fn get(&self, path: &str) -> Value {
         self.wait_for(path, "is readable", |_| true).await
+    }
+
+    /// Deletes an object, if it exists.
+    pub(crate) async fn delete(&self, path: &str) {
+        let delete = |nth| self.send(nth, Method::DELETE, path, &Value::Null);
+        retry(&format!("{path} is deleted"), delete, is_deleted).await.ok();
     }
 
     /// Revision of the last change of any object in a collection.

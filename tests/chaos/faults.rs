@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use super::api::{Api, retry};
+use super::applications::Applications;
 use super::clients::Clients;
+use super::disk_faults::DiskFault;
 use super::history::History;
 use super::machines::{MEMBERS, Machines, node_name};
 use super::node_health::LEASES;
@@ -42,6 +44,8 @@ enum Fault {
     ClockBehind,
     /// The wall clock jumps to the right time.
     ClockCorrected,
+    /// The disk with a worker's volumes fails.
+    Disk(DiskFault),
 }
 
 /// The machines that a fault hits.
@@ -75,10 +79,11 @@ const SIMULTANEOUS: [(Fault, Victim); 3] = [
     (Fault::NewAddress, Victim::AllMachines),
 ];
 /// The faults of the short run. The clocks come first, so that they are wrong during all others.
-const SHORT_RUN: [(Fault, Victim); 6] = [
+const SHORT_RUN: [(Fault, Victim); 7] = [
     (Fault::ClockAhead, Victim::Leader),
     (Fault::ClockBehind, Victim::Worker),
-    (Fault::Reboot, Victim::Worker),
+    (Fault::Disk(DiskFault::Full), Victim::Worker),
+    (Fault::Disk(DiskFault::MissingAtBoot), Victim::Worker),
     (Fault::NewAddress, Victim::Leader),
     (Fault::Cut, Victim::Leader),
     (Fault::Crash, Victim::Leader),
@@ -95,6 +100,10 @@ const BURST: Duration = Duration::from_millis(200);
 /// Time between two progress reports.
 const REPORT: Duration = Duration::from_secs(60);
 
+fn disk_faults() -> [(Fault, Victim); DiskFault::ALL.len()] {
+    DiskFault::ALL.map(|fault| (Fault::Disk(fault), Victim::Worker))
+}
+
 /// Injects faults, and waits after each one until the cluster has recovered.
 pub(crate) struct Injector<'a> {
     pub(crate) machines: &'a mut Machines,
@@ -102,6 +111,7 @@ pub(crate) struct Injector<'a> {
     pub(crate) api: &'a Api,
     pub(crate) clients: &'a Clients,
     pub(crate) pods: &'a mut Pods,
+    pub(crate) applications: &'a Applications,
     pub(crate) history: &'a History,
     pub(crate) random: Random,
 }
@@ -111,8 +121,13 @@ impl Injector<'_> {
     pub(crate) fn run(mut self, length: Option<Duration>) -> String {
         let (started, mut reported) = (Instant::now(), Instant::now());
         let mut done: BTreeMap<Fault, BTreeMap<Victim, u32>> = BTreeMap::new();
-        let mut next: Vec<_> = if length.is_some() { Vec::new() } else { SHORT_RUN.into_iter().rev().collect() };
-        while length.map_or(!next.is_empty(), |length| started.elapsed() < length) {
+        // Even on the slowest machine, the run does not end before each of these has happened.
+        let required = if length.is_some() { disk_faults().to_vec() } else { SHORT_RUN.to_vec() };
+        let mut next: Vec<_> = required.iter().copied().rev().collect();
+
+        while required.iter().any(|(fault, _)| !done.contains_key(fault))
+            || length.is_some_and(|length| started.elapsed() < length)
+        {
             if next.is_empty() {
                 next = self.shuffled_faults();
             }
@@ -130,11 +145,12 @@ impl Injector<'_> {
             let writes = self.history.writes();
             let recovered = wait::poll(LIMIT, || (self.history.writes() > writes).then_some(()));
             assert!(recovered.is_some(), "no write succeeds after {fault:?}");
-            assert_eq!(self.pods.violations(), Vec::<String>::new());
+            assert_eq!([self.pods.violations(), self.applications.violations()].concat(), Vec::<String>::new());
             self.pause(200, 2_000);
             if reported.elapsed() > REPORT {
                 reported = Instant::now();
                 println!("{} s: {}; {}", started.elapsed().as_secs(), self.history.summary(), self.pods.summary());
+                println!("{}", self.applications.summary());
             }
         }
 
@@ -143,10 +159,10 @@ impl Injector<'_> {
         format!("{} s: {count}\n{}", started.elapsed().as_secs(), lines.join("\n"))
     }
 
-    /// Every fault once.
+    /// Every fault once, and those of disks twice.
     fn shuffled_faults(&self) -> Vec<(Fault, Victim)> {
         let single = [Victim::Leader, Victim::Member, Victim::Worker].map(|victim| SINGLE.map(|fault| (fault, victim)));
-        let mut faults = [single.as_flattened(), &SIMULTANEOUS].concat();
+        let mut faults = [single.as_flattened(), &SIMULTANEOUS, &disk_faults(), &disk_faults()].concat();
         faults.sort_by_cached_key(|_| self.random.u64());
         faults
     }
@@ -202,6 +218,7 @@ impl Injector<'_> {
             Fault::ClockAhead => self.set_clock(victim, OFFSETS[self.below(OFFSETS.len())]),
             Fault::ClockBehind => self.set_clock(victim, -OFFSETS[self.below(OFFSETS.len())]),
             Fault::ClockCorrected => self.set_clock(victim, 0),
+            Fault::Disk(fault) => self.inject_disk_fault(fault, victim),
         }
     }
 
@@ -233,6 +250,8 @@ impl Injector<'_> {
                 println!("  {} is at {}", node_name(*nth), self.machines.testbed.address(*nth));
             }
         }
+        self.applications.follow(self.machines);
+
         // As in docs/recovery.md: machines that all have new addresses are told that of the first one.
         let first = self.machines.bireme(victims[0]).address.clone();
         let join = ["--join", &first];

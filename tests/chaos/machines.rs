@@ -1,5 +1,7 @@
-//! The machines of the cluster, each with its own network namespace, data directory and wall clock.
+//! The machines of the cluster, each with its own network namespace, data directory and wall clock. Workers also have a
+//! disk for volumes.
 
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -9,6 +11,7 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::disk::Disk;
 use crate::support::control_plane::Member;
 use crate::support::kernel::{self, Process};
 use crate::support::leftovers;
@@ -26,10 +29,12 @@ const FAKETIME_SETTINGS: [&str; 4] =
 
 /// A running cluster.
 pub(crate) struct Machines {
-    // Dropped first: they run on machines of the testbed.
+    // Dropped in this order: disks are mounted on workers, which run on machines of the testbed.
+    disks: BTreeMap<usize, Disk>,
     workers: Vec<Member>,
     pub(crate) testbed: Testbed,
     clocks: Clocks,
+    join_token: String,
 }
 
 /// Files with the offset of each machine's clock.
@@ -75,15 +80,51 @@ impl Machines {
 
         testbed.control_plane.members.iter().for_each(|member| remove_faketime_files(member.server()));
 
-        let token = testbed.control_plane.token(&["--nodes-only"]);
+        let join_token = testbed.control_plane.token(&["--nodes-only"]);
         let workers = (0..workers).map(|_| {
             let (nth, launcher) = testbed.add_machine();
             let mut worker = Member::launched_by(&[], String::new()).into_worker(&node_name(nth));
             worker.launcher = [launcher.to_vec(), clocks.launcher(nth)].concat();
-            worker.start(&["--join", &testbed.control_plane.members[nth % MEMBERS].address, "--token", &token]);
             worker
         });
-        Self { workers: workers.collect(), testbed, clocks }
+        let mut machines = Self { disks: BTreeMap::new(), workers: workers.collect(), testbed, clocks, join_token };
+
+        for nth in MEMBERS..machines.len() {
+            machines.join(nth);
+            machines.install_disk(nth);
+        }
+        machines
+    }
+
+    /// Starts a worker that has no data directory.
+    pub(crate) fn join(&mut self, nth: usize) {
+        let (address, token) = (self.members()[nth % MEMBERS].address.clone(), self.join_token.clone());
+        self.bireme(nth).start(&["--join", &address, "--token", &token]);
+    }
+
+    /// Gives a worker without a disk for volumes an empty one.
+    pub(crate) fn install_disk(&mut self, nth: usize) {
+        let disk = Disk::install(&self.bireme(nth).data());
+        self.disks.insert(nth, disk);
+    }
+
+    /// The disk with a worker's volumes.
+    pub(crate) fn disk(&self, nth: usize) -> &Disk {
+        &self.disks[&nth]
+    }
+
+    /// Destroys the disk and the data directory of a worker on which nothing runs.
+    pub(crate) fn wipe(&mut self, nth: usize) {
+        self.disks.remove(&nth);
+        self.bireme(nth).wipe();
+    }
+
+    /// Kills some processes of a pod.
+    pub(crate) fn kill_in_pod(&mut self, nth: usize, uid: &str, is_victim: impl Fn(&Process) -> bool) {
+        let mut processes = kernel::processes(&kernel::pod_cgroup(&instance(&self.bireme(nth).data()), uid).unwrap());
+        processes.retain(is_victim);
+        assert!(!processes.is_empty(), "pod {uid} has no such process");
+        signal(&processes, Signal::SIGKILL);
     }
 
     /// Number of all machines. Those after the members are workers.
@@ -124,8 +165,7 @@ impl Machines {
             Testbed::unplug(*nth);
             remove_faketime_files(self.bireme(*nth).kill());
 
-            let place: Value = serde_json::from_slice(&fs::read(data.join("place.json")).unwrap()).unwrap();
-            let instance = place["instance"].as_str().unwrap();
+            let instance = instance(data);
             let group = format!("bireme-{instance}");
             let mut killed = Vec::new();
             let ended = wait::poll(LIMIT, || {
@@ -137,15 +177,18 @@ impl Machines {
             });
             assert!(ended.is_some(), "{} still has processes or cgroups", node_name(*nth));
 
+            self.disks.get(nth).inspect(|disk| disk.unmount());
             let run = Path::new("/run/bireme").join(instance);
             runtime::cleanup::unmount(&[&run, data]).unwrap();
             fs::remove_dir_all(run).unwrap();
         }
     }
 
-    /// Gives a machine without power a fresh network, with an address that ends in `host`. It does not start `bireme`.
+    /// Gives a machine without power a fresh network, with an address that ends in `host`, and mounts its disk. It does
+    /// not start `bireme`.
     pub(crate) fn boot(&mut self, nth: usize, host: u8) {
         self.testbed.boot(nth, host);
+        self.disks.get(&nth).inspect(|disk| disk.mount());
         let launcher = [self.testbed.launcher(nth).to_vec(), self.clocks.launcher(nth)].concat();
         let address = format!("{}:6443", self.testbed.address(nth));
         let bireme = self.bireme(nth);
@@ -169,6 +212,12 @@ impl Drop for Machines {
             self.members().iter().chain(&self.workers).for_each(|bireme| println!("{}", bireme.logs()));
         }
     }
+}
+
+/// The name that a data directory's cgroups and run directory contain.
+fn instance(data: &Path) -> String {
+    let place: Value = serde_json::from_slice(&fs::read(data.join("place.json")).unwrap()).unwrap();
+    place["instance"].as_str().unwrap().to_owned()
 }
 
 /// Removes the shared memory that libfaketime has created for a process. It stays after a kill, and would make a later

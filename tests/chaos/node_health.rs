@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::api::{Api, revision};
 use super::history::History;
 
-const NODES: &str = "/api/v1/nodes";
+pub(crate) const NODES: &str = "/api/v1/nodes";
 pub(crate) const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 /// The silence after which a node is unreachable, less a margin for the controller's rounding.

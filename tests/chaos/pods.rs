@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
 use super::Load;
-use super::api::{Api, retry};
+use super::api::{Api, is_deleted, retry};
 use super::machines::{Machines, node_name};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -50,7 +50,10 @@ impl PodTemplate {
             "spec": {
                 "restartPolicy": "Never",
                 "terminationGracePeriodSeconds": 1,
-                "containers": [{"name": "main", "image": self.image, "args": ["sh", "-c", script], "volumeMounts": [mount]}],
+                "containers": [{
+                    "name": "main", "image": self.image, "imagePullPolicy": "Never", "args": ["sh", "-c", script],
+                    "volumeMounts": [mount],
+                }],
                 "volumes": [{"name": "host", "hostPath": {"path": self.directory}}],
             },
         })
@@ -63,6 +66,10 @@ impl PodTemplate {
 
 fn resident_name(nth: usize, boot: usize) -> String {
     format!("{}-boot-{boot}", node_name(nth))
+}
+
+fn resident_path(nth: usize, boot: usize) -> String {
+    format!("{PODS}/{}", resident_name(nth, boot))
 }
 
 impl Pods {
@@ -100,16 +107,41 @@ impl Pods {
 
     /// Waits until the long-running pod of a rebooted machine has failed, and starts the next one.
     pub(crate) async fn replace_resident(&mut self, machines: &Machines, nth: usize) {
-        let path = |boot| format!("{PODS}/{}", resident_name(nth, boot));
-        let has_failed = |pod: &Value| pod["status"]["phase"] == "Failed" || !self.violations().is_empty();
-        self.api.wait_for(&path(self.reboots[nth]), "has failed", has_failed).await;
+        self.api.wait_for(&resident_path(nth, self.reboots[nth]), "has failed", |pod| self.has_failed(pod)).await;
+        self.start_next_resident(machines, nth).await;
+    }
+
+    /// The same for a wiped machine, whose pods are deleted if its Node is missing for long.
+    pub(crate) async fn replace_wiped_resident(&mut self, machines: &Machines, nth: usize) {
+        let path = resident_path(nth, self.reboots[nth]);
+        let read = |member| self.api.send(member, Method::GET, &path, &Value::Null);
+        let has_ended = |response: &Result<Value, CommandError>| {
+            response.as_ref().map_or_else(CommandError::is_not_found, |pod| self.has_failed(pod))
+        };
+        retry(&format!("{path} has failed or is deleted"), read, has_ended).await.ok();
+        self.start_next_resident(machines, nth).await;
+    }
+
+    /// Deletes the pending pods of a wiped machine. Only its disk knew whether they had started.
+    pub(crate) async fn delete_pending(&self, nth: usize) {
+        let pending = format!("{PODS}?fieldSelector=status.phase%3DPending,spec.nodeName%3D{}", node_name(nth));
+        for pod in self.api.get(&pending).await["items"].as_array().unwrap() {
+            let name = pod["metadata"]["name"].as_str().unwrap();
+            self.api.delete(&format!("{PODS}/{name}?gracePeriodSeconds=0")).await;
+        }
+    }
+
+    /// Whether a pod has failed, or a violation makes it pointless to wait for that.
+    fn has_failed(&self, pod: &Value) -> bool {
+        pod["status"]["phase"] == "Failed" || !self.violations().is_empty()
+    }
+
+    async fn start_next_resident(&mut self, machines: &Machines, nth: usize) {
         assert_eq!(self.violations(), Vec::<String>::new());
 
-        // The one before it has now been through a reboot as a failed pod too.
+        // The one before the last has now been through a reboot as a failed pod too.
         if let Some(boot) = self.reboots[nth].checked_sub(1) {
-            let path = path(boot);
-            let delete = |member| self.api.send(member, Method::DELETE, &path, &Value::Null);
-            retry(&format!("{path} is deleted"), delete, is_deleted).await.ok();
+            self.api.delete(&resident_path(nth, boot)).await;
         }
 
         self.reboots[nth] += 1;
@@ -133,10 +165,6 @@ impl Pods {
     pub(crate) fn violations(&self) -> Vec<String> {
         repeated_starts(&self.template.starts())
     }
-}
-
-fn is_deleted(response: &Result<Value, CommandError>) -> bool {
-    response.as_ref().err().is_none_or(CommandError::is_not_found)
 }
 
 fn repeated_starts(starts: &str) -> Vec<String> {

@@ -173,7 +173,7 @@ impl ApiClient {
         self.request(request.body(body.to_string().into_bytes()).unwrap()).map(drop)
     }
 
-    fn get(&self, path: &str) -> Result<Value, String> {
+    pub(super) fn get(&self, path: &str) -> Result<Value, String> {
         let text = self.request(Request::get(path).body(Vec::new()).unwrap())?;
         Ok(serde_json::from_str(&text).unwrap())
     }

@@ -189,6 +189,14 @@ impl Member {
         command.output().unwrap()
     }
 
+    /// Imports an image. It tries again while a node or the control plane is unavailable.
+    pub(crate) fn import_image(&self, file: &Path, options: &[&str]) {
+        wait::until_ok(|| {
+            let output = self.bireme(&[&["image", "import", file.to_str().unwrap()], options].concat());
+            output.status.success().then_some(()).ok_or(output)
+        });
+    }
+
     /// The list of members; `None` if this member does not respond.
     pub(crate) fn members(&self) -> Option<Vec<Value>> {
         let output = self.bireme(&["members", "-o", "json"]);

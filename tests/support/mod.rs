@@ -16,6 +16,7 @@ pub(crate) mod http;
 pub(crate) mod images;
 pub(crate) mod kernel;
 pub(crate) mod kubectl;
+pub(crate) mod ledger;
 pub(crate) mod leftovers;
 pub(crate) mod netns;
 pub(crate) mod objects;

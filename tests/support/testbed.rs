@@ -35,6 +35,8 @@ pub(super) fn run(command: &str) {
 
 /// Address of the test's thread, at which machines reach its servers.
 pub(crate) const GATEWAY: &str = "10.0.0.254";
+/// Name of the image that [`Testbed::import_busybox`] imports.
+pub(super) const BUSYBOX_IMAGE: &str = "busybox:test";
 
 impl Testbed {
     /// Starts a cluster. The calling thread and the processes that it starts from now on get their own network namespace.
@@ -80,15 +82,13 @@ impl Testbed {
         Self { control_plane: ControlPlane::start(members.collect()), machines }
     }
 
-    /// Imports an image with busybox; returns its name. Nodes get it from each other.
+    /// Imports an image with busybox on all nodes; returns its name.
     pub(crate) fn import_busybox(&self) -> &'static str {
-        const NAME: &str = "busybox:test";
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("busybox.tar");
-        write_busybox(&file, NAME);
-        let imported = self.control_plane.members[0].bireme(&["image", "import", file.to_str().unwrap()]);
-        assert!(imported.status.success(), "{imported:?}");
-        NAME
+        write_busybox(&file, BUSYBOX_IMAGE);
+        self.control_plane.members[0].import_image(&file, &[]);
+        BUSYBOX_IMAGE
     }
 
     /// Adds a machine without a member; returns its index and the command that runs others on it.

@@ -29,3 +29,13 @@ pub(crate) fn poll<T>(limit: Duration, mut check: impl FnMut() -> Option<T>) -> 
         left = left.saturating_sub(started.elapsed().min(CHECK_MAX));
     }
 }
+
+/// Repeats an attempt until it succeeds, and returns its value. Panics with the last error after [`LIMIT`].
+#[track_caller]
+pub(crate) fn until_ok<T, E: std::fmt::Debug>(mut attempt: impl FnMut() -> Result<T, E>) -> T {
+    let mut last = None;
+    match poll(LIMIT, || attempt().map_err(|error| last = Some(error)).ok()) {
+        Some(value) => value,
+        None => panic!("still failing after {LIMIT:?}: {:?}", last.unwrap()),
+    }
+}
