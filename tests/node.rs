@@ -9,3 +9,4 @@ mod loss;
 mod pressure;
 pub(crate) mod reboot;
 mod rootless;
+mod volume_upgrade;
