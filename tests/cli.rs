@@ -5,5 +5,6 @@ mod ci_nodes;
 mod demo;
 mod doctor;
 mod kubeconfig;
+mod mounted_disks;
 mod objects;
 mod up_failures;

@@ -57,7 +57,7 @@ impl BlobStore {
                 unfinished(&name)
             };
             if is_stale {
-                if meta.is_dir() { std::fs::remove_dir_all(entry.path()) } else { std::fs::remove_file(entry.path()) }?;
+                crate::file_tree::remove_tree(entry.path())?;
                 freed = freed.saturating_add(meta.len());
             }
         }

@@ -5,10 +5,11 @@
 use std::collections::BTreeSet;
 use std::io::BufRead;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::Context;
 use nix::sys::signal::{SigSet, Signal};
+use runtime::local::writable_layers;
+use runtime_contract::mount_table::{MountEntry, unmount_matching};
 use runtime_contract::privileges::Privileges;
 
 use super::instance::Instance;
@@ -17,11 +18,6 @@ use super::leftovers::names_in;
 use super::node_config::{network_config, runtime_config};
 use super::process::Process;
 use super::{parent_pipe, remote_runtime};
-
-/// Attempts to remove a directory into which a process may still be writing.
-const REMOVE_TRIES: u32 = 50;
-/// Delay between two attempts.
-const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Runs the role: reads process ids until standard input ends, waits for these processes, and cleans up.
 pub(crate) fn run() -> anyhow::Result<()> {
@@ -37,8 +33,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     clean(&instance)?;
     // A data directory that stays keeps its slot, because its Nodes and Services have addresses of it.
     instance.release().context("cannot release the address slot")?;
-    // Otherwise the content of other mounts would be deleted with the directory.
-    runtime::cleanup::unmount(&[&instance.data]).context("cannot unmount the file systems in the data directory")?;
+    writable_layers::unmount(&instance.data).context("cannot unmount the writable layers of containers")?;
     launch.sockets.iter().try_for_each(|socket| cri::serve::remove_stale(socket))?;
     remove(&instance.data)
 }
@@ -79,19 +74,13 @@ fn pods(instance: &Instance) -> anyhow::Result<BTreeSet<String>> {
     Ok(names.into_iter().flatten().collect())
 }
 
-/// Unmounts the volumes of pods in a data directory. The directory itself may be on a disk of its own, which stays.
+/// Unmounts the volumes and writable layers of pods in a data directory. Disks that an administrator mounted stay.
 pub(crate) fn unmount_volumes(data: &Path) -> anyhow::Result<()> {
-    let [pods, images] = ["node/pods", "node/runtime"].map(|directory| data.join(directory));
-    runtime::cleanup::unmount(&[&pods, &images]).context("cannot unmount the volumes of pods").map(drop)
+    let is_inside_pod = |relative: &Path, _: &MountEntry| relative.components().count() > 1;
+    unmount_matching(&data.join("node/pods/pods"), &is_inside_pod).context("cannot unmount the volumes of pods")?;
+    writable_layers::unmount(&data.join("node/runtime")).context("cannot unmount the writable layers of pods")
 }
 
 fn remove(dir: &Path) -> anyhow::Result<()> {
-    for _ in 0..REMOVE_TRIES {
-        match std::fs::remove_dir_all(dir) {
-            Ok(()) => return Ok(()),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-            Err(_) => std::thread::sleep(RETRY_DELAY),
-        }
-    }
-    std::fs::remove_dir_all(dir).with_context(|| format!("cannot remove {}", dir.display()))
+    runtime::cleanup::remove(dir).with_context(|| format!("cannot remove {}", dir.display()))
 }

@@ -178,13 +178,9 @@ pub(super) fn names_in(directory: &Path) -> anyhow::Result<Vec<String>> {
 
 /// Mount points of all cgroup trees.
 fn cgroup_roots() -> anyhow::Result<BTreeSet<PathBuf>> {
-    let mounts = fs::read_to_string("/proc/self/mounts").context("cannot list the mounts")?;
-    let mounts = mounts.lines().filter_map(|line| {
-        let mut words = line.split(' ').skip(1);
-        let (point, kind) = (words.next()?, words.next()?);
-        matches!(kind, "cgroup" | "cgroup2").then(|| point.into())
-    });
-    Ok(mounts.collect())
+    let mounts = runtime_contract::mount_table::read().context("cannot list the mounts")?;
+    let trees = mounts.into_iter().filter(|mount| mount.file_system == "cgroup" || mount.file_system == "cgroup2");
+    Ok(trees.map(|mount| mount.point).collect())
 }
 
 /// Names of the nftables tables; none without `nft`.

@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use runtime_contract::file_tree::remove_tree;
 use seam::Disk;
 use store::StorePhase;
 
@@ -153,9 +154,7 @@ fn keys_are_generated_only_for_a_new_or_restored_cluster() {
 
 /// Removes the temporary files that an earlier run has left, and returns their directory.
 pub(crate) fn empty_scratch_directory() -> anyhow::Result<PathBuf> {
-    if Path::new(SCRATCH).exists() {
-        fs::remove_dir_all(SCRATCH).context("cannot remove the server's temporary files")?;
-    }
+    remove_tree(SCRATCH).context("cannot remove the server's temporary files")?;
     fs::create_dir(SCRATCH).context("cannot create the server's temporary directory")?;
     Ok(SCRATCH.into())
 }

@@ -179,7 +179,8 @@ impl Machines {
 
             self.disks.get(nth).inspect(|disk| disk.unmount());
             let run = Path::new("/run/bireme").join(instance);
-            runtime::cleanup::unmount(&[&run, data]).unwrap();
+            runtime_contract::mount_table::unmount_below(&run).unwrap();
+            runtime_contract::mount_table::unmount_below(data).unwrap();
             fs::remove_dir_all(run).unwrap();
         }
     }

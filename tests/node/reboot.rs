@@ -145,7 +145,8 @@ pub(crate) fn cut_power(cluster: &mut Cluster) {
     });
 
     let run = Path::new("/run/bireme").join(cluster.instance());
-    runtime::cleanup::unmount(&[&run, &cluster.data()]).unwrap();
+    runtime_contract::mount_table::unmount_below(&run).unwrap();
+    runtime_contract::mount_table::unmount_below(&cluster.data()).unwrap();
     fs::remove_dir_all(run).unwrap();
     cluster.wait_until("the cgroups are removed", LIMIT, |_| {
         let hierarchies = kernel::cgroup_folders(&group);

@@ -102,7 +102,7 @@ impl Drop for Containerd {
             // It may be ending already.
             kill(Pid::from_raw(process.0), Signal::SIGKILL).unwrap_or_default();
         }
-        if let Err(error) = runtime::cleanup::unmount(&[self.folder()]) {
+        if let Err(error) = runtime_contract::mount_table::unmount_below(self.folder()) {
             eprintln!("mounts of containerd are left: {error}");
         }
     }

@@ -6,6 +6,7 @@
 
 mod files;
 mod code;
+mod deletions;
 mod dependencies;
 mod layers;
 mod licences;

@@ -329,7 +329,8 @@ pub fn install(dir: &Path, keys: &BTreeMap<String, String>) -> Result<(), PkiErr
         move |source| PkiError::File { operation, path, source }
     };
     if new_dir.exists() {
-        fs::remove_dir_all(&new_dir).map_err(failed("remove", &new_dir))?;
+        let mut files = fs::read_dir(&new_dir).map_err(failed("list", &new_dir))?;
+        files.try_for_each(|file| fs::remove_file(file?.path())).map_err(failed("empty", &new_dir))?;
     }
     fs::create_dir_all(&new_dir).map_err(failed("create", &new_dir))?;
     fs::set_permissions(&new_dir, fs::Permissions::from_mode(0o700)).map_err(failed("protect", &new_dir))?;

@@ -14,6 +14,7 @@ use futures::StreamExt;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Client;
 use kube::api::Patch;
+use runtime_contract::file_tree::{clear_directory, remove_tree};
 use seam::Task;
 use serde_json::{Value, json};
 
@@ -21,7 +22,6 @@ use crate::api_watch::{ApiWatch, Change};
 use crate::context::Context;
 use crate::events::{EventType, NewEvent};
 use crate::raw_object::RawApi;
-use crate::volumes::{clear_directory, remove_directory};
 
 /// Wait before a failed watch or cleanup is tried again.
 const RETRY: Duration = Duration::from_secs(5);
@@ -139,7 +139,7 @@ fn clean_up(work: &VolumeAction) -> io::Result<()> {
         |path: &Path, cause: io::Error| io::Error::new(cause.kind(), format!("clear {}: {cause}", path.display()));
     match work {
         VolumeAction::Leave => Ok(()),
-        VolumeAction::Remove(path) => remove_directory(path).map_err(|cause| with_path(path, cause)),
+        VolumeAction::Remove(path) => remove_tree(path).map_err(|cause| with_path(path, cause)),
         VolumeAction::Empty(path) => clear_directory(path).map_err(|cause| with_path(path, cause)),
     }
 }

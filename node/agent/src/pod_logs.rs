@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use k8s_openapi::api::core::v1::Pod;
 use runtime_contract::ContainerId;
+use runtime_contract::file_tree::remove_tree;
 
 use crate::pod;
 
@@ -74,7 +75,7 @@ impl PodLogs {
         if fs::read_link(own).is_ok_and(|target| target == shared) {
             return Ok(());
         }
-        ignore_missing(fs::remove_dir_all(own))?;
+        remove_tree(own)?;
         fs::create_dir_all(&self.dir)?;
         symlink(shared, own)
     }
@@ -131,7 +132,7 @@ pub(crate) fn remove(dir: &Path) -> io::Result<()> {
         ignore_missing(fs::read_link(own).and_then(fs::remove_file))?;
     }
     match fs::read_link(dir.join(LOGS)) {
-        Ok(shared) => ignore_missing(fs::remove_dir_all(shared)),
+        Ok(shared) => remove_tree(shared),
         // The logs are in the directory itself.
         Err(_) => Ok(()),
     }
@@ -154,7 +155,7 @@ pub fn remove_logs(uids: &BTreeSet<String>) -> io::Result<()> {
             ignore_missing(fs::remove_file(link))?;
         }
     }
-    removed.iter().try_for_each(|dir| ignore_missing(fs::remove_dir_all(dir)))
+    removed.iter().try_for_each(remove_tree)
 }
 
 /// Paths in a directory; none if it does not exist.

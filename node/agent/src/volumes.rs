@@ -174,7 +174,7 @@ impl Volumes {
             }
             VolumeSource::Image(None) => Ok(()),
             VolumeSource::Image(Some(files)) => {
-                let mount = || remove_directory(&path).and_then(|()| image::mount_image(&path, files));
+                let mount = || mounts::unmount_and_remove(&path).and_then(|()| image::mount_image(&path, files));
                 self.create_marked(&setup.name, mount).map_err(failed)
             }
             VolumeSource::EmptyDir { medium, limit, mode } => {
@@ -301,7 +301,7 @@ impl Volumes {
             root
         } else {
             let target = self.dir.join("subpaths").join(container).join(index.to_string());
-            sub_path::bind_sub_path(&root, &request.sub_path, &target).map_err(|cause| {
+            sub_path::bind_sub_path(&root, request, &target).map_err(|cause| {
                 VolumeError::node(
                     &request.volume,
                     format!("open subPath {} below {}", request.sub_path, root.display()),
@@ -326,7 +326,7 @@ impl Volumes {
     /// # Errors
     /// If a mount cannot be unmounted: nothing is deleted then, because it could be a directory of the node.
     pub(crate) fn remove(&self) -> io::Result<()> {
-        ["subpaths", "volumes"].into_iter().try_for_each(|part| remove_directory(&self.dir.join(part)))
+        ["subpaths", "volumes"].into_iter().try_for_each(|part| mounts::unmount_and_remove(&self.dir.join(part)))
     }
 
     /// Removes the pod's directory, including its logs.
@@ -335,32 +335,6 @@ impl Volumes {
     /// The same as for [`Volumes::remove`].
     pub(crate) fn remove_pod(&self) -> io::Result<()> {
         pod_logs::remove(&self.dir)?;
-        remove_directory(&self.dir)
+        mounts::unmount_and_remove(&self.dir)
     }
-}
-
-/// Removes a directory with its contents, but not the contents of anything mounted there. A missing directory counts as
-/// removed.
-///
-/// # Errors
-/// If a mount cannot be unmounted, before anything is removed; or if the directory cannot be removed.
-pub(crate) fn remove_directory(path: &Path) -> io::Result<()> {
-    mounts::unmount_below(path)?;
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
-}
-
-/// Removes the contents of a directory, as [`remove_directory`] does, and keeps the directory.
-///
-/// # Errors
-/// The same as for [`remove_directory`].
-pub(crate) fn clear_directory(path: &Path) -> io::Result<()> {
-    mounts::unmount_inside(path)?;
-    for entry in fs::read_dir(path)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() { fs::remove_dir_all(entry.path())? } else { fs::remove_file(entry.path())? }
-    }
-    Ok(())
 }

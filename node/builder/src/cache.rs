@@ -20,6 +20,7 @@ use registry_client::Digest;
 use registry_client::image_builder::PackedLayer;
 use registry_client::keyed_lock::KeyedLocks;
 use runtime::images::{ImageStore, Lease};
+use runtime_contract::file_tree::{clear_directory, remove_tree};
 use runtime_contract::runfile;
 use serde::{Deserialize, Serialize};
 
@@ -172,12 +173,12 @@ impl Cache {
             std::fs::remove_file(&record.file).unwrap_or_default();
             // A full disk may have no room for the trash.
             if trash.as_ref().is_none_or(|trash| std::fs::rename(&record.directory, trash.new_path()).is_err()) {
-                scratch::remove_tree(&record.directory)?;
+                remove_tree(&record.directory)?;
             }
         }
         drop(records);
 
-        trash.as_ref().map_or(Ok(()), |trash| scratch::clear(trash.path()))?;
+        trash.as_ref().map_or(Ok(()), |trash| clear_directory(trash.path()))?;
         self.store.collect_garbage().map_err(io::Error::other)?;
         Ok(selected.into_iter().map(|(_, description)| description).collect())
     }
@@ -228,7 +229,7 @@ fn load(directory: &Path) -> io::Result<Vec<(Digest, Stored, SystemTime)>> {
     for files in std::fs::read_dir(&data)? {
         let files = files?;
         if !records.join(files.file_name()).with_extension("json").exists() {
-            scratch::remove_tree(&files.path())?;
+            remove_tree(files.path())?;
         }
     }
     Ok(loaded)

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 
+use runtime_contract::file_tree::remove_tree;
+
 static SERIAL: AtomicU64 = AtomicU64::new(0);
 
 /// A directory that is removed with its last clone. Work that outlives a cancelled build keeps one.
@@ -56,15 +58,4 @@ pub(crate) fn unique_name() -> String {
 
 pub(crate) fn create_private(path: &Path) -> io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
-}
-
-/// Removes a directory with its content, if it exists.
-pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
-    std::fs::remove_dir_all(path)
-        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
-}
-
-/// Removes the directories in a directory, which may be a mount point.
-pub(crate) fn clear(directory: &Path) -> io::Result<()> {
-    std::fs::read_dir(directory)?.try_for_each(|entry| remove_tree(&entry?.path()))
 }

@@ -15,6 +15,7 @@ use async_trait::async_trait;
 use futures::future::LocalBoxFuture;
 use runtime::images::ImageStore;
 use runtime::local::writable_layers;
+use runtime_contract::file_tree::clear_directory;
 use tokio::sync::Semaphore;
 
 use crate::build::{Build, Outcome, host_platform};
@@ -113,7 +114,7 @@ impl Builder {
             let prepared = blocking("prepare the builder's directories", move || {
                 directories
                     .iter()
-                    .try_for_each(|path| scratch::create_private(path).and_then(|()| scratch::clear(path)))?;
+                    .try_for_each(|path| scratch::create_private(path).and_then(|()| clear_directory(path)))?;
                 Ok(writable_layers::prepare(&layers)?)
             });
             prepared.await.map(|()| Self(node))

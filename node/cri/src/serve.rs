@@ -32,6 +32,7 @@ use crate::v1::image_service_server::ImageServiceServer;
 use crate::v1::runtime_service_server::RuntimeServiceServer;
 use async_trait::async_trait;
 use futures::future::LocalBoxFuture;
+use runtime_contract::file_tree::remove_tree;
 use runtime_contract::{Runtime, RuntimeError, SandboxId};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
@@ -168,7 +169,7 @@ fn remove_stale_logs(logs: &Path, pods: &BTreeSet<Arc<str>>) -> io::Result<()> {
     for entry in std::fs::read_dir(logs)? {
         let entry = entry?;
         if !entry.file_name().to_str().is_some_and(|name| pods.contains(name)) {
-            std::fs::remove_dir_all(entry.path())?;
+            remove_tree(entry.path())?;
         }
     }
     Ok(())

@@ -8,6 +8,8 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use runtime_contract::file_tree::remove_tree;
+use runtime_contract::mount_table;
 use seam::Disk;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -37,7 +39,7 @@ impl Collection {
     /// Opens the directory, and finishes the deletions of an earlier run.
     pub(crate) fn open(path: PathBuf) -> Result<Self> {
         let open = || {
-            remove_tree(&path.join(TRASH))?;
+            remove_tree(path.join(TRASH))?;
             [STAGING, TRASH].iter().try_for_each(|name| private_directory(&path.join(name)))
         };
         open().map_err(Error::system(format!("open {}", path.display())))?;
@@ -100,8 +102,16 @@ impl Collection {
         remove_tree(&directory).map_err(Error::system(format!("remove {}", directory.display())))
     }
 
-    /// Deletes an object.
+    /// Deletes an object, unless something is mounted in its directory.
     pub(crate) fn delete(&self, name: &str) -> Result<()> {
+        // The mount would move to the trash, which could then not be emptied.
+        let mounts =
+            mount_table::below(&self.directory(name)).map_err(Error::system(format!("list the mounts in {name}")))?;
+        if let Some((_, mount)) = mounts.first() {
+            let point = mount.point.display();
+            return Err(Error::Conflict(format!("remove {name}: {point} is a mount point: unmount it first")));
+        }
+
         let trash = self.0.join(TRASH).join(name);
         let empty = || remove_tree(&trash).map_err(Error::system(format!("remove {}", trash.display())));
         empty()?;
@@ -152,14 +162,25 @@ pub(crate) async fn disk_usage(path: PathBuf) -> Result<u64> {
     Ok(blocking(usage).await?.bytes)
 }
 
-/// Removes a directory with everything below it, if it exists.
-pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
-    fs::remove_dir_all(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_object_with_a_mounted_disk_stays_whole() {
+        let directory = tempfile::tempdir().unwrap();
+        let collection = Collection::open(directory.path().to_owned()).unwrap();
+        fs::create_dir(collection.stage("volume", &"volume").unwrap().join("disk")).unwrap();
+        collection.commit("volume").unwrap();
+        let disk = collection.directory("volume").join("disk");
+        nix::mount::mount(Some("disk"), &disk, Some("tmpfs"), nix::mount::MsFlags::empty(), None::<&str>).unwrap();
+
+        let deleted = collection.delete("volume");
+        mount_table::unmount_below(directory.path()).unwrap();
+        assert!(matches!(deleted, Err(Error::Conflict(_))), "{deleted:?}");
+        assert_eq!(collection.load::<String>(&mut Vec::new()).unwrap(), ["volume"]);
+        collection.delete("volume").unwrap();
+    }
 
     #[test]
     fn damaged_and_newer_records_are_reported_and_kept() {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use runtime::linux::copy_image_directories;
 use runtime_contract::SandboxKind;
+use runtime_contract::file_tree::remove_tree;
 use serde::{Deserialize, Serialize};
 
 use crate::containers::ContainerRecord;
@@ -16,7 +17,7 @@ use crate::error::{Error, Result, blocking, log_failure};
 use crate::filters::Filters;
 use crate::model::{Labels, VolumeSpec};
 use crate::spec::mounts::MountSource;
-use crate::storage::{disk_usage, remove_tree};
+use crate::storage::disk_usage;
 use crate::{spec, time};
 
 /// Name of the directory with a volume's files.

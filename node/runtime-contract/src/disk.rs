@@ -6,8 +6,16 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use nix::errno::Errno;
+use nix::fcntl::AtFlags;
+use nix::sys::stat::fstatat;
+
+use crate::file_tree::{EntryKind, MountPoints, walk};
+
 /// Most files that one measurement counts: walking a tree of a million files takes about two seconds.
 const FILES_MAX: usize = 1_000_000;
+/// The unit of `st_blocks` (stat(2)).
+const BLOCK: u64 = 512;
 
 /// Bytes and inodes that files use on a file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,8 +29,6 @@ pub struct SpaceUsage {
 impl SpaceUsage {
     /// Returns the usage of one file.
     pub(crate) fn of(file: &Metadata) -> Self {
-        /// The unit of `st_blocks` (stat(2)).
-        const BLOCK: u64 = 512;
         Self { bytes: file.blocks().saturating_mul(BLOCK), inodes: 1 }
     }
 
@@ -39,40 +45,38 @@ impl std::iter::Sum for SpaceUsage {
     }
 }
 
-/// Measures a directory with everything below it. Files that are removed meanwhile are ignored.
+/// Measures a directory with everything below it. Mounted file systems and files that are removed meanwhile are ignored.
 ///
 /// # Errors
 /// A directory cannot be read.
 pub fn usage_of(dir: &Path) -> io::Result<SpaceUsage> {
     let mut usage = SpaceUsage::default();
     let mut seen = BTreeSet::new();
-    let mut dirs = vec![dir.to_owned()];
     let mut files = 0;
-    while let Some(dir) = dirs.pop() {
-        let entries = match std::fs::read_dir(&dir) {
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => continue,
-            entries => entries?,
+    let walked = walk(dir, MountPoints::Skip, &mut |entry| {
+        files += 1;
+        let status = match entry.kind {
+            _ if files > FILES_MAX => Err(Errno::ECANCELED),
+            EntryKind::File | EntryKind::Directory => fstatat(entry.parent, entry.name, AtFlags::AT_SYMLINK_NOFOLLOW),
+            EntryKind::MountPoint => return Ok(()),
+            EntryKind::Unreadable(errno) => Err(errno),
         };
-        for entry in entries {
-            let entry = entry?;
-            // Symbolic links are not followed.
-            let metadata = match entry.metadata() {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                metadata => metadata?,
-            };
-            files += 1;
-            if files > FILES_MAX {
-                return Ok(usage);
-            }
-            if metadata.is_dir() {
-                dirs.push(entry.path());
-            } else if metadata.nlink() > 1 && !seen.insert((metadata.dev(), metadata.ino())) {
-                continue;
-            }
-            usage = usage.and(SpaceUsage::of(&metadata));
+        let status = match status {
+            Err(Errno::ENOENT) => return Ok(()),
+            status => status?,
+        };
+
+        if entry.kind == EntryKind::Directory || status.st_nlink <= 1 || seen.insert((status.st_dev, status.st_ino)) {
+            usage = usage.and(SpaceUsage { bytes: status.st_blocks.unsigned_abs().saturating_mul(BLOCK), inodes: 1 });
         }
+        Ok(())
+    });
+
+    match walked {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(usage),
+        Err(error) if files <= FILES_MAX => Err(error),
+        Ok(()) | Err(_) => Ok(usage),
     }
-    Ok(usage)
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 pub use registry_client::docker_config::{DockerConfig, Keyring, matches};
+pub use registry_client::file_tree;
 pub use registry_client::keyed_lock::KeyedLocks;
 pub use registry_client::{Credentials, Reference};
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,7 @@ pub mod disk;
 pub mod log_lines;
 pub mod log_reader;
 pub mod logs;
+pub mod mount_table;
 pub mod privileges;
 pub mod runfile;
 pub mod sysctls;

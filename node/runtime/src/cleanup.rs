@@ -4,15 +4,16 @@
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use nix::mount::{MntFlags, umount2};
+use runtime_contract::file_tree::remove_tree;
 use runtime_contract::privileges::Privileges;
 
 use crate::cgroup::{Cgroup, Hierarchy};
 use crate::config::LocalConfig;
 use crate::layout::{Layout, PodDir};
+use crate::local::writable_layers;
 use crate::wire;
 
 /// Timeout for a shim to end with all its containers: the shim's own timeout, and a margin for a loaded machine.
@@ -28,14 +29,10 @@ const REMOVE_WAIT: Duration = Duration::from_millis(20);
 pub struct CleanupReport {
     /// Number of killed processes; without root, number of stopped shims.
     pub killed: usize,
-    /// Detached mounts, the innermost first.
-    pub unmounted: Vec<PathBuf>,
-    /// Removed directories.
-    pub directories: Vec<PathBuf>,
 }
 
-/// Kills every process of the node's pods, detaches every mount below its directories, and removes cgroups, run
-/// directory and writable layers. Images and compiled code stay. A second call does nothing.
+/// Kills every process of the node's pods, and removes cgroups, run directory and writable layers. Images, compiled code
+/// and the mounts of an administrator stay. A second call does nothing.
 ///
 /// The caller must not be in the node's cgroup, and no agent may run on the same directories.
 ///
@@ -47,49 +44,28 @@ pub fn cleanup(config: &LocalConfig) -> io::Result<CleanupReport> {
         Privileges::Root => kill_node_cgroup(&layout)?,
         Privileges::None => stop_shims(&layout)?,
     };
-    let unmounted = unmount(&[&config.run, &config.state])?;
-    let mut report = CleanupReport { killed, unmounted, directories: Vec::new() };
     node_cgroup(config.privileges, &layout)?.remove().map_err(io::Error::other)?;
-    for dir in [config.run.clone(), layout.writable_layers()] {
-        if remove(&dir)? {
-            report.directories.push(dir);
-        }
+
+    remove(&config.run)?;
+    writable_layers::unmount(&layout.writable_layers())?;
+    match remove(&layout.writable_layers()) {
+        // The layers have a disk of their own, from which the next start removes them.
+        Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {}
+        removed => removed?,
     }
-    Ok(report)
+    Ok(CleanupReport { killed })
 }
 
-/// Detaches every mount at or below the directories; returns the mount points, the innermost first.
+/// Removes a directory into which a process that is being killed may still write.
 ///
 /// # Errors
-/// The first mount that cannot be detached. The files below it may belong to somebody else and must not be removed.
-pub fn unmount(dirs: &[&Path]) -> io::Result<Vec<PathBuf>> {
-    let mounts = std::fs::read_to_string("/proc/self/mountinfo")?;
-    // The kernel lists real paths.
-    let real: Vec<PathBuf> = dirs.iter().map(|dir| dir.canonicalize().unwrap_or_else(|_| dir.to_path_buf())).collect();
-    let mut unmounted = Vec::new();
-    for target in mounts_below(&mounts, &real.iter().map(PathBuf::as_path).collect::<Vec<_>>()) {
-        match umount2(&target, MntFlags::MNT_DETACH) {
-            // Another process has detached it.
-            Err(nix::errno::Errno::EINVAL | nix::errno::Errno::ENOENT) => {}
-            detached => {
-                detached?;
-                unmounted.push(target);
-            }
-        }
-    }
-    Ok(unmounted)
-}
-
-/// Removes a directory; returns whether it existed. A process that is being killed may still write into it, so that the
-/// directory fills while it is emptied.
-fn remove(dir: &Path) -> io::Result<bool> {
+/// As for [`remove_tree`].
+pub fn remove(dir: &Path) -> io::Result<()> {
     let mut tries = REMOVE_TRIES;
     loop {
-        match std::fs::remove_dir_all(dir) {
-            Ok(()) => return Ok(true),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(tries < REMOVE_TRIES),
+        match remove_tree(dir) {
             Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty && tries > 0 => tries -= 1,
-            Err(error) => return Err(error),
+            removed => return removed,
         }
         std::thread::sleep(REMOVE_WAIT);
     }
@@ -136,36 +112,5 @@ fn stop_shim(pod: &PodDir) -> io::Result<bool> {
             Err(timeout_error(error))
         }
         Ok(_) | Err(_) => Ok(true),
-    }
-}
-
-/// Returns the mount points at or below the directories, the latest mount first, because it covers earlier ones.
-fn mounts_below(mountinfo: &str, dirs: &[&Path]) -> Vec<PathBuf> {
-    let target = |line: &str| line.split(' ').nth(4).map(|field| PathBuf::from(unescaped(field)));
-    let mut targets: Vec<PathBuf> =
-        mountinfo.lines().filter_map(target).filter(|path| dirs.iter().any(|dir| path.starts_with(dir))).collect();
-    targets.reverse();
-    targets
-}
-
-/// Replaces the octal escapes for space, tab, newline and backslash in `mountinfo` (proc(5)).
-pub(crate) fn unescaped(field: &str) -> String {
-    [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")]
-        .iter()
-        .fold(field.to_owned(), |text, (code, meaning)| text.replace(code, meaning))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn mounts_below_a_directory_are_listed_latest_first() {
-        let mountinfo = "22 1 8:1 / / rw - ext4 /dev/vda rw\n\
-                         30 22 0:5 / /run/node rw - tmpfs tmpfs rw\n\
-                         31 30 0:6 / /run/node/a\\040b rw - tmpfs tmpfs rw\n\
-                         32 22 0:7 / /run/node2 rw - tmpfs tmpfs rw\n";
-        let mounts = mounts_below(mountinfo, &[Path::new("/run/node")]);
-        assert_eq!(mounts, [Path::new("/run/node/a b"), Path::new("/run/node")]);
     }
 }

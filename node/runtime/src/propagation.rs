@@ -1,34 +1,22 @@
 //! Checks whether the node's mounts support the propagation of a volume.
 
-use std::path::{Path, PathBuf};
-
+use runtime_contract::mount_table::MountEntry;
 use runtime_contract::{Mount, Propagation};
 
-use crate::cleanup::unescaped;
-
-/// Returns why a mount cannot have its propagation, in the words of other container runtimes; `None` if it can. `table`
-/// is the node's `mountinfo` (proc_pid_mountinfo(5)).
-pub(crate) fn unsupported_reason(table: &str, mount: &Mount) -> Option<String> {
-    let (needed, kinds): (&[&str], _) = match mount.propagation {
+/// Returns why a mount cannot have its propagation, in the words of other container runtimes; `None` if it can.
+pub(crate) fn unsupported_reason(table: &[MountEntry], mount: &Mount) -> Option<String> {
+    let (accepts_slave, kinds) = match mount.propagation {
         Propagation::None => return None,
-        Propagation::HostToContainer => (&["shared:", "master:"], "shared or slave"),
-        Propagation::Bidirectional => (&["shared:"], "shared"),
+        Propagation::HostToContainer => (true, "shared or slave"),
+        Propagation::Bidirectional => (false, "shared"),
     };
-    let host = mount.host.canonicalize().unwrap_or_else(|_| mount.host.clone());
-    let (point, tags) = containing_mount(table, &host)?;
-    let is_supported = tags.iter().any(|tag| needed.iter().any(|needed| tag.starts_with(needed)));
-    (!is_supported).then(|| format!("path {:?} is mounted on {:?} but it is not a {kinds} mount", mount.host, point))
-}
 
-/// Returns the mount point that contains a path, and the mount's optional fields.
-fn containing_mount<'a>(table: &'a str, path: &Path) -> Option<(PathBuf, Vec<&'a str>)> {
-    let entry = |line: &'a str| {
-        let mut fields = line.split(' ');
-        let point = PathBuf::from(unescaped(fields.nth(4)?));
-        Some((point, fields.skip(1).take_while(|field| *field != "-").collect()))
-    };
-    let containing = table.lines().filter_map(entry).filter(|(point, _)| path.starts_with(point));
-    containing.max_by_key(|(point, _)| point.components().count())
+    let host = mount.host.canonicalize().unwrap_or_else(|_| mount.host.clone());
+    let containing = table.iter().filter(|entry| host.starts_with(&entry.point));
+    let entry = containing.max_by_key(|entry| entry.point.components().count())?;
+    let is_supported = entry.is_shared || (accepts_slave && entry.is_slave);
+    (!is_supported)
+        .then(|| format!("path {:?} is mounted on {:?} but it is not a {kinds} mount", mount.host, entry.point))
 }
 
 #[cfg(test)]
@@ -41,9 +29,10 @@ mod tests {
 
     #[test]
     fn propagation_needs_a_shared_or_slave_mount() {
+        let table = runtime_contract::mount_table::parse(TABLE.as_bytes());
         let check = |host: &str, propagation, expected: Option<&str>| {
             let mount = Mount { propagation, ..Mount::new(host, "/x", false) };
-            assert_eq!(unsupported_reason(TABLE, &mount).as_deref(), expected, "{host}");
+            assert_eq!(unsupported_reason(&table, &mount).as_deref(), expected, "{host}");
         };
         check("/nowhere/else", Propagation::None, None);
         check("/nowhere/up/a", Propagation::Bidirectional, None);

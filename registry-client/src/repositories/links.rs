@@ -5,10 +5,8 @@ use std::path::Path;
 
 /// Creates an empty directory, and removes an existing one with its files.
 pub(super) fn recreate_dir(dir: &Path) -> io::Result<()> {
-    match std::fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-        _ => std::fs::create_dir_all(dir),
-    }
+    crate::file_tree::remove_tree(dir)?;
+    std::fs::create_dir_all(dir)
 }
 
 /// Writes a file durably. `partial` is a directory on the same file system.

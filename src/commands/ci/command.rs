@@ -8,6 +8,7 @@ use std::process::{ExitStatus, Stdio};
 use anyhow::Context;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use runtime_contract::file_tree::SharedTempDir;
 use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
@@ -35,7 +36,7 @@ const HELM_VARIABLES: [&str; 9] = [
 pub(super) struct ClusterAccess<'a> {
     account: &'a Account,
     /// Directory of both for another user, who cannot enter the cluster's own directories.
-    shared: Option<TempDir>,
+    shared: Option<SharedTempDir>,
     kubeconfig: PathBuf,
     docker_host: Option<String>,
 }
@@ -50,7 +51,7 @@ impl<'a> ClusterAccess<'a> {
             if let Some(docker) = &mut settings.docker {
                 docker.socket.get_or_insert_with(|| shared.path().join("docker.sock"));
             }
-            access.shared = Some(shared);
+            access.shared = Some(shared.into());
         }
         Ok(access)
     }

@@ -5,13 +5,13 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use tempfile::TempDir;
+use runtime_contract::file_tree::{SharedTempDir, remove_tree};
 use wasm::Preopen;
 
 /// Temporary directory of a running program. It is removed when dropped; after Ctrl-C or a crash, by the next run.
 #[derive(Debug)]
 pub(super) struct TmpDirectory {
-    _directory: TempDir,
+    _directory: SharedTempDir,
     /// Tells other runs that the directory is in use.
     _lock: File,
 }
@@ -34,7 +34,7 @@ impl TmpDirectory {
         let lock = File::open(directory.path())?;
         lock.lock()?;
         preopens.push(Preopen { host: directory.path().to_owned(), guest: wasm::TMP.to_owned(), read_only: false });
-        Ok(Some(Self { _directory: directory, _lock: lock }))
+        Ok(Some(Self { _directory: directory.into(), _lock: lock }))
     }
 }
 
@@ -43,7 +43,7 @@ fn remove_abandoned(parent: &Path) -> io::Result<()> {
         let path = entry?.path();
         if File::open(&path).is_ok_and(|directory| directory.try_lock().is_ok()) {
             // What cannot be removed does not keep this program from running.
-            drop(fs::remove_dir_all(&path));
+            drop(remove_tree(&path));
         }
     }
     Ok(())

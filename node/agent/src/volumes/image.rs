@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use nix::mount::{MsFlags, mount};
-use runtime_contract::ImageFiles;
+use runtime_contract::{ImageFiles, Propagation};
 
 use crate::volumes::mounts;
 use crate::volumes::ownership::fd_path;
@@ -23,7 +23,7 @@ pub(super) fn mount_image(path: &Path, files: &ImageFiles) -> io::Result<()> {
     };
     if mounted.is_err() {
         // Errors of the cleanup are ignored: the first error is returned.
-        mounts::unmount_below(path).and_then(|()| fs::remove_dir_all(path)).unwrap_or_default();
+        mounts::unmount_and_remove(path).unwrap_or_default();
     }
     mounted
 }
@@ -32,7 +32,7 @@ pub(super) fn mount_image(path: &Path, files: &ImageFiles) -> io::Result<()> {
 fn mount_layers(path: &Path, layers: &[PathBuf]) -> io::Result<()> {
     let closed = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     if let [only] = layers {
-        mounts::bind(only, path)?;
+        mounts::bind(only, path, Propagation::None)?;
         let again = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | closed;
         mount(None::<&str>, path, None::<&str>, again, None::<&str>)?;
         return Ok(());

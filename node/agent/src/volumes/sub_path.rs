@@ -12,6 +12,7 @@ use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat, openat2};
 use nix::sys::stat::{Mode, mkdirat};
 use nix::unistd::geteuid;
 
+use crate::spec::mounts::MountRequest;
 use crate::volumes::mounts;
 use crate::volumes::ownership::fd_path;
 use crate::volumes::umask::without_umask;
@@ -19,23 +20,23 @@ use crate::volumes::umask::without_umask;
 /// Bits of its volume's mode that a new directory gets: the permissions, setgid and sticky.
 const INHERITED_BITS: u32 = 0o3777;
 
-/// Opens `sub_path` below `root`, creating missing directories, and bind-mounts it at `place`, which the container's
+/// Opens a sub-path below `root`, creating missing directories, and bind-mounts it at `target`, which the container's
 /// processes cannot replace. Returns the path to mount.
-pub(super) fn bind_sub_path(root: &Path, sub_path: &str, target: &Path) -> io::Result<PathBuf> {
-    let opened = open_below(root, Path::new(sub_path))?;
+pub(super) fn bind_sub_path(root: &Path, request: &MountRequest, target: &Path) -> io::Result<PathBuf> {
+    let opened = open_below(root, Path::new(&request.sub_path))?;
     let source = fd_path(&opened);
     let opened = File::from(opened);
     if let Some(parent) = target.parent() {
         fs::create_dir_all(parent)?;
     }
     // A restarted container gets the present directory of the sub-path.
-    mounts::unmount_below(target)?;
+    mounts::unmount_and_remove(target)?;
     if opened.metadata()?.is_dir() {
         fs::create_dir_all(target)?;
     } else {
         drop(OpenOptions::new().create(true).append(true).mode(0o600).open(target)?);
     }
-    match mounts::bind(&source, target) {
+    match mounts::bind(&source, target, request.propagation) {
         Ok(()) => Ok(target.to_owned()),
         // Without the right to mount, the node runs only Wasm containers, which open their directories once.
         Err(Errno::EPERM) => fs::read_link(&source),

@@ -227,7 +227,7 @@ fn a_full_disk_keeps_the_old_files() {
         std::thread::sleep(Duration::from_millis(100));
     }
     assert_eq!(fs::read_to_string(at.join("a")).unwrap(), "3");
-    mounts::unmount_below(disk.path()).unwrap();
+    runtime_contract::mount_table::unmount_below(disk.path()).unwrap();
 }
 
 #[test]

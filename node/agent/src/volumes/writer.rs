@@ -10,6 +10,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
+use runtime_contract::file_tree::remove_tree;
+
 use crate::volumes::payload::{FileContent, Payload};
 
 const DATA: &str = "..data";
@@ -23,7 +25,7 @@ pub(super) fn write(dir: &Path, payload: &Payload, group: Option<u32>, stamp: &s
             let name = PathBuf::from(format!("..{stamp}"));
             set_directory_permissions(dir, group)?;
             // Free the disk from a partial write. Errors of the cleanup are ignored: the first error is returned.
-            write_version(dir, &name, payload, group).inspect_err(|_| drop(fs::remove_dir_all(dir.join(&name))))?;
+            write_version(dir, &name, payload, group).inspect_err(|_| drop(remove_tree(dir.join(&name))))?;
             name
         }
     };
@@ -59,7 +61,7 @@ fn remove_old_versions(dir: &Path, current: &Path) -> io::Result<()> {
         let entry = entry?;
         let name = entry.file_name();
         if entry.file_type()?.is_dir() && name.to_string_lossy().starts_with("..") && name != current {
-            fs::remove_dir_all(entry.path())?;
+            remove_tree(entry.path())?;
         }
     }
     Ok(())

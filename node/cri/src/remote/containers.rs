@@ -11,6 +11,7 @@ use crate::v1::{
 };
 use runtime::layout::check_path_component;
 use runtime::termination;
+use runtime_contract::file_tree::remove_tree;
 use runtime_contract::{
     Container, ContainerConfig, ContainerId, ContainerState, LinuxUser, Result, RuntimeError, RuntimeEvent, SandboxId,
 };
@@ -19,7 +20,7 @@ use tonic::{Code, Status};
 use super::client::{REQUEST_TIMEOUT, call_with_timeout, error_text, ignore_not_found, to_runtime_error};
 use super::container::{self, ContainerInputs};
 use super::metadata::{self, ContainerRecord};
-use super::sandboxes::{created_container, pid_of, remove_tree};
+use super::sandboxes::{created_container, pid_of};
 use super::state::{Pod, cri_id, to_container_id};
 use super::{Inner, images, run_blocking};
 

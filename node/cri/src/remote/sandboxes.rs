@@ -2,7 +2,6 @@
 
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
 use std::sync::Arc;
 
 use crate::v1::{
@@ -11,6 +10,7 @@ use crate::v1::{
 };
 use runtime::cgroup::Cgroup;
 use runtime::layout::check_path_component;
+use runtime_contract::file_tree::remove_tree;
 use runtime_contract::{
     Container, ContainerId, ContainerState, Result, RuntimeError, SandboxConfig, SandboxId, SandboxKind, runfile,
 };
@@ -197,14 +197,6 @@ async fn remove_leftovers(inner: &Inner, id: &SandboxId) -> Result<()> {
         remove_tree(&directory)
     })
     .await
-}
-
-/// Removes a directory tree. Succeeds if it is missing.
-pub(super) fn remove_tree(path: &Path) -> io::Result<()> {
-    std::fs::remove_dir_all(path).or_else(|error| match error.kind() {
-        io::ErrorKind::NotFound => Ok(()),
-        _ => Err(error),
-    })
 }
 
 /// Adopts the pods of an earlier agent.

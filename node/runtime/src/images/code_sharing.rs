@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use registry_client::image_builder::artifact;
 use registry_client::{BlobStore, Client, Credentials, Digest, PullError, PushError, Reference};
+use runtime_contract::file_tree::remove_tree;
 use serde::{Deserialize, Serialize};
 
 /// Media types of the artifact's config and of its layer, the compiled code.
@@ -83,9 +84,7 @@ impl SharedCode {
         let signer = if settings.publish { Some(wasm::Signer::open(compiled)?) } else { None };
         let scratch = compiled.join("shared");
         // Left by a node that was killed during an exchange. Nobody else uses this directory.
-        if let Err(error) = std::fs::remove_dir_all(&scratch)
-            && error.kind() != std::io::ErrorKind::NotFound
-        {
+        if let Err(error) = remove_tree(&scratch) {
             tracing::warn!(path = %scratch.display(), %error, "cannot remove files of an interrupted exchange");
         }
         if let Some(signer) = &signer {
@@ -185,7 +184,7 @@ impl ScratchDir {
 
 impl Drop for ScratchDir {
     fn drop(&mut self) {
-        if let Err(error) = std::fs::remove_dir_all(&self.0) {
+        if let Err(error) = remove_tree(&self.0) {
             tracing::warn!(path = %self.0.display(), %error, "cannot remove files of an exchange with a registry");
         }
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use registry_client::local::referenced_blobs;
 use runtime_contract::disk::usage_of;
+use runtime_contract::file_tree::remove_tree;
 
 use super::names;
 use super::store::{ImageStore, StoreError, StoredImage};
@@ -84,7 +85,7 @@ fn remove_all_except(dir: &Path, partial: &Path, kept: &BTreeSet<String>) -> io:
         std::fs::rename(entry.path(), &removed)?;
         if removed.is_dir() {
             freed = freed.saturating_add(usage_of(&removed)?.bytes);
-            std::fs::remove_dir_all(&removed)?;
+            remove_tree(&removed)?;
         } else {
             freed = freed.saturating_add(removed.metadata()?.len());
             std::fs::remove_file(&removed)?;

@@ -13,6 +13,7 @@ use registry_client::Digest;
 use registry_client::keyed_lock::KeyedLocks;
 use registry_client::manifest::Descriptor;
 use registry_client::unpack::{UnpackError, is_layer, unpack_layer};
+use runtime_contract::file_tree::remove_tree;
 use tokio::sync::Semaphore;
 
 use super::layer_size;
@@ -93,10 +94,7 @@ impl LayerStore {
             checks: KeyedLocks::default(),
             unpack_permits: Semaphore::new(permits),
         };
-        match std::fs::remove_dir_all(&layers.partial) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
+        remove_tree(&layers.partial)?;
         std::fs::create_dir_all(&layers.partial)?;
         Ok(layers)
     }
@@ -162,10 +160,8 @@ impl LayerStore {
                 Ok(()) => commit_layer(partial.clone(), layers.path(&name)).await.map_err(E::from),
                 Err(error) => Err(error),
             };
-            if written.is_err()
-                && let Err(error) = tokio::fs::remove_dir_all(&partial).await
-            {
-                tracing::warn!(path = %partial.display(), %error, "cannot remove an unfinished layer");
+            if written.is_err() {
+                remove_unfinished(partial).await;
             }
             written
         };
@@ -257,10 +253,8 @@ impl UnpackJob {
         let partial = self.layers.next_partial();
         std::fs::create_dir(&partial).map_err(|source| self.disk_error(source))?;
         let outcome = self.unpack(&exe, &blob, &partial).await;
-        if partial.exists()
-            && let Err(error) = tokio::fs::remove_dir_all(&partial).await
-        {
-            tracing::warn!(path = %partial.display(), %error, "cannot remove an unfinished layer");
+        if partial.exists() {
+            remove_unfinished(partial).await;
         }
         outcome
     }
@@ -284,6 +278,15 @@ impl UnpackJob {
 
     fn disk_error(&self, source: io::Error) -> LayerError {
         LayerError::Disk { digest: self.digest.clone(), path: self.layers.path(&self.names.diff_id), source }
+    }
+}
+
+/// Removes an unfinished layer. If that fails, the next start removes it.
+async fn remove_unfinished(partial: PathBuf) {
+    let path = partial.clone();
+    let removed = tokio::task::spawn_blocking(move || remove_tree(path)).await;
+    if let Err(error) = removed.unwrap_or_else(|error| Err(error.into())) {
+        tracing::warn!(path = %partial.display(), %error, "cannot remove an unfinished layer");
     }
 }
 

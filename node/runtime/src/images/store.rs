@@ -10,6 +10,7 @@ use registry_client::manifest::{Document, ImageConfig, ProcessConfig};
 use registry_client::repositories::RepositoryError;
 use registry_client::signature::SignaturePolicy;
 use registry_client::{BlobStore, Client, ClientConfig, Digest, Reference, RepositoryStore};
+use runtime_contract::file_tree::remove_tree;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::runfile::{self, RunFileError};
 use runtime_contract::{Image, SandboxKind};
@@ -234,10 +235,7 @@ impl ImageStore {
 
         let scratch = dir.join("import");
         // Left by an import that was killed.
-        match std::fs::remove_dir_all(&scratch) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(open(error)),
-            _ => {}
-        }
+        remove_tree(&scratch).map_err(open)?;
         Ok(ImageStore {
             repositories,
             blobs,

@@ -197,8 +197,7 @@ fn check_supported(linux: &LinuxPlan) -> Result<()> {
     if linux.mounts.iter().all(|mount| mount.propagation == Propagation::None) {
         return Ok(());
     }
-    let table = std::fs::read_to_string("/proc/self/mountinfo")
-        .map_err(|cause| system_error("read the node's mounts", cause))?;
+    let table = runtime_contract::mount_table::read().map_err(|cause| system_error("read the node's mounts", cause))?;
     let refusal = linux.mounts.iter().find_map(|mount| propagation::unsupported_reason(&table, mount));
     refusal.map_or(Ok(()), |message| Err(refused(message)))
 }

@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use nix::errno::Errno;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
+use runtime_contract::file_tree;
 use runtime_contract::{ContainerId, Result, RuntimeError, SandboxConfig, SandboxId, SandboxOwner, runfile};
 
 use super::shim_client::{self, ShimClientError};
@@ -301,12 +302,7 @@ fn kill(groups: &[Cgroup]) -> Result<()> {
 
 /// Removes a directory with everything below it, if it exists.
 pub(super) fn remove_tree(path: &Path) -> Result<()> {
-    match std::fs::remove_dir_all(path) {
-        Err(cause) if cause.kind() != io::ErrorKind::NotFound => {
-            Err(system_error(format!("remove {}", path.display()), cause))
-        }
-        Ok(()) | Err(_) => Ok(()),
-    }
+    file_tree::remove_tree(path).map_err(|cause| system_error(format!("remove {}", path.display()), cause))
 }
 
 /// Converts an error of a request to a shim.

@@ -8,6 +8,10 @@ use std::path::Path;
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 use nix::sys::statfs::{OVERLAYFS_SUPER_MAGIC, statfs};
+use runtime_contract::mount_table;
+
+/// Source of the tmpfs in the mount table, which distinguishes it from the mounts of an administrator.
+const SOURCE: &str = "bireme";
 
 /// Whether writable layers at this path would be in memory.
 ///
@@ -37,5 +41,13 @@ pub fn prepare(directory: &Path) -> Result<(), Errno> {
     }
     let directory_name = directory.display();
     tracing::warn!("files that containers write are in memory: {directory_name} is on an overlay; use a volume for it");
-    mount(Some("bireme"), directory, Some("tmpfs"), MsFlags::MS_NOSUID, Some("mode=0700"))
+    mount(Some(SOURCE), directory, Some("tmpfs"), MsFlags::MS_NOSUID, Some("mode=0700"))
+}
+
+/// Unmounts what [`prepare`] has mounted at or below a directory.
+///
+/// # Errors
+/// If a mount cannot be unmounted.
+pub fn unmount(directory: &Path) -> io::Result<()> {
+    mount_table::unmount_matching(directory, &|_, mount| mount.file_system == "tmpfs" && mount.source == SOURCE)
 }

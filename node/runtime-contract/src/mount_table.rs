@@ -1,0 +1,171 @@
+//! The mounts of the node, and unmounting that leaves the node's other mounts alone.
+//!
+//! A recursive bind mount contains copies of the disks that are mounted below its source. With shared propagation,
+//! which is systemd's default, unmounting such a copy also unmounts the original (mount_namespaces(7)).
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, unshare};
+use nix::unistd::{UnlinkatFlags, unlinkat};
+
+/// Flags for unmounting a mount with all mounts below it, even if they are in use.
+const DETACH: MntFlags = MntFlags::MNT_DETACH.union(MntFlags::UMOUNT_NOFOLLOW);
+
+/// A line of the mount table (proc_pid_mountinfo(5)).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MountEntry {
+    id: u64,
+    parent: u64,
+    /// Real path of the mount point.
+    pub point: PathBuf,
+    /// Type of the file system.
+    pub file_system: OsString,
+    /// The device, or the name that a virtual file system was given.
+    pub source: OsString,
+    /// Whether mounts below it propagate to and from its peers.
+    pub is_shared: bool,
+    /// Whether it receives mounts from a master.
+    pub is_slave: bool,
+}
+
+/// Reads the mount table of the calling thread.
+///
+/// # Errors
+/// If `/proc` cannot be read.
+pub fn read() -> io::Result<Vec<MountEntry>> {
+    Ok(parse(&fs::read("/proc/thread-self/mountinfo")?))
+}
+
+/// Parses a mount table. Paths in it need not be UTF-8.
+pub fn parse(table: &[u8]) -> Vec<MountEntry> {
+    table.split(|&byte| byte == b'\n').filter_map(parse_line).collect()
+}
+
+fn parse_line(line: &[u8]) -> Option<MountEntry> {
+    let fields: Vec<&[u8]> = line.split(|&byte| byte == b' ').collect();
+    let [id, parent, _device, _root, point, _options, rest @ ..] = &fields[..] else { return None };
+    let (tags, rest) = rest.split_at(rest.iter().position(|field| *field == b"-")?);
+    let [_separator, file_system, source, ..] = rest else { return None };
+
+    let number = |field| str::from_utf8(field).ok()?.parse().ok();
+    Some(MountEntry {
+        id: number(id)?,
+        parent: number(parent)?,
+        point: unescape(point).into(),
+        file_system: unescape(file_system),
+        source: unescape(source),
+        is_shared: tags.iter().any(|tag| tag.starts_with(b"shared:")),
+        is_slave: tags.iter().any(|tag| tag.starts_with(b"master:")),
+    })
+}
+
+/// Decodes the octal escapes of a field, such as `\040` for a space.
+fn unescape(mut field: &[u8]) -> OsString {
+    let mut bytes = Vec::with_capacity(field.len());
+    loop {
+        let (byte, rest) = match field {
+            [b'\\', high @ b'0'..=b'3', middle @ b'0'..=b'7', low @ b'0'..=b'7', rest @ ..] => {
+                ((high - b'0') * 64 + (middle - b'0') * 8 + (low - b'0'), rest)
+            }
+            [byte, rest @ ..] => (*byte, rest),
+            [] => return OsString::from_vec(bytes),
+        };
+        bytes.push(byte);
+        field = rest;
+    }
+}
+
+/// Returns the mounts at and below a path, each with its mount point relative to the path.
+///
+/// # Errors
+/// If the path exists but cannot be resolved, or the table cannot be read.
+pub fn below(path: &Path) -> io::Result<Vec<(PathBuf, MountEntry)>> {
+    let real = match fs::canonicalize(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        real => real?,
+    };
+    let with_relative_path = |entry: MountEntry| Some((entry.point.strip_prefix(&real).ok()?.to_owned(), entry));
+    Ok(read()?.into_iter().filter_map(with_relative_path).collect())
+}
+
+/// Unmounts everything at and below a path where an administrator mounts nothing.
+///
+/// # Errors
+/// As for [`unmount_matching`].
+pub fn unmount_below(path: &Path) -> io::Result<()> {
+    unmount_matching(path, &|_, _| true)
+}
+
+/// Unmounts those of the mounts [`below`] a path that `is_own` selects, with all mounts inside them. Empty mount points
+/// may be removed.
+///
+/// # Errors
+/// For the first mount that cannot be unmounted, or only together with another mount of the node.
+pub fn unmount_matching(path: &Path, is_own: &dyn Fn(&Path, &MountEntry) -> bool) -> io::Result<()> {
+    let mounts = below(path)?;
+    let own: Vec<_> =
+        mounts.iter().filter(|(relative, entry)| is_own(relative, entry)).map(|(_, entry)| entry).collect();
+    let ids: BTreeSet<u64> = own.iter().map(|entry| entry.id).collect();
+
+    // Later mounts can hide earlier ones, so they go first.
+    for outermost in own.iter().rev().filter(|entry| !ids.contains(&entry.parent)) {
+        let children = mounts.iter().map(|(_, entry)| entry).filter(|entry| entry.parent == outermost.id);
+        detach(&outermost.point, &children.collect::<Vec<_>>())
+            .map_err(|error| io::Error::new(error.kind(), format!("unmount {}: {error}", outermost.point.display())))?;
+    }
+    Ok(())
+}
+
+fn detach(point: &Path, children: &[&MountEntry]) -> io::Result<()> {
+    if !children.is_empty() {
+        let removed = remove_mount_point(point);
+        // A mount that another one covers cannot be made private, so it has no safe alternative.
+        if removed.is_ok() || children.iter().any(|child| child.point == point) {
+            return removed;
+        }
+    }
+
+    match make_private(point).and_then(|()| umount2(point, DETACH)) {
+        // Another process has unmounted it.
+        Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
+        Err(errno) => Err(errno.into()),
+    }
+}
+
+/// Deletes an empty mount point from a temporary mount namespace in which nothing is mounted on it. The kernel then
+/// detaches its mounts in all other namespaces, without propagation.
+///
+/// Unlike unmounting a private mount, this also reaches covered mounts, and the copies that exist if the data directory
+/// is itself a bind mount.
+fn remove_mount_point(point: &Path) -> io::Result<()> {
+    let (Some(parent), Some(name)) = (point.parent(), point.file_name()) else { return Err(Errno::EINVAL.into()) };
+    let parent = File::open(parent)?;
+
+    let remove = || {
+        unshare(CloneFlags::CLONE_NEWNS)?;
+        make_private(Path::new("/"))?;
+        umount2("/", DETACH)?;
+        match unlinkat(&parent, name, UnlinkatFlags::RemoveDir) {
+            Err(Errno::ENOTDIR) => unlinkat(&parent, name, UnlinkatFlags::NoRemoveDir),
+            removed => removed,
+        }
+    };
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, remove)?;
+        Ok(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
+    })
+}
+
+fn make_private(point: &Path) -> nix::Result<()> {
+    mount(None::<&str>, point, None::<&str>, MsFlags::MS_PRIVATE | MsFlags::MS_REC, None::<&str>)
+}
