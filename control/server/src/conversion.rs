@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::header;
 use api::kind::{ConversionWebhook, Kind};
 use api::meta::Key;
 use api::record::{Body, Record};
@@ -22,7 +23,7 @@ use crate::core::{Core, decode_record};
 /// Longest call; as kube-apiserver.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Most objects in one call, so that a long list does not become one long request.
-const BATCH: usize = 500;
+pub(crate) const BATCH: usize = 500;
 /// `apiVersion` of the reviews that this server sends.
 const REVIEW_VERSION: &str = "apiextensions.k8s.io/v1";
 
@@ -145,10 +146,15 @@ impl Core {
     }
 }
 
-/// A record with another object.
-fn with_object(kind: &Kind, record: &Record, object: &Value) -> Result<Arc<Record>, Status> {
+/// A record with the body and header of another object.
+pub(crate) fn with_object(kind: &Kind, record: &Record, object: &Value) -> Result<Arc<Record>, Status> {
     let body = Body::encode(object).map_err(|error| failed(kind, &error.to_string()))?;
-    Ok(Arc::new(Record { body, ..Record::clone(record) }))
+    Ok(Arc::new(Record {
+        key: record.key.clone(),
+        revision: record.revision,
+        header: header::extract(kind, object),
+        body,
+    }))
 }
 
 /// The webhook that converts objects of this kind.

@@ -10,6 +10,7 @@ use api_wire::continue_token::ContinueToken;
 use http::HeaderMap;
 use serde_json::json;
 
+use crate::conversion;
 use crate::core::{Core, write_item};
 use crate::negotiate::Representation;
 use crate::query::Query;
@@ -32,7 +33,7 @@ pub(crate) struct Page {
     remaining: Option<usize>,
 }
 
-/// Reads the page that the query selects.
+/// Reads the page that the query selects, converted by the webhook of its kind if there is one.
 pub(crate) async fn read(core: &Core, selection: &Selection, query: &Query) -> Result<Page, Status> {
     let constraint = revision::list_constraint(query)?;
     let limit = revision::page_limit(query)?.unwrap_or(usize::MAX);
@@ -40,7 +41,7 @@ pub(crate) async fn read(core: &Core, selection: &Selection, query: &Query) -> R
     query.number("timeoutSeconds")?;
     let Some(token) = query.get("continue") else {
         let view = core.view_for_list(&selection.resource, constraint).await?;
-        return Ok(page(&view, selection, "", limit));
+        return converted_page(core, &view, selection, "", limit).await;
     };
     let token = ContinueToken::decode(token)?;
     if token.revision.is_some() && query.get("resourceVersion").is_some_and(|revision| revision != "0") {
@@ -51,16 +52,47 @@ pub(crate) async fn read(core: &Core, selection: &Selection, query: &Query) -> R
         Some(revision) => core.store.view_at(&selection.resource, revision).await.ok_or_else(|| token.expired())?,
     };
     let start = format!("{}{}", selection.prefix(), token.start);
-    Ok(page(&view, selection, &start, limit))
+    converted_page(core, &view, selection, &start, limit).await
 }
 
-/// Returns the selected objects of a view on one page.
+/// Returns the selected objects of a built-in kind on one page.
 pub(crate) fn read_all(view: &View, selection: &Selection) -> Page {
-    page(view, selection, "", usize::MAX)
+    page(view, selection, selection.candidates(view, ""), usize::MAX)
 }
 
-fn page(view: &View, selection: &Selection, start: &str, limit: usize) -> Page {
-    let mut selected = selection.records(view, start);
+async fn converted_page(
+    core: &Core,
+    view: &View,
+    selection: &Selection,
+    start: &str,
+    limit: usize,
+) -> Result<Page, Status> {
+    let mut candidates = selection.candidates(view, start);
+    if !selection.filters_after_conversion() {
+        let mut page = page(view, selection, candidates, limit);
+        page.records = core.convert_records(&selection.kind, page.records).await?;
+        return Ok(page);
+    }
+
+    // One object beyond the limit shows that there is another page.
+    let mut selected = Vec::new();
+    while selected.len() <= limit {
+        let batch: Vec<Arc<Record>> = candidates.by_ref().take(conversion::BATCH).cloned().collect();
+        if batch.is_empty() {
+            break;
+        }
+        let converted = core.convert_records(&selection.kind, batch).await?;
+        selected.extend(converted.into_iter().filter(|record| selection.matches(record)));
+    }
+    Ok(page(view, selection, selected.iter(), limit))
+}
+
+fn page<'a>(
+    view: &View,
+    selection: &Selection,
+    mut selected: impl Iterator<Item = &'a Arc<Record>>,
+    limit: usize,
+) -> Page {
     let records: Vec<Arc<Record>> = selected.by_ref().take(limit).cloned().collect();
     let mut page = Page { revision: view.revision(), records, next: None, remaining: None };
     if selected.next().is_some()

@@ -63,7 +63,7 @@ impl<'a> ResourceRequest<'a> {
                 let page = if selection.kind.flags.computed {
                     list::read_all(&self.computed_view(&selection.kind).await?, &selection)
                 } else {
-                    self.read_page(&selection).await?
+                    list::read(&self.app.core, &selection, self.query).await?
                 };
                 let include = IncludeObject::of(self.query)?;
                 Ok(list::respond(page, &selection, representation, include, self.headers, self.app.core.seam.now()))
@@ -78,14 +78,6 @@ impl<'a> ResourceRequest<'a> {
             Verb::Delete => self.delete(representation, &body).await,
             Verb::DeleteCollection => self.delete_collection(representation, &body).await,
         }
-    }
-
-    /// Reads a page of a list, with its objects in the version of the request.
-    async fn read_page(&self, selection: &Selection) -> Result<list::Page, Status> {
-        let core = &self.app.core;
-        let mut page = list::read(core, selection, self.query).await?;
-        page.records = core.convert_records(&selection.kind, page.records).await?;
-        Ok(page)
     }
 
     fn write_request(&self, options: WriteOptions) -> WriteRequest<'a> {
@@ -243,29 +235,32 @@ impl<'a> ResourceRequest<'a> {
         }
     }
 
-    /// Deletes the selected objects, and returns them as they were before.
+    /// Deletes the selected objects, and returns the deleted ones as they were listed.
     async fn delete_collection(&self, representation: Representation, body: &[u8]) -> Result<Reply, Status> {
         let options = self.delete_options(body)?;
         let selection = Selection::of(self.target, self.query)?;
         let include = IncludeObject::of(self.query)?;
-        let page = self.read_page(&selection).await?;
+        let mut page = list::read(&self.app.core, &selection, self.query).await?;
+
         let delete = |record: Arc<Record>| {
-            let options = options.clone();
+            let (options, selection) = (&options, &selection);
             async move {
                 let request = WriteRequest {
                     namespace: record.key.namespace(),
                     name: record.key.name(),
                     ..self.write_request(WriteOptions::default())
                 };
-                match self.app.core.delete(&request, &options).await {
-                    Err(status) if status.code != 404 => Err(status),
-                    Ok(_) | Err(_) => Ok(()),
+                match self.app.core.delete_if_selected(&request, options, selection, &record).await {
+                    Ok(_) => Ok(Some(Arc::clone(&record))),
+                    Err(status) if status.code == 404 => Ok(None),
+                    Err(status) => Err(status),
                 }
             }
         };
-        let mut results = futures::stream::iter(page.records.clone()).map(delete).buffered(CONCURRENT_DELETIONS);
-        while let Some(result) = results.next().await {
-            result?;
+        let listed = std::mem::take(&mut page.records);
+        let mut results = futures::stream::iter(listed).map(delete).buffered(CONCURRENT_DELETIONS);
+        while let Some(deleted) = results.next().await {
+            page.records.extend(deleted?);
         }
         Ok(list::respond(page, &selection, representation, include, self.headers, self.app.core.seam.now()))
     }

@@ -1,7 +1,11 @@
-//! Selects objects of a kind for lists and watches.
+//! Selects objects of a kind for lists, watches and deletions of collections.
+//!
+//! Selectors apply to an object as the request's version serves it. A conversion webhook can change every field and label, so
+//! the stored records of such a kind are only candidates, which must be converted and then matched.
 
 use std::sync::Arc;
 
+use api::header;
 use api::kind::{Kind, Scope};
 use api::meta::Resource;
 use api::record::Record;
@@ -9,6 +13,8 @@ use api::selector::{FieldSelector, LabelSelector};
 use api::status::Status;
 use api::view::{Event, View};
 
+use crate::conversion;
+use crate::core::{decode_record, to_served_version};
 use crate::query::Query;
 use crate::route::Target;
 
@@ -58,6 +64,18 @@ pub(crate) enum WatchEventType {
     Modified,
     /// The object was deleted, or no longer matches.
     Deleted,
+}
+
+impl WatchEventType {
+    /// The event between two states of an object, each of which is `None` unless it is selected, with the last selected state.
+    pub(crate) fn between<T>(before: Option<T>, after: Option<T>) -> Option<(Self, T)> {
+        match (before, after) {
+            (None, Some(after)) => Some((Self::Added, after)),
+            (Some(_), Some(after)) => Some((Self::Modified, after)),
+            (Some(before), None) => Some((Self::Deleted, before)),
+            (None, None) => None,
+        }
+    }
 }
 
 impl Selection {
@@ -115,6 +133,7 @@ impl Selection {
             return LookupScope::Object(namespace, name);
         }
         if let Some(node) = fields.exact_value(NODE).filter(|node| !node.is_empty())
+            && self.resource.group.is_empty()
             && self.resource.plural.as_ref() == "pods"
         {
             return LookupScope::Node(node);
@@ -122,37 +141,74 @@ impl Selection {
         if namespace.is_empty() { LookupScope::Kind } else { LookupScope::Namespace(namespace) }
     }
 
-    /// The event as a watcher of this selection sees it. If the object no longer matches, the record is the last one
-    /// that did.
-    pub(crate) fn watch_event<'a>(&self, event: &'a Event) -> Option<(WatchEventType, &'a Arc<Record>)> {
-        let before = event.before.as_ref().filter(|record| self.matches(record));
-        let after = event.after.as_ref().filter(|record| self.matches(record));
-        match (before, after) {
-            (None, Some(after)) => Some((WatchEventType::Added, after)),
-            (Some(_), Some(after)) => Some((WatchEventType::Modified, after)),
-            (Some(before), None) => Some((WatchEventType::Deleted, before)),
-            (None, None) => None,
+    /// Whether candidates must be converted by a webhook before the selectors can be applied. Otherwise all candidates match.
+    pub(crate) fn filters_after_conversion(&self) -> bool {
+        let Filter { labels, fields, .. } = &self.filter;
+        conversion::needs_webhook(&self.kind) && (!labels.is_empty() || fields.object_fields().next().is_some())
+    }
+
+    /// The event as a watcher of all candidates sees it.
+    pub(crate) fn candidate_event<'a>(&self, event: &'a Event) -> Option<(WatchEventType, &'a Arc<Record>)> {
+        let candidate = |state: &'a Option<Arc<Record>>| state.as_ref().filter(|record| self.is_candidate(record));
+        WatchEventType::between(candidate(&event.before), candidate(&event.after))
+    }
+
+    fn is_candidate(&self, record: &Record) -> bool {
+        if self.filters_after_conversion() {
+            self.is_in_collection(record) && self.filter.fields.matches_key(record)
+        } else {
+            self.matches(record)
         }
     }
 
-    fn matches(&self, record: &Record) -> bool {
-        let Filter { namespace, labels, fields } = &self.filter;
-        record.key.is_resource(&self.resource.group, &self.resource.plural)
-            && (namespace.is_empty() || record.key.namespace() == namespace)
-            && fields.matches(record)
-            && labels.matches_record(record)
+    /// Whether an object is selected. If its kind has a conversion webhook, the record must have been converted.
+    pub(crate) fn matches(&self, record: &Record) -> bool {
+        self.is_in_collection(record) && self.filter.labels.matches_record(record) && self.matches_fields(record)
     }
 
-    /// The selected objects in key order, starting at a key.
-    pub(crate) fn records<'a>(
+    fn is_in_collection(&self, record: &Record) -> bool {
+        let namespace = &self.filter.namespace;
+        record.key.is_resource(&self.resource.group, &self.resource.plural)
+            && (namespace.is_empty() || record.key.namespace() == namespace)
+    }
+
+    fn matches_fields(&self, record: &Record) -> bool {
+        let (kind, fields) = (&self.kind, &self.filter.fields);
+        if fields.object_fields().all(|path| self.header_has_served_value(record, path)) {
+            return fields.matches(record);
+        }
+
+        // A damaged object must not vanish from lists unnoticed. Deleting it fails, because that decodes it too.
+        let Ok(stored) = decode_record(record) else { return true };
+        // Selectors of built-in kinds were translated to the stored version.
+        let served = if kind.custom.is_none() || kind.is_current(record.revision) {
+            stored
+        } else {
+            to_served_version(kind, stored)
+        };
+        fields.matches(&Record { header: header::extract(kind, &served), ..record.clone() })
+    }
+
+    /// Whether the header has a field as it is served. It has only the fields that were selectable when the
+    /// object was written, and a CRD may have a default for an empty one by now.
+    fn header_has_served_value(&self, record: &Record, path: &str) -> bool {
+        let entry = record.header.fields.iter().find(|(name, _)| **name == *path);
+        entry.is_some_and(|(_, value)| {
+            !value.is_empty() || self.kind.custom.is_none() || self.kind.is_current(record.revision)
+        })
+    }
+
+    /// The candidates in key order, starting at a key.
+    pub(crate) fn candidates<'a>(
         &'a self,
         view: &'a View,
         start: &str,
     ) -> Box<dyn Iterator<Item = &'a Arc<Record>> + Send + 'a> {
         let first_key = start.to_owned();
         let is_selected =
-            move |record: &&Arc<Record>| record.key.as_str() >= first_key.as_str() && self.matches(record);
-        match (self.lookup_scope(), self.filter.labels.exact_value()) {
+            move |record: &&Arc<Record>| record.key.as_str() >= first_key.as_str() && self.is_candidate(record);
+        let indexed_label = self.filter.labels.exact_value().filter(|_| !self.filters_after_conversion());
+        match (self.lookup_scope(), indexed_label) {
             (LookupScope::Object(namespace, name), _) => {
                 let object = view.find(&self.resource.group, &self.resource.plural, namespace, name);
                 Box::new(object.into_iter().filter(is_selected))
@@ -164,7 +220,7 @@ impl Selection {
             (LookupScope::Namespace(_) | LookupScope::Kind, _) => {
                 let prefix = self.prefix();
                 let start = if start.is_empty() { prefix.clone() } else { start.to_owned() };
-                Box::new(view.range_from(&start, prefix).filter(move |record| self.matches(record)))
+                Box::new(view.range_from(&start, prefix).filter(move |record| self.is_candidate(record)))
             }
         }
     }

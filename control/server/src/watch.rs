@@ -58,7 +58,7 @@ pub(crate) async fn open(
         WatchStart::Now => (VecDeque::new(), core.store.view().revision()),
         WatchStart::State(constraint) => {
             let view = core.view_for(constraint).await?;
-            (selection.records(&view, "").cloned().collect(), view.revision())
+            (selection.candidates(&view, "").cloned().collect(), view.revision())
         }
     };
     let watcher = Watcher {

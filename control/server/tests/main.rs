@@ -39,6 +39,7 @@ mod policy_objects;
 mod protobuf;
 mod random;
 mod replacements;
+mod selectors;
 mod service_ranges;
 mod services;
 mod statuses;

@@ -60,10 +60,21 @@ impl FieldSelector {
         Self { terms: vec![Term { path: path.to_owned(), value: value.to_owned(), equal: true }] }
     }
 
-    /// Whether the object matches every term.
+    /// Whether the record's key and header match every term. A field that the header lacks counts as empty.
     #[must_use]
     pub fn matches(&self, record: &Record) -> bool {
-        self.terms.iter().all(|term| (value(record, &term.path) == term.value) == term.equal)
+        self.terms.iter().all(|term| term.matches(record))
+    }
+
+    /// Whether the object matches the terms about its name and namespace.
+    #[must_use]
+    pub fn matches_key(&self, record: &Record) -> bool {
+        self.terms.iter().filter(|term| term.is_about_key()).all(|term| term.matches(record))
+    }
+
+    /// Returns the compared fields other than name and namespace.
+    pub fn object_fields(&self) -> impl Iterator<Item = &str> {
+        self.terms.iter().filter(|term| !term.is_about_key()).map(|term| term.path.as_str())
     }
 
     /// Returns the value that a field must have, if some term requires one: with `metadata.name`, a list becomes a
@@ -77,6 +88,16 @@ impl FieldSelector {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.terms.is_empty()
+    }
+}
+
+impl Term {
+    fn matches(&self, record: &Record) -> bool {
+        (value(record, &self.path) == self.value) == self.equal
+    }
+
+    fn is_about_key(&self) -> bool {
+        matches!(self.path.as_str(), NAME | NAMESPACE)
     }
 }
 

@@ -13,8 +13,9 @@ use store::{Precondition, Write};
 use crate::admit::{AdmissionResult, Review};
 use crate::core::{Core, Object, PendingObject, RETRIES_MAX, WriteRequest, set_revision};
 use crate::options::DeleteOptions;
+use crate::selection::Selection;
 use crate::verbs::modify::{finalizers, is_deletable};
-use crate::{admit, errors, request_notes, system_fields};
+use crate::{admit, conversion, errors, request_notes, system_fields};
 use api::operation::Operation;
 
 /// Finalizer that keeps an owner until its dependents are gone.
@@ -58,6 +59,33 @@ impl Core {
     /// 404; 409 if a precondition fails; 403 for a protected namespace.
     pub(crate) async fn delete(&self, request: &WriteRequest<'_>, options: &DeleteOptions) -> Result<Deleted, Status> {
         let mark = |_: &View, old: &Value| Ok(MarkedObject { object: old.clone(), budget_write: None });
+        self.delete_marked(request, options, DeletionReview::Needed, mark).await
+    }
+
+    /// Deletes a listed object as [`Core::delete`], unless it was replaced or has left the selection since.
+    ///
+    /// # Errors
+    /// As [`Core::delete`]; 404 also for an object that is kept.
+    pub(crate) async fn delete_if_selected(
+        &self,
+        request: &WriteRequest<'_>,
+        options: &DeleteOptions,
+        selection: &Selection,
+        listed: &Record,
+    ) -> Result<Deleted, Status> {
+        let mark = |view: &View, old: &Value| {
+            let is_selected = match view.get(&listed.key).filter(|current| current.header.uid == listed.header.uid) {
+                None => false,
+                Some(current) if selection.filters_after_conversion() => {
+                    selection.matches(conversion::with_object(request.kind, current, old)?.as_ref())
+                }
+                Some(current) => selection.matches(current),
+            };
+            if !is_selected {
+                return Err(request.not_found());
+            }
+            Ok(MarkedObject { object: old.clone(), budget_write: None })
+        };
         self.delete_marked(request, options, DeletionReview::Needed, mark).await
     }
 

@@ -30,8 +30,9 @@ pub(super) struct EventBatch {
     pub(super) lines: Bytes,
 }
 
-/// The attributes of a group within a scope: API version, filter and format.
-type GroupKey = (String, Filter, EventFormat);
+/// The attributes of a group within a scope: address of the kind, filter and format. Each revision of a CRD has kinds of its
+/// own, so a new watch never joins a group that selects by an earlier schema.
+type GroupKey = (usize, Filter, EventFormat);
 
 /// Watchers that receive the same bytes.
 #[derive(Debug)]
@@ -120,7 +121,7 @@ impl WatchGroups {
             for scope in scopes_of_event(event) {
                 for id in self.by_scope.get(&scope).into_iter().flat_map(HashMap::values) {
                     let Some(group) = self.groups.get_mut(id) else { continue };
-                    let Some((event_type, record)) = group.selection.watch_event(event) else { continue };
+                    let Some((event_type, record)) = group.selection.candidate_event(event) else { continue };
                     let encoder = EventEncoder { kind: Arc::clone(&group.selection.kind), format: group.format, now };
                     match encoded.get(&encoder, event_type, record, event.revision) {
                         Some(bytes) => {
@@ -171,7 +172,7 @@ fn redefined_resource(event: &Event) -> Option<Resource> {
 }
 
 fn group_key(selection: &Selection, format: EventFormat) -> GroupKey {
-    (selection.kind.api_version(), selection.filter.clone(), format)
+    (Arc::as_ptr(&selection.kind).addr(), selection.filter.clone(), format)
 }
 
 fn concatenate(mut events: Vec<Bytes>) -> Bytes {

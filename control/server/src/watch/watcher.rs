@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use api::meta::Revision;
 use api::record::Record;
+use api::status::Status;
+use api::view::Event;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use seam::Moment;
@@ -17,6 +19,9 @@ use super::{BOOKMARK_EVERY, CHUNK_SIZE};
 use crate::core::Core;
 use crate::selection::{Selection, WatchEventType};
 use crate::{conversion, revision};
+
+/// An event as the client sees it.
+type SelectedEvent = (WatchEventType, Revision, Arc<Record>);
 
 /// A running watch.
 pub(super) struct Watcher {
@@ -115,7 +120,7 @@ impl Watcher {
             && let Some(record) = self.initial.pop_front()
         {
             size += record.body.len();
-            events.push((WatchEventType::Added, record.revision, record));
+            events.push(Event { revision: record.revision, before: None, after: Some(record) });
         }
         self.write_events(events).await
     }
@@ -198,19 +203,46 @@ impl Watcher {
                 break;
             }
             self.after = event.revision;
-            if let Some((event_type, record)) = self.selection.watch_event(event) {
+            if let Some((_, record)) = self.selection.candidate_event(event) {
                 size += record.body.len();
-                selected.push((event_type, event.revision, Arc::clone(record)));
+                selected.push(event.clone());
             }
         }
         self.write_events(selected).await
     }
 
-    /// Encodes events, whose objects a webhook may have to convert first.
-    async fn write_events(&mut self, events: Vec<(WatchEventType, Revision, Arc<Record>)>) -> Bytes {
-        let records = events.iter().map(|(_, _, record)| Arc::clone(record)).collect();
-        let records = match self.core.convert_records(&self.selection.kind, records).await {
-            Ok(records) => records,
+    /// Returns the events that the client sees, converted by the webhook of their kind if there is one.
+    async fn select(core: &Core, selection: &Selection, events: &[Event]) -> Result<Vec<SelectedEvent>, Status> {
+        if !selection.filters_after_conversion() {
+            let (mut types, mut records) = (Vec::new(), Vec::new());
+            for event in events {
+                let Some((event_type, record)) = selection.candidate_event(event) else { continue };
+                types.push((event_type, event.revision));
+                records.push(Arc::clone(record));
+            }
+            let records = core.convert_records(&selection.kind, records).await?;
+            return Ok(types
+                .into_iter()
+                .zip(records)
+                .map(|((event_type, revision), record)| (event_type, revision, record))
+                .collect());
+        }
+
+        // The type of an event depends on both states of its object.
+        let states = events.iter().flat_map(|event| [&event.before, &event.after]).flatten().cloned().collect();
+        let mut converted = core.convert_records(&selection.kind, states).await?.into_iter();
+        let selected = events.iter().filter_map(|event| {
+            let [before, after] = [&event.before, &event.after]
+                .map(|state| state.as_ref().and_then(|_| converted.next()).filter(|record| selection.matches(record)));
+            WatchEventType::between(before, after).map(|(event_type, record)| (event_type, event.revision, record))
+        });
+        Ok(selected.collect())
+    }
+
+    /// Encodes those events of candidates that match the selection.
+    async fn write_events(&mut self, events: Vec<Event>) -> Bytes {
+        let selected = match Self::select(&self.core, &self.selection, &events).await {
+            Ok(selected) => selected,
             Err(status) => {
                 self.stage = Stage::Ended;
                 return encode::error(&status);
@@ -218,7 +250,7 @@ impl Watcher {
         };
         let encoder = self.encoder();
         let mut out = Vec::new();
-        for ((event_type, revision, _), record) in events.iter().zip(&records) {
+        for (event_type, revision, record) in &selected {
             if self.stage != Stage::Ended {
                 self.write_event(&encoder, *event_type, record, *revision, &mut out);
             }

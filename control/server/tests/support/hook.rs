@@ -21,6 +21,7 @@ use seam::Seam;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 /// Resource of ConfigMaps, which the webhooks of tests match.
 pub const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -43,6 +44,10 @@ pub struct State {
     /// Requests in the order of their arrival: path and `request` of the review.
     pub requests: Mutex<Vec<(String, Value)>>,
     pub connections: AtomicUsize,
+    /// Cancelled when the first request to `/gate` arrives.
+    pub at_gate: CancellationToken,
+    /// Requests to `/gate` wait until this is cancelled.
+    pub gate_open: CancellationToken,
     /// Requests to `/together` that wait for each other.
     waiting: AtomicUsize,
     everyone_is_here: Notify,
@@ -119,6 +124,12 @@ async fn respond(request: Request<Incoming>, state: Arc<State>) -> Result<Respon
             state.wait_for_others().await;
             (200, answer(&path, &review).to_string())
         }
+        "convert-labels" => (200, with_version_labels(converted(&review)).to_string()),
+        "gate" => {
+            state.at_gate.cancel();
+            state.gate_open.cancelled().await;
+            (200, answer(&path, &review).to_string())
+        }
         "convert" => (200, converted(&review).to_string()),
         _ => (200, answer(&path, &review).to_string()),
     };
@@ -185,6 +196,15 @@ fn converted(review: &Value) -> Value {
     let objects: Vec<Value> = request["objects"].as_array().unwrap().iter().map(convert).collect();
     json!({"apiVersion": review["apiVersion"], "kind": review["kind"], "response": {
         "uid": request["uid"], "result": {"status": "Success"}, "convertedObjects": objects}})
+}
+
+/// Sets the label `version` of converted objects to their new version.
+fn with_version_labels(mut review: Value) -> Value {
+    for object in review["response"]["convertedObjects"].as_array_mut().unwrap() {
+        let version = object["apiVersion"].as_str().unwrap().replace("example.com/", "");
+        object["metadata"]["labels"]["version"] = version.into();
+    }
+    review
 }
 
 fn patch(operations: &Value) -> Value {
