@@ -27,7 +27,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("wasm-host", &["backends", "crypto", "spin", "wasm-types"]),
     ("wasm", &["backends", "spin", "wasm-host", "wasm-types", "file-io"]),
     ("streams", &[]),
-    ("dockerfile", &[]),
+    ("dockerfile", &["api"]),
     ("xtask", &[]),
     ("tidy", &[]),
     ("scheduler", &["api"]),

@@ -60,12 +60,6 @@ impl Backoff {
     }
 }
 
-/// Formats a duration as Go does: `10s`, `2m40s`, `5m0s`.
-pub(crate) fn format_duration(time: Duration) -> String {
-    let seconds = time.as_secs();
-    if seconds < 60 { format!("{seconds}s") } else { format!("{}m{}s", seconds / 60, seconds % 60) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -92,12 +86,5 @@ mod tests {
             Backoff::next(backoff, BackoffPolicy::CRASH_LOOP, much_later, much_later).delay(),
             Duration::from_secs(10)
         );
-    }
-
-    #[test]
-    fn durations_are_formatted_as_in_go() {
-        for (seconds, text) in [(10, "10s"), (160, "2m40s"), (300, "5m0s")] {
-            assert_eq!(format_duration(Duration::from_secs(seconds)), text);
-        }
     }
 }

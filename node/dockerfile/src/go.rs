@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-const NANOSECONDS_PER_SECOND: u128 = 1_000_000_000;
 /// Maximum number of digits after a decimal point that count. More could overflow.
 const FRACTION_DIGITS_MAX: usize = 18;
 
@@ -17,31 +16,7 @@ pub(crate) fn parse_bool(text: &str) -> Option<bool> {
 
 /// Parses a duration such as `1m30.5s` that is not negative, like `time.ParseDuration`.
 pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
-    let mut rest = text.strip_prefix('+').unwrap_or(text);
-    if rest == "0" {
-        return Some(Duration::ZERO);
-    }
-
-    let mut total: u64 = 0;
-    loop {
-        let (number, tail) = rest.split_at(rest.find(|character| !is_numeric(character))?);
-        let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
-        let nanoseconds = match unit {
-            "ns" => 1,
-            "us" | "µs" | "μs" => 1_000,
-            "ms" => 1_000_000,
-            "s" => NANOSECONDS_PER_SECOND,
-            "m" => 60 * NANOSECONDS_PER_SECOND,
-            "h" => 3600 * NANOSECONDS_PER_SECOND,
-            _ => return None,
-        };
-        total = total.checked_add(scale(number, nanoseconds)?)?;
-
-        rest = tail;
-        if rest.is_empty() {
-            return i64::try_from(total).is_ok().then(|| Duration::from_nanos(total));
-        }
-    }
+    api::duration::parse(text).ok()?.try_into().ok()
 }
 
 /// Parses a size such as `64m` or `1.5GiB`, like Docker's `units.RAMInBytes`. All units are powers of 1024.
@@ -63,22 +38,6 @@ fn scale(number: &str, unit: u128) -> Option<u64> {
     let fraction = fraction.get(..FRACTION_DIGITS_MAX).unwrap_or(fraction);
     let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
     u64::try_from(digits.checked_mul(unit)? / 10_u128.pow(u32::try_from(fraction.len()).ok()?)).ok()
-}
-
-/// Formats zero, or a duration of at least a millisecond, like `Duration.String`.
-pub(crate) fn format_duration(duration: Duration) -> String {
-    let seconds = duration.as_secs();
-    let remainder = Duration::new(seconds % 60, duration.subsec_nanos());
-    let remainder = if seconds > 0 || duration.is_zero() {
-        format!("{}s", remainder.as_secs_f64())
-    } else {
-        format!("{remainder:?}")
-    };
-    match (seconds / 3600, seconds / 60 % 60) {
-        (0, 0) => remainder,
-        (0, minutes) => format!("{minutes}m{remainder}"),
-        (hours, minutes) => format!("{hours}h{minutes}m{remainder}"),
-    }
 }
 
 /// Formats a list like the verb `%q`: `["a" "b"]`.

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use seam::Timestamp;
 
-use crate::backoff::{Backoff, format_duration};
+use crate::backoff::Backoff;
 use crate::observed::ObservedPod;
 use crate::plan::{Plan, Step};
 use crate::pod;
@@ -49,7 +49,7 @@ pub(super) fn plan(pod: &Pod, spec: &PodSpec, observed: &ObservedPod, now: Times
         return true;
     }
     plan.check_at(due);
-    let delay = format_duration(state.restart_backoff.map(Backoff::delay).unwrap_or_default());
+    let delay = api::duration::format(state.restart_backoff.map(Backoff::delay).unwrap_or_default());
     let name = &trigger.name;
     let pod = pod::full_name(pod);
     plan.set_waiting(

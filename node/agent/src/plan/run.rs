@@ -7,7 +7,7 @@ use runtime_contract::{ContainerState, SandboxKind};
 use seam::Timestamp;
 
 use crate::allocation::resizable_containers;
-use crate::backoff::{Backoff, format_duration};
+use crate::backoff::Backoff;
 use crate::observed::{Attempt, Failure, ObservedContainer, ObservedPod, SandboxState};
 use crate::plan::{Plan, Step};
 use crate::pod::{self, ContainerRole, RestartPolicy};
@@ -227,7 +227,7 @@ impl ContainerPlanner<'_> {
                     return self.plan_start(container, state);
                 }
                 self.plan.check_at(due);
-                let delay = format_duration(state.restart_backoff.map(Backoff::delay).unwrap_or_default());
+                let delay = api::duration::format(state.restart_backoff.map(Backoff::delay).unwrap_or_default());
                 let message = format!(
                     "back-off {delay} restarting failed container={} pod={}",
                     container.name,

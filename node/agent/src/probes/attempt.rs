@@ -7,7 +7,6 @@ use runtime_contract::{ContainerId, RuntimeError};
 use super::handler::{Handler, HttpGet};
 use super::http::{GetError, HttpResponse};
 use super::{PROBE_USER_AGENT, ProbeResult, grpc, http};
-use crate::backoff::format_duration;
 use crate::dial::{self, Target};
 use crate::steps::StepRunner;
 
@@ -70,7 +69,7 @@ async fn exec(runner: &StepRunner, id: &ContainerId, command: &[String], limit: 
         ProbeResult::Failure(format!(
             "command timed out: {:?} timed out after {}",
             command.join(" "),
-            format_duration(limit)
+            api::duration::format(limit)
         ))
     };
     let limit_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);

@@ -13,7 +13,6 @@ use seam::Seam;
 use tokio::net::TcpStream;
 
 use super::{PROBE_USER_AGENT, ProbeResult};
-use crate::backoff::format_duration;
 use crate::dial::{self, Target};
 
 /// Path of the call.
@@ -43,7 +42,7 @@ enum HealthResponse {
 pub(super) async fn check(seam: &Seam, target: &Target, service: &str, limit: Duration) -> ProbeResult {
     let started = seam.moment();
     let Ok(stream) = seam.timeout(limit, connect(seam, target)).await else {
-        let limit = format_duration(limit);
+        let limit = api::duration::format(limit);
         return ProbeResult::Failure(format!(
             "timeout: failed to connect service \"{target}\" within {limit}: context deadline exceeded"
         ));
@@ -66,7 +65,7 @@ async fn connect(seam: &Seam, target: &Target) -> TcpStream {
 }
 
 fn timeout_failure(limit: Duration) -> ProbeResult {
-    ProbeResult::Failure(format!("timeout: health rpc did not complete within {}", format_duration(limit)))
+    ProbeResult::Failure(format!("timeout: health rpc did not complete within {}", api::duration::format(limit)))
 }
 
 fn rpc_failure(code: &str, message: &str) -> ProbeResult {

@@ -244,9 +244,5 @@ fn pull_failure(error: &RuntimeError) -> StepFailure {
 
 /// Formats a duration as the kubelet does: `12ms`, `1.234s`.
 fn format_pull_duration(time: Duration) -> String {
-    if time < Duration::from_secs(1) {
-        format!("{}ms", time.as_millis())
-    } else {
-        format!("{:.3}s", time.as_secs_f64())
-    }
+    api::duration::format(Duration::from_secs(time.as_secs()) + Duration::from_millis(time.subsec_millis().into()))
 }

@@ -76,7 +76,7 @@ impl fmt::Display for Healthcheck {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         write!(formatter, "{{Test:[{}]", self.test.join(" "))?;
         for (duration, (_, key)) in self.durations.iter().zip(DURATIONS) {
-            write!(formatter, " {key}:{}", go::format_duration(*duration))?;
+            write!(formatter, " {key}:{}", api::duration::format(*duration))?;
         }
         write!(formatter, " Retries:{}}}", self.retries)
     }

@@ -1,5 +1,6 @@
 //! Dates, times and durations.
 
+use crate::duration;
 use crate::structural::pattern::is_match;
 
 /// Whether the text is a date such as `2026-01-31`.
@@ -19,9 +20,8 @@ pub(super) fn is_date_time(text: &str) -> bool {
 
 /// Whether the text is a duration: `1h30m` as in Go, or words such as `2 days`.
 pub(super) fn is_duration(text: &str) -> bool {
-    const GO: &str = r"^[-+]?(0|(([0-9]+\.?[0-9]*|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h))+)$";
     /// Units by their names; a unit may also begin with the last one of its names.
     const WORDS: &str = "(?i)[0-9]+[\\t\\n\\f\\r ]*(ns|nano[a-zµ]*|us|µs|micro[a-zµ]*|ms|milli[a-zµ]*|s|sec[a-zµ]*|m|min[a-zµ]*\
                          |h|hr|hour[a-zµ]*|d|day[a-zµ]*|w|wk|week[a-zµ]*)([^a-zµ]|$)";
-    is_match(GO, text) || is_match(WORDS, text)
+    duration::parse(text).is_ok() || is_match(WORDS, text)
 }
