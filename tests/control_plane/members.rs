@@ -3,6 +3,8 @@
 use crate::support;
 use std::io::{BufRead, BufReader};
 
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+
 use crate::support::control_plane::{ControlPlane, Member};
 use crate::support::kubectl::Kubectl;
 use crate::support::wait::{self, LIMIT};
@@ -129,6 +131,61 @@ fn a_member_without_its_disk_is_replaced_and_the_last_voter_cannot_be_removed() 
         .wait_for_members(|members| members.len() == 2 && members.iter().all(|member| member["role"] != "learner"));
     let unknown = String::from_utf8(rm(&control_plane, "42").stderr).unwrap();
     assert!(unknown.contains("the cluster has no such member"), "{unknown}");
+}
+
+/// A file system that a test can fill.
+struct SmallDisk(tempfile::TempDir);
+
+impl SmallDisk {
+    fn mount() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        mount(Some("tmpfs"), folder.path(), Some("tmpfs"), MsFlags::empty(), Some("size=100m,mode=755")).unwrap();
+        Self(folder)
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        umount2(self.0.path(), MntFlags::MNT_DETACH).unwrap();
+    }
+}
+
+#[test]
+fn a_member_with_a_full_disk_leaves_the_endpoints_and_does_not_count_for_a_removal() {
+    let disk = SmallDisk::mount();
+    let (data, filler) = (disk.0.path().join("data"), disk.0.path().join("filler"));
+    let members = vec![Member::new(), Member::new(), Member::new()];
+    std::fs::create_dir(&data).unwrap();
+    std::os::unix::fs::symlink(&data, members[2].data()).unwrap();
+    let control_plane = ControlPlane::start(members);
+    let (healthy, full) = (&control_plane.members[0], &control_plane.members[2].address);
+    let kubectl = healthy.kubectl();
+    let wait_for_endpoint = |is_expected: bool| {
+        let ips = || kubectl.ok(&["get", "endpoints", "kubernetes", "-o", "jsonpath={.subsets[*].addresses[*].ip}"]);
+        let is_listed = || ips().split(' ').any(|ip| full.starts_with(&format!("{ip}:")));
+        assert!(wait::poll(LIMIT, || (is_listed() == is_expected).then_some(())).is_some(), "{}", ips());
+    };
+    wait_for_endpoint(true);
+
+    std::io::copy(&mut std::io::repeat(0), &mut std::fs::File::create(&filler).unwrap()).unwrap_err();
+    let large = serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "large-"},
+        "data": {"a": "x".repeat(900_000)}});
+    let members = wait::poll(LIMIT, || {
+        // The member notices only when it has used up the space that its files have reserved.
+        kubectl.run_with(&["create", "--validate=false", "-f", "-"], &large.to_string());
+        healthy
+            .members()
+            .filter(|members| members.iter().any(|member| member["problem"].to_string().contains("is full")))
+    });
+    let members = members.expect("no member reports a full disk");
+    wait_for_endpoint(false);
+
+    let id = members.iter().find(|member| member["address"] == *healthy.address).unwrap()["id"].to_string();
+    let refusal = String::from_utf8(healthy.bireme(&["members", "rm", &id]).stderr).unwrap();
+    assert!(refusal.contains("cannot remove member") && refusal.contains(full), "{refusal}");
+
+    std::fs::remove_file(&filler).unwrap();
+    wait_for_endpoint(true);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! `members`: lists the members of the control plane, and removes one of them.
 
-use api_client::{Client, Result, empty_request};
+use api_client::{Client, Result, SendOnce, empty_request};
 use futures::future::LocalBoxFuture;
 use http::Method;
 use indicatif::DecimalBytes;
@@ -22,7 +22,13 @@ pub fn run<'a>(client: &'a Client, options: &'a Members) -> LocalBoxFuture<'a, R
             None => (Method::GET, PATH.to_owned()),
             Some(MembersCommand::Rm { id }) => (Method::DELETE, format!("{PATH}/{id}")),
         };
-        let members = client.json(empty_request(method, &path, "application/json")?).await?;
+        let mut request = empty_request(method, &path, "application/json")?;
+        if options.command.is_some() {
+            // The server has waited for a leader already. Retries would hide its explanation for minutes.
+            request.extensions_mut().insert(SendOnce);
+        }
+
+        let members = client.json(request).await?;
         if options.output.is_some() {
             return Ok(output::line(&format!("{members:#}"))?);
         }
@@ -43,7 +49,7 @@ const COLUMNS: [(&str, &str); 9] = [
     ("COMMIT P99", "/progress/commit/p99"),
 ];
 
-/// Returns a row for each member. A member that does not respond has no values of its own.
+/// Returns a row for each member. A member that does not respond or cannot write has no values of its own.
 fn rows(members: &Value) -> Vec<Vec<String>> {
     let cell = |member: &Value, (title, pointer): &(&str, &str)| match member.pointer(pointer) {
         Some(Value::String(text)) => text.clone(),

@@ -42,9 +42,9 @@ async fn list_members(app: &App) -> serde_json::Result<Vec<u8>> {
     serde_json::to_vec(&members)
 }
 
-/// A member as JSON. Times are in seconds; `progress` is null if the member does not respond.
+/// A member as JSON. Times are in seconds; if `progress` is null, `problem` says why.
 fn member_json(member: MemberStatus) -> Value {
-    let MemberStatus { id, address, role, progress } = member;
+    let MemberStatus { id, address, role, progress, problem, .. } = member;
     let role = match role {
         Role::Leader => "leader",
         Role::Voter => "voter",
@@ -63,7 +63,8 @@ fn member_json(member: MemberStatus) -> Value {
             "apply": latency_json(progress.apply),
         })
     });
-    json!({"id": id, "address": address, "role": role, "progress": progress})
+    let problem = problem.map(|problem| problem.to_string());
+    json!({"id": id, "address": address, "role": role, "progress": progress, "problem": problem})
 }
 
 fn latency_json(latency: Latency) -> Value {
@@ -73,7 +74,10 @@ fn latency_json(latency: Latency) -> Value {
 fn change_error(error: &ChangeError) -> Status {
     let (code, reason) = match error {
         ChangeError::Unknown(_) => (404, "NotFound"),
-        ChangeError::Last(_) | ChangeError::AddressTaken(_) => (409, "Conflict"),
+        ChangeError::Last(_)
+        | ChangeError::AddressTaken(_)
+        | ChangeError::WouldLoseQuorum { .. }
+        | ChangeError::NoQuorum { .. } => (409, "Conflict"),
         ChangeError::Undecided(_) => return Status::unavailable(error.to_string(), 1),
     };
     Status::new(code, reason, error.to_string())

@@ -148,9 +148,31 @@ pub enum ChangeError {
     /// The leader itself has this address.
     #[error("cannot add a member at {0}: the leader has this address; use another one")]
     AddressTaken(String),
-    /// No leader was available within the time limit. The change may still happen.
+    /// The leader has refused for the moment, or none was available within the time limit. The change may then still happen.
     #[error("cannot change the membership right now: {0}")]
     Undecided(String),
+    /// The healthy members would be no majority. Members send this to each other as `Undecided`, which earlier releases can read.
+    #[error(
+        "cannot remove member {id}: the remaining healthy members would not be a majority, so all writes would stop; \
+         repair or remove these members first: {unhealthy}"
+    )]
+    WouldLoseQuorum {
+        /// The member to remove.
+        id: MemberId,
+        /// The unhealthy voters, each with its problem.
+        unhealthy: String,
+    },
+    /// The healthy members are no majority. This is sent as `Undecided` too.
+    #[error(
+        "cannot remove member {id}: the cluster has lost its quorum; repair these members, or reset a survivor \
+         (see docs/recovery.md): {unhealthy}"
+    )]
+    NoQuorum {
+        /// The member to remove.
+        id: MemberId,
+        /// The unhealthy voters, each with its problem.
+        unhealthy: String,
+    },
 }
 
 /// The store ended, but not cleanly. No acknowledged write is lost: the log has it.

@@ -51,7 +51,7 @@ pub use dir::{DirectoryFormat, directory_format};
 pub use error::{ChangeError, CloseError, OpenError, ProposeError};
 pub use integrity::StorePhase;
 pub use member_id::MemberId;
-pub use members::{MemberStatus, Role};
+pub use members::{MemberProblem, MemberStatus, Role};
 pub use peers::Transport;
 pub use progress::Progress;
 pub use store::{FIRST_MEMBER, Start, Store, StoreConfig, WaitStatus};

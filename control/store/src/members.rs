@@ -1,6 +1,7 @@
 //! Membership of the cluster: joining, promotion, removal, and transfer of leadership.
 
 mod addresses;
+mod health;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,7 @@ use crate::raft::Member;
 use crate::replica::{AnsweredBy, LEADER_POLL_INTERVAL, LeaderAttempt, LeaderError, Replica};
 
 pub(crate) use addresses::{ANNOUNCE_INTERVAL, Announcer};
+pub use health::MemberProblem;
 
 /// Timeout for the progress of another member.
 const PROGRESS_MAX: Duration = Duration::from_millis(500);
@@ -54,8 +56,12 @@ pub struct MemberStatus {
     pub address: String,
     /// Role in the cluster.
     pub role: Role,
-    /// Progress and latencies; `None` if the member doesn't respond.
+    /// Progress and latencies; `None` if the member doesn't respond or can't write.
     pub progress: Option<Progress>,
+    /// The reason if `progress` is missing.
+    pub problem: Option<MemberProblem>,
+    /// Index of the last entry that it has confirmed as durable, which only the leader knows.
+    pub acknowledged: Option<u64>,
 }
 
 /// Role of a member.
@@ -85,28 +91,28 @@ impl Replica {
                 id if voters.contains(id) => Role::Voter,
                 _ => Role::Learner,
             };
-            MemberStatus { id: *id, address: member.address.clone(), role, progress: self.progress(*id, member).await }
+            let report = self.progress(*id, &member.address, PROGRESS_MAX).await;
+            let (progress, problem) = (report.as_ref().ok().copied(), report.err());
+            MemberStatus {
+                id: *id,
+                address: member.address.clone(),
+                role,
+                progress,
+                problem,
+                acknowledged: self.acknowledged(*id),
+            }
         }))
         .await
-    }
-
-    async fn progress(&self, id: MemberId, member: &Member) -> Option<Progress> {
-        if id == self.identity.member {
-            return Some(self.observer.progress());
-        }
-        let peer = Peer { id: Some(id), address: member.address.clone() };
-        match self.peers.call(&peer, Request::Progress, PROGRESS_MAX).await {
-            Ok(Response::Progress(progress)) => Some(*progress),
-            other => {
-                tracing::debug!(?other, id, "cannot get the progress of a member");
-                None
-            }
-        }
     }
 
     /// Removes a member; works on any member.
     pub(crate) async fn remove(&self, id: MemberId) -> Result<(), ChangeError> {
         let was_member = self.raft.server_metrics().borrow_watched().membership_config.get_node(&id).is_some();
+        // The leader checks too, but there may be none, or it may run a release that does not.
+        if was_member {
+            self.check_removal(id).await?;
+        }
+
         match self.on_leader(|| self.remove_as_leader(id), || Request::Remove(id), expect_changed).await {
             // A leader that was deposed meanwhile may have removed it.
             Ok(AnsweredBy::Local(Err(ChangeError::Unknown(_))) | AnsweredBy::Leader(Err(ChangeError::Unknown(_))))
@@ -145,6 +151,8 @@ impl Replica {
         &self,
         id: MemberId,
     ) -> Result<LeaderAttempt<Result<(), ChangeError>>, LeaderError> {
+        // Two removals that are each safe may not be safe together, so the check is part of the turn.
+        let _turn = self.membership_change.lock().await;
         let membership = Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config);
         let Some(member) = membership.get_node(&id) else {
             return Ok(LeaderAttempt::Done(Err(ChangeError::Unknown(id))));
@@ -155,7 +163,15 @@ impl Replica {
             true => ChangeMembers::RemoveVoters(ids),
             false => ChangeMembers::RemoveNodes(ids),
         };
-        let changed = self.change_membership(change).await?;
+
+        if !self.follows()
+            && let Err(refusal) = self.check_removal(id).await
+        {
+            tracing::warn!(%refusal, "member removal refused");
+            return Ok(LeaderAttempt::Done(Err(ChangeError::Undecided(refusal.to_string()))));
+        }
+
+        let changed = self.change_membership_in_turn(change).await?;
         if matches!(changed, LeaderAttempt::Done(Ok(()))) && id != self.identity.member {
             self.notify_removed(Peer { id: Some(id), address: member.address.clone() });
         }
@@ -213,7 +229,9 @@ impl Replica {
                     "member rejoined with an empty data directory; replacing the old member"
                 );
                 match self.remove_as_leader(old).await? {
-                    LeaderAttempt::Done(Ok(())) => {}
+                    LeaderAttempt::Done(Ok(()) | Err(ChangeError::Unknown(_))) => {}
+                    // The new member keeps asking until its time limit, because the others may be about to return.
+                    LeaderAttempt::Done(Err(ChangeError::Undecided(_))) => return Ok(LeaderAttempt::NotLeader(None)),
                     result => return Ok(result),
                 }
             }
@@ -259,9 +277,11 @@ impl Replica {
             Err(RaftError::APIError(
                 ClientWriteError::ForwardToLeader(leader) | ClientWriteError::LogEntryDiscarded(leader),
             )) => Ok(LeaderAttempt::NotLeader(self.leader_peer(leader))),
-            // Another change is in progress, or the leader is new.
+            // Another change is in progress, the leader is new, or a learner was removed before its promotion.
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
-                ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+                ChangeMembershipError::InProgress(_)
+                | ChangeMembershipError::UncommittedLeaderLog(_)
+                | ChangeMembershipError::LearnerNotFound(_),
             ))) => Ok(LeaderAttempt::NotLeader(None)),
             Err(error) => Err(self.stopped_error(&error)),
         }
@@ -342,9 +362,10 @@ pub(crate) async fn promote_learners(replica: Arc<Replica>) {
             continue;
         }
         let ready = voters::caught_up_learners(&replica.raft.metrics().borrow_watched());
-        if !ready.is_empty() {
-            match replica.change_membership(ChangeMembers::AddVoterIds(ready.clone())).await {
-                Ok(LeaderAttempt::Done(_)) => tracing::info!(?ready, "learners caught up; promoted to voters"),
+        // A learner that has failed since it caught up would raise the quorum without contributing to it.
+        if let Some(id) = replica.first_healthy(&ready).await {
+            match replica.change_membership(ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await {
+                Ok(LeaderAttempt::Done(_)) => tracing::info!(id, "learner caught up; promoted to voter"),
                 Ok(LeaderAttempt::NotLeader(_)) => {}
                 Err(error) => return tracing::debug!(?error, "replicated log stopped; no more promotions"),
             }

@@ -12,7 +12,6 @@ use api::meta::{Epoch, Resource, Revision};
 use api::verbs::RevisionTooOld;
 use api::view::{Event, View};
 use futures::future::BoxFuture;
-use openraft::async_runtime::watch::WatchReceiver;
 use seam::{EncryptionKeys, Seam, Task, Worker};
 use tokio::sync::{Semaphore, watch};
 
@@ -263,10 +262,7 @@ impl Store {
     /// The reason if this member can't write: its disk has failed, or is full.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
-        let StoreInner { seam, shared, replica, .. } = &*self.member;
-        let full = seam.disk().free_space().is_exhausted();
-        let stopped = || replica.raft.metrics().borrow_watched().running_state.as_ref().err().map(ToString::to_string);
-        shared.failure().or_else(|| full.then(|| replica.disk_full_message())).or_else(stopped)
+        self.member.replica.failure()
     }
 
     /// All members known to this one, with their progress and latencies.

@@ -1,4 +1,4 @@
-//! The EndpointSlices and Endpoints of the Service `kubernetes`, with the addresses of all members that respond. The
+//! The EndpointSlices and Endpoints of the Service `kubernetes`, with the addresses of all ready members. The
 //! leader maintains them.
 //!
 //! Pods cannot reach a loopback address. If there is no other, the endpoint is the Service's own cluster IP, which is in the
@@ -14,7 +14,7 @@ use api::node_features;
 use api::status::Status;
 use api::view::View;
 use serde_json::{Value, json};
-use store::MemberId;
+use store::{MemberId, MemberStatus};
 use tokio_util::sync::CancellationToken;
 
 use super::{SERVICE_PORT, ensure_object, service_address};
@@ -31,6 +31,7 @@ const SERVICE: (&str, &str) = ("kubernetes.io/service-name", "kubernetes");
 pub(crate) async fn run(core: Arc<Core>, own: Vec<SocketAddr>, stop: CancellationToken) {
     let mut missed = BTreeMap::new();
     let mut voters = BTreeSet::new();
+    let mut committed = 0;
     while stop.run_until_cancelled(next_check(&core, &mut voters)).await.is_some() {
         if !core.is_leader() {
             missed.clear();
@@ -38,12 +39,20 @@ pub(crate) async fn run(core: Arc<Core>, own: Vec<SocketAddr>, stop: Cancellatio
         }
         let members = core.store.members().await;
         let others = members.iter().filter(|member| member.id != core.store.id());
-        let others = others.map(|member| (member.id, member.address.as_str(), member.progress.is_some()));
+        let others = others.map(|member| (member.id, member.address.as_str(), is_ready(member, committed)));
         let addresses = reachable_addresses(&own, others, &mut missed);
+        committed = members.iter().filter_map(|member| Some(member.progress?.committed)).max().unwrap_or(committed);
+
         if let Err(status) = write(&core, &addresses).await {
             tracing::debug!(%status, "cannot update the endpoints of the API; trying again");
         }
     }
+}
+
+/// Whether a member responds, can write, and has stored and applied what was committed at the previous check.
+fn is_ready(member: &MemberStatus, committed: u64) -> bool {
+    member.progress.is_some_and(|progress| progress.applied >= committed)
+        && member.acknowledged.is_none_or(|index| index >= committed)
 }
 
 /// Waits for the end of an interval, or for a change of the voters: agents can fail over only to members that are published.
@@ -53,7 +62,7 @@ async fn next_check(core: &Core, voters: &mut BTreeSet<MemberId>) {
     }
 }
 
-/// Addresses of the API. `others` are the IDs and addresses of the other members, and whether they respond.
+/// Addresses of the API. `others` are the IDs and addresses of the other members, and whether they are ready.
 /// `missed` counts the checks that each member has missed in a row.
 fn reachable_addresses<'a>(
     own: &[SocketAddr],
@@ -62,8 +71,8 @@ fn reachable_addresses<'a>(
 ) -> BTreeSet<SocketAddr> {
     let mut addresses: BTreeSet<SocketAddr> = own.iter().copied().collect();
     let missed_before = std::mem::take(missed);
-    for (id, address, responds) in others {
-        let missed_checks = if responds { 0 } else { missed_before.get(&id).map_or(1, |checks| checks + 1) };
+    for (id, address, ready) in others {
+        let missed_checks = if ready { 0 } else { missed_before.get(&id).map_or(1, |checks| checks + 1) };
         missed.insert(id, missed_checks);
         if missed_checks <= MISSED_MAX {
             addresses.extend(address.parse::<SocketAddr>());

@@ -26,7 +26,9 @@ pub(super) fn has_unfinished_change(metrics: &RaftServerMetrics<Types>) -> bool 
 pub(super) fn choose_successor(metrics: &RaftMetrics<Types>) -> Option<MemberId> {
     let matched = metrics.replication.as_ref().filter(|_| metrics.state == ServerState::Leader)?;
     let others = metrics.membership_config.voter_ids().filter(|id| *id != metrics.id);
-    others.max_by_key(|id| matched.get(id).copied().flatten())
+    // In an idle cluster, a voter that has died has as long a log as the others.
+    let last_response = |id: &MemberId| metrics.heartbeat.as_ref()?.get(id)?.as_deref().copied();
+    others.max_by_key(|id| (matched.get(id).copied().flatten(), last_response(id)))
 }
 
 /// On the leader: the learners that have caught up.

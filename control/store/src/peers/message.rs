@@ -81,7 +81,7 @@ pub(crate) enum Request {
     },
     /// To the leader: removes a member.
     Remove(MemberId),
-    /// The progress and latencies of the receiver.
+    /// The progress and latencies of the receiver, or its failure if it can't write.
     Progress,
     /// From the leader: the receiver was removed.
     Dismissed,

@@ -12,7 +12,7 @@ use openraft::raft::{StreamAppendError, TransferLeaderRequest, VoteRequest, Vote
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use super::{LeaderAttempt, LeaderError, Replica};
+use super::{HOLD_MAX, LeaderAttempt, LeaderError, Replica};
 use crate::format::{Ballot, MEMBER_HELLO, MEMBER_REQUEST, MEMBER_RESPONSE, Position, Summary};
 use crate::peers::connection::{
     MessageReader, MessageWriter, PeerConnection, read_message, send_message, write_message,
@@ -192,7 +192,7 @@ impl Replica {
             }
             Request::Join { id, address } => self.forward_join(id, address).await,
             Request::Announce { id, address } => self.accept_announcement(id, address).await,
-            Request::Progress => Response::Progress(Box::new(self.observer.progress())),
+            Request::Progress => self.progress_response(),
             Request::Dismissed => {
                 self.removed.send_replace(true);
                 Response::Changed(Ok(()))
@@ -206,7 +206,11 @@ impl Replica {
                 })
             }
             Request::Read => to_response(self.read_index().await, Response::Read),
-            Request::Remove(id) => to_response(self.remove_as_leader(id).await, Response::Changed),
+            Request::Remove(id) => {
+                // A removal that waits for its turn must not begin long after its client has given up.
+                let removed = self.seam.timeout(HOLD_MAX, self.remove_as_leader(id)).await;
+                to_response(removed.unwrap_or(Err(LeaderError::NoLeader)), Response::Changed)
+            }
         })
     }
 

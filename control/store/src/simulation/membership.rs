@@ -10,7 +10,7 @@ use super::member::Machine;
 use super::{start_cluster, wait_until};
 use crate::backup::restore;
 use crate::error::ChangeError;
-use crate::members::{MemberStatus, Role};
+use crate::members::{MemberProblem, MemberStatus, Role};
 use crate::progress::Progress;
 use crate::store::{Store, StoreConfig};
 use crate::testing::{text, write};
@@ -201,6 +201,97 @@ fn the_last_voter_cannot_be_removed() {
         let last = leader.store().id();
         assert_eq!(leader.store().remove_member(last).await, Err(ChangeError::Last(last)));
     });
+}
+
+#[test]
+fn a_removal_that_would_lose_the_quorum_is_refused() {
+    for (seed, problem) in [(20, "does not respond"), (21, "is full")] {
+        simulate(seed, async |world, machines| {
+            settled(world, &machines[0], 3).await;
+            let (first, broken) = leader(world, &machines).await;
+            let third = machines.iter().find(|machine| ![&first.address, &broken.address].contains(&&machine.address));
+            let (healthy, broken_id) = ([first.store(), third.unwrap().store()], broken.store().id());
+            if problem == "is full" {
+                broken.host.set_disk_full(true);
+            } else {
+                broken.kill();
+            }
+
+            for (asked, removed) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+                let error = healthy[asked].remove_member(healthy[removed].id()).await.unwrap_err();
+                let ChangeError::WouldLoseQuorum { unhealthy, .. } = error else { panic!("{error}") };
+                assert!(unhealthy.contains(&broken.address) && unhealthy.contains(problem), "{unhealthy}");
+                write(&healthy[asked], "a", "1").await;
+            }
+
+            healthy[1].remove_member(broken_id).await.unwrap();
+            settled(world, &first, 2).await;
+        });
+    }
+}
+
+#[test]
+fn of_two_removals_that_would_lose_the_quorum_together_one_is_refused() {
+    let world = Simulation::new(22);
+    let test = async {
+        let machines = start_cluster(&world, 4).await;
+        settled(&world, &machines[0], 4).await;
+        let (first, dead) = leader(&world, &machines).await;
+        dead.kill();
+
+        let store = first.store();
+        let others = machines.iter().filter_map(Machine::running).filter(|other| other.id() != store.id());
+        let results = join_all(others.map(|other| store.remove_member(other.id()))).await;
+        assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1, "{results:?}");
+        write(&store, "a", "1").await;
+    };
+    world.run(test).unwrap();
+    world.kill();
+}
+
+#[test]
+fn a_removal_without_a_quorum_is_refused_and_does_not_happen_later() {
+    simulate(23, async |world, machines| {
+        settled(world, &machines[0], 3).await;
+        let (first, other) = leader(world, &machines).await;
+        cut_off(world, &first, &machines);
+
+        let refused = first.store().remove_member(other.store().id()).await;
+        assert!(matches!(refused, Err(ChangeError::NoQuorum { .. })), "{refused:?}");
+
+        world.net().heal();
+        write(&first.store(), "a", "1").await;
+        settled(world, &first, 3).await;
+    });
+}
+
+#[test]
+fn a_learner_is_not_promoted_while_it_cannot_write() {
+    let world = Simulation::new(24);
+    let [first, second] = [1, 2].map(|nth| Machine::new(&world, nth));
+    let test = async {
+        first.start().await.unwrap();
+        let fill_disk = async {
+            while first.store().members().await.iter().filter_map(applied).filter(|index| *index > 0).count() < 2 {
+                world.seam().sleep(Duration::from_millis(1)).await;
+            }
+            second.host.set_disk_full(true);
+            world.seam().sleep(Duration::from_secs(5)).await;
+
+            write(&first.store(), "a", "1").await;
+            let members = first.store().members().await;
+            let learner = members.iter().find(|member| member.role == Role::Learner).unwrap();
+            assert!(
+                matches!((&learner.problem, learner.progress), (Some(MemberProblem::CannotWrite(_)), None)),
+                "{learner:?}"
+            );
+            second.host.set_disk_full(false);
+        };
+        futures::future::join(second.start(), fill_disk).await.0.unwrap();
+        settled(&world, &first, 2).await;
+    };
+    world.run(test).unwrap();
+    world.kill();
 }
 
 #[test]
