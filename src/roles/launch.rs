@@ -50,6 +50,8 @@ pub(crate) struct ServerLaunch {
     pub(crate) config_text: Option<String>,
     pub(crate) has_backup_schedule: bool,
     pub(crate) check_wasm_imports: bool,
+    #[serde(default)]
+    pub(crate) deny_service_external_ips: bool,
     pub(crate) registries: ClientConfig,
     pub(crate) plugin_signatures: SignaturePolicy,
     pub(crate) authentication: AuthenticationConfig,

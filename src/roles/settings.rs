@@ -76,6 +76,8 @@ struct ConfigFile {
     /// Compiled code that several nodes share.
     compiled_code: Option<CodeSharing>,
     check_wasm_imports: Option<bool>,
+    #[serde(default, rename = "denyServiceExternalIPs")]
+    deny_service_external_ips: bool,
     #[serde(default)]
     wasm_compiler: WasmCompilerSettings,
     /// Connection settings of registries, by name.
@@ -157,6 +159,8 @@ pub(crate) struct Settings {
     pub(crate) compile_limits: wasm::CompileLimits,
     /// Whether the server looks up the imports of a new pod's images, to refuse a pod that no node can run.
     pub(crate) check_wasm_imports: bool,
+    /// Whether the server refuses new addresses in `spec.externalIPs` of Services.
+    pub(crate) deny_service_external_ips: bool,
     /// Connection settings of registries.
     pub(crate) registries: ClientConfig,
     /// Signatures that images and plugins must have.
@@ -287,6 +291,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         unsafe_sysctls: file.and_then(|file| file.allowed_unsafe_sysctls.clone()).unwrap_or_default(),
         code_sharing: file.and_then(|file| file.compiled_code.clone()),
         compile_limits: compile_limits.context("wasmCompiler")?.unwrap_or_default(),
+        deny_service_external_ips: file.is_some_and(|file| file.deny_service_external_ips),
         check_wasm_imports: file.and_then(|file| file.check_wasm_imports).unwrap_or(true),
         registries: registries.resolve(&std::env::current_dir()?)?,
         signatures: file.map(|file| file.signatures.resolve(file.runtime.is_some())).transpose()?.unwrap_or_default(),

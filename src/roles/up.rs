@@ -260,6 +260,7 @@ impl Cluster {
             keys: settings.keys.clone(),
             config_text: settings.config_text.clone(),
             has_backup_schedule: settings.backup.is_some(),
+            deny_service_external_ips: settings.deny_service_external_ips,
             check_wasm_imports: settings.check_wasm_imports,
             registries: settings.registries.clone(),
             plugin_signatures: settings.signatures.plugins.clone(),

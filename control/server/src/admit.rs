@@ -129,6 +129,8 @@ const VALIDATING: &[ValidatingRule] = &[
     storage::check_resize,
     // CertificateApproval and CertificateSigning
     signer::check_permission,
+    // DenyServiceExternalIPs
+    service::check_external_ips,
     // Warnings of Kubernetes' handler of Secrets
     secret::check_key_pair,
 ];

@@ -33,6 +33,8 @@ pub struct ServerConfig {
     /// Ranges of pod addresses of a new cluster, of which each node gets a part; empty if pods use the addresses of
     /// their nodes.
     pub pod_cidrs: Vec<(IpAddr, u8)>,
+    /// Whether new addresses in `spec.externalIPs` of Services are refused.
+    pub deny_service_external_ips: bool,
     /// Network settings for new members; the server passes them on unread.
     pub network: Value,
     /// Further settings for full backups; the server passes them on unread.

@@ -47,6 +47,8 @@ pub(crate) struct Core {
     pub(crate) service_cidrs: Vec<IpRange>,
     /// Configured ranges of pod addresses.
     pub(crate) pod_cidrs: Vec<IpRange>,
+    /// Whether new addresses in `spec.externalIPs` of Services are refused.
+    pub(crate) deny_service_external_ips: bool,
     /// Decides about requests, and answers rules that ask for further permissions.
     pub(crate) authorizer: Arc<dyn Authorizer>,
     /// Admission plug-ins, called before each write.

@@ -83,6 +83,7 @@ async fn serve(bound: BoundServer, store: Store) -> Result<RunningServer, StartE
         kinds: ServedKinds::default(),
         service_cidrs: ranges(&service_cidrs),
         pod_cidrs: ranges(&pod_cidrs),
+        deny_service_external_ips: config.deny_service_external_ips,
         authorizer: Arc::new(BuiltinAuthorizer),
         plugins,
         dynamic: DynamicAdmission::default(),

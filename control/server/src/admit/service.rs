@@ -1,4 +1,4 @@
-//! Cluster IPs and node ports of Services.
+//! Cluster IPs, external IPs and node ports of Services.
 //!
 //! An address is allocated by the IPAddress object of that name, which is written with the Service. Allocated ports are
 //! read from the Services themselves. To prevent two proposals from allocating the same port, each of them also
@@ -8,6 +8,7 @@ mod addresses;
 mod ports;
 
 use api::field_error::FieldError;
+use api::json::items;
 use api::meta::{Key, Resource, Uid};
 use api::record::{Body, Header};
 use api::status::Status;
@@ -40,6 +41,20 @@ pub(super) fn allocate(review: &Review<'_>, service: &mut Value, result: &mut Ad
         result.writes.push(write);
     }
     Ok(())
+}
+
+/// Refuses new `externalIPs`, if the server is configured to. A Service may keep or drop those that it has.
+pub(super) fn check_external_ips(review: &Review<'_>, service: &Value, _: &mut AdmissionResult) -> Result<(), Status> {
+    if !review.core.deny_service_external_ips || !review.writes_object() || !review.is_about("", "services") {
+        return Ok(());
+    }
+
+    let existing = review.old.map(|old| items(old, "/spec/externalIPs")).unwrap_or_default();
+    if items(service, "/spec/externalIPs").iter().all(|address| existing.contains(address)) {
+        return Ok(());
+    }
+    Err(review
+        .forbidden(service, "Use of external IPs is denied by admission control; use a Service of type LoadBalancer"))
 }
 
 /// Writes that must accompany the deletion of a Service.
