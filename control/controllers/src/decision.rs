@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use api::change::Change;
-use api::meta::{Key, Timestamp, Uid};
+use api::meta::{Key, Revision, Timestamp, Uid};
 pub use api::record::DecodeError;
 use serde_json::Value;
 
@@ -27,6 +27,8 @@ pub struct EventTemplate {
 pub struct FailureCondition {
     /// The object.
     pub about: Key,
+    /// The revision that `present` is from. Any later write causes another decision, so the condition is then left to that one.
+    pub revision: Revision,
     /// The condition.
     pub condition: Value,
     /// The conditions that the object has so far. Those of other types stay.

@@ -432,14 +432,15 @@ pub(crate) async fn execute(
     outcome
 }
 
+/// The patch that reports a rejected change in the conditions of an object.
 fn to_condition(failure: controllers::FailureCondition, status: &Status) -> Option<Change> {
-    let controllers::FailureCondition { about, mut condition, present: mut conditions } = failure;
+    let controllers::FailureCondition { about, revision, mut condition, present: mut conditions } = failure;
     condition["message"] = status.to_string().into();
     conditions.retain(|other| other["type"] != condition["type"]);
     conditions.push(condition);
     let patch = json!({"status": {"conditions": conditions}});
     let is_rejected = status.class() != ErrorClass::Conflict && status.code != 404 && !terminating::is_refusal(status);
-    is_rejected.then_some(Change::Patch { key: about, subresource: Some("status"), if_revision: None, patch })
+    is_rejected.then_some(Change::Patch { key: about, subresource: Some("status"), if_revision: Some(revision), patch })
 }
 
 /// Executes the steps of a decision, and reports rejections as conditions. Returns events about the results.
@@ -559,13 +560,15 @@ mod tests {
         let present = || vec![json!({"type": "T", "message": "old"}), json!({"type": "Other"})];
         let failure = || controllers::FailureCondition {
             about: about.clone(),
+            revision: Revision(7),
             condition: json!({"type": "T"}),
             present: present(),
         };
         let rejection = Status::forbidden(&Resource::new("", "pods"), "p", "quota");
-        let Some(Change::Patch { patch, .. }) = to_condition(failure(), &rejection) else { panic!() };
+        let Some(Change::Patch { patch, if_revision, .. }) = to_condition(failure(), &rejection) else { panic!() };
         let condition = json!({"type": "T", "message": "pods \"p\" is forbidden: quota"});
         assert_eq!(patch, json!({"status": {"conditions": [{"type": "Other"}, condition]}}));
+        assert_eq!(if_revision, Some(Revision(7)), "the patch must not undo conditions that were written since");
         assert_eq!(to_condition(failure(), &Status::modified(&sets, "web")), None);
     }
 

@@ -77,7 +77,7 @@ pub(crate) async fn run(plugin: Arc<Plugin>, verbs: Arc<dyn Verbs>, epoch: Epoch
             "lastError": last_error, "complete": failed < FAILURES_MAX,
         });
 
-        let patch = json!({"status": {"audit": audit}});
+        let patch = json!({"metadata": {"uid": object.uid}, "status": {"audit": audit}});
         let change = Change::Patch { key: key.clone(), subresource: Some("status"), if_revision: None, patch };
         let results = verbs.apply_changes(&Requester::component("plugins"), Some(epoch), vec![change]).await;
         if let Some(error) = results.into_iter().find_map(Result::err) {

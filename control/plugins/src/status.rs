@@ -218,7 +218,8 @@ impl StatusWriter {
             key: key.clone(),
             subresource: Some("status"),
             if_revision: None,
-            patch: json!({"status": status}),
+            // Each member writes fields of its own at any revision, but never to a successor of the same name.
+            patch: json!({"metadata": {"uid": object["metadata"]["uid"]}, "status": status}),
         }));
         changes.extend(event.map(|(reason, message)| Change::Event {
             about: key,

@@ -155,7 +155,12 @@ pub(super) fn creation_failure(
         let condition = json!({"type": PROGRESSING, "status": "False", "reason": CREATE_ERROR,
             "lastUpdateTime": time, "lastTransitionTime": time});
         let present = conditions.list.iter().map(|condition| json!(condition)).collect();
-        let failure = FailureCondition { about: deployment.record.key.clone(), condition, present };
+        let failure = FailureCondition {
+            about: deployment.record.key.clone(),
+            revision: deployment.record.revision,
+            condition,
+            present,
+        };
         return (deadline(deployment) != NO_DEADLINE).then_some(failure);
     }
     note_availability(deployment, sets, &mut conditions);

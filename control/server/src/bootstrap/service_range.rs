@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::object::{self, BootstrapObject};
-use crate::core::{Core, Part, WriteRequest, decode_record, stored_kind};
+use crate::core::{Core, Part, WriteRequest, decode_record, set_revision, stored_kind};
 use crate::options::WriteOptions;
 use crate::verbs::event::NewEvent;
 use crate::verbs::field_managers;
@@ -121,10 +121,11 @@ async fn reconcile(core: &Core, reported: Option<&Warning>) -> Result<Option<War
         Step::Nothing => Ok(None),
         Step::SetReady => {
             let status = json!([new_ready_condition(core.seam.now())]);
-            set_field(core, Part::Status, "/status", &json!({"conditions": status})).await.map(|()| None)
+            set_field(core, record, Part::Status, "/status", &json!({"conditions": status})).await.map(|()| None)
         }
-        Step::AddSecondRange => match set_field(core, Part::Whole, "/spec/cidrs", &json!(ranges)).await {
+        Step::AddSecondRange => match set_field(core, record, Part::Whole, "/spec/cidrs", &json!(ranges)).await {
             Ok(()) => Ok(None),
+            Err(status) if status.code == 409 => Err(status),
             Err(status) => {
                 let first = ranges.first().map_or("", String::as_str);
                 let all = ranges.join(" ");
@@ -139,8 +140,8 @@ async fn reconcile(core: &Core, reported: Option<&Warning>) -> Result<Option<War
     }
 }
 
-/// Sets one field of the object.
-async fn set_field(core: &Core, part: Part, pointer: &str, value: &Value) -> Result<(), Status> {
+/// Sets one field of the object, unless it has changed since it was seen.
+async fn set_field(core: &Core, seen: &Record, part: Part, pointer: &str, value: &Value) -> Result<(), Status> {
     let kind = stored_kind(GROUP, PLURAL).ok_or_else(|| Status::internal(format!("{PLURAL} are not served")))?;
     let requester = Requester::component("bootstrap");
     let request = WriteRequest {
@@ -157,7 +158,8 @@ async fn set_field(core: &Core, part: Part, pointer: &str, value: &Value) -> Res
         if let Some(field) = next.pointer_mut(pointer) {
             *field = value.clone();
         }
-        Ok(NewState::at_any_revision(next))
+        set_revision(&mut next, seen.revision);
+        Ok(NewState::from_old_state(next, old))
     };
     core.modify(&request, part, change).await.map(drop)
 }

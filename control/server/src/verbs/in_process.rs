@@ -207,6 +207,11 @@ impl InProcess {
         let kind = self.find_kind(&key.resource())?;
         let request = write_request(actor, &kind, key);
         let change = |old: &Value| {
+            // The namespace that was found empty has been replaced by a new one.
+            if old["metadata"].get("deletionTimestamp").is_none() {
+                return Err(request.not_found());
+            }
+
             let mut object = old.clone();
             let remaining = old["spec"]["finalizers"]
                 .as_array()
