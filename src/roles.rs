@@ -48,6 +48,7 @@ pub(crate) mod join;
 pub(crate) mod join_token;
 pub(crate) mod member_join;
 pub(crate) mod identity;
+mod machine_id;
 
 // The server.
 pub(crate) mod server;

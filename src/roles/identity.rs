@@ -22,7 +22,8 @@ use server::cluster_info::{self, ClusterInfo};
 use server::pki::{CertificateKeyPair, kubeconfig};
 
 use super::addresses::{JoinTarget, Ranges};
-use super::join::{has_foreign_token, parse_versioned, with_any_member};
+use super::join::{JoinClient, has_foreign_token, parse_versioned, with_any_member};
+use super::machine_id::join_key;
 use super::private_files::write_private_durably;
 
 /// File in the data directory, and the version of its format.
@@ -118,16 +119,18 @@ impl Identity {
                 let join_target = join_target.context(
                     "this machine has not joined a cluster: pass --join with the address of an API server, and --token with a token from `bireme token`",
                 )?;
-                Self::join(node, join_target).await?.save(data)
+                Self::join(data, node, join_target).await?.save(data)
             }
         }
     }
 
     /// Gets certificates with a token.
-    async fn join(node: &str, join_target: &JoinTarget) -> anyhow::Result<Self> {
+    async fn join(data: &Path, node: &str, join_target: &JoinTarget) -> anyhow::Result<Self> {
+        let key = join_key(data)?;
         let identity = with_any_member(join_target, async |client| {
             let about: ClusterInfo = client.get_versioned(cluster_info::PATH, cluster_info::VERSION).await?;
-            let client_credentials = request_certificate(client.client(), node, CertificatePurpose::Client).await?;
+            let client_credentials =
+                request_certificate(client.client(), node, CertificatePurpose::Client, &key).await?;
             Self::with_serving_certificate(node, client.address(), about, client_credentials).await
         });
         Box::pin(identity).await
@@ -136,7 +139,7 @@ impl Identity {
     /// Replaces this identity with one of the token's cluster, such as one that was restored without its keys.
     async fn join_again(&self, data: &Path, join_target: &JoinTarget) -> anyhow::Result<Self> {
         let file = data.join(FILE);
-        let identity = Self::join(&self.node, join_target).await.with_context(|| {
+        let identity = Self::join(data, &self.node, join_target).await.with_context(|| {
             format!(
                 "the token does not match the CA certificate in {} (remove --token to keep using that one), and joining \
                  the token's cluster failed",
@@ -193,6 +196,7 @@ impl Identity {
             &identity.connect(&identity.server).await?,
             &identity.node,
             CertificatePurpose::Serving,
+            &KeyPair::generate()?,
         )
         .await?;
         Ok(identity)
@@ -239,7 +243,8 @@ impl Identity {
                 if !is_due(&about) {
                     return Ok(None);
                 }
-                let client = request_certificate(&client, &self.node, CertificatePurpose::Client).await?;
+                let client =
+                    request_certificate(&client, &self.node, CertificatePurpose::Client, &KeyPair::generate()?).await?;
                 Self::with_serving_certificate(&self.node, server, about, client).await.map(Some)
             };
             match renewed.await {
@@ -310,12 +315,17 @@ enum CertificatePurpose {
     Serving,
 }
 
-/// Generates a key, and has the cluster certify it.
-async fn request_certificate(
-    client: &Client,
-    node: &str,
-    purpose: CertificatePurpose,
-) -> anyhow::Result<CertificateKeyPair> {
+/// Asks whether a machine may join under a node name, with a dry run of its certificate request.
+pub(super) async fn check_name(client: &JoinClient, node: &str, machine_id: &str) -> anyhow::Result<()> {
+    let mut request = signing_request(node, CertificatePurpose::Client, &KeyPair::generate()?)?;
+    request["metadata"]["annotations"] = json!({api::node_owner::ANNOTATION: machine_id});
+
+    let path = format!("{REQUESTS}?dryRun=All");
+    client.json(json_request(Method::POST, &path, "application/json", &request)?).await.map(drop)
+}
+
+/// Returns the CertificateSigningRequest for a node's key.
+fn signing_request(node: &str, purpose: CertificatePurpose, key: &KeyPair) -> anyhow::Result<Value> {
     let (signer, usage, names) = match purpose {
         CertificatePurpose::Client => ("kubernetes.io/kube-apiserver-client-kubelet", "client auth", Vec::new()),
         CertificatePurpose::Serving => {
@@ -323,22 +333,31 @@ async fn request_certificate(
             ("kubernetes.io/kubelet-serving", "server auth", names)
         }
     };
-    let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(names).with_context(|| format!("invalid node name {node}"))?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, format!("system:node:{node}"));
     params.distinguished_name.push(DnType::OrganizationName, NODES);
-    let request = json!({
+    Ok(json!({
         "apiVersion": "certificates.k8s.io/v1",
         "kind": "CertificateSigningRequest",
         "metadata": {"generateName": "node-csr-"},
         "spec": {
-            "request": STANDARD.encode(params.serialize_request(&key)?.pem()?),
+            "request": STANDARD.encode(params.serialize_request(key)?.pem()?),
             "signerName": signer,
             "usages": ["digital signature", usage],
             "expirationSeconds": LIFE,
         },
-    });
+    }))
+}
+
+/// Has the cluster certify a key.
+async fn request_certificate(
+    client: &Client,
+    node: &str,
+    purpose: CertificatePurpose,
+    key: &KeyPair,
+) -> anyhow::Result<CertificateKeyPair> {
+    let request = signing_request(node, purpose, key)?;
     let context = || format!("cannot get a certificate for node {node}");
     let created =
         client.json(json_request(Method::POST, REQUESTS, "application/json", &request)?).await.with_context(context)?;

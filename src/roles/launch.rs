@@ -42,6 +42,7 @@ pub(crate) struct ServerLaunch {
     pub(crate) joining: Option<JoinTarget>,
     /// Name of the node that runs beside the server, if there is one.
     pub(crate) node_name: Option<String>,
+    pub(crate) machine_id: Option<String>,
     /// Fixed when the cluster is created.
     pub(crate) watch_history_events: Option<NonZeroU64>,
     pub(crate) quota_backend_bytes: Option<NonZeroU64>,
@@ -76,6 +77,7 @@ pub(crate) struct ServerReport {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct NodeLaunch {
     pub(crate) name: String,
+    pub(crate) machine_id: Option<String>,
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) pod_mtu: Option<u32>,
     /// Network namespace of the node; that of this process by default.

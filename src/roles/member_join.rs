@@ -12,8 +12,11 @@ use server::invitation::{self, Invitation};
 use store::{FIRST_MEMBER, MemberId};
 
 use super::addresses::{JoinTarget, Ranges};
+use super::instance::Instance;
 use super::join::with_any_member;
 use super::server_files::{self, KeySource};
+use super::settings::{Parts, Settings};
+use super::{identity, machine_id};
 
 /// File in which a joined member keeps the ranges of its cluster, beside its keys.
 const NETWORK: &str = "./network.json";
@@ -24,6 +27,15 @@ const VERSION: u32 = 1;
 struct SavedNetwork {
     version: u32,
     ranges: Ranges,
+}
+
+/// Refuses a node name that is taken, before this machine joins. A member that exits at once could cost the quorum.
+pub(super) async fn check_node_name(instance: &Instance, settings: &Settings) -> anyhow::Result<()> {
+    let is_new = settings.parts == Parts::All && !server_files::has_state(&instance.server_dir())?;
+    let Some(target) = settings.join_target.as_ref().filter(|_| is_new) else { return Ok(()) };
+
+    let id = machine_id::of(instance, settings)?.unwrap_or_default();
+    with_any_member(target, async |client| identity::check_name(client, &settings.node_name, &id).await).await
 }
 
 /// Joins the cluster if this member does not have its keys yet. Returns the ranges of the cluster, or `own` if a new

@@ -41,6 +41,9 @@ const LOCAL_REGISTRATION_WAIT: Duration = Duration::from_secs(25);
 /// Interval at which free memory is returned to the system.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(15);
 
+/// Context of the error of a node that was replaced.
+const PODS_REMAIN: &str = "this machine cannot be the node (`bireme down` stops any pods that it still runs)";
+
 /// Runs the role until standard input ends.
 pub(crate) fn run() -> anyhow::Result<()> {
     let mut launch: NodeLaunch = parent_pipe::read().context("cannot read the launch data")?;
@@ -58,19 +61,17 @@ pub(crate) fn run() -> anyhow::Result<()> {
         let mut power = signal(SignalKind::from_raw(Signal::SIGPWR as i32)).context("cannot watch for SIGPWR")?;
         let mut renewed = signal(SignalKind::user_defined1()).context("cannot watch for SIGUSR1")?;
         let (running, servers) = match start(&launch).await {
-            Ok((running, servers)) => {
-                // Whoever reads that the node is ready looks for it in the API.
-                let limit = if launch.has_local_server { LOCAL_REGISTRATION_WAIT } else { REGISTRATION_WAIT };
-                if tokio::time::timeout(limit, running.ready()).await.is_err() {
-                    tracing::warn!("the node is not registered yet: no API server is responding");
-                }
-                parent_pipe::write(&Report::Ready(()))?;
-                (running, servers)
-            }
+            Ok(started) => started,
             Err(error) => return parent_pipe::write(&Report::<()>::from(Err(error))).map_err(Into::into),
         };
+        if let Err(error) = wait_for_registration(&running, &launch).await {
+            return parent_pipe::write(&Report::<()>::from(Err(error))).map_err(Into::into);
+        }
+        parent_pipe::write(&Report::Ready(()))?;
+
         tokio::spawn(allocator::release_free_memory(RELEASE_INTERVAL));
         tokio::select! {
+            taken = running.name_taken() => return Err(taken).context(PODS_REMAIN),
             result = tokio::task::spawn_blocking(parent_pipe::wait_for_end) => result??,
             _ = power.recv() => {
                 let containers = async {
@@ -90,6 +91,17 @@ pub(crate) fn run() -> anyhow::Result<()> {
     // A read of standard input may still be waiting, and may never end.
     async_runtime.shutdown_background();
     outcome
+}
+
+/// Waits a limited time for the Node, because whoever reads that the node is ready looks for it in the API.
+async fn wait_for_registration(agent: &agent::RunningAgent, launch: &NodeLaunch) -> anyhow::Result<()> {
+    let limit = if launch.has_local_server { LOCAL_REGISTRATION_WAIT } else { REGISTRATION_WAIT };
+    tokio::select! {
+        taken = agent.name_taken() => return Err(taken).context(PODS_REMAIN),
+        () = agent.ready() => {}
+        () = tokio::time::sleep(limit) => tracing::warn!("the node is not registered yet: no API server is responding"),
+    }
+    Ok(())
 }
 
 /// Asks the parent for new credentials whenever the cluster's CAs are rotated, and gives them to the agent.
@@ -148,6 +160,7 @@ async fn start(launch: &NodeLaunch) -> anyhow::Result<(agent::RunningAgent, Serv
     let config = AgentConfig {
         privileges: launch.instance.privileges,
         node_name: launch.name.clone(),
+        machine_id: launch.machine_id.clone(),
         addresses: launch.addresses.clone(),
         kubeconfig: launch.identity.kubeconfig.clone(),
         dir: launch.instance.node_dir().join("pods"),

@@ -26,7 +26,7 @@ use super::identity::NodeCredentials;
 use super::launch::{Report, ServerLaunch, ServerReport};
 use super::plugin_artifacts::PulledArtifacts;
 use super::registry_imports::RegistryImports;
-use super::{member_join, parent_pipe, process_setup, server_files};
+use super::{machine_id, member_join, parent_pipe, process_setup, server_files};
 
 /// Components that the manager runs, under their names in Kubernetes.
 const MANAGED: [&str; 2] = ["scheduler", "controller-manager"];
@@ -149,6 +149,9 @@ async fn start(launch: &ServerLaunch) -> anyhow::Result<Running> {
         }
         None => None,
     };
+    if let (Some(name), Some(id)) = (&launch.node_name, &launch.machine_id) {
+        machine_id::inherit_name(name, id, &*server.verbs, &store).await?;
+    }
     Ok(Running { server, store, manager, plugins, dashboard, reachable, ranges })
 }
 

@@ -13,6 +13,8 @@ use runtime_contract::file_tree::remove_tree;
 use seam::Disk;
 use store::StorePhase;
 
+use super::leftovers::names_in;
+
 /// Directory of the keys.
 pub(crate) const PKI: &str = "pki";
 /// Directory of the store.
@@ -81,6 +83,12 @@ impl ServerFiles {
             StorePhase::Started => Err(Refusal::KeysMissing),
         }
     }
+}
+
+/// Whether a server's directory has keys or a store.
+pub(crate) fn has_state(server_dir: &Path) -> anyhow::Result<bool> {
+    let has_files = |part| names_in(&server_dir.join(part)).map(|names| !names.is_empty());
+    Ok(has_files(PKI)? || has_files(STORE)?)
 }
 
 /// Checks the directory, prepares it for the start, and returns the source of the keys.

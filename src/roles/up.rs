@@ -29,7 +29,7 @@ use super::launch::{JANITOR, JanitorLaunch, NODE, NodeLaunch, SERVER, ServerLaun
 use super::logging::{ChildLog, LogSettings};
 use super::private_files::{private_dir, write_private};
 use super::settings::{Parts, Settings};
-use super::{local_nodes, node_address, oom_score};
+use super::{local_nodes, machine_id, node_address, oom_score};
 
 /// User and group of the server: outside the ranges that distributions and systemd use for people and services.
 const SERVER_USER: u32 = 60_999;
@@ -161,6 +161,7 @@ impl Cluster {
     async fn run_server(&mut self, settings: &Settings) -> anyhow::Result<(SocketAddr, Option<NodeCredentials>)> {
         super::network_settings::apply(settings, &mut self.instance).context("network")?;
         super::join::check_member_token(&self.instance.server_dir(), settings.join_target.as_ref())?;
+        Box::pin(super::member_join::check_node_name(&self.instance, settings)).await?;
 
         let (server, report) = Self::server(settings, &self.instance).await?;
         register_with_janitor(&mut self.janitor, &server).await?;
@@ -196,6 +197,7 @@ impl Cluster {
         let pod_mtu = node_address::pod_mtu(settings, &addresses, self.instance.ranges().has_ipv6()).await?;
         let launch = NodeLaunch {
             name: settings.node_name.clone(),
+            machine_id: machine_id::of(&self.instance, settings)?,
             addresses,
             pod_mtu,
             network_namespace: local_node.and_then(|node| node.namespace.clone()),
@@ -255,6 +257,7 @@ impl Cluster {
             network: instance.ranges(),
             joining: settings.join_target.clone(),
             node_name: (settings.parts == Parts::All).then(|| settings.node_name.clone()),
+            machine_id: machine_id::of(instance, settings)?,
             watch_history_events: settings.watch_history_events,
             quota_backend_bytes: settings.quota_backend_bytes,
             keys: settings.keys.clone(),

@@ -189,6 +189,50 @@ fn a_node_joins_by_token_and_survives_the_loss_of_api_servers() {
 }
 
 #[test]
+fn a_node_name_belongs_to_one_machine_until_its_node_is_deleted() {
+    const TAKEN: &str = "the node name worker belongs to another machine";
+    let mut testbed = Testbed::new(1);
+    let [mut owner, mut other] = [(); 2].map(|()| Node::new(&testbed.add_machine().1));
+    let (server, token) = (&testbed.control_plane.members[0], testbed.control_plane.token(&[]));
+    let join = ["--join", &server.address, "--token", &token];
+
+    // Of two machines that join at once, one exits.
+    owner.spawn(&join);
+    other.spawn(&join);
+    let has_exited = |node: &mut Node| node.parent.take_if(|parent| parent.try_wait().unwrap().is_some()).is_some();
+    assert!(wait::poll(LIMIT, || (has_exited(&mut owner) || has_exited(&mut other)).then_some(())).is_some());
+    if owner.parent.is_none() {
+        std::mem::swap(&mut owner, &mut other);
+    }
+    assert!(other.logs().contains(TAKEN));
+    assert!(wait::poll(LIMIT, || owner.log().contains("ready in").then_some(())).is_some());
+
+    // Later ones get neither a certificate nor a vote.
+    let mut late = Node::new(&other.launcher);
+    late.expect_failure(&join, TAKEN);
+    assert!(!late.data().join("identity.json").exists());
+    let output = late.command("up").args(["--node-name", "worker"]).args(join).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains(TAKEN), "{output:?}");
+    assert_eq!(server.members().unwrap().len(), 1);
+
+    // The owner can join again without valid certificates.
+    owner.stop();
+    fs::remove_file(owner.data().join("identity.json")).unwrap();
+    owner.start(&join);
+    owner.stop();
+
+    // Once it is replaced, its certificates do not bring it back.
+    server.kubectl().ok(&["delete", "node", "worker"]);
+    other.start(&join);
+    let machine = || field(&server.kubectl(), "node/worker", ".metadata.annotations.bireme\\.dev/machine");
+    let replacement = machine();
+    owner.spawn(&[]);
+    assert!(wait::poll(LIMIT, || has_exited(&mut owner).then_some(())).is_some());
+    assert!(owner.logs().contains(TAKEN));
+    assert_eq!(machine(), replacement);
+}
+
+#[test]
 fn a_node_without_a_valid_token_cannot_join() {
     let (control_plane, other) = (ControlPlane::single(), ControlPlane::single());
     let address = control_plane.members[0].address.clone();

@@ -36,6 +36,7 @@ pub mod meta;
 pub mod name;
 pub mod node_affinity;
 pub mod node_features;
+pub mod node_owner;
 pub mod operation;
 pub mod plugins;
 pub mod pod_cidr;

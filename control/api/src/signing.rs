@@ -110,7 +110,8 @@ impl RequestedCertificate {
     }
 
     /// Name of the node in the common name.
-    fn node(&self) -> Option<&str> {
+    #[must_use]
+    pub fn node(&self) -> Option<&str> {
         self.user.strip_prefix(NODE_USER).filter(|name| !name.is_empty())
     }
 

@@ -17,6 +17,7 @@ mod metrics;
 mod mirror;
 mod namespace;
 mod node;
+mod node_name;
 mod node_restriction;
 mod pod;
 mod pod_security;
@@ -37,6 +38,7 @@ mod token_secret;
 pub(crate) use api_service::status as api_service_status;
 pub(crate) use dynamic::DynamicAdmission;
 pub(crate) use metrics::AdmissionMetrics;
+pub use node_name::machine_id_of_key;
 pub(crate) use quota::QuotaTurns;
 pub(crate) use review::Review;
 pub(crate) use root_certificate::NAME as ROOT_CERTIFICATE;
@@ -133,6 +135,9 @@ const VALIDATING: &[ValidatingRule] = &[
     service::check_external_ips,
     // Warnings of Kubernetes' handler of Secrets
     secret::check_key_pair,
+    // Bireme's own: one machine for each node name
+    node_name::check_join,
+    node_name::keep_owner,
 ];
 
 /// Whether links that run-time configuration adds have changed an object.

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use api::node_owner::NameTaken;
 use futures::future::LocalBoxFuture;
 use ingress::Activity;
 use kube::config::{KubeConfigOptions, Kubeconfig};
@@ -29,6 +30,7 @@ use crate::eviction::EvictionManager;
 use crate::image_gc::ImageCollector;
 use crate::images::PullContext;
 use crate::metrics::{CertificateLifetimes, PodMetrics};
+use crate::name_ownership::NameOwnership;
 use crate::node::{NodeDescription, NodeStatusManager};
 use crate::node_properties::Capacity;
 use crate::object_watch::ObjectWatches;
@@ -58,6 +60,7 @@ pub struct RunningAgent {
     groups: Vec<ShutdownGroup>,
     tasks: Vec<Task>,
     credentials: CredentialHandles,
+    ownership: NameOwnership,
 }
 
 /// The parts of a running agent that use its credentials.
@@ -127,7 +130,7 @@ async fn start(
     runtime.limit_all_pods(capacity::total_pod_limits(&capacity, &config.protection)).await?;
     let runtime_events = runtime.events();
     let pods = Arc::new(Pods::new(Arc::clone(&context)).await?);
-    let renewal = start_node_watch(&context, &pods, &client, &config, &mut tasks);
+    let (renewal, ownership) = start_node_watch(&context, &pods, &client, &config, &mut tasks);
     tasks.extend(start_resource_tasks(&context, &pods, &config));
     let usages = Arc::new(LatestUsage::default());
     let usage_task = usage::watch(Arc::clone(&context), Arc::clone(&pods), Arc::clone(&usages));
@@ -157,8 +160,8 @@ async fn start(
     let activity = Activity::default();
     tasks.extend(service_demand::start(&context, &client, &activity));
     tasks.extend(crate::ingress::start(&context, &client, activity, &config.ingress));
-    tasks.push(seam.spawn("watch pods", Arc::clone(&pods).watch_api(client.clone())));
-    let shutdown_groups = config.protection.shutdown.clone();
+    tasks.push(seam.spawn("watch pods", watch_own_pods(Arc::clone(&pods), client.clone(), ownership.clone())));
+    let groups = config.protection.shutdown.clone();
     let (sender, ready) = watch::channel(false);
     let node = NodeStatusManager {
         description: NodeDescription {
@@ -177,7 +180,7 @@ async fn start(
     };
     tasks.push(seam.spawn("node", node.run()));
     let credentials = CredentialHandles { renewal, client: client_credentials, endpoint: endpoint_credentials };
-    Ok(RunningAgent { endpoint: address, ready, context, pods, groups: shutdown_groups, tasks, credentials })
+    Ok(RunningAgent { endpoint: address, ready, context, pods, groups, tasks, credentials, ownership })
 }
 
 /// Creates the agent's directory, and returns the capacity of the node, which includes that of the directory's file system.
@@ -260,20 +263,19 @@ fn start_node_watch(
     client: &Client,
     config: &AgentConfig,
     tasks: &mut Vec<Task>,
-) -> Arc<Renewal> {
+) -> (Arc<Renewal>, NameOwnership) {
     let (seam, renewal) = (&context.seam, Arc::new(Renewal::new(&config.user_ca_pem)));
-    let (network, services) = (Arc::clone(&context.network), context.services.clone());
-    let nodes = node_watch::watch(
-        seam.clone(),
-        client.clone(),
-        network,
-        config.node_name.clone(),
-        services,
-        Arc::clone(&renewal),
-    );
+    let ownership = NameOwnership::new(config.node_name.clone(), config.machine_id.clone());
+    let nodes = node_watch::watch(Arc::clone(context), client.clone(), Arc::clone(&renewal), ownership.clone());
     tasks.push(seam.spawn("watch nodes", nodes));
     tasks.push(seam.spawn("renewal", Arc::clone(&renewal).run(Arc::clone(context), Arc::clone(pods), client.clone())));
-    renewal
+    (renewal, ownership)
+}
+
+/// Watches the node's pods, once it is known that no other machine runs them.
+async fn watch_own_pods(pods: Arc<Pods>, client: Client, ownership: NameOwnership) {
+    ownership.confirmed().await;
+    pods.watch_api(client).await;
 }
 
 /// Starts the tasks that keep the node's resources within their limits.
@@ -347,6 +349,11 @@ impl RunningAgent {
         // The sender lives as long as its task; a stopped task will never report.
         drop(ready.wait_for(|ready| *ready).await);
         self.pods.wait_until_listed().await;
+    }
+
+    /// Waits until the node's name belongs to another machine. The agent must then be shut down.
+    pub async fn name_taken(&self) -> NameTaken {
+        self.ownership.lost().await
     }
 
     /// Waits until the cluster asks for credentials from other CAs. It keeps asking until [`RunningAgent::renew`] provides them.

@@ -38,6 +38,8 @@ pub struct AgentConfig {
     /// Certificate authority of users, who may use the node endpoint as far as the API server allows it. Empty if only
     /// their tokens are accepted.
     pub user_ca_pem: String,
+    /// ID with which this machine claims the node's name; see [`api::node_owner`].
+    pub machine_id: Option<String>,
     /// Labels of the Node object beyond those that every node has.
     pub labels: BTreeMap<String, String>,
     /// Capacity of the node; detected when absent.

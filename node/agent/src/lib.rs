@@ -76,6 +76,7 @@ mod capacity;
 mod service_watch;
 mod cluster_dns;
 mod node_watch;
+mod name_ownership;
 pub mod renewal;
 mod network_sysctls;
 mod policies;

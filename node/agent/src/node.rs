@@ -100,10 +100,9 @@ impl NodeDescription {
 
     /// Annotations of the node.
     fn annotations(&self) -> BTreeMap<String, String> {
-        BTreeMap::from([(
-            api::storage::VOLUMES_DIRECTORY_ANNOTATION.to_owned(),
-            self.config.volume_dir.display().to_string(),
-        )])
+        let volumes = (api::storage::VOLUMES_DIRECTORY_ANNOTATION, self.config.volume_dir.display().to_string());
+        let owner = self.config.machine_id.clone().map(|id| (api::node_owner::ANNOTATION, id));
+        owner.into_iter().chain([volumes]).map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
     /// The Node object to register.

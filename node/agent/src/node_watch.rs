@@ -9,12 +9,11 @@ use futures::{FutureExt, StreamExt};
 use k8s_openapi::api::core::v1::Node;
 use kube::{Client, ResourceExt};
 use network::contract::{ClusterNodes, RemoteNode};
-use seam::Seam;
 
 use crate::api_watch::{ApiWatch, Change};
-use crate::contract::PodNetworking;
+use crate::context::Context;
+use crate::name_ownership::NameOwnership;
 use crate::renewal::Renewal;
-use crate::service_watch::ServiceWatch;
 use crate::services;
 
 /// Wait before a failed update is tried again.
@@ -63,15 +62,10 @@ fn pod_network_nodes(nodes_by_name: &NodesByName, own_name: &str) -> ClusterNode
 }
 
 /// Watches the Nodes, and updates the pod network.
-pub(crate) async fn watch(
-    seam: Seam,
-    client: Client,
-    network: Arc<dyn PodNetworking>,
-    own_name: String,
-    services: ServiceWatch,
-    renewal: Arc<Renewal>,
-) {
-    let mut changes = ApiWatch::<Node>::all(&client).start(&seam);
+pub(crate) async fn watch(context: Arc<Context>, client: Client, renewal: Arc<Renewal>, ownership: NameOwnership) {
+    let Context { seam, network, services, .. } = &*context;
+    let own_name = context.facts.name.as_str();
+    let mut changes = ApiWatch::<Node>::all(&client).start(seam);
     let mut nodes_by_name = NodesByName::new();
     let mut applied = None;
     let mut wait = REPAIR_INTERVAL;
@@ -86,13 +80,14 @@ pub(crate) async fn watch(
                 if let Some(node) = change.object.as_ref().filter(|_| change.key.1 == own_name) {
                     services.set_zone(node.labels().get(ZONE).cloned());
                     renewal.observe(node);
+                    ownership.observe(node);
                 }
                 apply_change(&mut nodes_by_name, change);
             }
             next = changes.next().now_or_never();
         }
 
-        let nodes = pod_network_nodes(&nodes_by_name, &own_name);
+        let nodes = pod_network_nodes(&nodes_by_name, own_name);
         // A single node has no routes that could get lost.
         let stale = !nodes.remote_nodes.is_empty() && seam.moment().since(last_update) >= REPAIR_INTERVAL;
         if nodes.own_ranges.is_empty() || applied.as_ref() == Some(&nodes) && !stale {
