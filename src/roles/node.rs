@@ -11,6 +11,7 @@ use std::time::Duration;
 use agent::renewal::Credentials;
 use agent::{Agent, AgentConfig, NetworkError, PodNetworking, StaticPods};
 use anyhow::Context;
+use api::ip_range::IpRange;
 use network::contract::{ClusterNodes, PodNetwork, PortAddress, Services, SysctlWarning};
 use network::policies::{DroppedPackets, PolicyFilter, PolicyRules};
 use network::{Network, NetworkConfig};
@@ -283,6 +284,10 @@ impl PodNetworking for Networking {
             .set_nodes(nodes)
             .await
             .map_err(|cause| network_error("cannot set up the routes to other nodes".into(), cause))
+    }
+
+    fn pod_ranges(&self) -> Vec<IpRange> {
+        self.0.pod_ranges()
     }
 
     async fn enforce_sysctls(&self) -> Vec<SysctlWarning> {

@@ -40,3 +40,39 @@ fn pods_of_a_silent_node_get_no_traffic_and_those_of_a_deleted_one_stay() {
     wait_for("endpoints/web", served, "web");
     assert_eq!(identity(), before, "the pod was replaced or restarted");
 }
+
+#[test]
+fn a_deleted_node_gets_its_range_back_or_gives_its_pods_new_addresses() {
+    let testbed = Testbed::with_nodes(2);
+    let image = testbed.import_busybox();
+    let [first, second] = &testbed.control_plane.members[..] else { panic!("there are two members") };
+    let kubectl = first.kubectl();
+    let container = format!("{{name: main, image: '{image}', args: [sh, -c, 'exec sleep 1000']}}");
+    objects::create(&kubectl, &objects::pod("web", &[&container], &["nodeName: node1"]));
+    let wait_for = |object: &str, path: &str, start: &str| {
+        let result = kubectl.wait_for_field(object, path, LIMIT, |current| current.starts_with(start));
+        assert!(result.is_ok(), "{object}: {path} is {result:?}\n{}", testbed.control_plane.logs());
+    };
+    let settled_range = || {
+        wait_for("node/node1", ".spec.podCIDR", "10.");
+        let range = objects::field(&kubectl, "node/node1", ".spec.podCIDR");
+        wait_for("pod/web", ".status.podIP", range.strip_suffix("0/24").unwrap());
+        wait_for("pod/web", ".status.containerStatuses[0].ready", "true");
+        range
+    };
+    let original = settled_range();
+
+    // Another node takes the range before the agent registers again.
+    let stopped = second.agent().stop();
+    kubectl.ok(&["delete", "node", "node1"]);
+    kubectl
+        .create(&format!("{{apiVersion: v1, kind: Node, metadata: {{name: other}}, spec: {{podCIDR: {original}}}}}"));
+    drop(stopped);
+    let changed = settled_range();
+    assert_ne!(changed, original);
+
+    // The node keeps its range although a lower one is free.
+    kubectl.ok(&["delete", "node", "other", "node1"]);
+    assert_eq!(settled_range(), changed);
+    assert_eq!(objects::field(&kubectl, "pod/web", ".status.containerStatuses[0].restartCount"), "1");
+}

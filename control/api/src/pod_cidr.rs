@@ -16,6 +16,8 @@ pub const NAME: &str = "pod-network";
 pub const RANGES_KEY: &str = "podCIDRs";
 /// Field of a Node with its CIDRs.
 pub const FIELD: &str = "spec.podCIDRs";
+/// Annotation of a Node that has registered again, with the CIDRs that its pods still use, separated by commas.
+pub const PREVIOUS_ANNOTATION: &str = "bireme.dev/previous-pod-cidrs";
 
 /// Addresses of a node's part that no pod gets: those of the network and of the node, and the broadcast address.
 const RESERVED_ADDRESSES: u64 = 3;
@@ -60,11 +62,33 @@ impl PodCidrAllocator {
             self.cidrs.iter().any(|range| range.address.is_ipv4() == is_ipv4).then(|| self.find_free(is_ipv4, pods))
         };
         let cidrs = [find(true), find(false)].into_iter().flatten().collect::<Option<Vec<IpRange>>>()?;
-        for range in &cidrs {
+        self.mark_allocated(&cidrs);
+        Some(cidrs).filter(|cidrs| !cidrs.is_empty())
+    }
+
+    /// Allocates exactly these CIDRs, if they are free parts of the cluster's and at most one of each family. Returns
+    /// whether it did.
+    pub fn reclaim(&mut self, cidrs: &[IpRange]) -> bool {
+        let is_available = |range: &IpRange| {
+            let is_within =
+                |outer: &IpRange| outer.contains(range.address) && outer.prefix_length <= range.prefix_length;
+            let bits = u32::from(range.address_bits() - range.prefix_length);
+            self.cidrs.iter().any(is_within) && self.find_free_in(range, bits) == Some(*range)
+        };
+        let is_ipv4: Vec<bool> = cidrs.iter().map(|range| range.address.is_ipv4()).collect();
+        let is_possible = matches!(is_ipv4[..], [_] | [true, false]) && cidrs.iter().all(is_available);
+
+        if is_possible {
+            self.mark_allocated(cidrs);
+        }
+        is_possible
+    }
+
+    fn mark_allocated(&mut self, cidrs: &[IpRange]) {
+        for range in cidrs {
             let (first, last) = range.bounds();
             self.allocated.insert((range.address.is_ipv4(), first), last);
         }
-        Some(cidrs).filter(|cidrs| !cidrs.is_empty())
     }
 
     fn find_free(&self, is_ipv4: bool, pods: u32) -> Option<IpRange> {

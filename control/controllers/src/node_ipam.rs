@@ -1,14 +1,14 @@
 //! Assigns pod address ranges to nodes, like the node IPAM controller of Kubernetes.
 //!
 //! One key stands for all nodes: one decision assigns all ranges, so two new nodes never get the same. A node keeps
-//! its range as long as its Node exists.
+//! its range as long as its Node exists, and gets it back after a deletion if it is still free.
 
 use std::sync::Arc;
 
 use api::change::Change;
 use api::ip_range::IpRange;
 use api::meta::{Key, Resource, Timestamp};
-use api::pod_cidr::{FIELD, NAME, NAMESPACE, PodCidrAllocator, RANGES_KEY, parse};
+use api::pod_cidr::{FIELD, NAME, NAMESPACE, PREVIOUS_ANNOTATION, PodCidrAllocator, RANGES_KEY, parse};
 use api::record::Record;
 use api::view::{Event, View};
 use serde_json::{Value, json};
@@ -45,9 +45,21 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
         }
     }
     let mut allocator = PodCidrAllocator::new(parse(ranges), used);
+
+    // Returning nodes are first, so that no new node takes the addresses of their pods.
+    let mut new_nodes = Vec::new();
+    for node in waiting {
+        let previous = previous_ranges(node)?;
+        if allocator.reclaim(&previous) {
+            decision.change(assign(node, &previous));
+        } else {
+            new_nodes.push(node);
+        }
+    }
+
     // A search that fails looks at all ranges, and hundreds of nodes may wait when none is left.
     let mut too_many_pods = u32::MAX;
-    for node in waiting {
+    for node in new_nodes {
         // A node gets its range once it has reported how many pods it can run.
         let pods = node.header.facts.node().map_or(0, |facts| facts.allocatable.pods);
         if !(1..too_many_pods).contains(&pods) {
@@ -57,16 +69,29 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
             too_many_pods = pods;
             continue;
         };
-        let cidrs: Vec<String> = assigned.iter().map(ToString::to_string).collect();
-        decision.change(Change::Patch {
-            key: node.key.clone(),
-            subresource: None,
-            // Independent of concurrent updates by the agent, since an assigned range never changes.
-            if_revision: None,
-            patch: json!({"spec": {"podCIDR": cidrs.first(), "podCIDRs": cidrs}}),
-        });
+        decision.change(assign(node, &assigned));
     }
     Ok(decision)
+}
+
+fn assign(node: &Record, ranges: &[IpRange]) -> Change {
+    let cidrs: Vec<String> = ranges.iter().map(ToString::to_string).collect();
+    Change::Patch {
+        key: node.key.clone(),
+        subresource: None,
+        // Independent of concurrent updates by the agent, since an assigned range never changes.
+        if_revision: None,
+        patch: json!({"spec": {"podCIDR": cidrs.first(), "podCIDRs": cidrs}}),
+    }
+}
+
+/// The ranges that a node had before its Node was deleted.
+fn previous_ranges(node: &Record) -> Result<Vec<IpRange>, DecodeError> {
+    if !node.body.contains(PREVIOUS_ANNOTATION) {
+        return Ok(Vec::new());
+    }
+    let node: Value = node.decode()?;
+    Ok(parse(node["metadata"]["annotations"][PREVIOUS_ANNOTATION].as_str().unwrap_or_default()))
 }
 
 /// The ranges of a node. Nodes stored by an earlier release don't have them among the indexed fields.
@@ -111,6 +136,25 @@ mod tests {
                 r#"patch nodes c {"spec":{"podCIDR":"10.64.2.0/24","podCIDRs":["10.64.2.0/24"]}}"#,
             ],
         );
+    }
+
+    #[test]
+    fn a_returning_node_gets_its_range_back_if_that_is_free() {
+        let patch = |name: &str, nth: u8| {
+            let range = format!("10.64.{nth}.0/24");
+            format!("patch nodes {name} {}", json!({"spec": {"podCIDR": range, "podCIDRs": [range]}}))
+        };
+        let objects = |previous: &str| {
+            let mut returning = node("c", "", "110");
+            returning["metadata"]["annotations"] = json!({PREVIOUS_ANNOTATION: previous});
+            vec![cluster("10.64.0.0/16"), node("a", "10.64.0.0/24", "110"), node("b", "", "110"), returning]
+        };
+
+        check(objects("10.64.1.0/24"), &[&patch("c", 1), &patch("b", 2)]);
+        check(objects("10.64.7.0/24"), &[&patch("c", 7), &patch("b", 1)]);
+        for unusable in ["10.64.0.0/24", "10.64.0.0/23", "10.65.0.0/24", "10.64.5.0/24,10.64.6.0/24", "nonsense"] {
+            check(objects(unusable), &[&patch("b", 1), &patch("c", 2)]);
+        }
     }
 
     #[test]

@@ -266,7 +266,13 @@ fn start_node_watch(
 ) -> (Arc<Renewal>, NameOwnership) {
     let (seam, renewal) = (&context.seam, Arc::new(Renewal::new(&config.user_ca_pem)));
     let ownership = NameOwnership::new(config.node_name.clone(), config.machine_id.clone());
-    let nodes = node_watch::watch(Arc::clone(context), client.clone(), Arc::clone(&renewal), ownership.clone());
+    let nodes = node_watch::watch(
+        Arc::clone(context),
+        Arc::clone(pods),
+        client.clone(),
+        Arc::clone(&renewal),
+        ownership.clone(),
+    );
     tasks.push(seam.spawn("watch nodes", nodes));
     tasks.push(seam.spawn("renewal", Arc::clone(&renewal).run(Arc::clone(context), Arc::clone(pods), client.clone())));
     (renewal, ownership)

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 
+use api::ip_range::IpRange;
 use async_trait::async_trait;
 use network::contract::{ClusterNodes, PodNetwork, PortAddress, Services, SysctlWarning};
 use network::policies::{DroppedPackets, PolicyRules};
@@ -37,6 +38,11 @@ pub trait PodNetworking: Send + Sync + std::fmt::Debug {
 
     /// Sets the pod ranges of all nodes. Pods that are attached earlier wait for it.
     async fn set_nodes(&self, nodes: &ClusterNodes) -> Result<(), NetworkError>;
+
+    /// Ranges from which pods get their addresses; none before the cluster has assigned them, and without root.
+    fn pod_ranges(&self) -> Vec<IpRange> {
+        Vec::new()
+    }
 
     /// Restores the kernel settings that the network needs, and returns those that were not in force.
     async fn enforce_sysctls(&self) -> Vec<SysctlWarning> {

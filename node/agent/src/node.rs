@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use api::ip_range::IpRange;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::{
     ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeFeatures,
@@ -105,13 +106,19 @@ impl NodeDescription {
         owner.into_iter().chain([volumes]).map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
-    /// The Node object to register.
-    fn node(&self, features: RuntimeFeatures, status: NodeStatus) -> Node {
+    /// The Node object to register. `pod_ranges` are those that the node already uses.
+    fn node(&self, features: RuntimeFeatures, status: NodeStatus, pod_ranges: &[IpRange]) -> Node {
+        let mut annotations = self.annotations();
+        if !pod_ranges.is_empty() {
+            let ranges: Vec<String> = pod_ranges.iter().map(ToString::to_string).collect();
+            annotations.insert(api::pod_cidr::PREVIOUS_ANNOTATION.to_owned(), ranges.join(","));
+        }
+
         Node {
             metadata: ObjectMeta {
                 name: Some(self.config.node_name.clone()),
                 labels: Some(self.labels(features)),
-                annotations: Some(self.annotations()),
+                annotations: Some(annotations),
                 ..ObjectMeta::default()
             },
             spec: None,
@@ -366,7 +373,7 @@ impl NodeStatusManager {
     async fn register(&self) -> Result<Node, Error> {
         let status = self.current_status(&Node::default()).await;
         let features = self.runtime.features();
-        let node = self.description.node(features, status.clone());
+        let node = self.description.node(features, status.clone(), &self.context.network.pod_ranges());
         match self.nodes().create(json!(node)).await {
             Ok(_) => {
                 self.record_changes(None, &status);

@@ -13,6 +13,7 @@ use network::contract::{ClusterNodes, RemoteNode};
 use crate::api_watch::{ApiWatch, Change};
 use crate::context::Context;
 use crate::name_ownership::NameOwnership;
+use crate::pods::Pods;
 use crate::renewal::Renewal;
 use crate::services;
 
@@ -62,7 +63,13 @@ fn pod_network_nodes(nodes_by_name: &NodesByName, own_name: &str) -> ClusterNode
 }
 
 /// Watches the Nodes, and updates the pod network.
-pub(crate) async fn watch(context: Arc<Context>, client: Client, renewal: Arc<Renewal>, ownership: NameOwnership) {
+pub(crate) async fn watch(
+    context: Arc<Context>,
+    pods: Arc<Pods>,
+    client: Client,
+    renewal: Arc<Renewal>,
+    ownership: NameOwnership,
+) {
     let Context { seam, network, services, .. } = &*context;
     let own_name = context.facts.name.as_str();
     let mut changes = ApiWatch::<Node>::all(&client).start(seam);
@@ -94,7 +101,12 @@ pub(crate) async fn watch(context: Arc<Context>, client: Client, renewal: Arc<Re
             continue;
         }
 
+        let previous_ranges = network.pod_ranges();
         let set = network.set_nodes(&nodes).await;
+        if network.pod_ranges() != previous_ranges {
+            pods.all().iter().for_each(|pod| pod.wake());
+        }
+
         (wait, applied, last_update) = match set {
             Ok(()) => {
                 services.dns().inspect(|dns| dns.set_ranges(&nodes.own_ranges));

@@ -215,6 +215,8 @@ pub(crate) struct ObservedPod {
     pub sandbox: SandboxState,
     /// Addresses of the pod, the primary one first.
     pub addresses: Vec<IpAddr>,
+    /// One of the addresses is outside the node's current pod ranges, so other nodes cannot reach it.
+    pub has_stale_address: bool,
     /// A requested or running resize.
     pub resize: ResizeStatus,
     /// Actual pod-level resources.

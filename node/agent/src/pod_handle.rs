@@ -127,6 +127,11 @@ impl PodHandle {
         self.wake.notify_one();
     }
 
+    /// Makes the worker observe the node and plan again.
+    pub(crate) fn wake(&self) {
+        self.wake.notify_one();
+    }
+
     /// Takes all signals.
     pub(crate) fn take_signals(&self) -> Vec<PodSignal> {
         std::mem::take(&mut *lock(&self.signals))

@@ -11,6 +11,7 @@ mod volume_refresh;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -113,6 +114,7 @@ impl PodWorker {
             let pod = self.allocate(&self.handle.pod());
             self.mark_stale_volumes(&pod);
             self.observed.gone = self.handle.is_gone();
+            self.observed.has_stale_address = self.has_stale_address();
             for signal in self.handle.take_signals() {
                 self.handle_signal(&pod, signal);
             }
@@ -157,6 +159,15 @@ impl PodWorker {
         while let Some(Some(result)) = self.running_steps.next().now_or_never() {
             self.finish_step(pod, result);
         }
+    }
+
+    /// Whether the pod has an address that is neither in the node's pod ranges nor, as on the host network, the node's own.
+    fn has_stale_address(&self) -> bool {
+        let ranges = self.context.network.pod_ranges();
+        let is_current = |address: &IpAddr| {
+            ranges.iter().any(|range| range.contains(*address)) || self.context.facts.addresses.contains(address)
+        };
+        !ranges.is_empty() && !self.observed.addresses.iter().all(is_current)
     }
 
     /// Opens the pod's host ports as long as its network exists.

@@ -1,4 +1,5 @@
-//! Plans for a pod whose sandbox cannot run its next container, because another release of the node started it.
+//! Plans for a pod whose sandbox must be replaced: another release started it and it cannot run the next container, or
+//! the node has lost the range of its address.
 
 use k8s_openapi::api::core::v1::PodSpec;
 use runtime_contract::SANDBOX_OUTDATED;
@@ -13,7 +14,7 @@ use crate::pod;
 /// Stops all containers as a deletion would, and then removes the sandbox. Returns whether such a replacement is under
 /// way. An ephemeral container does not cause one: debugging a pod must not restart it.
 pub(super) fn plan(spec: &PodSpec, observed: &ObservedPod, now: Timestamp, plan: &mut Plan) -> bool {
-    let mut is_needed = false;
+    let mut is_needed = observed.has_stale_address;
     for container in pod::init_containers(spec).iter().chain(&spec.containers) {
         let failure = observed.containers.get(&container.name).and_then(|state| state.creating.failure.as_ref());
         if let Some(failure) = failure.filter(|failure| failure.reason == SANDBOX_OUTDATED) {
@@ -34,7 +35,7 @@ pub(super) fn plan(spec: &PodSpec, observed: &ObservedPod, now: Timestamp, plan:
         }
     }
 
-    if !observed.containers.values().any(|state| state.alive()) {
+    if !observed.containers.values().any(|state| state.alive() || state.creating.busy) {
         step_if_due(&observed.removing, now, Step::RemoveLostSandbox, plan);
     }
     true
