@@ -3,6 +3,9 @@
 //! Several clusters may run on one machine. Each has an id, which its data directory holds, and a slot of addresses
 //! that no other data directory in use has.
 
+mod records;
+pub(super) mod start_checks;
+
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -110,6 +113,9 @@ impl Instance {
                     "{} is missing, but its directory belongs to a cluster: {REMEDY}",
                     file.display()
                 );
+                if privileges == Privileges::Root {
+                    records::check_mounted(&data)?;
+                }
                 None
             }
             Err(error) => return Err(error).with_context(|| format!("cannot read {}", file.display())),
@@ -119,16 +125,27 @@ impl Instance {
         let (slot, _claims) = match privileges {
             Privileges::Root => {
                 let claims = lock_claims()?;
-                (claim(&data, known.as_ref().map(|instance| instance.slot))?, Some(claims))
+                let known_slot = known.as_ref().map(|instance| instance.slot);
+                let claimed = claim(&data, known_slot)?;
+                // Stored objects have addresses of the known slot, so it stays even if another directory has its claim.
+                (known_slot.unwrap_or(claimed), Some(claims))
             }
             Privileges::None => (0, None),
         };
         let joined = known.as_ref().and_then(|instance| instance.joined.clone());
         let instance = Self { version: VERSION, id, slot, privileges, joined, data };
-        if known.as_ref().map(|known| (known.slot, &known.id)) != Some((instance.slot, &instance.id)) {
+        if known.is_none() {
             instance.write()?;
         }
         Ok(instance)
+    }
+
+    /// Records the slot and the disk of the data directory on this machine, for after a reboot.
+    pub(crate) fn remember(&self) -> anyhow::Result<()> {
+        match self.privileges {
+            Privileges::Root => records::save(&self.data, self.slot),
+            Privileges::None => Ok(()),
+        }
     }
 
     fn parse(bytes: &[u8], file: &Path) -> anyhow::Result<Self> {
@@ -382,7 +399,12 @@ fn claim(data: &Path, known: Option<u8>) -> anyhow::Result<u8> {
     // A pod with one of the machine's own addresses would be unreachable. That happens if the machine is itself a pod.
     let own: Vec<IpAddr> = machine_addresses()?.into_iter().map(|(address, _)| address).collect();
 
-    for slot in known.into_iter().chain(slots_apart_from(&own)) {
+    // Clusters that have not started since the last boot have no claim yet, so their slots come last.
+    let reserved = records::reserved_slots()?;
+    let mut candidates: Vec<u8> = slots_apart_from(&own).collect();
+    candidates.sort_by_key(|slot| reserved.contains(slot));
+
+    for slot in known.into_iter().chain(candidates) {
         let file = dir.join(slot.to_string());
         let free = match fs::read(&file) {
             Ok(owner) => owner == name || !needs_slot(Path::new(&*String::from_utf8_lossy(&owner))),

@@ -48,7 +48,7 @@ impl Refusal {
             Self::StoreMissing => {
                 "server/store is missing or empty, and this data directory has the keys of a cluster that it is not a \
                  member of: pass --join to join that cluster, or restore a backup (see docs/recovery.md); to create a new \
-                 cluster instead, delete the `server` subdirectory"
+                 cluster instead, run `bireme down` and move the data directory away"
             }
             Self::KeysMissing => {
                 "server/pki is missing or empty, but this data directory has the state of a cluster: copy that directory \

@@ -213,7 +213,7 @@ pub(crate) fn resolve_server(flags: &Server, privileges: Privileges) -> anyhow::
         cluster_init
             || settings.join_target.is_some()
             || ["server/store", "server/pki"].iter().any(|part| dir.join(part).exists()),
-        "{} has no cluster yet: pass --cluster-init to create one, or --join and --token to join one",
+        "{} has no cluster yet: pass --cluster-init to create one, or --join and --token to join one; if it had one, check that its disk is mounted",
         dir.display(),
     );
     Ok(settings)

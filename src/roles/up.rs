@@ -24,7 +24,7 @@ use tokio::signal::unix::{self, SignalKind, signal};
 use super::audit::make_log_folder;
 use super::child::{Child, User};
 use super::identity::{Identity, NodeCredentials};
-use super::instance::Instance;
+use super::instance::{Instance, start_checks};
 use super::launch::{JANITOR, JanitorLaunch, NODE, NodeLaunch, SERVER, ServerLaunch, ServerReport};
 use super::logging::{ChildLog, LogSettings};
 use super::private_files::{private_dir, write_private};
@@ -77,11 +77,19 @@ impl Cluster {
             check_capabilities(&std::fs::read_to_string("/proc/self/status").unwrap_or_default())?;
         }
         node_address::check(&settings.host.address_source)?;
+        start_checks::check_not_replacing(settings)?;
 
         // Children of a killed parent outlive it for a moment, and still use the directory after its lock is free.
         let instance = Instance::open(&settings.data_dir, settings.privileges)?;
         let lock = instance.lock()?;
         instance.wait_for_earlier()?;
+        if !settings.ephemeral {
+            if settings.parts != Parts::Server {
+                start_checks::check_slot_unused(&instance)?;
+            }
+            // The root file system may be read-only or full.
+            instance.remember().unwrap_or_else(|error| progress.print_line(&format!("warning: {error:#}")));
+        }
 
         // The janitor starts first, so that nothing is left behind wherever this process is killed from here on.
         let janitor = match settings.ephemeral {

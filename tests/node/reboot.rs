@@ -299,3 +299,13 @@ fn pods_keep_their_history_across_power_failures_that_damage_files() {
         fixture.push();
     }
 }
+
+#[test]
+fn a_cluster_keeps_its_slot_and_is_never_replaced_by_an_empty_one() {
+    let mut script = Command::new("timeout");
+    script.args(["--signal=KILL", &(LIMIT * 3).as_secs().to_string()]);
+    script.args(["unshare", "--mount-proc", "--net", "--pid", "--kill-child"]);
+    let output = script.args(["bash", "-c", include_str!("data_directory.sh"), "test", BIREME]).output().unwrap();
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(output.status.success(), "{stdout}\n{stderr}");
+}
