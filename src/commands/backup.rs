@@ -3,6 +3,7 @@
 mod cluster_settings;
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::Context;
 use cli::arguments::{Backup, Restore, Target};
@@ -20,6 +21,7 @@ use crate::roles::up::hand_over;
 
 /// Writes a backup. The file appears only when it is complete.
 pub(crate) async fn save(options: &Backup, privileges: Privileges) -> anyhow::Result<()> {
+    check_destination(&options.file, &[options.passphrase_file.as_deref(), options.kubeconfig.as_deref()])?;
     let passphrase = options.passphrase_file.as_deref().map(Passphrase::read).transpose()?;
     let local = settings::default_data_dir(privileges).ok().map(|dir| dir.join("kubeconfig"));
     let target = Target { kubeconfig: options.kubeconfig.clone(), namespace: None };
@@ -28,6 +30,21 @@ pub(crate) async fn save(options: &Backup, privileges: Privileges) -> anyhow::Re
     let manifest = backup::save(&client, &options.file, passphrase.as_ref()).await?;
     let keys = if passphrase.is_some() { ", with keys and settings" } else { "" };
     Progress::new().print_line(&format!("{}: {}{keys}", options.file.display(), describe(&manifest)));
+    Ok(())
+}
+
+/// Refuses to replace a device or pipe with a backup, or a file that is among the command's inputs.
+pub(super) fn check_destination(file: &Path, inputs: &[Option<&Path>]) -> anyhow::Result<()> {
+    let Ok(metadata) = fs::metadata(file) else { return Ok(()) };
+    anyhow::ensure!(metadata.is_file(), "{} is not a regular file: choose another name for the backup", file.display());
+
+    let resolved = file.canonicalize().with_context(|| format!("cannot resolve {}", file.display()))?;
+    let mut inputs = inputs.iter().flatten().filter_map(|input| input.canonicalize().ok());
+    anyhow::ensure!(
+        !inputs.any(|input| resolved.starts_with(input)),
+        "the backup would overwrite {}, which this command reads: choose another name",
+        file.display(),
+    );
     Ok(())
 }
 

@@ -2,7 +2,9 @@
 
 use std::fs;
 use std::io::Write;
+use std::net::{TcpStream, ToSocketAddrs};
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Context;
 use cli::arguments::{Recover, RecoverCommand};
@@ -17,12 +19,18 @@ use crate::roles::server_files::STORE;
 use crate::roles::settings;
 use crate::roles::up::hand_over;
 
+/// Time after which another member counts as not running.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Runs the command with the data directory locked.
 pub(crate) fn run(options: &Recover, privileges: Privileges) -> anyhow::Result<()> {
     let data = options.data_dir.clone().map_or_else(|| settings::default_data_dir(privileges), Ok)?;
     let dir = data.join("server").join(STORE);
     if !fs::exists(&dir).with_context(|| format!("cannot read {}", dir.display()))? {
         return Err(OpenError::NoState { dir }.into());
+    }
+    if let RecoverCommand::Backup { file } = &options.command {
+        super::backup::check_destination(file, &[options.key_file.as_deref(), Some(&dir)])?;
     }
     let keys = settings::read_keys(options.key_file.as_deref())?;
     let instance = Instance::open(&data, privileges)?;
@@ -34,7 +42,7 @@ pub(crate) fn run(options: &Recover, privileges: Privileges) -> anyhow::Result<(
             .command
         {
             RecoverCommand::Backup { file } => write_backup(&store, file),
-            RecoverCommand::Reset => reset(store),
+            RecoverCommand::Reset { force } => reset(store, *force),
         });
 
     // Even a failed attempt may have created files, which the server must be able to open.
@@ -70,8 +78,11 @@ fn write_backup(store: &StoppedStore, path: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn reset(store: StoppedStore) -> anyhow::Result<()> {
+fn reset(store: StoppedStore, force: bool) -> anyhow::Result<()> {
     let (content, others) = (describe(&store), store.other_members());
+    if !force {
+        check_quorum_lost(&others)?;
+    }
     store.reset()?;
 
     let progress = Progress::new();
@@ -80,6 +91,24 @@ fn reset(store: StoppedStore) -> anyhow::Result<()> {
         progress.print_line(&format!("removed members: {}", others.join(", ")));
     }
     progress.print_line("start it with its usual command; other nodes must join again without their server/store");
+    Ok(())
+}
+
+/// Refuses a reset while the other members can have a quorum. It would stop them, and discard their newer writes.
+fn check_quorum_lost(others: &[String]) -> anyhow::Result<()> {
+    let is_running = |member: &&str| {
+        let mut addresses = member.to_socket_addrs().into_iter().flatten();
+        addresses.any(|address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok())
+    };
+    let running: Vec<&str> = others.iter().map(String::as_str).filter(is_running).collect();
+
+    let members = others.len() + 1;
+    anyhow::ensure!(
+        running.len() <= members / 2,
+        "a majority of the control-plane nodes is still running ({}), and a reset would discard their newer writes: \
+         start this node as usual or let it rejoin (see docs/recovery.md); to reset anyway, pass --force",
+        running.join(", "),
+    );
     Ok(())
 }
 

@@ -42,6 +42,9 @@ fn a_cluster_is_restored_from_its_backup_and_its_pods_keep_running() {
         false,
         "cannot write /nowhere/backup",
     );
+    check_output(&bireme(&["backup", &kubeconfig, "--kubeconfig", &kubeconfig]), false, "would overwrite");
+    let folder = cluster.folder().display().to_string();
+    check_output(&bireme(&["backup", &folder, "--kubeconfig", &kubeconfig]), false, "not a regular file");
     create(&kubectl, &map("lost"));
     let lost = field(&kubectl, "configmap/lost", ".metadata.resourceVersion");
     let data = cluster.data().display().to_string();

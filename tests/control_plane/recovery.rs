@@ -74,6 +74,8 @@ fn the_runbook_recovers_from_every_disaster() {
 
     let member = &mut control_plane.members[2];
     member.stop();
+    let reset = member.bireme(&["recover", "reset", "--data-dir", member.data().to_str().unwrap()]);
+    assert!(String::from_utf8_lossy(&reset.stderr).contains("is still running"), "{reset:?}");
     member.address = Member::new().address.clone();
     let third = member.address.clone();
     run_section("A control-plane node has a new address", member, &second);

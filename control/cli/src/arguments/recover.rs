@@ -34,5 +34,9 @@ pub enum RecoverCommand {
     ///
     /// Keeps all objects and keys. The other control-plane nodes can return only as new members. Run this on one node
     /// only.
-    Reset,
+    Reset {
+        /// Reset even if a majority of the control-plane nodes is still running
+        #[arg(long)]
+        force: bool,
+    },
 }
