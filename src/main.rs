@@ -6,7 +6,7 @@ mod commands;
 
 use std::process::ExitCode;
 
-use cli::arguments::{Arguments, Command, KubeContext, Plugin, PluginCommand};
+use cli::arguments::{Arguments, Command, KubeContext, Plugin, PluginCommand, VolumeCommand};
 use runtime_contract::privileges::Privileges;
 
 use roles::process_setup::single_threaded_runtime;
@@ -71,6 +71,7 @@ fn run() -> anyhow::Result<ExitCode> {
         Command::Backup(backup) => single_threaded_runtime()?.block_on(commands::backup::save(&backup, privileges)),
         Command::Restore(restore) => commands::backup::restore(&restore, privileges),
         Command::Recover(recover) => commands::recover::run(&recover, privileges),
+        Command::Volume(command) => run_volume(&command, privileges),
         Command::Demo(demo) => single_threaded_runtime()?.block_on(commands::demo::run(&demo, privileges)),
         Command::Get(get) => {
             run_in_context(&get.target, &get.context, privileges, async |client| cli::get::run(client, &get).await)
@@ -112,6 +113,14 @@ fn run_plugin(plugin: &Plugin, privileges: Privileges) -> anyhow::Result<ExitCod
         commands::plugin::replay(client, replay, privileges).await
     });
     replayed.map(success)
+}
+
+/// Runs a command about PersistentVolumes.
+fn run_volume(command: &VolumeCommand, privileges: Privileges) -> anyhow::Result<()> {
+    let VolumeCommand::AcceptLoss(options) = command;
+    run_in_context(&options.target, &options.context, privileges, async |client| {
+        cli::volume::accept_loss(client, options).await
+    })
 }
 
 /// Returns the exit code of a command that has none of its own.

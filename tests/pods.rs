@@ -6,6 +6,7 @@ mod deletion;
 mod failures;
 mod isolation;
 mod lifecycle;
+mod lost_volumes;
 mod resource_exhaustion;
 mod sandbox;
 mod volumes;

@@ -4,6 +4,7 @@ mod claim;
 mod class;
 mod directory;
 mod matching;
+mod use_record;
 mod volume;
 
 pub use claim::{Claim, claims_of_pod, ephemeral_name, may_have_claims, pods_using_claim, uses_claim};
@@ -13,6 +14,10 @@ pub use directory::{
     VOLUMES_DIRECTORY_ANNOTATION, may_remove_directory,
 };
 pub use matching::{claim_fields, matching_volumes, may_take, volume_fields};
+pub use use_record::{
+    ACCEPT_LOSS_ANNOTATION, LOSS_ACCEPTED, LOSS_REQUESTED, RECORDS_USE_ANNOTATION, USE_ANNOTATION_PREFIX, UseRecord,
+    accept_loss_command, use_annotation,
+};
 pub use volume::{ClaimReference, ReclaimPolicy, Volume, VolumeSource};
 
 /// Annotation of a claim that has been bound. Such a claim never gets another volume.

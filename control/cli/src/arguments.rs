@@ -23,6 +23,7 @@ mod recover;
 mod resources;
 mod token;
 mod user;
+mod volume;
 mod wasm;
 mod why;
 #[cfg(test)]
@@ -40,6 +41,7 @@ pub use resources::{
 };
 pub use token::{RmToken, Token, TokenCommand, Tokens};
 pub use user::{AddUser, RemoveUser, User, UserCommand, Users};
+pub use volume::{AcceptLoss, VolumeCommand};
 pub use wasm::{Inspect, KeptArtifacts, Push, Run, ShowGrants, Volume, Wasm, WasmCommand};
 pub use wasm_build::{Build, GuestKind, Language, New};
 pub use why::Why;
@@ -97,6 +99,9 @@ pub enum Command {
     Restore(Restore),
     /// Back up or reset a stopped control-plane node, after quorum is lost
     Recover(Recover),
+    /// Recover from the loss of a PersistentVolume
+    #[command(subcommand)]
+    Volume(VolumeCommand),
     /// Check whether the cluster on this machine can be upgraded to this release
     Upgrade(Upgrade),
     /// Check this machine for problems and suggest fixes

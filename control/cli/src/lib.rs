@@ -17,6 +17,7 @@ pub mod apply;
 pub mod delete;
 pub mod logs;
 pub mod members;
+pub mod volume;
 
 pub use api_client::{Client, CommandError};
 pub use client::{connect, connect_in};

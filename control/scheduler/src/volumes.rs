@@ -6,7 +6,9 @@ use std::sync::Arc;
 use api::change::Change;
 use api::meta::Key;
 use api::record::{DecodeError, Record};
-use api::storage::{self, BOUND_BY_CONTROLLER, Claim, DIRECTORY_PROVISIONER, SELECTED_NODE, StorageClass, Volume};
+use api::storage::{
+    self, BOUND_BY_CONTROLLER, Claim, DIRECTORY_PROVISIONER, NODE_LABEL, SELECTED_NODE, StorageClass, Volume,
+};
 use api::view::View;
 use serde_json::json;
 
@@ -50,6 +52,8 @@ pub(crate) struct PodClaims<'v> {
     bound: Vec<Volume>,
     /// A claim is bound to a volume that doesn't exist any more.
     has_lost_volume: bool,
+    /// Advice for a provisioned volume whose node has been deleted.
+    deleted_node: Option<String>,
     /// Claims that get a volume once the node is chosen.
     unbound: Vec<UnboundClaim<'v>>,
     /// Placed pods that use a claim which only one pod may use, with their nodes.
@@ -76,6 +80,15 @@ enum VolumeBinding<'a, 'v> {
     Provision,
 }
 
+/// Says what to do if the node of a provisioned volume has been deleted.
+fn deleted_node_advice(view: &View, volume: &Volume, claim: &Claim) -> Option<String> {
+    let node = volume.labels[NODE_LABEL].as_str().filter(|_| volume.provisioner == DIRECTORY_PROVISIONER)?;
+    view.find("", "nodes", "", node).is_none().then(|| {
+        let command = storage::accept_loss_command(&claim.namespace, &claim.name);
+        format!("node(s) lack the volume of the deleted node {node} (join it again, or start empty with `{command}`)")
+    })
+}
+
 impl<'v> PodClaims<'v> {
     /// Reads the claims of a pod.
     pub(crate) fn of(view: &'v View, cluster: &Cluster, pod: &PodNeeds) -> Result<Self, ClaimError> {
@@ -94,7 +107,11 @@ impl<'v> PodClaims<'v> {
     fn add(&mut self, view: &'v View, record: &'v Record, claim: Claim) -> Result<(), ClaimError> {
         if claim.is_bind_completed && claim.phase == "Bound" {
             match view.find("", "persistentvolumes", "", &claim.volume) {
-                Some(volume) => self.bound.push(Volume::of(&volume.decode()?)),
+                Some(volume) => {
+                    let volume = Volume::of(&volume.decode()?);
+                    self.deleted_node = self.deleted_node.take().or_else(|| deleted_node_advice(view, &volume, &claim));
+                    self.bound.push(volume);
+                }
                 None => self.has_lost_volume = true,
             }
             return Ok(());
@@ -125,6 +142,7 @@ impl<'v> PodClaims<'v> {
         let mut refusals = Vec::new();
         if self.bound.iter().any(|volume| !volume.is_accessible_from(&*node.record)) {
             refusals.push(Refusal::lasting("node(s) didn't match PersistentVolume's node affinity"));
+            refusals.extend(self.deleted_node.clone().map(Refusal::lasting));
         }
         refusals.extend(self.bindings(node).err().map(Refusal::lasting));
         if self.has_lost_volume {

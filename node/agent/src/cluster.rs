@@ -52,6 +52,12 @@ impl ClusterError {
         }
     }
 
+    /// Whether the server refused with this HTTP status code.
+    pub(crate) fn has_code(&self, code: u16) -> bool {
+        let Self::Failed { cause, .. } = self else { return code == 404 };
+        matches!(&**cause, kube::Error::Api(status) if status.code == code)
+    }
+
     /// Whether a retry may succeed: the server was busy, failed, or was not reached.
     pub(crate) fn is_retryable(&self) -> bool {
         let Self::Failed { cause, .. } = self else { return false };
@@ -85,6 +91,8 @@ pub(crate) trait Cluster: Send + Sync + std::fmt::Debug {
     async fn claim(&self, namespace: &str, name: &str) -> Result<Option<Claim>, ClusterError>;
     /// A `PersistentVolume`, if it exists.
     async fn volume(&self, name: &str) -> Result<Option<Volume>, ClusterError>;
+    /// Merges `metadata` into that of a `PersistentVolume`, unless the volume has changed since it was read.
+    async fn patch_volume(&self, volume: &Volume, metadata: Value) -> Result<(), ClusterError>;
     /// The handler of a RuntimeClass, if that exists.
     async fn runtime_handler(&self, class: &str) -> Result<Option<String>, ClusterError>;
     /// Requests a token of the pod's service account, bound to the pod.
@@ -181,6 +189,13 @@ impl Cluster for ApiServer {
         let object = RawApi::all::<PersistentVolume>(&self.0).get::<Value>(name).await;
         let object = object.map_err(|cause| ClusterError::of(format!("get persistentvolume {name}"), cause))?;
         Ok(object.as_ref().map(Volume::of))
+    }
+
+    async fn patch_volume(&self, volume: &Volume, metadata: Value) -> Result<(), ClusterError> {
+        let mut patch = json!({ "metadata": metadata });
+        patch["metadata"]["resourceVersion"] = volume.resource_version.as_str().into();
+        let sent = RawApi::all::<PersistentVolume>(&self.0).patch(&volume.name, &Patch::Merge(patch)).await;
+        sent.map(drop).map_err(|cause| ClusterError::of(format!("patch persistentvolume {}", volume.name), cause))
     }
 
     async fn runtime_handler(&self, class: &str) -> Result<Option<String>, ClusterError> {

@@ -32,6 +32,7 @@ use crate::spec::{FetchedObjects, NodeFacts};
 use crate::static_pods::MirrorPods;
 use crate::steps::runtime_class::HandlerCache;
 use crate::volumes::ownership::FsGroup;
+use crate::volumes::provisioned::VolumeRoot;
 use crate::volumes::source_cache::VolumeSourceCache;
 use crate::volumes::{Volumes, token_files};
 
@@ -57,6 +58,7 @@ pub(crate) struct Context {
     pub tokens: TokenCache,
     pub metrics: PodMetrics,
     pub probes: Arc<ProbeMetrics>,
+    pub volume_root: VolumeRoot,
     pub volume_sources: VolumeSourceCache,
     pub object_watches: ObjectWatches,
     pub mirrors: Arc<MirrorPods>,

@@ -358,6 +358,10 @@ impl Cluster for FakeCluster {
     async fn claim(&self, _: &str, _: &str) -> std::result::Result<Option<Claim>, ClusterError> {
         Ok(None)
     }
+    async fn patch_volume(&self, _: &Volume, _: serde_json::Value) -> std::result::Result<(), ClusterError> {
+        Ok(())
+    }
+
     async fn volume(&self, _: &str) -> std::result::Result<Option<Volume>, ClusterError> {
         Ok(None)
     }

@@ -1,27 +1,32 @@
-//! Cleanup of PersistentVolumes on this node: their directories are removed or emptied when the control plane asks for
-//! it; see [`api::storage::NODE`].
+//! Work on this node's PersistentVolumes that no pod causes: removing or emptying their directories when the control
+//! plane asks for it, and keeping their [`records`] of use. A directory that the API does not know is never touched.
 
-use std::collections::BTreeMap;
+mod records;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::storage::{
-    DIRECTORY_FINALIZER, NODE_LABEL, RECYCLED_ANNOTATION, ReclaimPolicy, Volume, VolumeSource, may_remove_directory,
+    ACCEPT_LOSS_ANNOTATION, DIRECTORY_FINALIZER, LOSS_REQUESTED, NODE_LABEL, RECYCLED_ANNOTATION, ReclaimPolicy,
+    Volume, VolumeSource, may_remove_directory, use_annotation,
 };
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Client;
-use kube::api::Patch;
 use runtime_contract::file_tree::{clear_directory, remove_tree};
 use seam::Task;
 use serde_json::{Value, json};
 
-use crate::api_watch::{ApiWatch, Change};
+use crate::api_watch::{ApiWatch, Change, Changes};
 use crate::context::Context;
 use crate::events::{EventType, NewEvent};
 use crate::raw_object::RawApi;
+use crate::steps::blocking;
+use crate::volumes::backing::Backing;
+use crate::volumes::provisioned::VolumeRoot;
 
 /// Wait before a failed watch or cleanup is tried again.
 const RETRY: Duration = Duration::from_secs(5);
@@ -31,7 +36,7 @@ const RETRY: Duration = Duration::from_secs(5);
 struct VolumeTask {
     /// Cleanup of the volume's directory.
     work: VolumeAction,
-    /// Patch of the PersistentVolume after the cleanup.
+    /// Patch of the PersistentVolume's metadata after the cleanup.
     patch: Value,
 }
 
@@ -56,7 +61,7 @@ fn pending_task(object: &Value) -> Option<VolumeTask> {
     }
     if volume.is_deleting && finalizers.iter().any(|finalizer| finalizer == DIRECTORY_FINALIZER) {
         let remaining: Vec<&Value> = finalizers.iter().filter(|finalizer| *finalizer != DIRECTORY_FINALIZER).collect();
-        let done = json!({"metadata": {"finalizers": remaining, "resourceVersion": meta["resourceVersion"]}});
+        let done = json!({"finalizers": remaining});
         let work = match &volume.source {
             VolumeSource::HostPath { path, .. } | VolumeSource::Local(path)
                 if volume.policy == ReclaimPolicy::Delete && may_remove_directory(&volume) =>
@@ -71,67 +76,128 @@ fn pending_task(object: &Value) -> Option<VolumeTask> {
     let is_due = volume.policy == ReclaimPolicy::Recycle
         && volume.phase == "Released"
         && meta["annotations"][RECYCLED_ANNOTATION] != *claim.uid;
-    let done = json!({"metadata": {"annotations": {RECYCLED_ANNOTATION: claim.uid}}});
+    let done = json!({"annotations": {RECYCLED_ANNOTATION: claim.uid}});
     is_due.then(|| VolumeTask { work: VolumeAction::Empty(path.into()), patch: done })
 }
 
-/// Starts cleaning up the node's volumes.
+/// Starts managing the node's volumes.
 pub(crate) fn start(context: &Arc<Context>, client: Client) -> Task {
     context.seam.spawn("volumes of the node", watch_volumes(Arc::clone(context), client))
 }
 
 async fn watch_volumes(context: Arc<Context>, client: Client) {
-    let volumes = RawApi::all::<PersistentVolume>(&client);
-    let mut changes = ApiWatch::<Value>::new(RawApi::all::<PersistentVolume>(&client))
-        .labels(&format!("{NODE_LABEL}={}", context.facts.name))
-        .retry_after(RETRY)
-        .start(&context.seam);
+    let root = context.volume_root.clone();
+    if let Err(error) = blocking(move || root.remember()).await {
+        tracing::warn!(%error, "cannot record the identity of the volumes directory");
+    }
+
+    let watch = |selector: String| {
+        let volumes = RawApi::all::<PersistentVolume>(&client);
+        ApiWatch::<Value>::new(volumes).labels(&selector).retry_after(RETRY).start(&context.seam)
+    };
+    let managed = watch(format!("{NODE_LABEL}={}", context.facts.name));
+    // Static volumes are listed only once, to record their use by an earlier release.
+    let unmanaged = watch(format!("!{NODE_LABEL}")).take(1).boxed();
+    futures::join!(process_changes(&context, managed), process_changes(&context, unmanaged));
+}
+
+/// Processes volumes until there are no more changes and nothing is left to retry.
+async fn process_changes(context: &Context, changes: Changes<Value>) {
+    let mut changes = changes.fuse();
+    // Volumes that cannot be new: those of the initial list, and those that have had a record.
+    let mut known = BTreeSet::new();
+    let mut is_initial = true;
     let mut failed: BTreeMap<String, Box<Value>> = BTreeMap::new();
 
     loop {
         let mut due = BTreeMap::new();
         tokio::select! {
-            batch = changes.next() => {
-                let Some(batch) = batch else { return };
+            Some(batch) = changes.next() => {
                 for Change { key: (_, name), object, .. } in batch {
                     failed.remove(&name);
+                    if object.is_none() {
+                        known.remove(&name);
+                    } else if is_initial || object.iter().any(|volume| !Volume::of(volume).uses.is_empty()) {
+                        known.insert(name.clone());
+                    }
                     due.extend(object.map(|volume| (name, volume)));
                 }
             }
             () = context.seam.sleep(RETRY), if !failed.is_empty() => due = std::mem::take(&mut failed),
+            else => return,
         }
 
+        is_initial = false;
         for (name, volume) in due {
-            if !process_volume(&context, &volumes, &volume).await {
+            if !process_volume(context, &volume, !known.contains(&name)).await {
                 failed.insert(name, volume);
             }
         }
     }
 }
 
-/// Cleans up a volume if necessary. Returns whether nothing is left to do.
-async fn process_volume(context: &Context, volumes: &RawApi, volume: &Value) -> bool {
-    let Some(VolumeTask { work, patch: done }) = pending_task(volume) else {
-        return true;
+/// Does the work that a volume needs, and reports it. Returns whether nothing is left to do.
+async fn process_volume(context: &Context, object: &Value, is_new: bool) -> bool {
+    let volume = Volume::of(object);
+    let metadata = match work_on(context, object, &volume, is_new).await {
+        Ok(Some(metadata)) => metadata,
+        Ok(None) => return true,
+        Err(error) => {
+            tracing::warn!(%error, volume = volume.name, "cannot check or clean up the volume's directory; retrying");
+            return false;
+        }
     };
 
-    let name = api::json::text(volume, "/metadata/name");
-    let reason = if matches!(work, VolumeAction::Empty(_)) { "VolumeFailedRecycle" } else { "VolumeFailedDelete" };
-    let cleaned = tokio::task::spawn_blocking(move || clean_up(&work)).await;
-    if let Err(error) = cleaned.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic())) {
-        tracing::warn!(%error, volume = name, "cannot clean up the volume's directory; retrying");
-        context.events.record(NewEvent::for_volume(volume, EventType::Warning, reason, error.to_string()));
-        return false;
-    }
-
-    match volumes.patch(name, &Patch::Merge(done)).await {
-        // The watch reports a volume that changed meanwhile.
-        Ok(_) | Err(kube::Error::Api(_)) => true,
-        Err(error) => {
-            tracing::debug!(%error, volume = name, "cannot report the volume's cleanup; retrying");
+    match context.cluster.patch_volume(&volume, metadata).await {
+        Err(error) if error.is_retryable() => {
+            tracing::debug!(%error, volume = volume.name, "cannot report the state of the volume; retrying");
             false
         }
+        // The watch reports a volume that changed meanwhile.
+        _ => true,
     }
+}
+
+/// Works on the storage of a volume, and returns the patch of its metadata that reports the result.
+async fn work_on(context: &Context, object: &Value, volume: &Volume, is_new: bool) -> io::Result<Option<Value>> {
+    let (node, root) = (context.facts.name.clone(), context.volume_root.clone());
+    let is_manager = volume.labels[NODE_LABEL] == *node;
+    let task = pending_task(object).filter(|_| is_manager);
+    let Ok(backing) = Backing::of(volume, &node) else { return Ok(task.map(|task| task.patch)) };
+
+    if let Some(VolumeTask { work, patch }) = task {
+        let reason = if matches!(work, VolumeAction::Empty(_)) { "VolumeFailedRecycle" } else { "VolumeFailedDelete" };
+        blocking(move || reclaim(&work, &backing, &root)).await.inspect_err(|error| {
+            context.events.record(NewEvent::for_volume(object, EventType::Warning, reason, error.to_string()));
+        })?;
+        Ok(Some(patch))
+    } else if is_manager && object["metadata"]["annotations"][ACCEPT_LOSS_ANNOTATION] == LOSS_REQUESTED {
+        blocking(move || Ok(Some(json!({"annotations": records::accept_loss(&backing, &node, &root)})))).await
+    } else if records::may_lack_record(volume, &backing) {
+        // A volume that somebody has imported from another cluster is not named after its present claim.
+        let is_new = is_new && volume.claim.as_ref().is_some_and(|claim| volume.name == format!("pvc-{}", claim.uid));
+        let record = blocking(move || records::missing_record(&backing, is_new, &root)).await?;
+        Ok(record.map(|record| json!({"annotations": {use_annotation(&node): record.to_string()}})))
+    } else {
+        Ok(None)
+    }
+}
+
+/// Cleans up a volume, unless its data is on an absent disk and would outlive the cleanup.
+fn reclaim(work: &VolumeAction, backing: &Backing, root: &VolumeRoot) -> io::Result<()> {
+    if *work == VolumeAction::Leave {
+        return Ok(());
+    }
+    if let Some(loss) = backing.cleanup_obstacle(root)? {
+        return Err(io::Error::other(format!(
+            "path {} {loss}. Mount the disk. If it is gone, set the volume's persistentVolumeReclaimPolicy to Retain.",
+            backing.path.display()
+        )));
+    }
+
+    let was_in_root = backing.path.starts_with(&root.0) && backing.path.exists();
+    clean_up(work)?;
+    if was_in_root { root.forget_if_empty() } else { Ok(()) }
 }
 
 fn clean_up(work: &VolumeAction) -> io::Result<()> {

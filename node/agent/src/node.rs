@@ -102,8 +102,9 @@ impl NodeDescription {
     /// Annotations of the node.
     fn annotations(&self) -> BTreeMap<String, String> {
         let volumes = (api::storage::VOLUMES_DIRECTORY_ANNOTATION, self.config.volume_dir.display().to_string());
+        let records_use = (api::storage::RECORDS_USE_ANNOTATION, "true".to_owned());
         let owner = self.config.machine_id.clone().map(|id| (api::node_owner::ANNOTATION, id));
-        owner.into_iter().chain([volumes]).map(|(name, value)| (name.to_owned(), value)).collect()
+        owner.into_iter().chain([volumes, records_use]).map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
     /// The Node object to register. `pod_ranges` are those that the node already uses.

@@ -6,6 +6,7 @@ mod default_store;
 mod hooks;
 mod image;
 mod imports;
+mod persistent_volumes;
 mod resize;
 pub(crate) mod runtime_class;
 mod sandbox;
@@ -92,7 +93,7 @@ impl StepRunner {
 }
 
 /// Runs blocking work outside the async tasks.
-async fn blocking<T: Send + 'static, E: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static, E: Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, E> {
     let span = tracing::Span::current();

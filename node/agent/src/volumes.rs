@@ -3,15 +3,20 @@
 //! Everything here blocks, and is called outside the async tasks. All operations may be repeated: whatever is correct
 //! stays untouched, and changed payload is exchanged atomically.
 
+pub(crate) mod backing;
+mod block_device;
 pub(crate) mod host_path;
 mod huge_pages;
+pub(crate) mod identity;
 mod image;
 pub(crate) mod metrics;
+mod mount_options;
 mod mount_points;
 mod mounts;
 pub(crate) mod ownership;
 pub(crate) mod payload;
 pub(crate) mod persistent;
+pub(crate) mod provisioned;
 pub(crate) mod source;
 pub(crate) mod source_cache;
 mod sub_path;
@@ -31,12 +36,17 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{Flock, FlockArg};
 use runtime_contract::Mount;
 
+use crate::cluster::ClusterError;
 use crate::pod_logs;
 use crate::spec::mounts::MountRequest;
+use crate::volumes::identity::Loss;
 use crate::volumes::ownership::FsGroup;
 use crate::volumes::payload::Payload;
 use crate::volumes::persistent::LocalPersistentVolume;
 use crate::volumes::source::{Medium, Projection, VolumeSource};
+
+/// Reason of the event about a [`VolumeError`], and `waiting.reason` of a container whose PersistentVolume has one.
+pub(crate) const FAILED_MOUNT: &str = "FailedMount";
 
 /// A volume that cannot be used. The message goes into a `FailedMount` event.
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +77,33 @@ pub(crate) enum VolumeError {
         volume: String,
         /// Expected path.
         path: PathBuf,
+    },
+    /// The data of a PersistentVolume is missing.
+    #[error(
+        "MountVolume.SetUp failed for volume \"{volume}\" : path \"{}\" {loss}. Mount the disk or restore the files, and \
+         the pod starts by itself. To continue without the missing data, run `{command}`",
+        path.display()
+    )]
+    Lost {
+        /// PersistentVolume.
+        volume: String,
+        /// Expected path.
+        path: PathBuf,
+        /// State of the path.
+        loss: Loss,
+        /// Command that accepts the loss.
+        command: String,
+    },
+    /// The record of a PersistentVolume's use cannot be read or written.
+    #[error(
+        "MountVolume.SetUp failed for volume \"{volume}\" : it is new, missing or replaced, which needs the API: {cause}"
+    )]
+    Record {
+        /// PersistentVolume.
+        volume: String,
+        /// Cause.
+        #[source]
+        cause: ClusterError,
     },
     /// The image of a volume cannot be pulled.
     #[error("{message}")]
@@ -147,6 +184,21 @@ impl Volumes {
         self.path(&format!("{name}.incomplete"))
     }
 
+    /// Directory for the pod's own mount of a PersistentVolume.
+    pub(crate) fn mount_dir(&self, name: &str) -> PathBuf {
+        self.path(&format!("{name}.mount"))
+    }
+
+    /// Whether a PersistentVolume has been prepared for the pod.
+    pub(crate) fn is_prepared(&self, name: &str) -> bool {
+        self.path(name).exists()
+    }
+
+    /// Prepares storage that has taken the place of a PersistentVolume's storage during the pod's life.
+    pub(crate) fn prepare_replacement(&self, volume: &LocalPersistentVolume) -> Result<(), VolumeError> {
+        volume.prepare(self.group.filter(|_| !volume.read_only))
+    }
+
     /// Whether a volume is complete and contains anything. Mounts are gone after a reboot.
     pub(crate) fn has_files(&self, name: &str) -> bool {
         !self.incomplete_marker(name).exists()
@@ -167,7 +219,7 @@ impl Volumes {
         match &setup.source {
             VolumeSource::HostPath { path, kind } => host_path::check(&setup.name, path, *kind),
             // Change the group only once, not while the pod writes to the volume.
-            VolumeSource::Persistent(_) if path.exists() => Ok(()),
+            VolumeSource::Persistent(_) if self.is_prepared(&setup.name) => Ok(()),
             VolumeSource::Persistent(volume) => {
                 volume.prepare(self.group)?;
                 fs::create_dir_all(&path).map_err(failed)
@@ -311,7 +363,7 @@ impl Volumes {
         };
         let read_only = match &setup.source {
             VolumeSource::Files { .. } | VolumeSource::Image(_) => true,
-            VolumeSource::Persistent(volume) => request.read_only || volume.read_only,
+            VolumeSource::Persistent(volume) => request.read_only || volume.read_only || volume.backing.is_read_only(),
             VolumeSource::HostPath { .. } | VolumeSource::EmptyDir { .. } => request.read_only,
         };
         Ok(Mount {

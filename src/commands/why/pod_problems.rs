@@ -158,6 +158,8 @@ fn container(evidence: &PodEvidence<'_>, status: &Value) -> Option<Problem> {
         Some(error.map_or_else(|| cannot_start(Cause::Image), detailed))
     } else if reason == "CrashLoopBackOff" && last_exit.is_object() {
         Some(crash(evidence, status, last_exit))
+    } else if VOLUME_REASONS.contains(&reason) {
+        Some(cannot_start(Cause::Volume))
     } else if waiting.is_object() {
         Some(cannot_start(Cause::Config))
     } else if state["terminated"].is_object() {

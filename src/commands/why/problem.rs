@@ -34,7 +34,7 @@ impl Cause {
                 Some("Check the image's name and tag, its pull secret, and that the node reaches the registry.")
             }
             Self::Config => Some("Create the missing object, or correct the pod's specification."),
-            Self::Volume => Some("Create the ConfigMap, Secret or PVC of the volume, or correct its name."),
+            Self::Volume => Some("If a ConfigMap, Secret or PVC is not found, create it or correct its name."),
             Self::Probe => Some("Check the probe's port, path or command, and give a slow program a startup probe."),
             Self::Admission => {
                 Some("Change the object to satisfy this rule, or ask an administrator to change the rule.")

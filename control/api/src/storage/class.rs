@@ -23,6 +23,8 @@ pub struct StorageClass {
     pub provisioner: String,
     /// `reclaimPolicy` of its volumes.
     pub policy: String,
+    /// `mountOptions` of its volumes.
+    pub mount_options: Vec<Value>,
     /// Whether volumes are bound or created only once a pod that uses the claim is scheduled.
     pub waits_for_consumer: bool,
     /// Whether claims may be expanded.
@@ -40,6 +42,7 @@ impl StorageClass {
             name: field("/metadata/name"),
             provisioner: field("/provisioner"),
             policy: field("/reclaimPolicy"),
+            mount_options: items(object, "/mountOptions").to_vec(),
             waits_for_consumer: object["volumeBindingMode"] == "WaitForFirstConsumer",
             allows_expansion: boolean(object, "/allowVolumeExpansion"),
             topologies: object["allowedTopologies"].clone(),

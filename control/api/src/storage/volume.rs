@@ -1,13 +1,16 @@
 //! PersistentVolumes, and the selection of one for a claim.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{BOUND_BY_CONTROLLER, CLASS_ANNOTATION, Claim, PROVISIONED_BY};
+use super::{BOUND_BY_CONTROLLER, CLASS_ANNOTATION, Claim, PROVISIONED_BY, USE_ANNOTATION_PREFIX, UseRecord};
 use crate::json::{items, text};
 use crate::node_affinity::{self, NodeLabels};
 use crate::quantity::Quantity;
+
+/// Annotation with the mount options from before the field existed.
+const MOUNT_OPTIONS_ANNOTATION: &str = "volume.beta.kubernetes.io/mount-options";
 
 /// `persistentVolumeReclaimPolicy`: the treatment of a volume whose claim was deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +73,14 @@ pub struct Volume {
     pub policy: ReclaimPolicy,
     /// Source of the volume.
     pub source: VolumeSource,
+    /// Mount options. An item may hold several, separated by commas.
+    pub mount_options: Vec<String>,
+    /// `local.fsType`; empty if it is not set.
+    pub fs_type: String,
+    /// Records of its use, by node.
+    pub uses: BTreeMap<String, UseRecord>,
+    /// `metadata.resourceVersion`.
+    pub resource_version: String,
     /// CSI driver that attaches it, and its name for the volume.
     pub csi: Option<(String, String)>,
     /// Provisioner that created it; empty if it was created by hand.
@@ -102,6 +113,11 @@ impl Volume {
             (None, Some(path)) => VolumeSource::Local(path.to_owned()),
             (None, None) => VolumeSource::Other,
         };
+        let options = items(spec, "/mountOptions").iter().filter_map(Value::as_str);
+        let uses = object["metadata"]["annotations"].as_object().into_iter().flatten().filter_map(|(name, value)| {
+            Some((name.strip_prefix(USE_ANNOTATION_PREFIX)?.to_owned(), UseRecord::parse(value.as_str()?)))
+        });
+
         Self {
             name: field("/metadata/name"),
             class: annotation(CLASS_ANNOTATION).map_or_else(|| field("/spec/storageClassName"), str::to_owned),
@@ -117,6 +133,10 @@ impl Volume {
                 _ => ReclaimPolicy::Retain,
             },
             source,
+            mount_options: options.chain(annotation(MOUNT_OPTIONS_ANNOTATION)).map(str::to_owned).collect(),
+            fs_type: field("/spec/local/fsType"),
+            uses: uses.collect(),
+            resource_version: field("/metadata/resourceVersion"),
             csi: spec["csi"]["driver"].as_str().map(|driver| (driver.to_owned(), field("/spec/csi/volumeHandle"))),
             provisioner: annotation(PROVISIONED_BY).unwrap_or_default().to_owned(),
             is_bound_by_controller: annotation(BOUND_BY_CONTROLLER).is_some(),

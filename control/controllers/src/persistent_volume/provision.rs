@@ -5,7 +5,7 @@ use api::meta::Resource;
 use api::record::Record;
 use api::storage::{
     Claim, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, DirectoryHost, HOSTNAME_LABEL, NODE_LABEL, PROVISIONED_BY,
-    PROVISIONER_ANNOTATIONS, SELECTED_NODE, StorageClass, VOLUMES_DIRECTORY_ANNOTATION,
+    PROVISIONER_ANNOTATIONS, SELECTED_NODE, StorageClass, UseRecord, VOLUMES_DIRECTORY_ANNOTATION, use_annotation,
 };
 use api::view::View;
 use serde_json::{Value, json};
@@ -124,7 +124,7 @@ impl ProvisionRequest<'_> {
     fn volume(&self, name: &str, host: &DirectoryHost) -> Value {
         let Self { record, claim, class, .. } = self;
         let affinity = json!({"key": HOSTNAME_LABEL, "operator": "In", "values": [host.hostname]});
-        json!({
+        let mut volume = json!({
             "metadata": {
                 "name": name, "labels": {NODE_LABEL: host.node}, "annotations": {PROVISIONED_BY: DIRECTORY_PROVISIONER},
                 "finalizers": [DIRECTORY_FINALIZER],
@@ -138,6 +138,15 @@ impl ProvisionRequest<'_> {
                 "persistentVolumeReclaimPolicy": class.policy,
                 "storageClassName": class.name,
             },
-        })
+        });
+
+        // An agent of an earlier release would leave this record in place while pods write to the volume.
+        if host.records_use {
+            volume["metadata"]["annotations"][use_annotation(&host.node)] = UseRecord::Never.to_string().into();
+        }
+        if !class.mount_options.is_empty() {
+            volume["spec"]["mountOptions"] = class.mount_options.clone().into();
+        }
+        volume
     }
 }

@@ -4,7 +4,7 @@ use api::meta::Timestamp;
 use api::record::Record;
 use api::storage::{
     BOUND_BY_CONTROLLER, Claim, ClaimReference, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, NODE_LABEL,
-    RECYCLED_ANNOTATION, ReclaimPolicy, Volume, VolumeSource, may_remove_directory,
+    RECYCLED_ANNOTATION, ReclaimPolicy, Volume, VolumeSource, may_remove_directory, use_annotation,
 };
 use api::view::View;
 use serde_json::{Value, json};
@@ -91,6 +91,8 @@ impl VolumeSync<'_> {
         let mut annotations = json!({BOUND_BY_CONTROLLER: null});
         if !self.object["metadata"]["annotations"][RECYCLED_ANNOTATION].is_null() {
             annotations[RECYCLED_ANNOTATION] = Value::Null;
+            // The next claim expects no data.
+            self.volume.uses.keys().for_each(|node| annotations[use_annotation(node)] = Value::Null);
         }
         let claim = if self.volume.is_bound_by_controller {
             Value::Null
@@ -154,17 +156,19 @@ impl VolumeSync<'_> {
         self.assign_node(None);
     }
 
-    /// Assigns the volume to a node, unless it has one, and sets its finalizers.
+    /// Assigns the volume to a node, preferably one that has its data, and sets its finalizers.
     fn assign_node(&mut self, finalizers: Option<Vec<Value>>) {
         let name = self.volume.labels[NODE_LABEL].as_str().unwrap_or_default();
-        let current = self.view.find("", "nodes", "", name).map(|node| &**node);
-        let Some(node) = current.or_else(|| first_ready_node(self.view, |node| self.volume.is_accessible_from(node)))
+        let find = |name: &str| self.view.find("", "nodes", "", name).map(|node| &**node);
+        let node = self.volume.uses.keys().find_map(|user| find(user)).or_else(|| find(name));
+        let Some(node) = node.or_else(|| first_ready_node(self.view, |node| self.volume.is_accessible_from(node)))
         else {
             return;
         };
-        if current.is_some() && finalizers.is_none() {
+        if node.key.name() == name && finalizers.is_none() {
             return;
         }
+
         let mut metadata = json!({"labels": {NODE_LABEL: node.key.name()}});
         if let Some(finalizers) = finalizers {
             metadata["finalizers"] = finalizers.into();

@@ -4,7 +4,9 @@
 //! [`crate::admit`].
 
 use api::record::Record;
-use api::storage::{NODE_LABEL, claims_of_pod, may_have_claims, uses_claim};
+use api::storage::{
+    DIRECTORY_PROVISIONER, NODE_LABEL, Volume, VolumeSource, claims_of_pod, may_have_claims, uses_claim,
+};
 use api::view::View;
 use api::{gateway, ingress};
 use serde_json::Value;
@@ -54,7 +56,7 @@ pub(super) fn check(node: &str, attributes: &Attributes<'_>, view: &View) -> Res
         }
         // Our own nodes provide volumes, so they read all of them.
         ("", "persistentvolumes", "") => {
-            allow_if(is_read || (is_write && owns_volume(node, attributes, view)), unrelated)
+            allow_if(is_read || (is_write && may_have_volume(node, attributes, view)), unrelated)
         }
         ("storage.k8s.io", "volumeattachments", "") if verb == "get" => {
             let attachment = view.find(group, resource, "", name).and_then(|record| record.decode::<Value>().ok());
@@ -193,9 +195,17 @@ fn is_bound_to(node: &str, attributes: &Attributes<'_>, view: &View) -> bool {
     pod.and_then(|pod| pod.header.facts.pod()).and_then(|facts| facts.node.as_deref()) == Some(node)
 }
 
-/// Whether the volume is a directory on the node.
-fn owns_volume(node: &str, attributes: &Attributes<'_>, view: &View) -> bool {
-    view.find("", "persistentvolumes", "", attributes.name).is_some_and(|volume| volume.label(NODE_LABEL) == Some(node))
+/// Whether the node manages the volume, or can use its path. Admission limits the latter to recording that use.
+fn may_have_volume(node: &str, attributes: &Attributes<'_>, view: &View) -> bool {
+    let Some(record) = view.find("", "persistentvolumes", "", attributes.name) else { return false };
+    let is_usable = |volume: Volume| {
+        volume.source != VolumeSource::Other
+            && volume.claim.is_some()
+            && volume.provisioner != DIRECTORY_PROVISIONER
+            && view.find("", "nodes", "", node).is_some_and(|node| volume.is_accessible_from(&**node))
+    };
+    record.label(NODE_LABEL) == Some(node)
+        || record.decode::<Value>().is_ok_and(|object| is_usable(Volume::of(&object)))
 }
 
 /// Whether a pod on the node refers to the object. A list or watch must select one name by a field selector.

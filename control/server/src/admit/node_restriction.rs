@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use api::json;
 use api::status::Status;
+use api::storage::{ACCEPT_LOSS_ANNOTATION, NODE_LABEL, RECYCLED_ANNOTATION, use_annotation};
 use serde_json::Value;
 
 use super::{AdmissionResult, Review, mirror};
@@ -51,6 +52,7 @@ pub(super) fn check(review: &Review<'_>, object: &mut Value, _: &mut AdmissionRe
         ("", "pods", Operation::Create, _) => mirror::violation(node, object, review.view),
         ("", "pods", _, Some(old)) => refuse_pod_status(node, object, old),
         ("", "persistentvolumeclaims", _, Some(old)) => refuse_claim_status(node, object, old),
+        ("", "persistentvolumes", _, Some(old)) => refuse_volume_change(node, object, old),
         ("coordination.k8s.io", "leases", _, _) if name != node => {
             Some("can only access node lease with the same name as the requesting node".to_owned())
         }
@@ -134,6 +136,28 @@ fn refuse_claim_status(node: &str, object: &Value, old: &Value) -> Option<String
     (new != old).then(|| {
         format!("node \"{node}\" is not allowed to update fields other than status.quantity and status.conditions")
     })
+}
+
+/// Nodes change volumes only to record their own use. The node that manages a volume also reports its cleanup, and
+/// answers requests to accept its loss.
+fn refuse_volume_change(node: &str, object: &Value, old: &Value) -> Option<String> {
+    let is_manager = old["metadata"]["labels"][NODE_LABEL] == node;
+    let own_record = use_annotation(node);
+    let may_annotate =
+        |name: &str| name == own_record || (is_manager && matches!(name, RECYCLED_ANNOTATION | ACCEPT_LOSS_ANNOTATION));
+    let may_differ = |field: &str| {
+        matches!(field, "resourceVersion" | "managedFields" | "annotations") || (is_manager && field == "finalizers")
+    };
+
+    let changes_only = |pointer: &str, is_allowed: &dyn Fn(&str) -> bool| {
+        let [new, old] = [object, old].map(|volume| volume.pointer(pointer).unwrap_or(&Value::Null));
+        let mut names = [new, old].into_iter().filter_map(Value::as_object).flat_map(|fields| fields.keys());
+        names.all(|name| new[name] == old[name] || is_allowed(name))
+    };
+    let is_allowed = object["spec"] == old["spec"]
+        && changes_only("/metadata", &may_differ)
+        && changes_only("/metadata/annotations", &may_annotate);
+    (!is_allowed).then(|| format!("node \"{node}\" can only report its own use and cleanup of a volume"))
 }
 
 #[cfg(test)]

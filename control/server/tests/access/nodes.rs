@@ -207,3 +207,32 @@ async fn a_new_node_is_tainted_unless_it_is_ready() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_node_records_only_its_own_use_of_its_own_volumes() {
+    let cluster = Cluster::start().await;
+    let [own, other] = ["n1", "n2"].map(|name| Client::of(&cluster.running.node_bundle(name).unwrap().kubeconfig));
+    for name in ["n1", "n2"] {
+        let node = json!({"metadata": {"name": name, "labels": {"disk": name}}});
+        assert_eq!(cluster.admin.post("/api/v1/nodes", &node).await.0, 201);
+    }
+    let term = json!({"matchExpressions": [{"key": "disk", "operator": "In", "values": ["n1"]}]});
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "local": {"path": "/v"},
+        "claimRef": {"namespace": "default", "name": "data"}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}});
+    let volume = json!({"metadata": {"name": "v"}, "spec": spec});
+    assert_eq!(cluster.admin.post("/api/v1/persistentvolumes", &volume).await.0, 201);
+
+    let path = "/api/v1/persistentvolumes/v";
+    let annotate = |name: &str| json!({"metadata": {"annotations": {name: "value"}}});
+    check(&own, Method::PATCH, path, annotate("used.bireme.dev/n1"), Ok(200)).await;
+    check(&other, Method::PATCH, path, annotate("used.bireme.dev/n2"), Err("and this object")).await;
+    for patch in [
+        annotate("used.bireme.dev/n2"),
+        annotate("bireme.dev/accept-loss"),
+        json!({"metadata": {"labels": {"bireme.dev/node": "n1"}}}),
+        json!({"spec": {"claimRef": null}}),
+    ] {
+        check(&own, Method::PATCH, path, patch, Err("its own use and cleanup of a volume")).await;
+    }
+    cluster.stop().await;
+}

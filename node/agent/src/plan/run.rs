@@ -223,7 +223,7 @@ impl ContainerPlanner<'_> {
                     return;
                 }
                 let due = Backoff::due(state.restart_backoff, crate::time::from_nanoseconds(exit.finished_at));
-                if due <= self.now {
+                if due <= self.now || state.waits_for_volume() {
                     return self.plan_start(container, state);
                 }
                 self.plan.check_at(due);

@@ -94,7 +94,7 @@ impl PodWorker {
         let spec = find_container(pod, &container);
         state.next_resources = spec.as_ref().map(Resources::of_container).unwrap_or_default();
         state.requested_image = spec.and_then(|spec| spec.image);
-        if let Some(exit) = state.exit() {
+        if let Some(exit) = state.exit().filter(|_| !state.waits_for_volume()) {
             let ended = from_nanoseconds(exit.finished_at);
             state.restart_backoff = Some(Backoff::next(state.restart_backoff, BackoffPolicy::CRASH_LOOP, ended, now));
         }

@@ -77,6 +77,7 @@ impl Node {
             pulls: PullContext::open(ImageSettings::default(), dir.path().join("images.json"), &[]),
             services: ServiceWatch::new().listed(),
             policies: PolicyWatch::new(Arc::new(FakeNetwork::default()), seam.metrics()).listed(),
+            volume_root: crate::volumes::provisioned::VolumeRoot(dir.path().join("volumes")),
             volume_sources: crate::volumes::source_cache::VolumeSourceCache::default(),
             object_watches: crate::object_watch::ObjectWatches::default(),
             events,

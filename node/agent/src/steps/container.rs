@@ -16,6 +16,7 @@ use crate::observed::started_at;
 use crate::spec::references::{self, References};
 use crate::spec::{self, ContainerInputs, mounts};
 use crate::time::to_nanoseconds;
+use crate::volumes::FAILED_MOUNT;
 use crate::{history, imports, pod};
 
 impl StepRunner {
@@ -60,6 +61,8 @@ impl StepRunner {
         let config = self.container_config(&container, attempt, image).await.inspect_err(|(reason, message)| {
             if reason == WAITING {
                 self.record_event(Some(name), EventType::Normal, WAITING, message);
+            } else if reason == FAILED_MOUNT {
+                self.record_event(None, EventType::Warning, FAILED_MOUNT, message);
             } else {
                 self.record_event(Some(name), EventType::Warning, "Failed", format!("Error: {message}"));
             }
@@ -204,7 +207,15 @@ impl StepRunner {
         let env = spec::environment(&self.pod, container, &context.facts, &objects, &self.addresses);
         let env = env.map_err(|error| step_failure(REASON, error))?;
         let requests = mounts::mount_requests(container, &env).map_err(|error| step_failure(REASON, error))?;
-        let setups = self.volume_setups_without_files().await.map_err(|error| step_failure(REASON, error))?;
+        let mut setups = self.volume_setups_without_files().await.map_err(|error| step_failure(REASON, error))?;
+        for setup in &mut setups {
+            if requests.iter().any(|request| request.volume == setup.name) {
+                Box::pin(self.open_persistent_volume(setup))
+                    .await
+                    .map_err(|error| step_failure(FAILED_MOUNT, error))?;
+            }
+        }
+
         let volumes = context.volumes(&self.pod);
         let name = container.name.clone();
         let kind = self.sandbox_kind().await;

@@ -11,10 +11,11 @@ use crate::cluster::ClusterError;
 use crate::events::EventType;
 use crate::pod;
 use crate::spec::{FetchedObjects, fields, references};
+use crate::volumes::backing::Backing;
 use crate::volumes::metrics::VolumePlugin;
 use crate::volumes::persistent::LocalPersistentVolume;
 use crate::volumes::source::{self, Projection, VolumeSource};
-use crate::volumes::{VolumeError, VolumeSetup, payload};
+use crate::volumes::{FAILED_MOUNT, VolumeError, VolumeSetup, payload};
 
 impl StepRunner {
     /// Creates the volumes, or refreshes their contents.
@@ -37,7 +38,7 @@ impl StepRunner {
         StepResult::Volumes(outcome.map_err(|error| {
             // The pull of an image has recorded its own events.
             if !matches!(error, VolumeError::Image { .. }) {
-                self.record_event(None, EventType::Warning, "FailedMount", error.to_string());
+                self.record_event(None, EventType::Warning, FAILED_MOUNT, error.to_string());
             }
             (error.reason().to_owned(), error.to_string())
         }))
@@ -65,7 +66,15 @@ impl StepRunner {
                 // The type of a claim's volume is known only now.
                 self.count_volume(volume);
             }
-            setups.push(VolumeSetup { name: volume.name.clone(), source, payload: files });
+
+            let mut setup = VolumeSetup { name: volume.name.clone(), source, payload: files };
+            // Later checks precede each container's start, so that a lost or hung disk does not stop the refresh of tokens.
+            if matches!(setup.source, VolumeSource::Persistent(_))
+                && !self.context.volumes(&self.pod).is_prepared(&setup.name)
+            {
+                Box::pin(self.open_persistent_volume(&mut setup)).await.inspect_err(count_failure)?;
+            }
+            setups.push(setup);
         }
         Ok(setups)
     }
@@ -131,7 +140,8 @@ impl StepRunner {
             let why = format!("volume {} has volumeMode Block, but is specified in volumeMounts", volume.name);
             return Err(VolumeError::Unprocessed { volume: volume.name.clone(), why });
         }
-        let persistent_volume = VolumeSource::Persistent(LocalPersistentVolume::of(&persistent_volume, read_only)?);
+        let backing = Backing::of(&persistent_volume, &self.context.facts.name)?;
+        let persistent_volume = VolumeSource::Persistent(LocalPersistentVolume::new(backing, read_only));
         self.context.volume_sources.insert(uid, &volume.name, persistent_volume.clone());
         Ok(persistent_volume)
     }

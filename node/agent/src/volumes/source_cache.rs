@@ -5,8 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::volumes::source::VolumeSource;
 
-/// Sources of claimed volumes, by pod and volume. They do not change during a pod's life, and must be known while the
-/// API is away.
+/// Sources of claimed volumes, by pod and volume. They must be known while the API is away.
 #[derive(Debug, Default)]
 pub(crate) struct VolumeSourceCache(Mutex<BTreeMap<(String, String), VolumeSource>>);
 
@@ -20,6 +19,11 @@ impl VolumeSourceCache {
     pub(crate) fn get(&self, uid: &str, volume: &str) -> Option<VolumeSource> {
         let sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         sources.get(&(uid.to_owned(), volume.to_owned())).cloned()
+    }
+
+    /// Forgets the source of a pod's volume.
+    pub(crate) fn remove(&self, uid: &str, volume: &str) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&(uid.to_owned(), volume.to_owned()));
     }
 
     /// Remembers the source of a pod's volume.

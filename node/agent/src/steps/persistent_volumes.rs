@@ -1,0 +1,97 @@
+//! The check of a pod's PersistentVolumes, which precedes the start of every container that mounts them.
+
+use api::storage::{UseRecord, Volume, use_annotation};
+use serde_json::json;
+
+use super::{StepRunner, blocking};
+use crate::cluster::ClusterError;
+use crate::events::EventType;
+use crate::pod;
+use crate::volumes::backing::Backing;
+use crate::volumes::persistent::Provisioning;
+use crate::volumes::source::VolumeSource;
+use crate::volumes::{VolumeError, VolumeSetup};
+
+/// Maximum number of immediate attempts to record the use of a volume that others change at the same time.
+const RECORD_ATTEMPTS_MAX: usize = 4;
+
+impl StepRunner {
+    /// Checks that a PersistentVolume has its data, records its use, and mounts it if necessary. Other volumes are left
+    /// alone. Storage that is as recorded needs no API request.
+    pub(super) async fn open_persistent_volume(&self, setup: &mut VolumeSetup) -> Result<(), VolumeError> {
+        let VolumeSource::Persistent(volume) = &mut setup.source else { return Ok(()) };
+        let (volumes, uid) = (self.context.volumes(&self.pod), pod::uid(&self.pod));
+
+        let backing = volume.backing.clone();
+        let found = blocking(move || backing.inspect().map_err(backing.failed("inspect"))).await?;
+        let recorded = volume.backing.record.as_ref().and_then(UseRecord::current);
+        let has_changed = found.as_ref().is_none_or(|found| recorded != Some(found.identity.as_str()));
+        let is_prepared = volumes.is_prepared(&setup.name);
+        let is_replacement = has_changed && is_prepared && recorded.is_some();
+        if has_changed {
+            let predates_records = is_prepared && recorded.is_none() && found.is_some_and(|found| found.has_data);
+            match self.record_use(&volume.name, is_prepared).await {
+                // A pod that an earlier release started keeps restarting on its data during an API outage.
+                Err(VolumeError::Record { cause, .. }) if predates_records && cause.is_retryable() => {}
+                backing => *volume.backing = backing?,
+            }
+        }
+
+        let (backing, dir) = (volume.backing.clone(), volumes.mount_dir(&setup.name));
+        let mounted =
+            blocking(move || backing.mount(&dir).map_err(backing.failed("mount, with its mountOptions,"))).await;
+        // The next attempt must see corrected options.
+        volume.path = mounted.inspect_err(|_| self.context.volume_sources.remove(uid, &setup.name))?;
+        if is_replacement {
+            let volume = volume.clone();
+            blocking(move || volumes.prepare_replacement(&volume)).await?;
+        }
+        self.context.volume_sources.insert(uid, &setup.name, setup.source.clone());
+        Ok(())
+    }
+
+    /// Opens the storage of a volume by its current record in the API, and updates that record.
+    async fn record_use(&self, name: &str, is_used_by_pod: bool) -> Result<Backing, VolumeError> {
+        let failed = |cause| VolumeError::Record { volume: name.to_owned(), cause };
+        for _ in 0..RECORD_ATTEMPTS_MAX {
+            let volume = self.context.cluster.volume(name).await.map_err(failed)?;
+            let volume = volume.ok_or_else(|| VolumeError::refused(name, "the PersistentVolume has been deleted"))?;
+            let mut backing = Backing::of(&volume, &self.context.facts.name)?;
+            // A pod that an earlier release started has used its volume without a record.
+            backing.record.take_if(|record| is_used_by_pod && *record == UseRecord::Never);
+
+            let (opened, root) = (backing.clone(), self.context.volume_root.clone());
+            let record = blocking(move || opened.open(&root)).await?;
+            match self.write_use_record(&volume, &record).await {
+                Ok(()) => {}
+                Err(error) if error.has_code(409) => continue,
+                // During an upgrade, an older API server lets nodes annotate only provisioned volumes.
+                Err(error) if error.has_code(403) && backing.kind != Provisioning::CreatedOnUse => {
+                    let message = format!("A loss of volume {name} may go unnoticed: {error}");
+                    self.record_event(None, EventType::Warning, "VolumeUseNotRecorded", message);
+                }
+                Err(error) => return Err(failed(error)),
+            }
+            backing.record = Some(record);
+            return Ok(backing);
+        }
+        Err(VolumeError::refused(name, "the PersistentVolume changed while its use was being recorded"))
+    }
+
+    async fn write_use_record(&self, volume: &Volume, record: &UseRecord) -> Result<(), ClusterError> {
+        let node = &self.context.facts.name;
+        let stored = volume.uses.get(node);
+        if stored == Some(record) {
+            return Ok(());
+        }
+
+        let metadata = json!({"annotations": {use_annotation(node): record.to_string()}});
+        self.context.cluster.patch_volume(volume, metadata).await?;
+        if stored.and_then(UseRecord::current).is_some() {
+            let message =
+                format!("The files of volume {} have been replaced, and are taken for a restored copy", volume.name);
+            self.record_event(None, EventType::Warning, "VolumeRestored", message);
+        }
+        Ok(())
+    }
+}
