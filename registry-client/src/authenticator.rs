@@ -1,13 +1,14 @@
 //! Authentication at a registry, as its `WWW-Authenticate` header asks for it: with a token (Docker's "token
 //! authentication") or with the password itself.
 
-use http::HeaderMap;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
+use http::{HeaderMap, Method};
 use reqwest::{Response, Url};
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
 use crate::client::Credentials;
+use crate::redirect;
 use crate::request::{read_body, send};
 use crate::request_error::RequestError;
 
@@ -16,6 +17,11 @@ use crate::request_error::RequestError;
 pub(crate) const IDENTITY_TOKEN: &str = "<token>";
 /// Longest response of a token server, in bytes. Tokens with long lists of permissions have some 10 kB.
 const TOKEN_RESPONSE_MAX: usize = 1 << 20;
+/// Content type of a request that exchanges an identity token.
+const FORM_TYPE: &str = "application/x-www-form-urlencoded";
+
+/// Returns the HTTP client for a host that must not get the registry's client certificate.
+type OtherClient<'a> = dyn Fn(&Url) -> Result<reqwest::Client, RequestError> + Sync + 'a;
 
 /// Kind of credentials that a registry asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,6 +112,11 @@ impl Authenticator {
         Self { credentials, repository: repository.to_owned(), actions, plain_http, authorization: Mutex::default() }
     }
 
+    /// Returns an authenticator for the same repository and actions at another host.
+    pub(crate) fn anonymous(&self) -> Self {
+        Self::new(None, &self.repository, self.actions, false)
+    }
+
     /// Returns the `Authorization` header for the next request.
     pub(crate) async fn authorization_header(&self) -> Option<HeaderValue> {
         self.authorization.lock().await.clone()
@@ -115,6 +126,7 @@ impl Authenticator {
     pub(crate) async fn authenticate(
         &self,
         client: &reqwest::Client,
+        other_client: &OtherClient<'_>,
         response: Response,
         sent: Option<&HeaderValue>,
     ) -> Result<(), RequestError> {
@@ -128,7 +140,7 @@ impl Authenticator {
         let mut header = match challenge {
             Challenge::Bearer { realm, service, scope } => {
                 let scope = self.actions.scope(&self.repository, scope.as_deref());
-                let token = self.fetch_token(client, realm, service, &scope).await?;
+                let token = self.fetch_token(client, other_client, realm, service, &scope).await?;
                 HeaderValue::try_from(format!("Bearer {token}"))
             }
             Challenge::Basic => match &self.credentials {
@@ -151,6 +163,7 @@ impl Authenticator {
     async fn fetch_token(
         &self,
         client: &reqwest::Client,
+        other_client: &OtherClient<'_>,
         mut realm: Url,
         service: Option<String>,
         scope: &str,
@@ -160,10 +173,11 @@ impl Authenticator {
                 "it asks for the password to be sent unencrypted, to {realm}"
             )));
         }
+
         // A login asks for no repository.
         let mut fields = Vec::from_iter((!self.repository.is_empty()).then(|| ("scope", scope.to_owned())));
         fields.extend(service.map(|service| ("service", service)));
-        let request = match &self.credentials {
+        let form = match &self.credentials {
             Some(credentials) if credentials.username == IDENTITY_TOKEN => {
                 fields.push(("grant_type", "refresh_token".to_owned()));
                 fields.push(("client_id", "bireme".to_owned()));
@@ -171,22 +185,35 @@ impl Authenticator {
                 // A form body is encoded like a query.
                 let mut form = realm.clone();
                 form.query_pairs_mut().clear().extend_pairs(&fields);
-                let body = form.query().unwrap_or_default().to_owned();
-                client.post(realm).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(body)
+                form.query().map(str::to_owned)
             }
-            credentials => {
+            _ => {
                 realm.query_pairs_mut().extend_pairs(&fields);
-                let request = client.get(realm);
-                match credentials {
-                    Some(credentials) => request.header(AUTHORIZATION, credentials.basic()),
-                    None => request,
-                }
+                None
             }
         };
-        let response = send(request).await?;
+
+        let method = if form.is_some() { Method::POST } else { Method::GET };
+        let (origin, form) = (&realm.origin(), &form);
+        let send_to = move |url: Url| async move {
+            let request = match (url.origin() == *origin, form, &self.credentials) {
+                (true, Some(form), _) => client.post(url).header(CONTENT_TYPE, FORM_TYPE).body(form.clone()),
+                (true, None, Some(credentials)) => client.get(url).header(AUTHORIZATION, credentials.basic()),
+                (true, None, None) => client.get(url),
+                (false, None, _) => other_client(&url)?.get(url),
+                (false, Some(_), _) => {
+                    let target = url.origin().ascii_serialization();
+                    let why = format!("its token server redirects to {target}, which must not get the identity token");
+                    return Err(RequestError::Permanent(why));
+                }
+            };
+            send(request).await
+        };
+        let response = redirect::follow(&method, realm, send_to).await?;
         if !response.status().is_success() {
             return Err(RequestError::from_response(response).await);
         }
+
         let body = read_body(response, TOKEN_RESPONSE_MAX).await?;
         let token_response: Option<TokenResponse> = serde_json::from_slice(&body).ok();
         let token = token_response.and_then(TokenResponse::into_token);

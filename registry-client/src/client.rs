@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use reqwest::redirect::Policy;
 use tokio::sync::Semaphore;
 
 use crate::authenticator::{Actions, Authenticator};
@@ -11,6 +12,7 @@ use crate::manifest::{Platform, PlatformPreference};
 use crate::manifest_cache::ManifestCache;
 use crate::reference::Reference;
 use crate::remote_repository::RemoteRepository;
+use crate::session::Session;
 
 /// Blobs that a client and its clones fetch at the same time, over all pulls.
 const BLOBS_MAX: usize = 16;
@@ -42,9 +44,11 @@ impl Credentials {
 /// A client for any OCI registry over HTTPS, or HTTP on loopback and where configured. Clones share its connections.
 #[derive(Clone, Debug)]
 pub struct Client {
-    config: Arc<ClientConfig>,
+    pub(crate) config: Arc<ClientConfig>,
     /// HTTP client for hosts without certificates of their own. It holds no credentials.
     shared_http: Arc<OnceLock<reqwest::Client>>,
+    /// HTTP client for downloads from other servers than registries. Only this one follows redirects by itself.
+    download_http: Arc<OnceLock<reqwest::Client>>,
     /// Manifests that need not be fetched again.
     pub(crate) manifests: Option<Arc<ManifestCache>>,
     /// Slots for blobs that are fetched at the same time.
@@ -61,6 +65,7 @@ impl Client {
         Self {
             config: Arc::new(config),
             shared_http: Arc::default(),
+            download_http: Arc::default(),
             manifests: None,
             slots: Arc::new(Semaphore::new(BLOBS_MAX)),
             preferred: PlatformPreference::default(),
@@ -92,7 +97,7 @@ impl Client {
     /// # Errors
     /// When TLS cannot be set up.
     pub fn http_client(&self) -> Result<reqwest::Client, HostError> {
-        self.http(None)
+        cached_client(&self.download_http, Policy::default)
     }
 
     /// Returns a repository at its registry.
@@ -117,9 +122,9 @@ impl Client {
         let plain_http = self.config.uses_plain_http(reference);
         let scheme = if plain_http { "http" } else { "https" };
         let base_url = format!("{scheme}://{host}/v2/{name}").trim_end_matches('/').to_owned();
-        let http = self.http(self.config.settings_for(reference.registry()))?;
         let authenticator = Authenticator::new(credentials.cloned(), name, actions, plain_http);
-        Ok(RemoteRepository { host, base_url, origin: None, http, authenticator })
+        let session = Session::new(self, &base_url, self.config.settings_for(reference.registry()), authenticator)?;
+        Ok(RemoteRepository { host, base_url, origin: None, session })
     }
 
     /// Returns a repository at the mirrors of its registry. They get no credentials.
@@ -128,21 +133,27 @@ impl Client {
         let repositories = mirrors.iter().map(|mirror| {
             let host = mirror.host();
             let base_url = format!("{}/{}", mirror.base_url(), reference.repository());
-            let http = self.http(self.config.settings_for(&host))?;
             let authenticator = Authenticator::new(None, reference.repository(), Actions::Pull, false);
-            Ok(RemoteRepository { host, base_url, origin: Some(reference.registry().to_owned()), http, authenticator })
+            let session = Session::new(self, &base_url, self.config.settings_for(&host), authenticator)?;
+            Ok(RemoteRepository { host, base_url, origin: Some(reference.registry().to_owned()), session })
         });
         repositories.collect()
     }
 
-    fn http(&self, settings: Option<&HostSettings>) -> Result<reqwest::Client, HostError> {
-        if let Some(settings) = settings.filter(|settings| settings.needs_own_client()) {
-            return settings.http_client();
+    /// Returns the HTTP client for a registry with these settings.
+    pub(crate) fn http(&self, settings: Option<&HostSettings>) -> Result<reqwest::Client, HostError> {
+        match settings.filter(|settings| settings.needs_own_client()) {
+            Some(settings) => settings.http_client(Policy::none),
+            None => cached_client(&self.shared_http, Policy::none),
         }
-        if let Some(shared) = self.shared_http.get() {
-            return Ok(shared.clone());
-        }
-        let created = HostSettings::default().http_client()?;
-        Ok(self.shared_http.get_or_init(|| created).clone())
     }
+}
+
+/// Returns a client with the default settings, which is created on first use.
+fn cached_client(cache: &OnceLock<reqwest::Client>, redirects: fn() -> Policy) -> Result<reqwest::Client, HostError> {
+    if let Some(client) = cache.get() {
+        return Ok(client.clone());
+    }
+    let created = HostSettings::default().http_client(redirects)?;
+    Ok(cache.get_or_init(|| created).clone())
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use reqwest::redirect::Policy;
 use reqwest::{Certificate, Identity, Proxy, Url};
 use serde::{Deserialize, Serialize};
 
@@ -87,9 +88,14 @@ impl Mirror {
 
     /// `host[:port]`, the key of its own settings.
     pub(crate) fn host(&self) -> String {
-        let host = self.0.host_str().unwrap_or_default();
-        self.0.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
+        host_and_port(&self.0)
     }
+}
+
+/// Returns `host[:port]`, the key of the settings for a URL.
+pub(crate) fn host_and_port(url: &Url) -> String {
+    let host = url.host_str().unwrap_or_default();
+    url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
 }
 
 impl ClientConfig {
@@ -124,6 +130,15 @@ impl ClientConfig {
         };
         names.iter().chain(&[ANY]).find_map(|name| self.registries.get(*name))
     }
+
+    /// Returns the settings of a host to which a registry sends the client. It inherits the registry's CAs unless its
+    /// own entry names some, but never the registry's client certificate.
+    pub(crate) fn settings_for_target(&self, host: &str, registry: Option<&HostSettings>) -> HostSettings {
+        let own = self.settings_for(host);
+        let ca_file =
+            [self.registries.get(host), registry, own].into_iter().find_map(|settings| settings?.ca_file.clone());
+        HostSettings { ca_file, ..own.cloned().unwrap_or_default() }
+    }
 }
 
 impl HostSettings {
@@ -155,15 +170,16 @@ impl HostSettings {
     }
 
     /// Builds an HTTP client with these settings and the proxies of the environment.
-    pub(crate) fn http_client(&self) -> Result<reqwest::Client, HostError> {
+    pub(crate) fn http_client(&self, redirects: fn() -> Policy) -> Result<reqwest::Client, HostError> {
         // A small system may have no certificate authorities. Plain registries work there, and those of `caFile`.
-        self.build_client(reqwest::ClientBuilder::tls_certs_merge)
-            .or_else(|_| self.build_client(reqwest::ClientBuilder::tls_certs_only))
+        self.build_client(redirects(), reqwest::ClientBuilder::tls_certs_merge)
+            .or_else(|_| self.build_client(redirects(), reqwest::ClientBuilder::tls_certs_only))
     }
 
     /// Builds a client; `trust` adds the certificates of `caFile`.
     fn build_client(
         &self,
+        redirects: Policy,
         trust: fn(reqwest::ClientBuilder, Vec<Certificate>) -> reqwest::ClientBuilder,
     ) -> Result<reqwest::Client, HostError> {
         let proxies = ProxySettings::from_env();
@@ -172,6 +188,7 @@ impl HostSettings {
             .user_agent(USER_AGENT)
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE)
+            .redirect(redirects)
             .proxy(proxy);
         builder = trust(builder, self.ca_certificates()?);
         if let Some(identity) = self.identity()? {

@@ -4,15 +4,15 @@
 
 mod upload;
 
-use http::header::{ACCEPT, ACCEPT_ENCODING, AUTHORIZATION, CONTENT_RANGE, HeaderMap, HeaderValue, RANGE};
+use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_RANGE, HeaderMap, HeaderValue, RANGE};
 use http::{Method, StatusCode};
 use reqwest::{Response, Url};
 
-use crate::authenticator::Authenticator;
 use crate::digest::Digest;
 use crate::manifest::{DOCUMENT_LENGTH_MAX, media};
 use crate::request::{read_body, send};
 use crate::request_error::RequestError;
+use crate::session::Session;
 
 pub(crate) use upload::Upload;
 
@@ -28,8 +28,7 @@ pub(crate) struct RemoteRepository {
     pub(crate) base_url: String,
     /// Registry that a mirror stands in for; sent as `ns`, as containerd does.
     pub(crate) origin: Option<String>,
-    pub(crate) http: reqwest::Client,
-    pub(crate) authenticator: Authenticator,
+    pub(crate) session: Session,
 }
 
 /// Response with a blob or a part of it.
@@ -93,11 +92,7 @@ impl RemoteRepository {
 
     /// Sends a request without a body.
     async fn request(&self, method: Method, path: &str, headers: &HeaderMap) -> Result<Response, RequestError> {
-        let (url, method) = (&self.url(path)?, &method);
-        let request = |authorization| {
-            send(self.http.request(method.clone(), url.clone()).headers(headers.clone()).headers(authorization))
-        };
-        self.authenticated(url, request).await
+        self.session.request(method, self.url(path)?, |request| send(request.headers(headers.clone()))).await
     }
 
     /// Returns the URL of a path below the repository.
@@ -109,29 +104,6 @@ impl RemoteRepository {
             url.query_pairs_mut().append_pair("ns", origin);
         }
         Ok(url)
-    }
-
-    /// Sends a request with the headers that authorize it, and again if the registry asks for other ones. Other hosts
-    /// get no credentials, whether the registry names them in a `Location` or redirects to them.
-    async fn authenticated<F: Future<Output = Result<Response, RequestError>>>(
-        &self,
-        url: &Url,
-        request: impl Fn(HeaderMap) -> F,
-    ) -> Result<Response, RequestError> {
-        if !Url::parse(&self.base_url).is_ok_and(|base| base.origin() == url.origin()) {
-            return request(HeaderMap::new()).await;
-        }
-        let mut is_repeated = false;
-        loop {
-            let authorization = self.authenticator.authorization_header().await;
-            let headers = authorization.iter().map(|value| (AUTHORIZATION, value.clone())).collect();
-            let response = request(headers).await?;
-            if response.status() != StatusCode::UNAUTHORIZED || is_repeated {
-                return Ok(response);
-            }
-            self.authenticator.authenticate(&self.http, response, authorization.as_ref()).await?;
-            is_repeated = true;
-        }
     }
 }
 

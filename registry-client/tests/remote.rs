@@ -4,6 +4,7 @@
 
 mod remote {
     pub(crate) mod mock_registry;
+    mod redirects;
 }
 
 use std::collections::BTreeMap;

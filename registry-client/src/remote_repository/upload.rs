@@ -4,21 +4,20 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures::TryStreamExt;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION};
-use http::{Method, StatusCode};
-use reqwest::{Body, Response, Url};
+use http::Method;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue};
+use reqwest::{Body, RequestBuilder, Response};
 use tokio_util::io::ReaderStream;
 
 use super::{RemoteRepository, successful};
 use crate::digest::Digest;
 use crate::progress::Meter;
+use crate::redirect::location;
 use crate::request::{SentBytes, send, send_upload};
 use crate::request_error::RequestError;
 
 /// Bytes that are read and sent at a time.
 const CHUNK_SIZE: usize = 1 << 16;
-/// Most hosts that an upload is redirected to in turn.
-const REDIRECTS_MAX: usize = 5;
 
 /// A blob of this machine that is sent to a registry.
 #[derive(Debug)]
@@ -43,42 +42,9 @@ impl RemoteRepository {
         let begun = successful(self.request(Method::POST, "blobs/uploads/", &empty).await?).await?;
         let mut url = location(&begun)?;
         url.query_pairs_mut().append_pair("digest", blob.digest.as_str());
-        for _ in 0..=REDIRECTS_MAX {
-            let response =
-                self.authenticated(&url, |authorization| self.send_content(&url, authorization, blob)).await?;
-            // The HTTP client follows no redirect of a body that it cannot repeat.
-            if !matches!(response.status(), StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT) {
-                return successful(response).await.map(drop);
-            }
-            url = location(&response)?;
-        }
-        Err(RequestError::Permanent(format!("it redirects the upload more than {REDIRECTS_MAX} times")))
-    }
 
-    async fn send_content(
-        &self,
-        url: &Url,
-        authorization: HeaderMap,
-        blob: &Upload<'_>,
-    ) -> Result<Response, RequestError> {
-        let file = tokio::fs::File::open(blob.path).await;
-        let file = file.map_err(|error| RequestError::Permanent(format!("{}: {error}", blob.path.display())))?;
-        let sent = SentBytes::new(blob.length, Arc::clone(blob.meter));
-        let counter = sent.clone();
-        let chunks =
-            ReaderStream::with_capacity(file, CHUNK_SIZE).inspect_ok(move |chunk| counter.add(chunk.len() as u64));
-        let request = self
-            .http
-            .put(url.clone())
-            .headers(authorization)
-            .header(CONTENT_TYPE, "application/octet-stream")
-            .header(CONTENT_LENGTH, blob.length)
-            .body(Body::wrap_stream(chunks));
-        let response = send_upload(request, &sent).await;
-        if !response.as_ref().is_ok_and(|response| response.status().is_success()) {
-            sent.take_back();
-        }
-        response
+        let response = self.session.request(Method::PUT, url, |request| send_content(request, blob)).await?;
+        successful(response).await.map(drop)
     }
 
     /// Sends a manifest under a tag or digest.
@@ -88,26 +54,26 @@ impl RemoteRepository {
         media_type: &HeaderValue,
         manifest: &[u8],
     ) -> Result<(), RequestError> {
-        let url = &self.url(&format!("manifests/{name}"))?;
-        let request = |authorization| {
-            let request = self.http.put(url.clone()).headers(authorization).header(CONTENT_TYPE, media_type);
-            send(request.body(manifest.to_vec()))
-        };
-        successful(self.authenticated(url, request).await?).await.map(drop)
+        let url = self.url(&format!("manifests/{name}"))?;
+        let put = |request: RequestBuilder| send(request.header(CONTENT_TYPE, media_type).body(manifest.to_vec()));
+        successful(self.session.request(Method::PUT, url, put).await?).await.map(drop)
     }
 }
 
-/// Returns the address that a response names. A registry behind a proxy that ends TLS may call itself `http`.
-fn location(response: &Response) -> Result<Url, RequestError> {
-    let base = response.url();
-    let text = response.headers().get(LOCATION).and_then(|value| value.to_str().ok());
-    let text = text.ok_or_else(|| RequestError::Permanent("it names no address for the upload".to_owned()))?;
-    let mut url = base
-        .join(text)
-        .map_err(|error| RequestError::Permanent(format!("it names an invalid address for the upload: {error}")))?;
-    if base.scheme() == "https" && url.scheme() == "http" && (url.host(), url.port()) == (base.host(), base.port()) {
-        // This fails only for schemes of another kind.
-        url.set_scheme("https").unwrap_or_default();
+async fn send_content(request: RequestBuilder, blob: &Upload<'_>) -> Result<Response, RequestError> {
+    let file = tokio::fs::File::open(blob.path).await;
+    let file = file.map_err(|error| RequestError::Permanent(format!("{}: {error}", blob.path.display())))?;
+    let sent = SentBytes::new(blob.length, Arc::clone(blob.meter));
+    let counter = sent.clone();
+    let chunks = ReaderStream::with_capacity(file, CHUNK_SIZE).inspect_ok(move |chunk| counter.add(chunk.len() as u64));
+
+    let request = request
+        .header(CONTENT_TYPE, "application/octet-stream")
+        .header(CONTENT_LENGTH, blob.length)
+        .body(Body::wrap_stream(chunks));
+    let response = send_upload(request, &sent).await;
+    if !response.as_ref().is_ok_and(|response| response.status().is_success()) {
+        sent.take_back();
     }
-    Ok(url)
+    response
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use registry_client::manifest::{Descriptor, Manifest, media};
-use registry_client::{BlobStore, Digest};
+use registry_client::{BlobStore, Client, ClientConfig, Digest};
 use runtime::images::spin_artifact::SpinArtifact;
 use spin::manifest::{ManifestComponent, Source};
 use wasm::Part;
@@ -111,8 +111,8 @@ fn cached_download(url: &str, digest: &Digest, blobs: &BlobStore) -> anyhow::Res
 }
 
 async fn download(url: &str) -> anyhow::Result<Vec<u8>> {
-    let client = reqwest::Client::builder().timeout(DOWNLOAD_TIMEOUT).build().context("cannot set up TLS")?;
-    let mut response = client.get(url).send().await?.error_for_status()?;
+    let client = Client::new(ClientConfig::default()).http_client()?;
+    let mut response = client.get(url).timeout(DOWNLOAD_TIMEOUT).send().await?.error_for_status()?;
 
     let mut bytes = Vec::new();
     while let Some(chunk) = response.chunk().await? {
