@@ -4,6 +4,7 @@
 //! inside the [`encryption`] of a passphrase.
 
 pub(crate) mod encryption;
+mod in_memory;
 pub(crate) mod metrics;
 mod retention;
 mod s3;
@@ -84,35 +85,41 @@ pub(crate) async fn save(client: &Client, path: &Path, passphrase: Option<&Passp
     let mut partial = PathBuf::from(path);
     partial.as_mut_os_string().push(PARTIAL);
 
-    let written = write(client, &partial, passphrase).await.and_then(|file| {
-        let verified = BackupFile::open(&partial, passphrase).and_then(|mut file| file.verify());
-        let manifest = verified.context("the backup is incomplete; try again")?;
+    let attempt = async {
+        let mut file = create(&partial).with_context(|| format!("cannot write {}", partial.display()))?;
+        write(client, &mut file, &partial, passphrase).await?;
+        let manifest = verify_download(&partial, passphrase)?;
         file_io::rename_durably(&file, &partial, path).with_context(|| format!("cannot write {}", path.display()))?;
-        Ok(manifest)
-    });
+        anyhow::Ok(manifest)
+    };
+    let written = attempt.await;
     if written.is_err() && partial.exists() {
         fs::remove_file(&partial).with_context(|| format!("cannot remove {}", partial.display()))?;
     }
     written
 }
 
-async fn write(client: &Client, path: &Path, passphrase: Option<&Passphrase>) -> anyhow::Result<File> {
-    let cannot_write = || format!("cannot write {}", path.display());
+fn create(path: &Path) -> io::Result<File> {
     // A file that exists may be readable by others, or be a link to another one.
     if path.symlink_metadata().is_ok() {
-        fs::remove_file(path).with_context(cannot_write)?;
+        fs::remove_file(path)?;
     }
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path).with_context(cannot_write)?;
+    File::options().write(true).create_new(true).mode(file_io::OWNER_ONLY).open(path)
+}
 
-    match passphrase {
-        Some(passphrase) => {
-            let mut writer = EncryptingWriter::new(&mut file, passphrase).with_context(cannot_write)?;
-            download(client, full_backup::PATH, &mut writer, path).await?;
-            writer.finish().with_context(cannot_write)?;
-        }
-        None => download(client, "/bireme/backup", &mut file, path).await?,
-    }
-    Ok(file)
+/// Downloads a backup into `file`, which is at `path`.
+async fn write(client: &Client, file: &mut File, path: &Path, passphrase: Option<&Passphrase>) -> anyhow::Result<()> {
+    let Some(passphrase) = passphrase else { return download(client, "/bireme/backup", file, path).await };
+
+    let cannot_write = || format!("cannot write {}", path.display());
+    let mut writer = EncryptingWriter::new(file, passphrase).with_context(cannot_write)?;
+    download(client, full_backup::PATH, &mut writer, path).await?;
+    writer.finish().with_context(cannot_write)?;
+    Ok(())
+}
+
+fn verify_download(path: &Path, passphrase: Option<&Passphrase>) -> anyhow::Result<Manifest> {
+    BackupFile::open(path, passphrase).and_then(|mut file| file.verify()).context("the backup is incomplete; try again")
 }
 
 /// Copies the response from a URL of the API server to `out`, which writes the file at `path`.

@@ -1,5 +1,6 @@
 //! Backup of a cluster, and its restoration after the state is lost.
 
+mod bucket;
 mod rebuild;
 
 use std::fs;

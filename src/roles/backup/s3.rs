@@ -1,12 +1,13 @@
 //! A bucket of S3-compatible storage, which gets copies of scheduled backups.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
+use backends::blobs::s3::protocol::{CONTENT_MD5, HASH_CHUNK_SIZE, RetryPolicy, content_md5, in_amazon_namespace};
 use registry_client::ProxySettings;
-use reqwest::{Certificate, Proxy, RequestBuilder, Url};
+use reqwest::{Certificate, Proxy, RequestBuilder, Response, StatusCode, Url};
 use rusty_s3::actions::ListObjectsV2;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use serde::Deserialize;
@@ -20,6 +21,11 @@ const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
 /// Maximum number of pages of a listing, and maximum size of a response in bytes.
 const PAGES_MAX: usize = 100;
 const RESPONSE_MAX: usize = 8 << 20;
+/// Retries of one request. After them, the schedule tries again later.
+const RETRIES: RetryPolicy = RetryPolicy {
+    delays: &[Duration::from_millis(200), Duration::from_secs(1), Duration::from_secs(5)],
+    max_retry_after: Duration::from_mins(1),
+};
 
 /// Section `backup.s3` of the configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -113,6 +119,25 @@ fn parse_credentials(text: &str) -> Option<Credentials> {
     })
 }
 
+/// A file that is ready to be uploaded.
+pub(super) struct Upload {
+    path: PathBuf,
+    length: u64,
+    checksum: String,
+}
+
+impl Upload {
+    /// Reads the whole file to compute its checksum.
+    pub(super) async fn prepare(path: PathBuf) -> anyhow::Result<Self> {
+        let cannot_read = || format!("cannot read {}", path.display());
+        let file = tokio::fs::File::open(&path).await.with_context(cannot_read)?;
+        let length = file.metadata().await.with_context(cannot_read)?.len();
+        let content = tokio::io::BufReader::with_capacity(HASH_CHUNK_SIZE, file);
+        let checksum = content_md5(content).await.with_context(cannot_read)?;
+        Ok(Self { path, length, checksum })
+    }
+}
+
 /// A client of the objects below one prefix. Names exclude that prefix.
 pub(super) struct S3Client {
     http: reqwest::Client,
@@ -153,7 +178,9 @@ impl S3Client {
         action.with_prefix(format!("{}{start}", self.prefix));
 
         for _ in 0..PAGES_MAX {
-            let body = send(self.http.get(action.sign(SIGNATURE_LIFETIME))).await.with_context(failed)?;
+            let response = send(|| Ok(self.http.get(action.sign(SIGNATURE_LIFETIME)))).await.with_context(failed)?;
+            let body = successful_body(response).await.with_context(failed)?;
+            let body = in_amazon_namespace("ListBucketResult", &body);
             let page = ListObjectsV2::parse_response(&body).with_context(failed)?;
             let keys = page.contents.iter().filter_map(|object| object.key.strip_prefix(&self.prefix));
             names.extend(keys.map(str::to_owned));
@@ -166,27 +193,51 @@ impl S3Client {
     }
 
     /// Uploads a file. S3 creates the object only when it has received all of it.
-    pub(super) async fn upload(&self, name: &str, path: &Path) -> anyhow::Result<()> {
-        let file = tokio::fs::File::open(path).await.with_context(|| format!("cannot read {}", path.display()))?;
-        let length = file.metadata().await.with_context(|| format!("cannot read {}", path.display()))?.len();
-
+    pub(super) async fn upload(&self, name: &str, upload: &Upload) -> anyhow::Result<()> {
+        let Upload { path, length, checksum } = upload;
         let key = format!("{}{name}", self.prefix);
-        let url = self.bucket.put_object(Some(&self.credentials), &key).sign(SIGNATURE_LIFETIME);
-        let request = self.http.put(url).header(http::header::CONTENT_LENGTH, length).body(file);
-        let request = request.timeout(REQUEST_TIMEOUT + Duration::from_secs(length / UPLOAD_RATE_MIN));
-        send(request).await.map(drop).with_context(|| format!("cannot upload {}", self.url(name)))
+        let mut action = self.bucket.put_object(Some(&self.credentials), &key);
+        action.headers_mut().insert(CONTENT_MD5, checksum.as_str());
+
+        let request = || {
+            let file = std::fs::File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
+            let request = self.http.put(action.sign(SIGNATURE_LIFETIME)).body(tokio::fs::File::from_std(file));
+            let request = request.header(http::header::CONTENT_LENGTH, *length).header(CONTENT_MD5, checksum);
+            Ok(request.timeout(REQUEST_TIMEOUT + Duration::from_secs(length / UPLOAD_RATE_MIN)))
+        };
+        let failed = || format!("cannot upload {}", self.url(name));
+        successful_body(send(request).await.with_context(failed)?).await.map(drop).with_context(failed)
     }
 
+    /// Deletes an object if it exists.
     pub(super) async fn delete(&self, name: &str) -> anyhow::Result<()> {
+        let failed = || format!("cannot delete {}", self.url(name));
         let key = format!("{}{name}", self.prefix);
-        let url = self.bucket.delete_object(Some(&self.credentials), &key).sign(SIGNATURE_LIFETIME);
-        send(self.http.delete(url)).await.map(drop).with_context(|| format!("cannot delete {}", self.url(name)))
+        let action = self.bucket.delete_object(Some(&self.credentials), &key);
+
+        let response = send(|| Ok(self.http.delete(action.sign(SIGNATURE_LIFETIME)))).await.with_context(failed)?;
+        if response.status() != StatusCode::NOT_FOUND {
+            successful_body(response).await.with_context(failed)?;
+        }
+        Ok(())
     }
 }
 
-/// Returns the body of a successful response. Errors leave out the signed URL, which is a credential.
-async fn send(request: RequestBuilder) -> anyhow::Result<String> {
-    let mut response = request.send().await.map_err(reqwest::Error::without_url)?;
+/// Sends a request, and a new one while the server is overloaded. Errors leave out the signed URL, which is a credential.
+async fn send(request: impl Fn() -> anyhow::Result<RequestBuilder>) -> anyhow::Result<Response> {
+    let mut retries = 0;
+    loop {
+        let response = request()?.send().await.map_err(reqwest::Error::without_url)?;
+        match RETRIES.delay(retries, response.status(), response.headers(), SystemTime::now()) {
+            Some(delay) => tokio::time::sleep(delay).await,
+            None => return Ok(response),
+        }
+        retries += 1;
+    }
+}
+
+/// Returns the body of a response that is a success.
+async fn successful_body(mut response: Response) -> anyhow::Result<String> {
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(reqwest::Error::without_url)? {
         body.extend_from_slice(&chunk);

@@ -2,10 +2,14 @@
 //!
 //! The parent does this as a client of its own server. The server therefore needs no access to the directory or the
 //! passphrase, and a compromised server cannot read or delete earlier backups.
+//!
+//! The directory and the bucket each have a thread, so that one that fails or hangs does not stop the other.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -17,9 +21,10 @@ use http::Method;
 use seam::Seam;
 
 use super::encryption::Passphrase;
+use super::in_memory::InMemoryBackup;
 use super::metrics::{self, BackupStatus};
 use super::retention::{BackupNames, time_until_due};
-use super::s3::{S3Client, S3Settings};
+use super::s3::{S3Client, S3Settings, Upload};
 use super::settings::BackupSchedule;
 use super::{IDLE_TIMEOUT, PARTIAL};
 use crate::roles::instance::Instance;
@@ -27,6 +32,8 @@ use crate::roles::process_setup::single_threaded_runtime;
 
 /// Delay after a failure, unless the interval is shorter.
 const RETRY_DELAY: Duration = Duration::from_mins(5);
+/// Time for which the bucket waits for an overdue backup of the directory.
+const DIRECTORY_TIMEOUT: Duration = Duration::from_mins(5);
 /// Longest sleep between two looks at the clock: clocks are adjusted, and machines are suspended.
 const SLEEP_MAX: Duration = Duration::from_mins(1);
 /// Values of the metrics' label `destination`.
@@ -40,67 +47,86 @@ pub(crate) struct BackupRunner {
     /// The administrator's kubeconfig. It is read for each backup, because its certificate is renewed.
     kubeconfig: PathBuf,
     server_dir: PathBuf,
-    status: BackupStatus,
+    status: Mutex<BackupStatus>,
     progress: Progress,
 }
 
 impl BackupRunner {
-    /// Runs the schedule until the process exits. It has its own thread, so that a slow disk does not delay signals.
+    /// Runs the schedule until the process exits. It has its own threads, so that a slow disk does not delay signals.
     pub(crate) fn spawn(schedule: &BackupSchedule, instance: &Instance, kubeconfig: &Path) -> anyhow::Result<()> {
-        let mut runner = Self {
+        let runner = Arc::new(Self {
             schedule: schedule.clone(),
             names: BackupNames::new(&instance.id),
             kubeconfig: std::path::absolute(kubeconfig)?,
             server_dir: instance.server_dir(),
-            status: BackupStatus::new(),
+            status: Mutex::default(),
             progress: Progress::new(),
-        };
+        });
+
+        let bucket = schedule.s3.clone().map(|settings| Arc::clone(&runner).spawn_for_bucket(settings)).transpose()?;
+        runner.spawn_for_directory(bucket)
+    }
+
+    fn spawn_for_directory(self: Arc<Self>, bucket: Option<Thread>) -> anyhow::Result<()> {
         let runtime = single_threaded_runtime()?;
         let run = move || {
             loop {
-                sleep(runtime.block_on(runner.run_once()));
+                let newest = self.record(DIRECTORY, runtime.block_on(self.update_directory()));
+                if let Some(bucket) = &bucket {
+                    bucket.unpark();
+                }
+                sleep(newest.map_or(self.retry_delay(), |newest| self.due_in(newest)));
             }
         };
-        std::thread::Builder::new().name("backups".into()).spawn(run).context("cannot start the backup schedule")?;
+        thread::Builder::new().name("backups".into()).spawn(run).context("cannot start the backup schedule")?;
         Ok(())
     }
 
-    /// Does what is due, and returns the time until the next round.
-    async fn run_once(&mut self) -> Duration {
-        let result = self.update_directory().await;
-        let newest = self.record(DIRECTORY, result);
-        let mut is_uploaded = true;
-        if let (Some(newest), Some(settings)) = (newest, self.schedule.s3.clone()) {
-            let result = self.update_bucket(&settings, newest).await;
-            is_uploaded = self.record(S3, result).is_some();
-        }
+    /// Starts a thread that updates the bucket when it is unparked, or when that is overdue.
+    fn spawn_for_bucket(self: Arc<Self>, settings: S3Settings) -> anyhow::Result<Thread> {
+        let runtime = single_threaded_runtime()?;
+        let run = move || {
+            let mut timeout = DIRECTORY_TIMEOUT;
+            loop {
+                thread::park_timeout(timeout);
+                let newest = self.record(S3, runtime.block_on(self.update_bucket(&settings)));
+                timeout = newest.map_or(self.retry_delay(), |newest| self.due_in(newest) + DIRECTORY_TIMEOUT);
+            }
+        };
+        let spawned = thread::Builder::new().name("backups-s3".into()).spawn(run);
+        Ok(spawned.context("cannot start the uploads of backups")?.thread().clone())
+    }
 
-        let retry_delay = RETRY_DELAY.min(self.schedule.interval);
-        match newest.map(|newest| time_until_due(Some(newest), self.schedule.interval, Seam::real().now())) {
-            Some(due_in) if is_uploaded => due_in,
-            Some(due_in) => due_in.min(retry_delay),
-            None => retry_delay,
-        }
+    fn retry_delay(&self) -> Duration {
+        RETRY_DELAY.min(self.schedule.interval)
+    }
+
+    fn due_in(&self, newest: Timestamp) -> Duration {
+        time_until_due(Some(newest), self.schedule.interval, Seam::real().now())
+    }
+
+    fn status(&self) -> MutexGuard<'_, BackupStatus> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Logs and counts a failure, and updates the metrics.
-    fn record<T>(&mut self, destination: &str, result: anyhow::Result<T>) -> Option<T> {
+    fn record<T>(&self, destination: &str, result: anyhow::Result<T>) -> Option<T> {
         if let Err(error) = &result {
-            self.status.entry(destination.to_owned()).or_default().failures += 1;
+            self.status().entry(destination.to_owned()).or_default().failures += 1;
             self.progress.print_line(&format!("the scheduled backup failed; trying again later: {error:#}"));
         }
-        if let Err(error) = metrics::publish(&self.server_dir, &self.status) {
+        if let Err(error) = metrics::publish(&self.server_dir, &self.status()) {
             self.progress.print_line(&format!("cannot update the metrics of backups: {error}"));
         }
         result.ok()
     }
 
-    fn record_newest(&mut self, destination: &str, time: Timestamp) {
-        self.status.entry(destination.to_owned()).or_default().last_success = time.as_second();
+    fn record_newest(&self, destination: &str, time: Timestamp) {
+        self.status().entry(destination.to_owned()).or_default().last_success = time.as_second();
     }
 
     /// Takes a backup if one is due, and then deletes expired ones. Returns the time of the newest backup.
-    async fn update_directory(&mut self) -> anyhow::Result<Timestamp> {
+    async fn update_directory(&self) -> anyhow::Result<Timestamp> {
         let directory = self.schedule.directory.clone();
         let now = Timestamp::from_second(Seam::real().now().as_second())?;
         let mut files =
@@ -128,30 +154,71 @@ impl BackupRunner {
         Ok(now)
     }
 
-    /// Uploads the newest backup of the directory if the bucket lacks it, and then deletes expired ones there.
-    async fn update_bucket(&mut self, settings: &S3Settings, newest: Timestamp) -> anyhow::Result<()> {
-        let client = S3Client::new(settings)?;
-        let mut objects = client.list(self.names.prefix()).await?;
-        if let Some(&uploaded) = self.names.times(&objects, newest).first() {
+    /// Uploads a backup if the bucket needs one, and then deletes expired ones. Returns the time of the newest there.
+    async fn update_bucket(&self, settings: &S3Settings) -> anyhow::Result<Timestamp> {
+        let bucket = S3Client::new(settings)?;
+        let mut objects = bucket.list(self.names.prefix()).await?;
+        let uploaded = self.names.times(&objects, Seam::real().now()).first().copied();
+        if let Some(uploaded) = uploaded {
             self.record_newest(S3, uploaded);
         }
 
+        let newest = match (self.local_backup_after(uploaded).await, uploaded) {
+            (Some((time, file)), _) => self.upload(&bucket, time, &file).await?,
+            (None, Some(uploaded)) if !self.due_in(uploaded).is_zero() => uploaded,
+            (None, _) => self.upload_from_memory(&bucket).await?,
+        };
+
         let name = self.names.name(newest);
         if !objects.contains(&name) {
-            client.upload(&name, &self.schedule.directory.join(&name)).await?;
-            self.progress.print_line(&format!("backup {}: uploaded", client.url(&name)));
-            self.record_newest(S3, newest);
             objects.push(name);
         }
-
         for expired in self.names.expired(&objects, newest, self.schedule.retention) {
-            client.delete(&expired).await?;
+            bucket.delete(&expired).await?;
         }
-        Ok(())
+        Ok(newest)
+    }
+
+    /// Returns the newest backup of the directory, if it is readable and newer than `uploaded`.
+    async fn local_backup_after(&self, uploaded: Option<Timestamp>) -> Option<(Timestamp, Upload)> {
+        let seconds = self.status().get(DIRECTORY)?.last_success;
+        let time = Timestamp::from_second(seconds).ok()?;
+        if time <= uploaded.unwrap_or(Timestamp::UNIX_EPOCH) || time > Seam::real().now() {
+            return None;
+        }
+
+        let file = Upload::prepare(self.schedule.directory.join(self.names.name(time))).await;
+        Some((time, self.record(DIRECTORY, file)?))
+    }
+
+    /// Takes a backup for the bucket alone, and returns its time.
+    async fn upload_from_memory(&self, bucket: &S3Client) -> anyhow::Result<Timestamp> {
+        let now = Timestamp::from_second(Seam::real().now().as_second())?;
+        let backup = InMemoryBackup::download(&self.connect().await?, self.passphrase()?.as_ref()).await?;
+        self.upload(bucket, now, &Upload::prepare(backup.path()).await?).await
+    }
+
+    /// Uploads the backup that was taken at `time`, and returns that time.
+    async fn upload(&self, bucket: &S3Client, time: Timestamp, file: &Upload) -> anyhow::Result<Timestamp> {
+        let name = self.names.name(time);
+        bucket.upload(&name, file).await?;
+        self.progress.print_line(&format!("backup {}: uploaded", bucket.url(&name)));
+        self.record_newest(S3, time);
+        Ok(time)
     }
 
     async fn save(&self, path: &Path) -> anyhow::Result<()> {
-        let passphrase = self.schedule.passphrase_file.as_deref().map(Passphrase::read).transpose()?;
+        let manifest = super::save(&self.connect().await?, path, self.passphrase()?.as_ref()).await?;
+        self.progress.print_line(&format!("backup {}: {}", path.display(), super::describe(&manifest)));
+        Ok(())
+    }
+
+    fn passphrase(&self) -> anyhow::Result<Option<Passphrase>> {
+        self.schedule.passphrase_file.as_deref().map(Passphrase::read).transpose()
+    }
+
+    /// Returns a client of this node's server, once that has the current state.
+    async fn connect(&self) -> anyhow::Result<Client> {
         let kubeconfig = fs::read_to_string(&self.kubeconfig);
         let kubeconfig = kubeconfig.with_context(|| format!("cannot read {}", self.kubeconfig.display()))?;
         let client = Client::from_kubeconfig(&kubeconfig).await?.without_proxy()?;
@@ -161,10 +228,7 @@ impl BackupRunner {
         let read = client.json(empty_request(Method::GET, "/api/v1/namespaces/kube-system", "application/json")?);
         let not_current = "cannot confirm that this control-plane node has the current state";
         tokio::time::timeout(IDLE_TIMEOUT, read).await.context(not_current)?.context(not_current)?;
-
-        let manifest = super::save(&client, path, passphrase.as_ref()).await?;
-        self.progress.print_line(&format!("backup {}: {}", path.display(), super::describe(&manifest)));
-        Ok(())
+        Ok(client)
     }
 }
 
@@ -187,6 +251,6 @@ fn sleep(duration: Duration) {
         if left.is_zero() {
             return;
         }
-        std::thread::sleep(left.min(SLEEP_MAX));
+        thread::sleep(left.min(SLEEP_MAX));
     }
 }

@@ -4,6 +4,7 @@
 //! `PREFIX/.containers/CONTAINER`.
 
 mod client;
+pub mod protocol;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +25,7 @@ use super::{BlobStore, Content, ObjectMetadata};
 use crate::config::Confidential;
 use crate::{Error, Network, Result};
 use client::{Client, Request, Response};
+use protocol::{CONTENT_MD5, content_md5, in_amazon_namespace};
 
 /// Size of the parts of a multipart upload in bytes. Smaller objects take one request.
 pub const PART_SIZE: usize = 8 << 20;
@@ -141,13 +143,20 @@ impl S3Store {
     }
 
     async fn put(&self, key: &str, body: Bytes) -> Result<()> {
-        let url = self.bucket.put_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME);
-        self.client.text("write an object to S3", &Request::with_body(Method::PUT, url, body)).await.map(drop)
+        let checksum = checksum(&body).await?;
+        let request = upload_request(self.bucket.put_object(Some(&self.credentials), key), body, checksum);
+        self.client.text("write an object to S3", &request).await.map(drop)
     }
 
     async fn delete_key(&self, key: &str) -> Result<()> {
         let url = self.bucket.delete_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME);
-        self.client.text("delete an object from S3", &Request::new(Method::DELETE, url)).await.map(drop)
+        let mut response = self.client.send(&Request::new(Method::DELETE, url)).await?;
+        // Unlike Amazon S3, Google Cloud Storage reports a missing object.
+        if response.status() != StatusCode::NOT_FOUND {
+            response = response.successful("delete an object from S3").await?;
+        }
+        response.discard().await;
+        Ok(())
     }
 
     /// Returns up to `count` names after `after`, whether or not the container exists.
@@ -163,6 +172,7 @@ impl S3Store {
 
         for _ in 0..MAX_EMPTY_PAGES {
             let text = self.client.text(ATTEMPT, &Request::new(Method::GET, action.sign(SIGNATURE_LIFETIME))).await?;
+            let text = in_amazon_namespace("ListBucketResult", &text);
             let page = ListObjectsV2::parse_response(&text).map_err(|error| Error::failed(ATTEMPT, error))?;
             // Other clients create an object without a name to represent a directory.
             let names = page.contents.iter().filter_map(|object| object.key.strip_prefix(&prefix));
@@ -181,15 +191,18 @@ impl S3Store {
         let credentials = Some(&self.credentials);
         let url = self.bucket.create_multipart_upload(credentials, key).sign(SIGNATURE_LIFETIME);
         let text = self.client.text(ATTEMPT, &Request::new(Method::POST, url)).await?;
+        let text = in_amazon_namespace("InitiateMultipartUploadResult", &text);
         let created = CreateMultipartUpload::parse_response(&text).map_err(|error| Error::failed(ATTEMPT, error))?;
         let id = created.upload_id();
         let mut pending = PendingUpload { store: self, key, id: Some(id) };
 
         let (mut part, mut tags) = (first, Vec::new());
         for number in 1..=MAX_PARTS {
-            let url = self.bucket.upload_part(credentials, key, number, id).sign(SIGNATURE_LIFETIME);
-            let response = self.client.send(&Request::with_body(Method::PUT, url, part)).await?;
-            let response = response.successful(ATTEMPT).await?;
+            let checksum = checksum(&part).await?;
+            let request = upload_request(self.bucket.upload_part(credentials, key, number, id), part, checksum);
+            let response = self.client.send(&request).await?.successful(ATTEMPT).await?;
+            // Only one part is in memory at a time.
+            drop(request);
             tags.push(
                 response.header(&header::ETAG).ok_or_else(|| Error::failed(ATTEMPT, "a part has no ETag"))?.to_owned(),
             );
@@ -319,6 +332,16 @@ impl BlobStore for S3Store {
         }
         self.delete_key(&key).await
     }
+}
+
+async fn checksum(body: &[u8]) -> Result<String> {
+    content_md5(body).await.map_err(|error| Error::failed("compute the checksum of an upload", error))
+}
+
+/// Signs the upload of an object or a part, including its checksum.
+fn upload_request<'a>(mut action: impl S3Action<'a>, body: Bytes, checksum: String) -> Request {
+    action.headers_mut().insert(CONTENT_MD5, checksum.clone());
+    Request { content_md5: Some(checksum), ..Request::with_body(Method::PUT, action.sign(SIGNATURE_LIFETIME), body) }
 }
 
 /// Content, cut into parts.

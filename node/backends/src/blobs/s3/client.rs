@@ -1,7 +1,7 @@
 //! HTTP/1.1 to one S3 server, over connections that are kept. No error includes a signed URL, which is a credential.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::{HeaderName, Method, StatusCode, header};
@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
+use super::protocol::{CONTENT_MD5, RetryPolicy};
 use crate::{Error, Network, OPERATION_TIMEOUT, Result, with_timeout};
 
 /// Maximum number of connections in use. Further requests wait.
@@ -33,8 +34,11 @@ const MIN_UPLOAD_RATE: u64 = 200_000;
 /// Maximum size in bytes of a response that is not an object.
 const MAX_RESPONSE: usize = 8 << 20;
 
-/// Pauses before a request is repeated because the server is overloaded.
-const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(500)];
+/// Retries are short, because a guest is waiting.
+const RETRIES: RetryPolicy = RetryPolicy {
+    delays: &[Duration::from_millis(100), Duration::from_millis(500)],
+    max_retry_after: Duration::from_secs(2),
+};
 
 type Connection = SendRequest<Full<Bytes>>;
 
@@ -43,6 +47,7 @@ pub(super) struct Request {
     pub(super) method: Method,
     pub(super) url: Url,
     pub(super) range: Option<String>,
+    pub(super) content_md5: Option<String>,
     pub(super) body: Bytes,
     /// Maximum wait for the response, and for each chunk of its body.
     pub(super) timeout: Duration,
@@ -55,7 +60,7 @@ impl Request {
 
     pub(super) fn with_body(method: Method, url: Url, body: Bytes) -> Self {
         let timeout = OPERATION_TIMEOUT + Duration::from_secs(body.len() as u64 / MIN_UPLOAD_RATE);
-        Self { method, url, range: None, body, timeout }
+        Self { method, url, range: None, content_md5: None, body, timeout }
     }
 
     fn to_http(&self) -> Result<http::Request<Full<Bytes>>> {
@@ -65,6 +70,9 @@ impl Request {
             .header(header::HOST, &self.url[Position::BeforeHost..Position::AfterPort]);
         if let Some(range) = &self.range {
             request = request.header(header::RANGE, range);
+        }
+        if let Some(checksum) = &self.content_md5 {
+            request = request.header(CONTENT_MD5, checksum);
         }
         if matches!(self.method, Method::PUT | Method::POST) {
             request = request.header(header::CONTENT_LENGTH, self.body.len());
@@ -108,15 +116,16 @@ impl Client {
 
     /// Returns the response to a request, whatever its status.
     pub(super) async fn send(self: &Arc<Self>, request: &Request) -> Result<Response> {
-        for delay in RETRY_DELAYS {
+        let mut retries = 0;
+        loop {
             let response = self.send_once(request).await?;
-            if !matches!(response.status(), StatusCode::INTERNAL_SERVER_ERROR | StatusCode::SERVICE_UNAVAILABLE) {
-                return Ok(response);
-            }
+            let delay = RETRIES.delay(retries, response.status(), response.inner.headers(), SystemTime::now());
+            let Some(delay) = delay else { return Ok(response) };
+
             response.discard().await;
             tokio::time::sleep(delay).await;
+            retries += 1;
         }
-        self.send_once(request).await
     }
 
     async fn send_once(self: &Arc<Self>, request: &Request) -> Result<Response> {
@@ -221,7 +230,8 @@ impl Response {
         let text = self.text().await.unwrap_or_default();
         let cause =
             error_code(&text).map_or_else(|| format!("status {status}"), |code| format!("status {status}: {code}"));
-        Err(if status.is_server_error() { Error::unavailable(server, cause) } else { Error::failed(attempt, cause) })
+        let is_temporary = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+        Err(if is_temporary { Error::unavailable(server, cause) } else { Error::failed(attempt, cause) })
     }
 
     /// Returns the next chunk of the body.

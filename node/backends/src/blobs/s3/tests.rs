@@ -96,6 +96,24 @@ async fn connections_are_kept_and_replaced_and_failures_are_errors() {
 }
 
 #[tokio::test]
+async fn overloaded_gateways_and_the_responses_of_other_services_are_handled() {
+    let throttled = "HTTP/1.1 429 Slow\r\nRetry-After: 0\r\nContent-Length: 0\r\n\r\n";
+    let timed_out = "HTTP/1.1 504 Late\r\nContent-Length: 0\r\n\r\n";
+    let google = "HTTP/1.1 200 OK\r\n\r\n<?xml version='1.0'?><ListBucketResult xmlns='http://doc.s3.amazonaws.com/2006-03-01'>\
+                  <Contents><Key>blobs/photos/a</Key><Generation>1</Generation></Contents></ListBucketResult>";
+    let bare =
+        "HTTP/1.1 200 OK\r\n\r\n<ListBucketResult><Contents><Key>blobs/photos/b</Key></Contents></ListBucketResult>";
+    let found = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+    let missing = "HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n";
+    let script = vec![vec![throttled, timed_out, google], vec![bare], vec![found, missing]];
+    let (store, _) = open(&scripted_server(script).await, "secret").await;
+
+    assert_eq!(store.list("photos", None).await.unwrap(), ["a"]);
+    assert_eq!(store.list("photos", None).await.unwrap(), ["b"]);
+    store.delete("photos", "c").await.unwrap();
+}
+
+#[tokio::test]
 async fn names_cannot_leave_their_container() {
     let (store, network) = open(&scripted_server(Vec::new()).await, "secret").await;
     for (container, object) in

@@ -1,0 +1,47 @@
+//! A backup in memory, for an upload that cannot rely on the disk.
+
+use std::fs::File;
+use std::io::{self, Seek};
+use std::os::fd::AsRawFd;
+use std::path::PathBuf;
+
+use anyhow::Context;
+use cli::Client;
+use nix::fcntl::{FcntlArg, SealFlag, fcntl};
+use nix::sys::memfd::{MFdFlags, memfd_create};
+
+use super::encryption::Passphrase;
+
+/// Maximum size of the backup in GiB.
+const SIZE_MAX_GIB: u64 = 2;
+
+/// A verified backup in an anonymous file.
+pub(super) struct InMemoryBackup(File);
+
+impl InMemoryBackup {
+    /// Downloads a backup, which is a full one if there is a passphrase.
+    pub(super) async fn download(client: &Client, passphrase: Option<&Passphrase>) -> anyhow::Result<Self> {
+        let failed = || format!("cannot take a backup in memory, where it is limited to {SIZE_MAX_GIB} GiB");
+        let mut backup = Self(create_limited_file().with_context(failed)?);
+        let path = backup.path();
+
+        super::write(client, &mut backup.0, &path, passphrase).await.with_context(failed)?;
+        backup.0.stream_position().and_then(|length| backup.0.set_len(length)).with_context(failed)?;
+
+        super::verify_download(&path, passphrase)?;
+        Ok(backup)
+    }
+
+    /// Returns a path at which this process can open the backup until it is dropped.
+    pub(super) fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+    }
+}
+
+/// Creates a file of the maximum size that cannot grow. Only the parts that are written take memory.
+fn create_limited_file() -> io::Result<File> {
+    let file = File::from(memfd_create(c"backup", MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING)?);
+    file.set_len(SIZE_MAX_GIB << 30)?;
+    fcntl(&file, FcntlArg::F_ADD_SEALS(SealFlag::F_SEAL_GROW))?;
+    Ok(file)
+}
