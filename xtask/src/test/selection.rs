@@ -76,7 +76,7 @@ impl<'a> Selection<'a> {
     }
 }
 
-/// Returns the option that skips tests. It is one argument, because custom harnesses take every other word for a filter.
+/// Returns the option that skips tests.
 fn skip(name: &str) -> String {
     format!("--skip={name}")
 }

@@ -2,7 +2,7 @@
 //! inspects them as a user would.
 //!
 //! A launch needs a single-threaded caller, which libtest is not. So this file has its own `main`, which runs the
-//! checks one after another. Arguments filter by name. Needs root and `/bin/busybox` (package `busybox-static`).
+//! checks on the main thread. Needs root and `/bin/busybox` (package `busybox-static`).
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert")]
 #![allow(clippy::print_stdout, reason = "the report of the checks")]
@@ -22,9 +22,10 @@ mod vm;
 mod volumes;
 mod worker_filter;
 
-use std::io::Write;
-use std::panic::catch_unwind;
 use std::process::ExitCode;
+use std::sync::Once;
+
+use libtest_mimic::{Arguments, ColorSetting, Trial};
 
 /// A named check.
 type Check = (&'static str, fn());
@@ -102,36 +103,25 @@ const CHECKS: &[Check] = &checks! {
 };
 
 fn main() -> ExitCode {
-    let filters: Vec<String> = std::env::args().skip(1).filter(|arg| !arg.starts_with('-')).collect();
+    let in_pod = CHECKS.iter().map(|&(name, check)| {
+        static ENTER_POD: Once = Once::new();
+        Trial::test(name, move || {
+            ENTER_POD.call_once(pod::enter);
+            check();
+            Ok(())
+        })
+    });
     if vm::is_first_process() {
         vm::set_up();
-        pod::enter();
-        vm::report_and_restart(run(CHECKS, &[]).1);
+        let arguments = Arguments { test_threads: Some(1), color: Some(ColorSetting::Never), ..Arguments::default() };
+        vm::report_and_restart(libtest_mimic::run(&arguments, in_pod.collect()).num_failed);
     }
+
     // Runs first, because the other checks leave this process in namespaces and non-dumpable.
-    let on_v2: &[Check] = &checks! { vm: every_check_passes_on_cgroup_v2_alone; };
-    let (passed_on_v2, failed_on_v2) = run(on_v2, &filters);
-    pod::enter();
-    let (passed, failed) = run(CHECKS, &filters);
-    let passed = passed + passed_on_v2;
-    let failed = failed + failed_on_v2;
-    // The format of libtest, which `cargo xtask test` sums.
-    println!("test result: {}. {passed} passed; {failed} failed", if failed == 0 { "ok" } else { "FAILED" });
-    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-/// Runs the selected checks; returns how many passed and failed.
-fn run(checks: &[Check], filters: &[String]) -> (u32, u32) {
-    let is_selected = |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()));
-    let (mut passed, mut failed) = (0, 0);
-    for (name, check) in checks.iter().filter(|(name, _)| is_selected(name)) {
-        // The name comes first, so that a check that hangs can be identified.
-        print!("test {name} ... ");
-        std::io::stdout().flush().unwrap();
-
-        let succeeded = catch_unwind(check).is_ok();
-        *if succeeded { &mut passed } else { &mut failed } += 1;
-        println!("{}", if succeeded { "ok" } else { "FAILED" });
-    }
-    (passed, failed)
+    let in_vm = Trial::test("vm::every_check_passes_on_cgroup_v2_alone", || {
+        vm::every_check_passes_on_cgroup_v2_alone();
+        Ok(())
+    });
+    let arguments = Arguments { test_threads: Some(1), ..Arguments::from_args() };
+    libtest_mimic::run(&arguments, std::iter::once(in_vm).chain(in_pod).collect()).exit_code()
 }

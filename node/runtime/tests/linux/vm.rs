@@ -121,7 +121,7 @@ pub(crate) fn set_up() {
 }
 
 /// Reports the result to the host and restarts the machine, which ends the emulator.
-pub(crate) fn report_and_restart(failed: u32) -> ! {
+pub(crate) fn report_and_restart(failed: u64) -> ! {
     println!("on cgroup v2 alone: {failed} failed");
     sys::restart_machine()
 }

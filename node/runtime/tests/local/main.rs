@@ -2,7 +2,7 @@
 //! agent sees them.
 //!
 //! The runtime executes this program in its hidden roles, so `main` first checks for a role, which libtest cannot.
-//! Arguments filter by name; `bench` measures instead. Needs root and `/bin/busybox` (package `busybox-static`).
+//! The filter `bench` measures instead. Needs root and `/bin/busybox` (package `busybox-static`).
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert")]
 #![allow(clippy::print_stdout, reason = "the report of the checks")]
@@ -24,9 +24,10 @@ mod upgrades;
 mod wasm;
 mod wasm_files;
 
-use std::io::Write;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::ExitCode;
+use std::sync::Arc;
 
+use libtest_mimic::{Arguments, Trial};
 use tokio::runtime::Runtime;
 
 /// A named check, with a tokio runtime to block on.
@@ -108,7 +109,7 @@ const CHECKS: &[Check] = &checks! {
         fifty_sandboxes_leave_no_resources;
 };
 
-fn main() {
+fn main() -> ExitCode {
     compilation::observe_if_compiler();
     if let Some(code) = runtime::roles::run_if_role() {
         std::process::exit(code);
@@ -116,26 +117,23 @@ fn main() {
     assert!(nix::unistd::geteuid().is_root(), "these checks create namespaces, mounts and cgroups: run them as root");
     assert!(std::path::Path::new("/bin/busybox").exists(), "these checks run busybox: install busybox-static");
     rustls::crypto::ring::default_provider().install_default().expect("the first provider");
-    let filters: Vec<String> = std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
-    let tokio = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime");
-    if filters.iter().any(|filter| filter == "bench") {
-        tokio.block_on(bench::start_run_and_exit());
-        return;
-    }
-    let is_selected = |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()));
-    let (mut passed, mut failed) = (0, 0);
-    for (name, check) in CHECKS.iter().filter(|(name, _)| is_selected(name)) {
-        // The name comes first, so that a check that hangs can be identified.
-        print!("test {name} ... ");
-        std::io::stdout().flush().unwrap();
 
-        let started = std::time::Instant::now();
-        let succeeded = catch_unwind(AssertUnwindSafe(|| check(&tokio))).is_ok();
-        *if succeeded { &mut passed } else { &mut failed } += 1;
-        let outcome = if succeeded { "ok" } else { "FAILED" };
-        println!("{outcome} ({:.2} s)", started.elapsed().as_secs_f64());
+    // The checks count the resources of this process, so they run one at a time.
+    let arguments = Arguments { test_threads: Some(1), ..Arguments::from_args() };
+    let tokio = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime");
+    if arguments.filter.as_deref() == Some("bench") {
+        tokio.block_on(bench::start_run_and_exit());
+        return ExitCode::SUCCESS;
     }
-    // The format of libtest, which `cargo xtask test` sums.
-    println!("test result: {}. {passed} passed; {failed} failed", if failed == 0 { "ok" } else { "FAILED" });
-    std::process::exit(failed.min(1));
+
+    let tokio = Arc::new(tokio);
+    let trials = CHECKS.iter().map(|&(name, check)| {
+        let tokio = Arc::clone(&tokio);
+        Trial::test(name, move || {
+            check(&tokio);
+            Ok(())
+        })
+    });
+    // Dropping the runtime would wait for the blocking tasks of a failed check.
+    libtest_mimic::run(&arguments, trials.collect()).exit()
 }
