@@ -128,6 +128,14 @@ fn images_of_both_kinds_move_between_registries_archives_and_pods() {
 }
 
 #[test]
+fn a_private_image_stays_private_under_other_names() {
+    let mut cluster = start(|_| String::new());
+    let registry = DebianRegistry::closed();
+    let variables = [("REGISTRY", &*registry.address.to_string()), ("PASSWORD", PASSWORD)];
+    run(&mut cluster, ". $SCENARIOS/private-images.sh", &variables);
+}
+
+#[test]
 fn compose_runs_linux_and_wasm_services_and_recreates_nothing() {
     let mut cluster = start(|_| String::new());
     let images = Images::serve();

@@ -179,7 +179,8 @@ impl ImageCollector {
             };
             self.collected.get_or_create(&[("reason", reason)]).inc();
         }
-        if let Err(error) = self.context.pulls.access.retain_images(&remaining) {
+        let runtime = &self.context.runtime;
+        if let Err(error) = self.context.pulls.access.retain_images(&remaining, |image| runtime.image_lineage(image)) {
             tracing::warn!(%error, "cannot forget access records of removed images");
         }
         Ok(Some(freed))

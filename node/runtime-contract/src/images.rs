@@ -27,6 +27,29 @@ pub struct NamedImage {
     pub image: Image,
 }
 
+/// The origin of an image on the node. It decides which pods may use an image that no pod has pulled.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ImageLineage {
+    /// It was pulled or imported, and contains no other image of the node.
+    #[default]
+    Independent,
+    /// Docker has pulled it with a user's login, or keeps it without a name.
+    DockerOnly,
+    /// It is a copy or an extension of these images ([`Image::id`]), which all have the same content.
+    DerivedFrom(Vec<String>),
+}
+
+impl ImageLineage {
+    /// Returns the ids of the images that it is derived from. The node may have removed them since.
+    #[must_use]
+    pub fn sources(&self) -> &[String] {
+        match self {
+            Self::DerivedFrom(sources) => sources,
+            Self::Independent | Self::DockerOnly => &[],
+        }
+    }
+}
+
 /// The parts of an image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -47,7 +47,9 @@ pub mod traffic;
 pub use crate::logs::Limits as LogLimits;
 pub use client::{ClientContainer, ClientPod, ContainerDetails, SandboxOwner};
 pub use features::RuntimeFeatures;
-pub use images::{ArchiveStream, IMAGE_IN_USE, ImageDetails, ImageRemoval, ImageService, Layer, NamedImage};
+pub use images::{
+    ArchiveStream, IMAGE_IN_USE, ImageDetails, ImageLineage, ImageRemoval, ImageService, Layer, NamedImage,
+};
 pub use limits::{Limits, QosClass};
 pub use mount::{ImageFiles, Mount, Propagation};
 pub use options::{CgroupOptions, ContainerOptions, Device, ExecOptions, ProcessOptions, Tmpfs, Ulimit};
@@ -435,6 +437,11 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
     /// Lists the images ([`Image::id`]) that cannot be pulled again, which [`Runtime::remove_unused_images`] keeps.
     fn protected_images(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Returns how an image came to the node.
+    fn image_lineage(&self, _image: &Image) -> ImageLineage {
+        ImageLineage::Independent
     }
 
     /// Whether a reference names an image that was built here and that no registry has.

@@ -25,6 +25,7 @@ mod layer_size;
 mod local;
 mod layers;
 mod leases;
+mod lineage;
 mod names;
 pub mod remote_kind;
 pub mod pull;

@@ -38,8 +38,8 @@ use futures::future::LocalBoxFuture;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{
     Container, ContainerConfig, ContainerDetails, ContainerId, ContainerState, Credentials, DiskUsage, Duplex,
-    ExecOutcome, Image, ImageFiles, Limits, LinuxUser, PodUsage, PullProgress, Result, Runtime, RuntimeError,
-    RuntimeEvent, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session, StreamOptions, WasmMetrics,
+    ExecOutcome, Image, ImageFiles, ImageLineage, Limits, LinuxUser, PodUsage, PullProgress, Result, Runtime,
+    RuntimeError, RuntimeEvent, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session, StreamOptions, WasmMetrics,
 };
 use tokio::sync::{mpsc, watch as signal};
 use tokio::task::JoinHandle;
@@ -227,6 +227,10 @@ impl Runtime for LocalRuntime {
 
     fn unimplemented_imports(&self, image: &Image) -> Vec<String> {
         image.imports.iter().filter(|name| wasm::is_stubbed(name)).cloned().collect()
+    }
+
+    fn image_lineage(&self, image: &Image) -> ImageLineage {
+        self.inner.images.lineage(&image.id)
     }
 
     fn is_built(&self, reference: &str) -> bool {

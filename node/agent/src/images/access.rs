@@ -1,13 +1,13 @@
 //! Access to the node's images (KEP-2535): an image that was pulled with a pod's secret is for pods that have an
 //! equivalent secret; for any other pod, the registry must allow the pull first. Images that were there before, or were
-//! pulled without a secret, are for all pods.
+//! pulled without a secret, are for all pods. An image that is derived from another one is as private as that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use runtime_contract::runfile::{self, RunFileError};
-use runtime_contract::{Credentials, Image};
+use runtime_contract::{Credentials, Image, ImageLineage};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -52,6 +52,12 @@ struct ImageAccess {
     secrets: BTreeSet<PullSecret>,
 }
 
+impl ImageAccess {
+    fn allows(&self, secrets: &[PullSecret]) -> bool {
+        self.everybody || secrets.iter().any(|secret| self.secrets.iter().any(|known| known.is_equivalent(secret)))
+    }
+}
+
 /// The stored records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct PullRecords {
@@ -63,16 +69,13 @@ struct PullRecords {
 }
 
 impl PullRecords {
-    fn may_use(&self, image: &Image, secrets: &[PullSecret]) -> bool {
-        match self.pulled.get(&image.id) {
-            Some(access) => {
-                access.everybody
-                    || secrets
-                        .iter()
-                        .any(|secret| access.secrets.iter().any(|known_secret| known_secret.is_equivalent(secret)))
-            }
-            None => !self.coming.contains_key(&image.reference),
-        }
+    fn may_use(&self, image: &Image, lineage: &ImageLineage, secrets: &[PullSecret]) -> bool {
+        let allows = |id: &String| self.pulled.get(id).map(|access| access.allows(secrets));
+        allows(&image.id).unwrap_or_else(|| match lineage {
+            ImageLineage::Independent => !self.coming.contains_key(&image.reference),
+            ImageLineage::DockerOnly => false,
+            ImageLineage::DerivedFrom(sources) => sources.iter().any(|source| allows(source).unwrap_or(true)),
+        })
     }
 
     fn record_pulled(&mut self, image: &Image, secret: Option<PullSecret>) {
@@ -145,8 +148,8 @@ impl ImageAccessControl {
     }
 
     /// Whether a pod with these secrets may use an image.
-    pub(crate) fn may_use(&self, image: &Image, secrets: &[PullSecret]) -> bool {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner).may_use(image, secrets)
+    pub(crate) fn may_use(&self, image: &Image, lineage: &ImageLineage, secrets: &[PullSecret]) -> bool {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner).may_use(image, lineage, secrets)
     }
 
     /// Records that a pull begins.
@@ -174,18 +177,25 @@ impl ImageAccessControl {
         })
     }
 
-    /// Forgets removed images.
+    /// Forgets removed images, unless a remaining one is derived from them.
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub(crate) fn retain_images(&self, images: &[Image]) -> Result<(), RunFileError> {
-        let ids: BTreeSet<&str> = images.iter().map(|image| image.id.as_str()).collect();
-        self.change(|records| records.pulled.retain(|id, _| ids.contains(id.as_str())))
+    pub(crate) fn retain_images(
+        &self,
+        images: &[Image],
+        lineage: impl Fn(&Image) -> ImageLineage,
+    ) -> Result<(), RunFileError> {
+        let sources = images.iter().flat_map(|image| lineage(image).sources().to_vec());
+        let ids: BTreeSet<String> = images.iter().map(|image| image.id.clone()).chain(sources).collect();
+        self.change(|records| records.pulled.retain(|id, _| ids.contains(id)))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use runtime_contract::ImageLineage::Independent;
+
     use super::*;
 
     fn secret(name: &str, uid: &str, password: &str) -> PullSecret {
@@ -199,20 +209,37 @@ mod tests {
         let file = dir.path().join("images.json");
         let (image, public) = (crate::fake::image("r/private"), crate::fake::image("r/public"));
         let accesses = ImageAccessControl::open(file.clone(), &[]);
-        assert!(accesses.may_use(&image, &[]), "an image that was there before is for all pods");
+        assert!(accesses.may_use(&image, &Independent, &[]), "an image that was there before is for all pods");
         accesses.record_pull_intent("r/private").unwrap();
-        assert!(!accesses.may_use(&image, &[]), "the pull has not ended yet");
+        assert!(!accesses.may_use(&image, &Independent, &[]), "the pull has not ended yet");
         accesses.record_pull_result("r/private", Some((&image, Some(secret("a", "1", "p"))))).unwrap();
         accesses.record_pull_intent("r/public").unwrap();
         accesses.record_pull_result("r/public", Some((&public, None))).unwrap();
         let accesses = ImageAccessControl::open(file, &[]);
-        assert!(accesses.may_use(&public, &[]));
-        assert!(!accesses.may_use(&image, &[]));
-        assert!(!accesses.may_use(&image, &[secret("a", "2", "other")]), "another secret of the same name");
-        assert!(accesses.may_use(&image, &[secret("a", "1", "renewed")]), "the same secret");
-        assert!(accesses.may_use(&image, &[secret("b", "3", "p")]), "the same credentials");
-        accesses.retain_images(&[public]).unwrap();
-        assert!(accesses.may_use(&image, &[]), "a removed image that appears again without a pull");
+        assert!(accesses.may_use(&public, &Independent, &[]));
+        assert!(!accesses.may_use(&image, &Independent, &[]));
+        assert!(
+            !accesses.may_use(&image, &Independent, &[secret("a", "2", "other")]),
+            "another secret of the same name"
+        );
+        assert!(accesses.may_use(&image, &Independent, &[secret("a", "1", "renewed")]), "the same secret");
+        assert!(accesses.may_use(&image, &Independent, &[secret("b", "3", "p")]), "the same credentials");
+        accesses.retain_images(&[public], |_| Independent).unwrap();
+        assert!(accesses.may_use(&image, &Independent, &[]), "a removed image that appears again without a pull");
+    }
+
+    #[test]
+    fn a_derived_image_stays_private_after_its_source_is_collected() {
+        let dir = tempfile::tempdir().unwrap();
+        let accesses = ImageAccessControl::open(dir.path().join("images.json"), &[]);
+        let (source, copy) = (crate::fake::image("r/private"), crate::fake::image("copy"));
+        accesses.record_pull_result("r/private", Some((&source, Some(secret("a", "1", "p"))))).unwrap();
+
+        let lineage = ImageLineage::DerivedFrom(vec![source.id]);
+        accesses.retain_images(std::slice::from_ref(&copy), |_| lineage.clone()).unwrap();
+
+        assert!(!accesses.may_use(&copy, &lineage, &[]));
+        assert!(accesses.may_use(&copy, &lineage, &[secret("a", "1", "p")]));
     }
 
     #[test]
@@ -222,10 +249,14 @@ mod tests {
         ImageAccessControl::open(file.clone(), &[]).record_pull_intent("r/private").unwrap();
         let image = crate::fake::image("r/private");
         let accesses = ImageAccessControl::open(file.clone(), std::slice::from_ref(&image));
-        assert!(!accesses.may_use(&image, &[]));
+        assert!(!accesses.may_use(&image, &Independent, &[]));
         std::fs::write(&file, "damaged").unwrap();
-        assert!(!ImageAccessControl::open(file.clone(), std::slice::from_ref(&image)).may_use(&image, &[]));
+        assert!(!ImageAccessControl::open(file.clone(), std::slice::from_ref(&image)).may_use(
+            &image,
+            &Independent,
+            &[]
+        ));
         std::fs::remove_file(&file).unwrap();
-        assert!(!ImageAccessControl::open(file, std::slice::from_ref(&image)).may_use(&image, &[]));
+        assert!(!ImageAccessControl::open(file, std::slice::from_ref(&image)).may_use(&image, &Independent, &[]));
     }
 }

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::PodSpec;
-use runtime_contract::{Image, PullProgress, Reference, RuntimeError, SandboxKind};
+use runtime_contract::{Image, ImageLineage, PullProgress, Reference, RuntimeError, SandboxKind};
 use tokio::sync::mpsc;
 
 use super::credentials::PullCredentials;
@@ -66,10 +66,10 @@ impl StepRunner {
             })?;
             let is_there = local.is_some();
             if let Some(image) = local {
-                let mut is_open = self.context.pulls.access.may_use(&image, &[]);
+                let mut is_open = self.may_use(&image, &[]);
                 if !is_open {
                     let candidates = pod_credentials.insert(self.pod_credentials(&request.parsed).await);
-                    is_open = self.may_use(&image, candidates);
+                    is_open = self.may_use(&image, candidates) || Box::pin(self.may_use_source(&image, &request)).await;
                 }
                 if is_open {
                     let message = format!(
@@ -99,7 +99,33 @@ impl StepRunner {
     /// Whether a pod with these credentials may use an image without asking its registry.
     fn may_use(&self, image: &Image, pod_credentials: &[PullCredentials]) -> bool {
         let secrets: Vec<_> = pod_credentials.iter().filter_map(|candidate| candidate.secret.clone()).collect();
-        self.context.pulls.access.may_use(image, &secrets)
+        self.context.pulls.access.may_use(image, &self.lineage(image), &secrets)
+    }
+
+    /// Returns the lineage of an image, as far as it restricts this pod.
+    fn lineage(&self, image: &Image) -> ImageLineage {
+        // Docker's services are created by those who can run every image of the engine anyway.
+        if pod::namespace(&self.pod) == api::docker_swarm::NAMESPACE {
+            return ImageLineage::Independent;
+        }
+        self.context.runtime.image_lineage(image)
+    }
+
+    /// Whether the pod has access to an image that `image` is derived from. Asks its registry if the policy allows that.
+    async fn may_use_source(&self, image: &Image, request: &ImageRequest<'_>) -> bool {
+        for reference in self.lineage(image).sources() {
+            let Ok(parsed) = reference.parse::<Reference>() else { continue };
+            let credentials = self.pod_credentials(&parsed).await;
+            if self.may_use(image, &credentials) {
+                return true;
+            }
+
+            let source = ImageRequest { reference, parsed, policy: "Always", ..*request };
+            if request.policy != "Never" && self.pull(&source, credentials).await.is_ok() {
+                return true;
+            }
+        }
+        false
     }
 
     async fn pull(

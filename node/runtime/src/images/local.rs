@@ -23,6 +23,8 @@ pub const UNNAMED_REPOSITORY: &str = "local.invalid/unnamed";
 pub(super) enum Origin {
     /// A registry, which can deliver the image again.
     Registry,
+    /// A registry, with the login of a Docker client.
+    DockerLogin,
     /// A user of this node.
     Local,
 }
@@ -30,6 +32,11 @@ pub(super) enum Origin {
 /// Returns the reference that keeps an image without a name.
 pub(super) fn unnamed_reference(digest: &Digest) -> Result<Reference, NotAReference> {
     format!("{UNNAMED_REPOSITORY}@{digest}").parse()
+}
+
+/// Whether an id is that of an image that is kept without a name.
+pub(super) fn is_unnamed(id: &str) -> bool {
+    id.split_once('@').is_some_and(|(repository, _)| repository == UNNAMED_REPOSITORY)
 }
 
 impl Index {

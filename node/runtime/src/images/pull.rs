@@ -169,6 +169,32 @@ impl ImageStore {
         credentials: Option<&'a Credentials>,
         progress: Option<mpsc::Sender<registry_client::Progress>>,
     ) -> BoxFuture<'a, Result<Arc<StoredImage>, ImageError>> {
+        self.pull_as(reference, kind, credentials, progress, Origin::Registry)
+    }
+
+    /// Pulls an image for a Docker client. Pods do not gain access to it through the client's login.
+    ///
+    /// # Errors
+    /// Same as [`ImageStore::pull`].
+    pub fn pull_for_docker<'a>(
+        self: &'a Arc<Self>,
+        reference: &'a str,
+        kind: Option<SandboxKind>,
+        credentials: Option<&'a Credentials>,
+        progress: Option<mpsc::Sender<registry_client::Progress>>,
+    ) -> BoxFuture<'a, Result<Arc<StoredImage>, ImageError>> {
+        let origin = if credentials.is_some() { Origin::DockerLogin } else { Origin::Registry };
+        self.pull_as(reference, kind, credentials, progress, origin)
+    }
+
+    fn pull_as<'a>(
+        self: &'a Arc<Self>,
+        reference: &'a str,
+        kind: Option<SandboxKind>,
+        credentials: Option<&'a Credentials>,
+        progress: Option<mpsc::Sender<registry_client::Progress>>,
+        origin: Origin,
+    ) -> BoxFuture<'a, Result<Arc<StoredImage>, ImageError>> {
         Box::pin(async move {
             let parsed: Reference = reference.parse()?;
             let _lock = self.pull_lock.read().await;
@@ -179,7 +205,7 @@ impl ImageStore {
             let verified = self.verify_signature(&parsed, credentials).await?;
             // The tag may have moved since the signature was verified.
             let source = verified.as_ref().map_or_else(|| parsed.clone(), |verified| parsed.pinned(&verified.digest));
-            let stored = self.pull_from(&source, reference, kind, credentials, progress).await?;
+            let stored = self.pull_from(&source, reference, kind, credentials, progress, origin).await?;
             if let Some(verified) = verified {
                 self.record_signer(&stored, &verified.key)?;
             }
@@ -195,6 +221,7 @@ impl ImageStore {
         kind: Option<SandboxKind>,
         credentials: Option<&Credentials>,
         progress: Option<mpsc::Sender<registry_client::Progress>>,
+        origin: Origin,
     ) -> Result<Arc<StoredImage>, ImageError> {
         let parsed: Reference = reference.parse()?;
         let preferred =
@@ -206,17 +233,12 @@ impl ImageStore {
         let id = image_id(&parsed, &resolved.digest);
         if let Some(existing) = self.find_runnable(&id).await {
             let image = Image { reference: reference.to_owned(), ..existing.image.clone() };
-            return Ok(self.record(
-                &parsed,
-                kind,
-                StoredImage { image, ..StoredImage::clone(&existing) },
-                Origin::Registry,
-            )?);
+            return Ok(self.record(&parsed, kind, StoredImage { image, ..StoredImage::clone(&existing) }, origin)?);
         }
         resolved.store_manifest(&self.blobs)?;
         let source = Some((&resolved, resolved.meter(progress)));
         let image = PullJob { store: self, reference, id, manifest: &resolved.manifest, source }.prepare().await?;
-        Ok(self.record(&parsed, kind, image, Origin::Registry)?)
+        Ok(self.record(&parsed, kind, image, origin)?)
     }
 
     /// Prepares an image whose content is in the store, and records it. The caller holds `pull_lock`, which prevents

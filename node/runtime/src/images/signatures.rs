@@ -7,7 +7,7 @@ use registry_client::signature::{SignatureError, SignaturePolicy, Verified};
 use registry_client::{Credentials, Digest, Reference};
 use serde::{Deserialize, Serialize};
 
-use super::local::UNNAMED_REPOSITORY;
+use super::local::is_unnamed;
 use super::store::{ImageStore, Index, StoreError, StoredImage};
 use super::{built_in, names};
 
@@ -44,10 +44,6 @@ impl Index {
         let named: Vec<&String> = current.chain(&provenance.kept_ids).filter(|other| !is_unnamed(other)).collect();
         if named.is_empty() { is_accepted(id) } else { named.into_iter().any(|other| is_accepted(other)) }
     }
-}
-
-fn is_unnamed(id: &str) -> bool {
-    id.split_once('@').is_some_and(|(repository, _)| repository == UNNAMED_REPOSITORY)
 }
 
 impl ImageStore {

@@ -13,7 +13,7 @@ use registry_client::{BlobStore, Client, ClientConfig, Digest, Reference, Reposi
 use runtime_contract::file_tree::remove_tree;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::runfile::{self, RunFileError};
-use runtime_contract::{Image, SandboxKind};
+use runtime_contract::{Image, ImageLineage, SandboxKind};
 use serde::{Deserialize, Serialize};
 
 use super::code_sharing::{CodeSharing, SharedCode};
@@ -140,6 +140,9 @@ pub(super) struct Index {
     /// Verified signatures, by the digest of the manifest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) provenance: BTreeMap<String, super::signatures::Provenance>,
+    /// The lineage of the images that are not independent, by [`Image::id`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) lineage: BTreeMap<String, ImageLineage>,
 }
 
 impl Index {
@@ -311,6 +314,7 @@ impl ImageStore {
     ) -> Result<Arc<StoredImage>, StoreError> {
         let image = Arc::new(image);
         self.update_index(|index| {
+            index.set_lineage(&image, origin);
             index.images.insert(image.image.id.clone(), Arc::clone(&image));
             index.references.insert(key(reference, kind), image.image.id.clone());
             index.set_origin(key(reference, kind), origin);
