@@ -2,6 +2,7 @@
 
 mod builds;
 mod services;
+mod volumes;
 
 use std::fs;
 use std::path::Path;

@@ -7,6 +7,7 @@ mod hooks;
 mod image;
 mod imports;
 mod persistent_volumes;
+mod populate;
 mod resize;
 pub(crate) mod runtime_class;
 mod sandbox;

@@ -332,6 +332,18 @@ impl Volumes {
         Ok(mounts)
     }
 
+    /// Returns the path of a volume on the node.
+    pub(crate) fn root(&self, setup: &VolumeSetup) -> PathBuf {
+        match &setup.source {
+            VolumeSource::HostPath { path, .. } | VolumeSource::Persistent(LocalPersistentVolume { path, .. }) => {
+                path.clone()
+            }
+            VolumeSource::EmptyDir { .. } | VolumeSource::Files { .. } | VolumeSource::Image(_) => {
+                self.path(&setup.name)
+            }
+        }
+    }
+
     fn mount(
         &self,
         setups: &[VolumeSetup],
@@ -341,14 +353,7 @@ impl Volumes {
     ) -> Result<Mount, VolumeError> {
         let setup = setups.iter().find(|setup| setup.name == request.volume);
         let setup = setup.ok_or_else(|| VolumeError::refused(&request.volume, "the pod has no volume of this name"))?;
-        let root = match &setup.source {
-            VolumeSource::HostPath { path, .. } | VolumeSource::Persistent(LocalPersistentVolume { path, .. }) => {
-                path.clone()
-            }
-            VolumeSource::EmptyDir { .. } | VolumeSource::Files { .. } | VolumeSource::Image(_) => {
-                self.path(&setup.name)
-            }
-        };
+        let root = self.root(setup);
         let host = if request.sub_path.is_empty() {
             root
         } else {

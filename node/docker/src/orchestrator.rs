@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::error::Result;
 pub use crate::images::resolver::{ImageResolver, ResolvedImage};
+pub use crate::volumes::shared::{EngineVolume, EngineVolumes};
 
 /// A kind of object in swarm mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,13 +101,32 @@ pub trait Orchestrator: Debug + Send + Sync {
     async fn list(&self, kind: SwarmKind) -> Result<Vec<Value>>;
 
     /// Creates an object, and returns the body of the response.
-    async fn create(&self, kind: SwarmKind, spec: Value, images: &ImageResolver) -> Result<Value>;
+    async fn create(
+        &self,
+        kind: SwarmKind,
+        spec: Value,
+        images: &ImageResolver,
+        volumes: &EngineVolumes,
+    ) -> Result<Value>;
 
     /// Changes an object, and returns warnings.
-    async fn update(&self, kind: SwarmKind, id: &str, update: Update, images: &ImageResolver) -> Result<Vec<String>>;
+    async fn update(
+        &self,
+        kind: SwarmKind,
+        id: &str,
+        update: Update,
+        images: &ImageResolver,
+        volumes: &EngineVolumes,
+    ) -> Result<Vec<String>>;
 
     /// Removes an object.
     async fn remove(&self, kind: SwarmKind, id: &str) -> Result<()>;
+
+    /// Fails if services have a volume of this name, which a new volume of the engine would hide from containers.
+    async fn check_volume_name_is_free(&self, name: &str) -> Result<()>;
+
+    /// Ends the sharing of one of the engine's volumes. Fails with a conflict while a service or task uses it.
+    async fn release_volume(&self, name: &str, volumes: &EngineVolumes) -> Result<()>;
 
     /// Reads the logs of a service's tasks, or of one of them.
     async fn logs(

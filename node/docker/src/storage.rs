@@ -93,7 +93,7 @@ impl Collection {
 
     /// Takes an object out of the collection, and stages it for removal.
     pub(crate) fn withdraw(&self, name: &str) -> Result<()> {
-        self.rename(&self.directory(name), &self.staged(name))
+        self.move_out(name, &self.staged(name))
     }
 
     /// Deletes a staged object, if it exists.
@@ -115,7 +115,7 @@ impl Collection {
         let trash = self.0.join(TRASH).join(name);
         let empty = || remove_tree(&trash).map_err(Error::system(format!("remove {}", trash.display())));
         empty()?;
-        self.rename(&self.directory(name), &trash)?;
+        self.move_out(name, &trash)?;
         empty()
     }
 
@@ -123,6 +123,12 @@ impl Collection {
     pub(crate) fn save(&self, name: &str, record: &impl Serialize) -> Result<()> {
         let directory = self.directory(name);
         write(&directory, record).map_err(Error::system(format!("write {}", directory.join(RECORD).display())))
+    }
+
+    /// Moves an object out of the collection. One whose directory is lost can be removed too.
+    fn move_out(&self, name: &str, to: &Path) -> Result<()> {
+        let directory = self.directory(name);
+        if matches!(directory.try_exists(), Ok(false)) { Ok(()) } else { self.rename(&directory, to) }
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {

@@ -1,14 +1,15 @@
 //! Volumes: directories of the engine that outlive containers.
 
+pub(crate) mod shared;
+
 use std::fs;
 use std::io;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use runtime::linux::copy_image_directories;
+use runtime::linux::populate_volume;
 use runtime_contract::SandboxKind;
-use runtime_contract::file_tree::remove_tree;
 use serde::{Deserialize, Serialize};
 
 use crate::containers::ContainerRecord;
@@ -34,6 +35,9 @@ const OPEN_ACL: &[u8] =
 pub(crate) struct VolumeRecord {
     pub(crate) spec: VolumeSpec,
     pub(crate) created: i64,
+    /// Whether services may use it, so that the orchestrator must release it before it is removed.
+    #[serde(default)]
+    pub(crate) is_shared: bool,
 }
 
 impl VolumeRecord {
@@ -77,17 +81,53 @@ impl Engine {
         volume.device().map_or_else(|| self.volume_files.directory(&volume.spec.name).join(DATA), Path::to_owned)
     }
 
-    /// Lists the ids of the containers that have a volume, and whether each runs.
-    pub(crate) fn volume_users(&self, name: &str) -> Vec<(String, bool)> {
-        let user = |record: &ContainerRecord| {
-            record.volumes().any(|volume| volume == name).then(|| (record.id.clone(), record.state.run.is_some()))
-        };
+    /// Returns the directory with the files of a volume, after checking that it has not been lost. Blocks.
+    pub(crate) fn intact_volume_source(&self, volume: &VolumeRecord) -> Result<PathBuf> {
+        let (name, source) = (&volume.spec.name, self.volume_source(volume));
+        if source.try_exists().map_err(Error::system(format!("read {}", source.display())))? {
+            return Ok(source);
+        }
+        Err(Error::Conflict(format!(
+            "the directory {} of volume {name} is missing. Restore it, or accept the loss: remove the containers and services that use the volume, and run `docker volume rm {name}`",
+            source.display()
+        )))
+    }
+
+    /// Looks a volume up for use. One that has no record but has left traces is an error, so that no empty volume takes
+    /// its name. Blocks.
+    pub(crate) fn find_volume(&self, name: &str) -> Result<Option<Arc<VolumeRecord>>> {
+        if let Ok(volume) = self.volume(name) {
+            return Ok(Some(volume));
+        }
+
+        let (directory, users) = (self.volume_files.directory(name), self.volume_users(name));
+        let path = directory.display();
+        if directory.exists() {
+            return Err(Error::Conflict(format!(
+                "the record of volume {name} in {path} cannot be read. Restore it and restart Bireme, or save the files in {DATA} and accept the loss with `rm -r {path}`"
+            )));
+        }
+        if !users.is_empty() {
+            return Err(Error::Conflict(format!(
+                "the directory {path} of volume {name} is missing. Restore it and restart Bireme, or accept the loss with `docker rm {}`",
+                users.join(" ")
+            )));
+        }
+        Ok(None)
+    }
+
+    /// Lists the ids of the containers that have a volume.
+    pub(crate) fn volume_users(&self, name: &str) -> Vec<String> {
+        let user = |record: &ContainerRecord| record.volumes().any(|volume| volume == name).then(|| record.id.clone());
         self.containers().iter().filter_map(|container| container.read(user)).collect()
     }
 
     /// Creates a volume, or returns the one that has its name.
     pub(crate) async fn create_volume(self: &Arc<Self>, spec: VolumeSpec) -> Result<Arc<VolumeRecord>> {
         let is_anonymous = spec.name.is_empty();
+        if !is_anonymous {
+            self.check_volume_name_is_free(&spec.name).await?;
+        }
         let spec = if is_anonymous { VolumeSpec { name: self.new_id(), ..spec } } else { spec };
 
         let _volumes = self.volume_lock.lock().await;
@@ -98,7 +138,7 @@ impl Engine {
     /// The caller holds `volume_lock`. Blocks.
     fn ensure_volume(&self, mut spec: VolumeSpec, is_anonymous: bool) -> Result<Arc<VolumeRecord>> {
         check_spec(&spec)?;
-        if let Ok(existing) = self.volume(&spec.name) {
+        if let Some(existing) = self.find_volume(&spec.name)? {
             return Ok(existing);
         }
         if is_anonymous {
@@ -106,7 +146,7 @@ impl Engine {
         }
 
         let name = spec.name.clone();
-        let record = Arc::new(VolumeRecord { spec, created: time::now() });
+        let record = Arc::new(VolumeRecord { spec, created: time::now(), is_shared: false });
         let stored = self.volume_files.stage(&name, &record).and_then(|directory| {
             create_data_directory(&directory.join(DATA)).map_err(Error::system(format!("create volume {name}")))?;
             self.volume_files.commit(&name)
@@ -129,39 +169,40 @@ impl Engine {
         for mount in &container.mounts {
             let MountSource::Volume { spec, is_anonymous, no_copy } = &mount.source else { continue };
             let volume = self.ensure_volume(spec.clone(), *is_anonymous)?;
-            let data = self.volume_source(&volume);
-            let failed = || Error::system(format!("prepare volume {} in {}", spec.name, data.display()));
-            if fs::read_dir(&data).map_err(failed())?.next().is_some() {
-                continue;
-            }
+            let data = self.intact_volume_source(&volume)?;
 
-            let fill = |directory: &Path| {
-                if container.kind == SandboxKind::Wasm && volume.device().is_none() {
-                    open_to_all(directory)?;
+            let prepare = || {
+                if container.kind == SandboxKind::Wasm && volume.device().is_none() && is_empty(&data)? {
+                    open_to_all(&data)?;
                 }
-                match *no_copy || layers.is_empty() {
-                    true => Ok(()),
-                    false => copy_image_directories(layers, mount_point, &[(&mount.destination, directory)]),
-                }
+                populate_volume(if *no_copy { &[] } else { layers }, mount_point, &mount.destination, &data)
             };
-            let is_mounted = volume.device().is_some() || self.volume_users(&spec.name).iter().any(|(_, runs)| *runs);
-            if is_mounted { fill(&data) } else { replace_empty(&data, fill) }.map_err(failed())?;
+            prepare().map_err(Error::system(format!("prepare volume {} in {}", spec.name, data.display())))?;
         }
         Ok(())
     }
 
     pub(crate) async fn remove_volume(self: &Arc<Self>, name: &str) -> Result<()> {
+        self.check_no_containers(name)?;
+        self.release_volume(name).await?;
+
         let _volumes = self.volume_lock.lock().await;
         let (engine, name) = (Arc::clone(self), name.to_owned());
         blocking(move || engine.delete_volume(&name)).await
     }
 
-    /// Deletes a volume that no container has. The caller holds `volume_lock`. Blocks.
+    fn check_no_containers(&self, name: &str) -> Result<()> {
+        match self.volume_users(name).as_slice() {
+            [] => Ok(()),
+            users => Err(Error::Conflict(format!("remove {name}: volume is in use - [{}]", users.join(", ")))),
+        }
+    }
+
+    /// Deletes a volume that no container or service has. The caller holds `volume_lock`. Blocks.
     pub(crate) fn delete_volume(&self, name: &str) -> Result<()> {
-        self.volume(name)?;
-        let users: Vec<String> = self.volume_users(name).into_iter().map(|(id, _)| id).collect();
-        if !users.is_empty() {
-            return Err(Error::Conflict(format!("remove {name}: volume is in use - [{}]", users.join(", "))));
+        self.check_no_containers(name)?;
+        if self.volume(name)?.is_shared {
+            return Err(Error::Conflict(format!("remove {name}: volume is in use by a service")));
         }
 
         let deleted = self.volume_files.delete(name);
@@ -194,7 +235,7 @@ impl Engine {
                     names.push(name.clone());
                     bytes += size;
                 }
-                // Another client has used or removed it.
+                // A service uses it, or another client has used or removed it.
                 Err(Error::Conflict(_) | Error::NotFound(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -203,25 +244,13 @@ impl Engine {
     }
 }
 
+fn is_empty(directory: &Path) -> io::Result<bool> {
+    Ok(fs::read_dir(directory)?.next().is_none())
+}
+
 fn create_data_directory(path: &Path) -> io::Result<()> {
     fs::create_dir(path)?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o755))
-}
-
-/// Replaces an empty directory by one that `fill` has filled, so that a crash leaves no half of the files.
-fn replace_empty(directory: &Path, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
-    let new = directory.with_extension("new");
-    remove_tree(&new)?;
-    create_data_directory(&new)?;
-
-    let attributes = || fs::metadata(&new).map(|new| (new.mode(), new.uid(), new.gid()));
-    let fresh = attributes()?;
-    let filled = fill(&new).and_then(|()| {
-        // If the image has nothing there, the volume keeps the owner and mode that an earlier container gave it.
-        let is_unchanged = attributes()? == fresh && fs::read_dir(&new)?.next().is_none();
-        if is_unchanged { Ok(()) } else { fs::rename(&new, directory) }
-    });
-    filled.and(remove_tree(&new))
 }
 
 /// Lets every user change a directory and all that is later created in it. Each run of a Wasm container has another

@@ -422,6 +422,12 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
     /// Returns the files that an image volume contains, by [`Image::id`].
     async fn image_files(&self, image: &str) -> Result<ImageFiles>;
 
+    /// Gives an empty volume the files, owner and mode that an image ([`Image::id`]) has at its mount path. A runtime
+    /// that cannot read its images leaves the volume empty.
+    async fn populate_volume(&self, _image: &str, _volume: Mount) -> Result<()> {
+        Ok(())
+    }
+
     /// Pulls an image; a Wasm artifact is compiled before this returns.
     async fn pull_image(
         &self,

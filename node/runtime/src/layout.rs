@@ -57,6 +57,11 @@ impl Layout {
         self.state.join("compiled")
     }
 
+    /// An empty directory on which threads mount images for themselves.
+    pub fn image_mount_point(&self) -> PathBuf {
+        self.run.join("image")
+    }
+
     /// Directory of all writable layers.
     pub fn writable_layers(&self) -> PathBuf {
         self.state.join("containers")

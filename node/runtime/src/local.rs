@@ -38,7 +38,7 @@ use futures::future::LocalBoxFuture;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{
     Container, ContainerConfig, ContainerDetails, ContainerId, ContainerState, Credentials, DiskUsage, Duplex,
-    ExecOutcome, Image, ImageFiles, ImageLineage, Limits, LinuxUser, PodUsage, PullProgress, Result, Runtime,
+    ExecOutcome, Image, ImageFiles, ImageLineage, Limits, LinuxUser, Mount, PodUsage, PullProgress, Result, Runtime,
     RuntimeError, RuntimeEvent, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session, StreamOptions, WasmMetrics,
 };
 use tokio::sync::{mpsc, watch as signal};
@@ -200,6 +200,19 @@ impl Runtime for LocalRuntime {
 
     async fn image_files(&self, image: &str) -> Result<ImageFiles> {
         self.inner.images.files(image).ok_or_else(|| RuntimeError::NotFound(format!("image {image}")))
+    }
+
+    async fn populate_volume(&self, image: &str, volume: Mount) -> Result<()> {
+        let ImageFiles::Layers(mut layers) = self.image_files(image).await? else { return Ok(()) };
+        layers.reverse();
+
+        let attempt = format!("copy {} from the image to its volume", volume.container.display());
+        let mount_point = self.inner.layout.image_mount_point();
+        let populated = tokio::task::spawn_blocking(move || {
+            std::fs::create_dir_all(&mount_point)?;
+            crate::linux::populate_volume(&layers, &mount_point, &volume.container, &volume.host)
+        });
+        populated.await.map_err(io::Error::other).flatten().map_err(|cause| system_error(attempt, cause))
     }
 
     async fn pull_image(

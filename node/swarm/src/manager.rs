@@ -7,6 +7,7 @@ mod membership;
 mod networks;
 mod nodes;
 mod services;
+mod volumes;
 
 use std::io;
 use std::net::IpAddr;
@@ -15,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use docker::error::{Error, Result};
 use docker::model::decode;
-use docker::orchestrator::{ImageResolver, LogSelection, Orchestrator, SwarmKind, TaskLine, Update};
+use docker::orchestrator::{EngineVolumes, ImageResolver, LogSelection, Orchestrator, SwarmKind, TaskLine, Update};
 use futures::stream::BoxStream;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -135,11 +136,17 @@ impl Orchestrator for Swarm {
         })
     }
 
-    async fn create(&self, kind: SwarmKind, spec: Value, images: &ImageResolver) -> Result<Value> {
+    async fn create(
+        &self,
+        kind: SwarmKind,
+        spec: Value,
+        images: &ImageResolver,
+        volumes: &EngineVolumes,
+    ) -> Result<Value> {
         let manager = self.manager().await?;
         match kind {
             SwarmKind::Service => {
-                let (id, warnings) = Box::pin(manager.create_service(decode(spec)?, images)).await?;
+                let (id, warnings) = Box::pin(manager.create_service(decode(spec)?, images, volumes)).await?;
                 Ok(json!({"ID": id, "Warnings": warnings}))
             }
             SwarmKind::Secret | SwarmKind::Config => {
@@ -150,10 +157,17 @@ impl Orchestrator for Swarm {
         }
     }
 
-    async fn update(&self, kind: SwarmKind, id: &str, update: Update, images: &ImageResolver) -> Result<Vec<String>> {
+    async fn update(
+        &self,
+        kind: SwarmKind,
+        id: &str,
+        update: Update,
+        images: &ImageResolver,
+        volumes: &EngineVolumes,
+    ) -> Result<Vec<String>> {
         let manager = self.manager().await?;
         match kind {
-            SwarmKind::Service => return Box::pin(manager.update_service(id, update, images)).await,
+            SwarmKind::Service => return Box::pin(manager.update_service(id, update, images, volumes)).await,
             SwarmKind::Secret | SwarmKind::Config => manager.update_data_file(kind, id, update).await?,
             SwarmKind::Node => manager.update_node(id, update).await?,
             SwarmKind::Task | SwarmKind::Network => return Err(Error::NotImplemented(format!("updating a {kind}"))),
@@ -170,6 +184,14 @@ impl Orchestrator for Swarm {
             SwarmKind::Node => Err(Error::NotImplemented("docker node rm: use kubectl delete node".to_owned())),
             SwarmKind::Task => Err(Error::NotImplemented("removing a task".to_owned())),
         }
+    }
+
+    async fn check_volume_name_is_free(&self, name: &str) -> Result<()> {
+        self.manager().await?.check_volume_name_is_free(name).await
+    }
+
+    async fn release_volume(&self, name: &str, volumes: &EngineVolumes) -> Result<()> {
+        Box::pin(self.manager().await?.release_volume(name, volumes)).await
     }
 
     async fn logs(

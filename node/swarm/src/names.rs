@@ -19,6 +19,10 @@ pub(crate) const INTERNAL: &str = "swarm.bireme.dev/internal";
 pub(crate) const STACK: &str = "com.docker.stack.namespace";
 /// Key of the annotation or data with Docker's specification. The suffix is the version of its format.
 pub(crate) const RECORD: &str = "swarm.bireme.dev/record.v1";
+/// Annotation of a PVC that stands for a volume of an engine, with the name of its node.
+pub(crate) const ENGINE: &str = "swarm.bireme.dev/engine";
+/// Annotation with which a user chooses a PVC over an engine's volume of the same name.
+pub(crate) const PREFERRED: &str = "swarm.bireme.dev/preferred";
 
 // Placement trusts the labels of nodes, so they are in a domain in which a node cannot label itself.
 /// Label of a node whose engine is in swarm mode.

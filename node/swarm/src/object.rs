@@ -23,6 +23,7 @@ pub(crate) const PODS: Resource = Resource::new("v1", "Pod", "pods");
 pub(crate) const POLICIES: Resource = Resource::new("networking.k8s.io/v1", "NetworkPolicy", "networkpolicies");
 pub(crate) const SECRETS: Resource = Resource::new("v1", "Secret", "secrets");
 pub(crate) const SERVICES: Resource = Resource::new("v1", "Service", "services");
+pub(crate) const VOLUMES: Resource = Resource::new("v1", "PersistentVolume", "persistentvolumes");
 
 impl Resource {
     const fn new(api_version: &'static str, kind: &'static str, plural: &'static str) -> Self {
@@ -34,7 +35,7 @@ impl Resource {
         let Self { api_version, plural, .. } = self;
         let root = if api_version.contains('/') { "apis" } else { "api" };
         match self {
-            NAMESPACES | NODES => format!("/{root}/{api_version}/{plural}"),
+            NAMESPACES | NODES | VOLUMES => format!("/{root}/{api_version}/{plural}"),
             _ => format!("/{root}/{api_version}/namespaces/{namespace}/{plural}"),
         }
     }

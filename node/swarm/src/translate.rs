@@ -11,7 +11,7 @@ pub(crate) mod placement;
 mod pod;
 pub(crate) mod ports;
 mod support;
-mod volumes;
+pub(crate) mod volumes;
 mod workload;
 
 #[cfg(test)]

@@ -220,6 +220,9 @@ impl StepRunner {
         let name = container.name.clone();
         let kind = self.sandbox_kind().await;
         let is_wasm = kind.unwrap_or(image.kind) == SandboxKind::Wasm;
+        if !is_wasm {
+            self.populate_volumes(image, &setups, &requests).await?;
+        }
         let mounts = blocking(move || {
             if is_wasm {
                 volumes.share_tokens(&setups, &requests)?;

@@ -164,6 +164,12 @@ impl Engine {
 
     /// Creates the files and volumes of a new container, and adds it to the engine.
     async fn store(self: &Arc<Self>, record: ContainerRecord, image: &Image) -> Result<Arc<Container>> {
+        for mount in &record.mounts {
+            if let MountSource::Volume { spec, is_anonymous: false, .. } = &mount.source {
+                self.check_volume_name_is_free(&spec.name).await?;
+            }
+        }
+
         let has_volumes = record.volumes().next().is_some();
         let _volumes = if has_volumes { Some(self.volume_lock.lock().await) } else { None };
 

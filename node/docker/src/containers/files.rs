@@ -108,10 +108,24 @@ impl Engine {
         disk_usage(self.container_files.directory(id).join(LAYER).join("upper")).await
     }
 
+    /// Refuses a container whose writable layer is lost, which the runtime would replace by an empty one.
+    pub(super) fn check_writable_layer(&self, record: &ContainerRecord) -> Result<()> {
+        let (name, upper) = (&record.name, self.container_files.directory(&record.id).join(LAYER).join("upper"));
+        if record.kind == SandboxKind::Wasm || upper.is_dir() {
+            return Ok(());
+        }
+        Err(Error::Conflict(format!(
+            "the directory {} with the files of container {name} is missing. Restore it, or accept the loss with `docker rm {name}`",
+            upper.display()
+        )))
+    }
+
     async fn rootfs(&self, record: &ContainerRecord) -> Result<Rootfs> {
         if record.kind == SandboxKind::Wasm {
             return Err(Error::unsupported("access to the files of a Wasm container: use a volume"));
         }
+        self.check_writable_layer(record)?;
+
         let mut lowers = self.layers(&self.image(&record.image).await?);
         lowers.push(self.base_layer());
 

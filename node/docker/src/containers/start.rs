@@ -75,6 +75,7 @@ impl Engine {
         self.attach_network(container, sandbox).await?;
 
         let record = container.record();
+        self.check_writable_layer(&record)?;
         let config = self.container_config(&record, sandbox, image)?;
         let failed = || Error::runtime("start the container");
         self.runtime.run_pod_sandbox(self.sandbox_config(&record, sandbox)?).await.map_err(failed())?;
@@ -216,7 +217,10 @@ impl Engine {
         for point in &record.mounts {
             let mut mount = Mount { recursive: point.read_only, ..Mount::new("", &point.destination, point.read_only) };
             match &point.source {
-                MountSource::Volume { spec, .. } => mount.host = self.volume_source(&*self.volume(&spec.name)?),
+                MountSource::Volume { spec, .. } => {
+                    let volume = self.find_volume(&spec.name)?.map_or_else(|| self.volume(&spec.name), Ok)?;
+                    mount.host = self.intact_volume_source(&volume)?;
+                }
                 MountSource::Bind { path, propagation, is_created, keeps_inner_writable } => {
                     mount.host = self.bind_source(path).to_owned();
                     mount.propagation = parse_propagation(propagation)?;

@@ -16,7 +16,7 @@ use super::response::{self, Response};
 use super::routes::no_route;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
-use crate::orchestrator::{ImageResolver, Orchestrator, SwarmKind, UP_TO_DATE, Update};
+use crate::orchestrator::{EngineVolumes, ImageResolver, Orchestrator, SwarmKind, UP_TO_DATE, Update};
 use crate::time::SECOND;
 pub(super) use membership::{info, state};
 
@@ -62,8 +62,8 @@ pub(super) async fn route(
             logs::logs(engine, kind, &search::find(orchestrator, kind, name).await?, &request).await
         }
         ("POST", ("create", "")) => {
-            let images = image_resolver(engine, &request)?;
-            Ok(response::created(&orchestrator.create(kind, request.json().await?, &images).await?))
+            let (images, volumes) = (image_resolver(engine, &request)?, EngineVolumes(Arc::clone(engine)));
+            Ok(response::created(&orchestrator.create(kind, request.json().await?, &images, &volumes).await?))
         }
         ("POST", (name, "update")) => update(engine, kind, name, request).await,
         ("DELETE", (name, "")) => {
@@ -84,7 +84,8 @@ async fn update(engine: &Arc<Engine>, kind: SwarmKind, name: &str, mut request: 
 
     let (orchestrator, images) = (active(engine)?, image_resolver(engine, &request)?);
     let object = search::find(orchestrator, kind, name).await?;
-    let warnings = orchestrator.update(kind, search::id(&object), update, &images).await?;
+    let volumes = EngineVolumes(Arc::clone(engine));
+    let warnings = orchestrator.update(kind, search::id(&object), update, &images, &volumes).await?;
     Ok(response::ok(&json!({"Warnings": warnings})))
 }
 

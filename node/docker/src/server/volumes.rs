@@ -23,7 +23,9 @@ pub(super) fn list(engine: &Engine, request: &Request) -> Result<Response> {
         names.matches(&volume.spec.name)
             && filters.allows("driver", "local")
             && filters.allows_labels(&volume.spec.labels)
-            && dangling.is_none_or(|dangling| dangling == engine.volume_users(&volume.spec.name).is_empty())
+            && dangling.is_none_or(|dangling| {
+                dangling == (!volume.is_shared && engine.volume_users(&volume.spec.name).is_empty())
+            })
     });
     let volumes: Vec<Value> = volumes.iter().map(|volume| describe(engine, volume)).collect();
     Ok(response::ok(&json!({"Volumes": volumes, "Warnings": engine.warnings})))

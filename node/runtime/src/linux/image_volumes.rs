@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
-use std::fs::{self, Metadata};
+use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, lchown, symlink};
@@ -23,7 +23,7 @@ use super::{overlay, rootfs};
 ///
 /// # Errors
 /// The image cannot be mounted, a path is not a directory, or the disk cannot be written.
-pub fn copy_image_directories(
+pub(crate) fn copy_image_directories(
     lowers: &[PathBuf],
     mount_point: &Path,
     directories: &[(&Path, &Path)],
@@ -47,7 +47,7 @@ pub fn copy_image_directories(
 }
 
 /// Copies everything in a directory. `copies` has the first copy of each file with several names.
-fn copy_directory(from: &Path, to: &Path, copies: &mut HashMap<u64, PathBuf>) -> io::Result<()> {
+pub(super) fn copy_directory(from: &Path, to: &Path, copies: &mut HashMap<u64, PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let (from, to) = (entry.path(), to.join(entry.file_name()));
@@ -66,7 +66,8 @@ fn copy_directory(from: &Path, to: &Path, copies: &mut HashMap<u64, PathBuf>) ->
         } else if kind.is_symlink() {
             symlink(fs::read_link(&from)?, &to)?;
         } else if kind.is_file() {
-            fs::copy(&from, &to)?;
+            // An existing file could be a device that a container has put there.
+            io::copy(&mut File::open(&from)?, &mut File::create_new(&to)?)?;
         } else {
             // Images have no devices, and no layer can hold a socket.
             mkfifo(&to, Mode::S_IRUSR)?;
@@ -77,7 +78,7 @@ fn copy_directory(from: &Path, to: &Path, copies: &mut HashMap<u64, PathBuf>) ->
 }
 
 /// Copies owner, extended attributes, mode and time.
-fn copy_metadata(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<()> {
+pub(super) fn copy_metadata(from: &Path, to: &Path, metadata: &Metadata) -> io::Result<()> {
     // In this order, because a change of owner removes set-user-ID bits and capabilities.
     lchown(to, Some(metadata.uid()), Some(metadata.gid()))?;
     if !metadata.is_symlink() {

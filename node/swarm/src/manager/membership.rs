@@ -68,7 +68,7 @@ impl Manager<'_> {
         }))
     }
 
-    fn own_node<'a>(&self, nodes: &'a [Node]) -> Result<&'a Node> {
+    pub(super) fn own_node<'a>(&self, nodes: &'a [Node]) -> Result<&'a Node> {
         let name = &self.config.node_name;
         nodes.iter().find(|node| node.name == *name).ok_or_else(|| not_found(SwarmKind::Node, name))
     }

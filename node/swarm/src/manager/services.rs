@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use docker::error::{self, Error, Result};
 use docker::model::decode;
-use docker::orchestrator::{ImageResolver, SwarmKind, Update};
+use docker::orchestrator::{EngineVolumes, ImageResolver, SwarmKind, Update};
 use seam::Seam;
 use serde_json::{Value, json};
 use tokio::net::TcpSocket;
@@ -75,6 +75,7 @@ impl Manager<'_> {
         &self,
         mut spec: ServiceSpec,
         images: &ImageResolver,
+        volumes: &EngineVolumes,
     ) -> Result<(String, Vec<String>)> {
         let seam = Seam::real();
         let id = names::id_from(&format!("{:016x}{:016x}", seam.random().u64(), seam.random().u64()));
@@ -92,6 +93,7 @@ impl Manager<'_> {
 
         let _changes = self.changes.lock().await;
         let plan = Box::pin(self.plan(service, images)).await?;
+        warnings.extend(Box::pin(self.bind_volumes(&plan.service, volumes)).await?);
         self.client.create(&plan.service.to_object()).await?;
         if let Err(error) = self.execute(&plan).await {
             if let Err(error) = self.delete_service(&plan.service).await {
@@ -106,7 +108,13 @@ impl Manager<'_> {
     }
 
     /// Changes a service, and returns warnings.
-    pub(super) async fn update_service(&self, id: &str, update: Update, images: &ImageResolver) -> Result<Vec<String>> {
+    pub(super) async fn update_service(
+        &self,
+        id: &str,
+        update: Update,
+        images: &ImageResolver,
+        volumes: &EngineVolumes,
+    ) -> Result<Vec<String>> {
         let old = self.service(id).await?;
         check_version(update.version, old.version)?;
 
@@ -124,6 +132,7 @@ impl Manager<'_> {
 
         let _changes = self.changes.lock().await;
         let mut plan = Box::pin(self.plan(service, images)).await?;
+        warnings.extend(Box::pin(self.bind_volumes(&plan.service, volumes)).await?);
         plan.service.rollout.take_if(|_| plan.service.revision == old.revision);
         match self.client.replace(&plan.service.to_object()).await {
             // Another client has changed the service since it was read.

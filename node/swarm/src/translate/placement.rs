@@ -9,7 +9,7 @@ use crate::names::{AVAILABILITY, MANAGER, NODE_LABEL};
 use crate::record::Node;
 
 const ARCHITECTURE: &str = "kubernetes.io/arch";
-const HOSTNAME: &str = "kubernetes.io/hostname";
+pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
 const OS: &str = "kubernetes.io/os";
 /// Label of a node that runs as root. Others enforce no NetworkPolicy, and so would not isolate networks.
 const RUNS_AS_ROOT: &str = "bireme.dev/sandbox-linux";

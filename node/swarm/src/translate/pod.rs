@@ -1,5 +1,6 @@
 //! The template of a service's pods.
 
+use api::docker_swarm::POPULATED_VOLUMES;
 use docker::error::{Error, Result};
 use docker::model::Labels;
 use serde_json::{Value, json};
@@ -26,7 +27,7 @@ pub(super) fn template(context: &Context<'_>, volumes: &Volumes) -> Result<Value
     labels.extend(context.is_internal().then(|| (INTERNAL.to_owned(), "true".to_owned())));
 
     Ok(json!({
-        "metadata": {"labels": labels, "annotations": annotations(context)},
+        "metadata": {"labels": labels, "annotations": annotations(context, volumes)},
         "spec": {
             "containers": [container::translate(context, &volumes.mounts)?],
             "volumes": non_zero(volumes.sources.clone()),
@@ -54,9 +55,10 @@ pub(super) fn template(context: &Context<'_>, volumes: &Volumes) -> Result<Value
     }))
 }
 
-fn annotations(context: &Context<'_>) -> Labels {
+fn annotations(context: &Context<'_>, volumes: &Volumes) -> Labels {
     let grants = context.spec.container().labels.iter().filter(|(key, _)| key.starts_with(WASM_LABELS));
     let mut annotations: Labels = grants.map(|(key, value)| (format!("{key}.{CONTAINER}"), value.clone())).collect();
+    annotations.extend(non_zero(volumes.populated.join(",")).map(|names| (POPULATED_VOLUMES.to_owned(), names)));
 
     // Every update of a job runs it again.
     let run = if context.spec.mode().is_job() {

@@ -1,16 +1,19 @@
 //! Mounts, secrets and configs as the volumes of a pod.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
+use api::docker_swarm::NAMESPACE;
 use docker::error::{Error, Result};
 use docker::orchestrator::SwarmKind;
 use serde_json::{Value, json};
 
+use super::placement::HOSTNAME;
 use super::{Context, non_zero};
-use crate::model::{FileTarget, Mount};
-use crate::names::{self, CONTENT, KIND};
-use crate::object::{CLAIMS, Object};
-use crate::record::DataFile;
+use crate::model::{FileTarget, Mount, ServiceSpec};
+use crate::names::{self, CONTENT, ENGINE, KIND};
+use crate::object::{self, CLAIMS, Object, VOLUMES};
+use crate::record::{DataFile, Node};
 
 /// Size that the PVC of a named volume requests. The default StorageClass does not enforce it.
 const CLAIM_SIZE: &str = "1Gi";
@@ -29,6 +32,8 @@ pub(super) struct Volumes {
     /// Items of the container's `volumeMounts`.
     pub(super) mounts: Vec<Value>,
     pub(super) claims: Vec<Object>,
+    /// Names of the volumes that start with the files of the image.
+    pub(super) populated: Vec<String>,
 }
 
 pub(super) fn translate(context: &Context<'_>) -> Result<Volumes> {
@@ -52,8 +57,12 @@ pub(super) fn translate(context: &Context<'_>) -> Result<Volumes> {
 }
 
 impl Volumes {
+    fn next_name(&self) -> String {
+        format!("volume-{}", self.sources.len())
+    }
+
     fn add(&mut self, mut source: Value, mut mount: Value) {
-        let name = format!("volume-{}", self.sources.len());
+        let name = self.next_name();
         (source["name"], mount["name"]) = (name.as_str().into(), name.into());
         self.sources.push(source);
         self.mounts.push(mount);
@@ -76,13 +85,16 @@ impl Volumes {
             "bind" if DOCKER_SOCKETS.contains(&mount.source.as_str()) => {
                 json!({"hostPath": {"path": context.config.socket.to_string_lossy(), "type": "Socket"}})
             }
-            "bind" => host_path(&mount.source)?,
+            "bind" => host_path(&mount.source, None)?,
             "tmpfs" => {
                 json!({"emptyDir": {"medium": "Memory", "sizeLimit": non_zero(tmpfs.size_bytes).map(|size| size.to_string())}})
             }
             "volume" => self.volume(mount, context)?,
             other => return Err(Error::unsupported(format!("mounts of type {other} for services"))),
         };
+        if mount.r#type == "volume" && !mount.volume_options.no_copy && mount.volume_options.subpath.is_empty() {
+            self.populated.push(self.next_name());
+        }
 
         let follows_host = bind.propagation.ends_with("slave");
         let is_recursive = mount.read_only && !follows_host && !bind.read_only_non_recursive;
@@ -105,7 +117,7 @@ impl Volumes {
         }
         let option = |name: &str| driver.options.get(name).map(String::as_str);
         match (option("type"), option("o"), option("device")) {
-            (Some("none"), Some("bind"), Some(directory)) => return host_path(directory),
+            (Some("none"), Some("bind"), Some(directory)) => return host_path(directory, Some("Directory")),
             _ if !driver.options.is_empty() => {
                 return Err(Error::unsupported("volume options other than type=none,o=bind,device=DIR"));
             }
@@ -118,19 +130,56 @@ impl Volumes {
             _ => {}
         }
 
-        let name = names::unique(&mount.source);
-        self.claims.push(CLAIMS.object(json!({
-            "metadata": {"name": name, "labels": {KIND: "volume"}},
-            "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": CLAIM_SIZE}}},
-        })));
-        Ok(json!({"persistentVolumeClaim": {"claimName": name}}))
+        self.claims.push(claim(&mount.source));
+        Ok(json!({"persistentVolumeClaim": {"claimName": names::unique(&mount.source)}}))
     }
 }
 
-fn host_path(path: &str) -> Result<Value> {
-    match Path::new(path).is_absolute() {
-        true => Ok(json!({"hostPath": {"path": path}})),
-        false => Err(Error::invalid("source of a bind mount", path, "an absolute path")),
+/// Lists the named volumes of a service, each of which is a PVC.
+pub(crate) fn named(spec: &ServiceSpec) -> BTreeSet<&str> {
+    let is_named = |mount: &&Mount| {
+        mount.r#type == "volume" && !mount.source.is_empty() && mount.volume_options.driver_config.options.is_empty()
+    };
+    spec.container().mounts.iter().filter(is_named).map(|mount| mount.source.as_str()).collect()
+}
+
+/// Returns the PVC of a named volume that the default StorageClass provides.
+fn claim(name: &str) -> Object {
+    CLAIMS.object(json!({
+        "metadata": {"name": names::unique(name), "labels": {KIND: "volume"}},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": CLAIM_SIZE}}},
+    }))
+}
+
+/// Returns the PVC and the PersistentVolume through which tasks mount the volume `name` of a node's engine.
+pub(crate) fn of_engine(name: &str, path: &Path, node: &Node, volume_name: &str) -> [Object; 2] {
+    let mut claim = claim(name);
+    claim.body["metadata"]["annotations"] = json!({ENGINE: node.name});
+    claim.body["spec"]["storageClassName"] = "".into();
+    claim.body["spec"]["volumeName"] = volume_name.into();
+
+    let on_node = json!({"key": HOSTNAME, "operator": "In", "values": [object::label(&node.object, HOSTNAME)]});
+    let volume = VOLUMES.object(json!({
+        "metadata": {"name": volume_name, "labels": {KIND: "volume"}},
+        "spec": {
+            "accessModes": ["ReadWriteOnce"],
+            "capacity": {"storage": CLAIM_SIZE},
+            "claimRef": {"namespace": NAMESPACE, "name": claim.name()},
+            "local": {"path": path.to_string_lossy()},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}},
+            // The files belong to the engine.
+            "persistentVolumeReclaimPolicy": "Retain",
+        },
+    }));
+    [claim, volume]
+}
+
+/// Returns the source for a path of the node. Without a `kind`, the node creates a missing directory.
+fn host_path(path: &str, kind: Option<&str>) -> Result<Value> {
+    match (Path::new(path).is_absolute(), kind) {
+        (true, None) => Ok(json!({"hostPath": {"path": path}})),
+        (true, Some(kind)) => Ok(json!({"hostPath": {"path": path, "type": kind}})),
+        (false, _) => Err(Error::invalid("source of a bind mount", path, "an absolute path")),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::error::{self, Error, Result};
 use crate::filters::Filters;
 use crate::images::created;
 use crate::model::NetworkSpec;
-use crate::orchestrator::{ImageResolver, SwarmKind};
+use crate::orchestrator::{EngineVolumes, ImageResolver, SwarmKind};
 
 /// Lists the overlay networks. The networks of the node must stay usable while the cluster does not answer, so a
 /// failure only leaves the list empty.
@@ -62,7 +62,7 @@ pub(in crate::server) async fn create(engine: &Arc<Engine>, spec: &NetworkSpec) 
         return Err(Error::Conflict(format!("network with name {} already exists", spec.name)));
     }
     let images = ImageResolver { engine: Arc::clone(engine), credentials: None };
-    orchestrator.create(SwarmKind::Network, json!(spec), &images).await
+    orchestrator.create(SwarmKind::Network, json!(spec), &images, &EngineVolumes(Arc::clone(engine))).await
 }
 
 pub(in crate::server) async fn remove(engine: &Engine, name: &str) -> Result<()> {
