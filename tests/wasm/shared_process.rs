@@ -81,7 +81,7 @@ fn pods_of_a_namespace_share_a_process_but_no_address() {
     for part in [
         "SharedProcess",
         "with the other wasm-dense pods of namespace together",
-        "CPU requests and limits are not enforced",
+        "limited to the sum of their CPU limits",
     ] {
         assert!(description.contains(part), "{part:?} not in {description}");
     }
@@ -181,4 +181,37 @@ fn killing_the_shared_process_restarts_its_pods_and_killing_the_agent_does_not()
     let group = format!("bireme-{}/pods/burstable/shared-0-default", cluster.instance());
     let gone = wait::poll(LIMIT, || kernel::cgroup_folders(&group).is_empty().then_some(()));
     assert!(gone.is_some(), "{group} is left without pods\n{}", cluster.logs());
+}
+
+#[test]
+fn the_process_is_limited_to_the_sum_of_the_cpu_limits() {
+    let (images, mut cluster) = (Images::serve(), Cluster::start());
+    let (kubectl, image) = (cluster.kubectl(), images.guest("http-cases"));
+    let resources = |cpu: &str| format!("resources: {{requests: {{cpu: 1m}}, limits: {{cpu: {cpu}}}}}");
+    let group = format!("bireme-{}/pods/burstable/shared-0-default", cluster.instance());
+    let expect_quota = |cluster: &mut Cluster, micros: &str| {
+        cluster.wait_until(&format!("the CPU quota is {micros}"), LIMIT, |_| {
+            let quota = kernel::cgroup_value(&group, "cpu.cfs_quota_us", "cpu.max").replace("-1", "max");
+            (quota.split_whitespace().next() == Some(micros)).then_some(())
+        });
+    };
+
+    for (name, cpu) in [("one", "200m"), ("two", "300m")] {
+        kubectl.create(&pod(name, &[&server(&image, &format!(", {}", resources(cpu)))], &[]));
+    }
+    kubectl.ok(&["wait", "--for=condition=Ready", "pod", "--all", TIMEOUT]);
+    expect_quota(&mut cluster, "50000");
+
+    let resize = format!("spec: {{containers: [{{name: app, {}}}]}}", resources("400m"));
+    kubectl.ok(&["patch", "pod/one", "--subresource=resize", "-p", &resize]);
+    expect_quota(&mut cluster, "70000");
+    wait_for_field(&cluster, &kubectl, "pod/one", ".status.containerStatuses[0].resources.limits.cpu", "400m");
+
+    cluster.stop();
+    cluster.restart();
+    kubectl.create(&pod("unlimited", &[&server(&image, "")], &[]));
+    expect_quota(&mut cluster, "max");
+    kubectl.ok(&["delete", "pod", "two", "unlimited", TIMEOUT]);
+    expect_quota(&mut cluster, "40000");
+    assert_eq!(field(&kubectl, "pod/one", RESTARTS), "0");
 }

@@ -19,7 +19,8 @@ pub(crate) fn is_dense(spec: &PodSpec) -> bool {
 pub(crate) fn limitations(pod: &Pod) -> String {
     format!(
         "Shares one process, its user and one CPU core with the other {CLASS} pods of namespace {}. If that process \
-         exits, the containers of all these pods are restarted. CPU requests and limits are not enforced.",
+         exits, the containers of all these pods are restarted. The process is limited to the sum of their CPU limits, \
+         if all have one. CPU requests are not enforced.",
         pod::namespace(pod)
     )
 }

@@ -31,11 +31,6 @@ pub(super) async fn update_qos_weights(inner: &Arc<Inner>) -> Result<()> {
 /// Changes a container's limits, and records them for a later agent.
 pub(super) async fn update_container(inner: &Arc<Inner>, id: &ContainerId, limits: Limits) -> Result<()> {
     let mut record = inner.state().container(id).ok_or_else(|| not_found(id))?.record.clone();
-    if *record.shim_sandbox() != record.config.sandbox {
-        let name = &record.config.name;
-        let what = format!("change the resources of {name:?}, which shares its process with containers of other pods");
-        return Err(RuntimeError::Unsupported(what));
-    }
     if record.kind == SandboxKind::Wasm && record.config.limits.memory != limits.memory {
         let name = &record.config.name;
         return Err(RuntimeError::Unsupported(format!(
@@ -50,7 +45,10 @@ pub(super) async fn update_container(inner: &Arc<Inner>, id: &ContainerId, limit
     let file = inner.layout.pod(&record.config.sandbox).container_file(id);
     let record_copy = record.clone();
     run_blocking(move || {
-        update_limits(&group, &limits)?;
+        // The limit of a shared worker follows from those of its pods.
+        if *record_copy.shim_sandbox() == record_copy.config.sandbox {
+            update_limits(&group, &limits)?;
+        }
         runfile::write(&file, &record_copy)
             .map_err(|error| system_error("record the container's limits", io::Error::other(error_chain(&error))))
     })
@@ -62,20 +60,29 @@ pub(super) async fn update_container(inner: &Arc<Inner>, id: &ContainerId, limit
 /// Changes a pod's limits, and records them for a later agent.
 pub(super) async fn update_sandbox(inner: &Arc<Inner>, id: &SandboxId, limits: Limits) -> Result<()> {
     let mut record = inner.state().ready_sandbox(id)?.record.clone();
-    if record.config.dense {
-        return Err(RuntimeError::Unsupported("change the resources of a pod that shares its process".to_owned()));
+    if record.config.dense && limits.memory.is_some() {
+        let state = inner.state();
+        let mut live = state.containers_of(id).into_iter().filter(|it| !matches!(it.state, ContainerState::Exited(_)));
+        if live.any(|container| container.record.config.limits.memory.is_none()) {
+            let what = "limit the memory of a dense pod as a whole: set a limit on each container";
+            return Err(RuntimeError::Unsupported(what.to_owned()));
+        }
     }
+
     let group = inner.group(&inner.layout.pod_cgroup(id, record.config.qos))?;
     record.config.limits = limits;
     let file = inner.layout.pod(id).sandbox_file();
     let record_copy = record.clone();
     run_blocking(move || {
-        update_limits(&group, &limits)?;
+        if !record_copy.config.dense {
+            update_limits(&group, &limits)?;
+        }
         runfile::write(&file, &record_copy)
             .map_err(|error| system_error("record the pod's limits", io::Error::other(error_chain(&error))))
     })
     .await?;
     inner.state().ready_sandbox(id)?.record = record;
+    inner.state().notify_change();
     update_qos_weights(inner).await
 }
 

@@ -92,7 +92,7 @@ fn restore_shared_workers(inner: &Arc<Inner>) {
         let exit = watch::recorded_exit(inner, &entry);
         inner.state().set_exited(&entry.record.id, exit, None);
     }
-    workers.iter().for_each(|worker| super::shared_workers::spawn_idle_check(inner, worker));
+    workers.iter().for_each(|worker| super::shared_workers::supervise(inner, worker));
 }
 
 /// Protects the layers of containers from garbage collection if the image index was lost, or replaced by an older one.

@@ -1,5 +1,5 @@
 //! Shared workers, each of which runs the Wasm containers of many dense pods of a namespace: assigns containers to
-//! them, and removes idle ones.
+//! them, limits their CPU, and removes idle ones.
 //!
 //! A shared worker has its own sandbox, whose shim does for it what a pod's shim does for the pod. This sandbox is not
 //! listed to the agent.
@@ -17,7 +17,8 @@ use wasm::worker::shared::MAX_GUESTS;
 
 use super::shim_client;
 use super::state::{ContainerRecord, State};
-use super::{Inner, sandboxes, system_error};
+use super::{Inner, run_blocking, sandboxes, system_error};
+use crate::pod_cgroups::update_limits;
 use crate::protocol::{Reply, Request, SharedContainerUsage, SharedPlan};
 use crate::shim::stderr_log::error_chain;
 
@@ -29,6 +30,12 @@ const USAGE_MAX_AGE: Duration = Duration::from_secs(5);
 
 /// CPU request of a worker, which decides its weight, in thousandths of a core: its guests run on one core.
 const WEIGHT_MILLI: u64 = 1000;
+
+/// Minimum time between two updates of a worker's CPU limit, each of which visits all its pods.
+const CPU_LIMIT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Highest CPU limit of a worker, in thousandths of a core. The kernel refuses arbitrarily large quotas.
+const MAX_CPU_LIMIT_MILLI: u64 = 1_000_000;
 
 /// Assigns a container of a dense pod to a shared worker of its namespace.
 pub(super) async fn assign_worker(inner: &Arc<Inner>, pod: &SandboxConfig, id: &ContainerId) -> Result<SharedPlan> {
@@ -58,7 +65,7 @@ async fn assign_new_worker(inner: &Arc<Inner>, namespace: &str, id: &ContainerId
     }
     let worker = unused_worker_id(&inner.state(), namespace);
     sandboxes::run_shared(inner, worker_config(inner, worker.clone(), namespace)).await?;
-    spawn_idle_check(inner, &worker);
+    supervise(inner, &worker);
     let assigned = assign_existing_worker(inner, namespace, id);
     assigned.ok_or_else(|| system_error("assign a container to a new shared worker", io::ErrorKind::NotFound.into()))
 }
@@ -79,7 +86,7 @@ fn worker_config(inner: &Inner, id: SandboxId, namespace: &str) -> SandboxConfig
         hostname: "shared".to_owned(),
         netns: None,
         addresses: Vec::new(),
-        limits: Limits { cpu_request_milli: Some(WEIGHT_MILLI), ..Limits::default() },
+        limits: worker_limits(None),
         resolv_conf: String::new(),
         hosts: String::new(),
         sysctls: BTreeMap::new(),
@@ -92,6 +99,11 @@ fn worker_config(inner: &Inner, id: SandboxId, namespace: &str) -> SandboxConfig
         handler: String::new(),
         owner: SandboxOwner::Agent,
     }
+}
+
+fn worker_limits(cpu_limit_milli: Option<u64>) -> Limits {
+    let cpu_limit_milli = cpu_limit_milli.map(|limit| limit.min(MAX_CPU_LIMIT_MILLI));
+    Limits { cpu_request_milli: Some(WEIGHT_MILLI), cpu_limit_milli, ..Limits::default() }
 }
 
 /// Usage of each worker's containers, with the time of the measurement.
@@ -145,9 +157,41 @@ async fn worker_usage(inner: &Inner, worker: &SandboxId) -> Result<Arc<BTreeMap<
     Ok(usages)
 }
 
-/// Starts a task that removes a worker once it is idle.
-pub(super) fn spawn_idle_check(inner: &Arc<Inner>, worker: &SandboxId) {
-    tokio::spawn(remove_when_idle(Arc::downgrade(inner), worker.clone()));
+/// Starts a task that keeps a worker's CPU limit up to date, and removes the worker once it is idle.
+pub(super) fn supervise(inner: &Arc<Inner>, worker: &SandboxId) {
+    let (inner, worker) = (Arc::downgrade(inner), worker.clone());
+    tokio::spawn(async move {
+        tokio::select! {
+            () = follow_cpu_limits(&inner, &worker) => {}
+            () = remove_when_idle(inner.clone(), worker.clone()) => {}
+        }
+    });
+}
+
+/// Limits a worker to the sum of its pods' CPU limits, until the runtime is dropped.
+async fn follow_cpu_limits(inner: &Weak<Inner>, worker: &SandboxId) {
+    let Some(mut changes) = inner.upgrade().map(|inner| inner.state().changes.subscribe()) else { return };
+    let mut applied = None;
+    changes.mark_changed();
+
+    while changes.changed().await.is_ok() {
+        let Some(inner) = inner.upgrade() else { return };
+        let limits = worker_limits(inner.state().worker_cpu_limit(worker));
+        let group = inner.group(&inner.layout.pod_cgroup(worker, QosClass::Burstable));
+        drop(inner);
+
+        // A worker without pods keeps its limit, so that it can start the next one.
+        if limits.cpu_limit_milli != Some(0) && applied != Some(limits) {
+            match run_blocking(move || update_limits(&group?, &limits)).await {
+                Ok(()) => applied = Some(limits),
+                Err(error) => tracing::warn!(
+                    worker = %worker.0, error = %error_chain(&error),
+                    "cannot set the CPU limit of a shared worker; trying again when a pod changes"
+                ),
+            }
+        }
+        tokio::time::sleep(CPU_LIMIT_PAUSE).await;
+    }
 }
 
 async fn remove_when_idle(inner: Weak<Inner>, worker: SandboxId) {

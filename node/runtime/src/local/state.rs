@@ -264,6 +264,15 @@ impl State {
         }
     }
 
+    /// Returns the sum of the CPU limits of the pods in a shared worker, in thousandths of a core; `None` if one has none.
+    pub(super) fn worker_cpu_limit(&self, worker: &SandboxId) -> Option<u64> {
+        let mut seen = BTreeSet::new();
+        let containers = self.worker_containers.get(worker).into_iter().flatten();
+        let pods = containers.filter_map(|container| self.sandbox_of.get(container)).filter(|pod| seen.insert(*pod));
+        let mut limits = pods.filter_map(|pod| self.sandboxes.get(pod)).map(|pod| pod.record.config.limits);
+        limits.try_fold(0_u64, |sum, limits| Some(sum.saturating_add(limits.cpu_limit_milli?)))
+    }
+
     /// Whether a shared worker has no containers, or does not exist.
     pub(super) fn is_idle(&self, worker: &SandboxId) -> bool {
         let is_alive = self.sandboxes.get(worker).is_some_and(|entry| entry.ready);
