@@ -31,6 +31,7 @@ mod systemd;
 pub(crate) mod settings;
 mod signatures;
 pub(crate) mod network_settings;
+mod ephemeral_dir;
 pub(crate) mod host_settings;
 pub(crate) mod node_address;
 pub(crate) mod addresses;

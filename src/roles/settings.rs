@@ -241,7 +241,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
     check_flags(flags, file, privileges)?;
     let join_target = join_target(&flags.join);
     let data_dir = match flags.data_dir.clone().or_else(|| file?.data_dir.clone()) {
-        _ if flags.ephemeral => std::env::temp_dir().join(format!("bireme-{}", std::process::id())),
+        _ if flags.ephemeral => super::ephemeral_dir::choose(),
         Some(dir) => dir,
         None => default_data_dir(privileges)?,
     };

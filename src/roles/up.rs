@@ -29,7 +29,7 @@ use super::launch::{JANITOR, JanitorLaunch, NODE, NodeLaunch, SERVER, ServerLaun
 use super::logging::{ChildLog, LogSettings};
 use super::private_files::{private_dir, write_private};
 use super::settings::{Parts, Settings};
-use super::{local_nodes, machine_id, node_address, oom_score};
+use super::{ephemeral_dir, local_nodes, machine_id, node_address, oom_score};
 
 /// User and group of the server: outside the ranges that distributions and systemd use for people and services.
 const SERVER_USER: u32 = 60_999;
@@ -78,6 +78,10 @@ impl Cluster {
         }
         node_address::check(&settings.host.address_source)?;
         start_checks::check_not_replacing(settings)?;
+
+        if settings.ephemeral {
+            ephemeral_dir::create(&settings.data_dir)?;
+        }
 
         // Children of a killed parent outlive it for a moment, and still use the directory after its lock is free.
         let instance = Instance::open(&settings.data_dir, settings.privileges)?;

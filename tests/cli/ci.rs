@@ -226,3 +226,17 @@ fn an_interrupted_command_cleans_up_and_chooses_the_exit_code() {
     assert_eq!(process.wait().unwrap().code(), Some(9));
     assert!(started.is_some() && folder.path().join("cleaned").exists());
 }
+
+#[test]
+fn a_cluster_neither_adopts_nor_deletes_the_directory_of_an_earlier_one() {
+    let folder = tempfile::tempdir().unwrap();
+    // The command gets the shell's process ID, and would refuse to start with this file.
+    let script = r#"mkdir bireme-$$ && echo earlier > bireme-$$/place.json && exec "$0" ci -- true"#;
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script, BIREME]).current_dir(folder.path());
+    let output = shell.env("TMPDIR", folder.path()).env(leftovers::MARK, folder.path()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+
+    let left = std::fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path().join("place.json"));
+    assert_eq!(left.map(|file| std::fs::read_to_string(file).unwrap()).collect::<Vec<_>>(), ["earlier\n"]);
+}
