@@ -10,6 +10,7 @@ mod pod_counts;
 mod resource;
 mod sampler;
 mod summary;
+mod volume_probes;
 pub(crate) mod wasm;
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,18 +19,22 @@ use crate::node_properties::Capacity;
 
 pub(crate) use sampler::watch;
 use snapshot::UsageSnapshot;
+use volume_probes::VolumeProbes;
 
 /// The latest measurement.
 #[derive(Debug, Default)]
-pub(crate) struct LatestUsage(Mutex<Arc<UsageSnapshot>>);
+pub(crate) struct LatestUsage {
+    snapshot: Mutex<Arc<UsageSnapshot>>,
+    probes: VolumeProbes,
+}
 
 impl LatestUsage {
     fn latest(&self) -> Arc<UsageSnapshot> {
-        Arc::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.snapshot.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn replace(&self, snapshot: UsageSnapshot) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(snapshot);
+        *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(snapshot);
     }
 
     /// The document of `/stats/summary`, as in a kubelet.

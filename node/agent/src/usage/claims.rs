@@ -2,13 +2,13 @@
 //! are left out.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use api::storage::ephemeral_name;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::exposition::{Exposition, MetricType, to_f64};
-use super::machine;
-use super::snapshot::{ClaimStats, FsStats, UsageSnapshot};
+use super::snapshot::{FsStats, UsageSnapshot};
 use crate::pod;
 use crate::volumes::persistent::Provisioning;
 use crate::volumes::source::VolumeSource;
@@ -54,8 +54,18 @@ const METRICS: [ClaimMetric; 6] = [
     },
 ];
 
-/// Measures the file systems of a pod's claims, as far as their paths are known.
-pub(super) fn measure(pod: &Pod, sources: &VolumeSourceCache) -> Vec<ClaimStats> {
+/// A claim that a pod uses.
+pub(super) struct MountedClaim {
+    /// Name of the pod's volume.
+    pub volume: String,
+    /// Name of the claim.
+    pub claim: String,
+    /// Path on the node.
+    pub path: PathBuf,
+}
+
+/// Returns a pod's claims, as far as their paths are known.
+pub(super) fn of(pod: &Pod, sources: &VolumeSourceCache) -> Vec<MountedClaim> {
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let claims = volumes.filter_map(|volume| {
         let claim = match (&volume.persistent_volume_claim, &volume.ephemeral) {
@@ -65,8 +75,7 @@ pub(super) fn measure(pod: &Pod, sources: &VolumeSourceCache) -> Vec<ClaimStats>
         };
         let Some(VolumeSource::Persistent(source)) = sources.get(pod::uid(pod), &volume.name) else { return None };
         let is_own = !matches!(source.kind, Provisioning::Host(_));
-        let disk = is_own.then(|| machine::file_system(&source.path)).flatten()?;
-        Some(ClaimStats { volume: volume.name.clone(), claim, disk })
+        is_own.then(|| MountedClaim { volume: volume.name.clone(), claim, path: source.path })
     });
     claims.collect()
 }

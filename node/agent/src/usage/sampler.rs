@@ -1,17 +1,20 @@
 //! Measures the usage of everything at intervals.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Pod;
 use runtime_contract::{self as contract, ContainerId, ContainerState, Sandbox, SandboxId, Usage, traffic};
 use seam::{Moment, Timestamp};
 
 use super::LatestUsage;
+use super::claims::{self, MountedClaim};
+use super::machine;
 use super::snapshot::{
-    ContainerStats, DISK_INTERVAL, DiskMeasurement, Measurement, NodeStats, PodStats, UsageSnapshot,
+    ClaimStats, ContainerStats, DISK_INTERVAL, DiskMeasurement, Measurement, NodeStats, PodStats, UsageSnapshot,
 };
-use super::{claims, machine};
+use super::volume_probes::VolumeProbes;
 use crate::context::Context;
 use crate::ephemeral_storage;
 use crate::pod;
@@ -31,7 +34,7 @@ pub(crate) async fn watch(context: Arc<Context>, pods: Arc<Pods>, usages: Arc<La
 impl LatestUsage {
     /// Replaces the measurement by a new one.
     pub(crate) async fn measure(&self, context: &Context, pods: &Pods) {
-        let sampler = Sampler { context, before: &self.latest(), time: context.seam.now() };
+        let sampler = Sampler { context, probes: &self.probes, before: &self.latest(), time: context.seam.now() };
         self.replace(sampler.measure(pods).await);
     }
 }
@@ -39,6 +42,7 @@ impl LatestUsage {
 /// One round of measurements.
 struct Sampler<'a> {
     context: &'a Context,
+    probes: &'a VolumeProbes,
     before: &'a UsageSnapshot,
     time: Timestamp,
 }
@@ -66,17 +70,40 @@ impl Sampler<'_> {
         let mut ready: BTreeMap<&str, &Sandbox> =
             sandboxes.iter().filter(|item| item.ready).map(|item| (&*item.config.id.0, item)).collect();
 
-        for pod in others {
-            let Some(sandbox) = ready.remove(pod::uid(&pod)) else { continue };
-            match self.pod(&pod, sandbox, &containers).await {
-                Ok(measured) => drop(snapshot.pods.insert(pod::uid(&pod).to_owned(), measured)),
+        for pod in &others {
+            let Some(sandbox) = ready.remove(pod::uid(pod)) else { continue };
+            match self.pod(pod, sandbox, &containers).await {
+                Ok(measured) => drop(snapshot.pods.insert(pod::uid(pod).to_owned(), measured)),
                 Err(error) => {
-                    tracing::debug!(pod = pod::name(&pod), %error, "cannot read a pod's resource usage");
+                    tracing::debug!(pod = pod::name(pod), %error, "cannot read a pod's resource usage");
                     snapshot.failures += 1;
                 }
             }
         }
+
+        self.add_claims(&others, &mut snapshot).await;
         snapshot
+    }
+
+    /// Adds the file systems of claims to the disk measurements of this round.
+    async fn add_claims(&self, pods: &[Arc<Pod>], snapshot: &mut UsageSnapshot) {
+        let mut due = Vec::new();
+        for pod in pods {
+            let stored = snapshot.pods.get(pod::uid(pod)).and_then(|stats| stats.stored.as_ref());
+            if stored.is_some_and(|stored| stored.time == self.time) {
+                due.push((pod::uid(pod), claims::of(pod, &self.context.volume_sources)));
+            }
+        }
+
+        let paths: BTreeSet<_> = due.iter().flat_map(|(_, claims)| claims).map(|claim| claim.path.clone()).collect();
+        let disks = self.probes.measure(&self.context.seam, paths, machine::file_system).await;
+
+        for (uid, claims) in due {
+            let Some(stored) = snapshot.pods.get_mut(uid).and_then(|stats| stats.stored.as_mut()) else { continue };
+            let with_disk =
+                |MountedClaim { volume, claim, path }| Some(ClaimStats { volume, claim, disk: *disks.get(&path)? });
+            stored.claims = claims.into_iter().filter_map(with_disk).collect();
+        }
     }
 
     /// The uid and the usage of a pod that has not run since the last round.
@@ -110,7 +137,7 @@ impl Sampler<'_> {
 
     async fn pod(
         &self,
-        pod: &k8s_openapi::api::core::v1::Pod,
+        pod: &Pod,
         sandbox: &Sandbox,
         runtime_containers: &BTreeMap<ContainerId, contract::Container>,
     ) -> contract::Result<PodStats> {
@@ -149,7 +176,7 @@ impl Sampler<'_> {
     /// Disk usage of a pod: the last measurement, unless it is old or has fewer containers.
     async fn disk_measurement(
         &self,
-        pod: &k8s_openapi::api::core::v1::Pod,
+        pod: &Pod,
         previous: Option<&PodStats>,
         running: usize,
         cpu_nanos: u64,
@@ -168,7 +195,7 @@ impl Sampler<'_> {
             moment: self.moment(),
             cpu_nanos,
             usage: usage.ok()?,
-            claims: claims::measure(pod, &self.context.volume_sources),
+            claims: Vec::new(),
         })
     }
 }
