@@ -17,6 +17,7 @@ pub(crate) mod ownership;
 pub(crate) mod payload;
 pub(crate) mod persistent;
 pub(crate) mod provisioned;
+mod sharing;
 pub(crate) mod source;
 pub(crate) mod source_cache;
 mod sub_path;
@@ -218,12 +219,7 @@ impl Volumes {
         let failed = |cause| VolumeError::node(&setup.name, format!("make {}", path.display()), cause);
         match &setup.source {
             VolumeSource::HostPath { path, kind } => host_path::check(&setup.name, path, *kind),
-            // Change the group only once, not while the pod writes to the volume.
-            VolumeSource::Persistent(_) if self.is_prepared(&setup.name) => Ok(()),
-            VolumeSource::Persistent(volume) => {
-                volume.prepare(self.group)?;
-                fs::create_dir_all(&path).map_err(failed)
-            }
+            VolumeSource::Persistent(volume) => self.prepare_persistent(&setup.name, volume),
             VolumeSource::Image(None) => Ok(()),
             VolumeSource::Image(Some(files)) => {
                 let mount = || mounts::unmount_and_remove(&path).and_then(|()| image::mount_image(&path, files));

@@ -2,7 +2,7 @@
 
 /// Replaces `$(VAR)` by its value. Unknown variables stay as written, and `$$` is one dollar sign ("Define dependent
 /// environment variables" in the Kubernetes documentation).
-pub(crate) fn expand(text: &str, value: impl Fn(&str) -> Option<String>) -> String {
+pub(crate) fn expand(text: &str, mut value: impl FnMut(&str) -> Option<String>) -> String {
     let mut expanded = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find('$') {

@@ -1,22 +1,18 @@
 //! Giving a persistent volume to a group (`fsGroup`). It works on descriptors, because pods that use the volume
 //! meanwhile could replace a file by a link.
 
-use std::ffi::OsStr;
 use std::fs::{Metadata, Permissions};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
-use nix::dir::Dir;
-use nix::errno::Errno;
 use nix::fcntl::{OFlag, open, openat};
 use nix::sys::stat::Mode;
+use runtime_contract::file_tree::{MountPoints, walk};
 
-/// Permissions of the group for files: read and write, or only read in a volume that is read-only to the pod.
+/// Permissions of the group for files: read and write.
 const WRITABLE: u32 = 0o660;
-const READABLE: u32 = 0o440;
 /// Further permissions for directories. New files in them belong to the group, too.
 const DIRECTORY: u32 = 0o2110;
 
@@ -29,50 +25,39 @@ pub(crate) struct FsGroup {
     pub only_on_mismatch: bool,
 }
 
-/// Gives everything in a directory to the group.
-pub(super) fn set_group(root: &Path, group: FsGroup, read_only: bool) -> io::Result<()> {
-    let bits = if read_only { READABLE } else { WRITABLE };
+/// Gives everything in a volume to the group. As in the kubelet, files that cannot be changed are logged and skipped.
+pub(super) fn set_group(path: &Path, group: FsGroup) -> io::Result<()> {
     let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
-    let root = open(root, flags, Mode::empty())?;
+    let root = open(path, flags, Mode::empty())?;
     let root_metadata = metadata(&root)?;
-    let directory_bits = bits | DIRECTORY;
-    if group.only_on_mismatch
-        && root_metadata.gid() == group.id
-        && root_metadata.mode() & directory_bits == directory_bits
-    {
+    let bits = WRITABLE | DIRECTORY;
+    if group.only_on_mismatch && root_metadata.gid() == group.id && root_metadata.mode() & bits == bits {
         return Ok(());
     }
-    set_group_below(&root, group.id, bits)?;
-    // The root comes last, so that an interrupted change begins again.
-    set_file_group(&root, &root_metadata, group.id, bits)
-}
 
-fn set_group_below(directory: &OwnedFd, group: u32, bits: u32) -> io::Result<()> {
-    let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
-    let mut entries = Dir::openat(directory, ".", flags, Mode::empty())?;
-    for entry in entries.iter() {
-        let entry = entry?;
-        let name = OsStr::from_bytes(entry.file_name().to_bytes());
-        if name == "." || name == ".." {
-            continue;
-        }
-        let file = match openat(directory, name, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty()) {
-            // The file has just been deleted.
-            Err(Errno::ENOENT) => continue,
-            file => file?,
-        };
-        let file_metadata = metadata(&file)?;
-        if file_metadata.is_dir() {
-            set_group_below(&file, group, bits)?;
-        }
-        set_file_group(&file, &file_metadata, group, bits)?;
+    let mut first_failure = None;
+    if root_metadata.is_dir() {
+        walk(path, MountPoints::Enter, &mut |entry| {
+            let file = openat(entry.parent, entry.name, flags | OFlag::O_NOFOLLOW, Mode::empty());
+            if let Err(error) = file.map_err(io::Error::from).and_then(|file| set_file_group(&file, group.id)) {
+                first_failure.get_or_insert_with(|| (entry.path(), error));
+            }
+            Ok(())
+        })?;
+    }
+
+    // The root comes last, so that an interrupted change begins again.
+    let root_failure = set_file_group(&root, group.id).err().map(|error| (path.to_owned(), error));
+    if let Some((file, error)) = first_failure.or(root_failure) {
+        tracing::warn!(?file, %error, "cannot apply fsGroup to some files of a volume; the pod starts anyway");
     }
     Ok(())
 }
 
 /// Gives a file to the group. Links stay unchanged: they have no permissions, and their path in `/proc` would lead to
 /// their target.
-fn set_file_group(file: &OwnedFd, metadata: &Metadata, group: u32, bits: u32) -> io::Result<()> {
+fn set_file_group(file: &OwnedFd, group: u32) -> io::Result<()> {
+    let metadata = metadata(file)?;
     if metadata.is_symlink() {
         return Ok(());
     }
@@ -81,7 +66,7 @@ fn set_file_group(file: &OwnedFd, metadata: &Metadata, group: u32, bits: u32) ->
         chown(&path, None, Some(group))?;
     }
     let mode = metadata.mode() & 0o7777;
-    let new_mode = mode | bits | if metadata.is_dir() { DIRECTORY } else { 0 };
+    let new_mode = mode | WRITABLE | if metadata.is_dir() { DIRECTORY } else { 0 };
     // Changing the owner of a file clears its set-id bits.
     if new_mode != mode || metadata.gid() != group {
         std::fs::set_permissions(&path, Permissions::from_mode(new_mode))
@@ -125,14 +110,12 @@ mod tests {
         }
         symlink(&outside, root.join("link")).unwrap();
         let group = |only_on_mismatch| FsGroup { id: 4321, only_on_mismatch };
-        set_group(&root, group(false), true).unwrap();
-        assert_eq!(state(&root.join("inner/file")), (4321, 0o640));
-        set_group(&root, group(false), false).unwrap();
+        set_group(&root, group(false)).unwrap();
         assert_eq!(state(&root.join("inner/file")), (4321, 0o660));
         assert_eq!((state(&root), state(&root.join("inner"))), ((4321, 0o2775), (4321, 0o2775)));
         assert_eq!(state(&outside), (0, 0o600));
         fs::set_permissions(root.join("inner/file"), Permissions::from_mode(0o600)).unwrap();
-        set_group(&root, group(true), false).unwrap();
+        set_group(&root, group(true)).unwrap();
         assert_eq!(state(&root.join("inner/file")), (4321, 0o600), "the root already belongs to the group");
     }
 }

@@ -56,8 +56,9 @@ impl LocalPersistentVolume {
             Provisioning::Existing | Provisioning::CreatedOnUse => {}
         }
         match group {
-            Some(group) => ownership::set_group(&self.path, group, self.read_only)
-                .map_err(|cause| failed("change the group of", cause)),
+            Some(group) => {
+                ownership::set_group(&self.path, group).map_err(|cause| failed("change the group of", cause))
+            }
             None => Ok(()),
         }
     }

@@ -45,9 +45,9 @@ pub(super) fn bind_sub_path(root: &Path, request: &MountRequest, target: &Path) 
 }
 
 /// Opens or creates one component after another. The kernel refuses every step that leaves the volume.
-pub(super) fn open_below(root: &Path, sub_path: &Path) -> io::Result<OwnedFd> {
+pub(super) fn open_below(volume: &Path, sub_path: &Path) -> io::Result<OwnedFd> {
     let path = OFlag::O_PATH | OFlag::O_CLOEXEC;
-    let root = OwnedFd::from(OpenOptions::new().read(true).custom_flags(path.bits()).open(root)?);
+    let root = OwnedFd::from(OpenOptions::new().read(true).custom_flags(path.bits()).open(volume)?);
     let beneath = OpenHow::new().flags(path).resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);
     let mode = File::from(root.try_clone()?).metadata()?.mode() & INHERITED_BITS;
     let mut path_so_far = PathBuf::new();
@@ -61,10 +61,26 @@ pub(super) fn open_below(root: &Path, sub_path: &Path) -> io::Result<OwnedFd> {
                 create_directory(&parent, component.as_os_str(), mode)?;
                 openat2(&root, &path_so_far, beneath)?
             }
+            // The kernel refuses all absolute links. It checks the resolved path again, in case that has changed.
+            Err(Errno::EXDEV) => {
+                path_so_far = resolve_links(volume, &path_so_far)?;
+                openat2(&root, &path_so_far, beneath)?
+            }
             Err(errno) => return Err(errno.into()),
         };
     }
     Ok(current)
+}
+
+/// Resolves the links of a path in a volume as the node sees them. Both paths are relative to the volume.
+fn resolve_links(volume: &Path, path: &Path) -> io::Result<PathBuf> {
+    let volume = fs::canonicalize(volume)?;
+    // All failures look the same, so that a pod cannot find out which files the node has.
+    let real = fs::canonicalize(volume.join(path)).unwrap_or_default();
+    match real.strip_prefix(&volume) {
+        Ok(inside) => Ok(Path::new(".").join(inside)),
+        Err(_) => Err(io::Error::other(format!("the link {} does not lead to a path in the volume", path.display()))),
+    }
 }
 
 /// Creates a directory with the permissions of its volume, so that everybody who may write there may write here. An

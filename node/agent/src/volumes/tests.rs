@@ -307,3 +307,61 @@ fn a_sub_path_that_is_replaced_meanwhile_never_shows_the_node() {
     volumes.remove_pod().unwrap();
     assert!(outside.join("below/secret").exists());
 }
+
+#[test]
+fn a_sub_path_follows_absolute_links_inside_its_volume() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |path: &str| dir.path().join(path);
+    fs::create_dir_all(at("volume/releases/2")).unwrap();
+    symlink(at("volume/releases/2"), at("volume/current")).unwrap();
+    symlink(at("volume"), at("volume/top")).unwrap();
+    symlink(at("volume/.."), at("volume/out")).unwrap();
+
+    sub_path::open_below(&at("volume"), Path::new("top/current/new")).unwrap();
+    assert!(at("volume/releases/2/new").is_dir());
+    assert!(sub_path::open_below(&at("volume"), Path::new("out/new")).is_err());
+    assert!(!at("new").exists());
+}
+
+/// Prepares the `local` volume `disk` in a directory for a new pod with this `fsGroup`.
+fn start_with_group(dir: &Path, id: u32, read_only: bool) -> Result<Volumes, VolumeError> {
+    let object = serde_json::json!({"metadata": {"name": "pv"}, "spec": {"local": {"path": dir.join("disk")}}});
+    let backing = backing::Backing::of(&api::storage::Volume::of(&object), "node")?;
+    let source = VolumeSource::Persistent(LocalPersistentVolume::new(backing, read_only));
+    let volumes = Volumes::new(dir.join(format!("pods/{id}")), Some(FsGroup { id, only_on_mismatch: false }));
+    volumes.prepare(&[VolumeSetup { name: "v".to_owned(), source, payload: BTreeMap::new() }], "one")?;
+    Ok(volumes)
+}
+
+#[test]
+fn only_the_first_writer_of_a_volume_changes_its_group() {
+    assert!(nix::unistd::geteuid().is_root(), "giving files away needs root");
+    let dir = tempfile::tempdir().unwrap();
+    let key = dir.path().join("disk/key");
+    fs::create_dir(dir.path().join("disk")).unwrap();
+    fs::write(&key, "secret").unwrap();
+
+    let first = start_with_group(dir.path(), 1000, false).unwrap();
+    fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
+    start_with_group(dir.path(), 2000, false).unwrap().remove_pod().unwrap();
+    first.remove().unwrap();
+    start_with_group(dir.path(), 3000, true).unwrap().remove_pod().unwrap();
+    assert_eq!(ownership_of(&key), (0o600, 0, 1000));
+
+    start_with_group(dir.path(), 4000, false).unwrap();
+    assert_eq!(ownership_of(&key), (0o660, 0, 4000));
+}
+
+#[test]
+fn a_file_whose_group_cannot_be_changed_is_skipped() {
+    assert!(nix::unistd::geteuid().is_root(), "mounting tmpfs needs root");
+    let dir = tempfile::tempdir().unwrap();
+    let snapshot = dir.path().join("disk/snapshot");
+    fs::create_dir_all(&snapshot).unwrap();
+    nix::mount::mount(Some("tmpfs"), &snapshot, Some("tmpfs"), nix::mount::MsFlags::MS_RDONLY, None::<&str>).unwrap();
+
+    let started = start_with_group(dir.path(), 1000, false);
+    mounts::unmount_and_remove(&snapshot).unwrap();
+    started.unwrap();
+    assert_eq!(ownership_of(&dir.path().join("disk")).2, 1000);
+}
