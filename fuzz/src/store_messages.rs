@@ -1,6 +1,8 @@
 //! Messages between the default store of Wasm containers and its clients.
 
-use runtime_contract::default_store::protocol::{Greeting, Hello, Request, Response, Welcome, decode, encode};
+use runtime_contract::default_store::protocol::{
+    Greeting, Hello, Request, Response, Welcome, WorkloadProof, decode, encode,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -8,6 +10,7 @@ use serde::de::DeserializeOwned;
 pub(crate) fn all(data: &[u8]) {
     check_round_trip::<Greeting>(data);
     check_round_trip::<Hello>(data);
+    check_round_trip::<Option<WorkloadProof>>(data);
     check_round_trip::<Welcome>(data);
     check_round_trip::<Request>(data);
     check_round_trip::<Response>(data);

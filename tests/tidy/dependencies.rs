@@ -21,7 +21,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("registry-client", &["file-io"]),
     ("api-client", &["api-wire", "registry-client"]),
     ("cli", &["api", "api-client", "api-kinds", "api-wire"]),
-    ("backends", &[]),
+    ("backends", &["file-io"]),
     ("spin", &["file-io"]),
     ("wasm-types", &["backends"]),
     ("wasm-host", &["backends", "crypto", "spin", "wasm-types"]),

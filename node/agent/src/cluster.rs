@@ -139,7 +139,9 @@ impl Cluster for ApiServer {
             return Ok(time);
         }
 
-        let condition = json!({ "type": USES_DEFAULT_STORE, "status": "True", "lastTransitionTime": Time(now) });
+        let owner = crate::spec::default_store::owner(pod);
+        let condition =
+            json!({ "type": USES_DEFAULT_STORE, "status": "True", "message": owner, "lastTransitionTime": Time(now) });
         let patch = json!({ "metadata": { "uid": pod.metadata.uid }, "status": { "conditions": [condition] } });
         self.pods(pod).patch_status(pod::name(pod), &Patch::Strategic(patch)).await.map(|_| now).map_err(failed)
     }

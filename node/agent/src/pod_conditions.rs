@@ -43,6 +43,13 @@ pub(crate) fn default_store_requested_at(pod: &Pod) -> Option<seam::Timestamp> {
     condition.last_transition_time.as_ref().map(|time| time.0)
 }
 
+/// The owner that the message of the condition [`USES_DEFAULT_STORE`] records.
+pub(crate) fn default_store_owner(pod: &Pod) -> Option<&str> {
+    let conditions = pod.status.as_ref()?.conditions.as_deref()?;
+    let condition = conditions.iter().find(|condition| condition.type_ == USES_DEFAULT_STORE)?;
+    condition.message.as_deref().filter(|owner| !owner.is_empty())
+}
+
 /// Version of a pod of the API that the control plane made not ready while it did not hear the node.
 pub(crate) fn version_made_unready(pod: &Pod) -> Option<String> {
     let conditions = pod.status.as_ref()?.conditions.as_deref()?;

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
@@ -44,7 +45,7 @@ pub struct RuntimeConfig {
     /// Maximum memory of one instance of a Spin component, in bytes.
     pub max_instance_memory: Option<usize>,
 
-    /// Directory in which Spin keeps state. It is accepted and not used.
+    /// Directory with the files of the default key-value store and database, unless they have a section.
     pub state_dir: Option<String>,
 
     /// Directory in which Spin keeps logs. It is accepted and not used.
@@ -68,10 +69,10 @@ pub enum VariablesProvider {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
 pub enum KeyValueConfig {
-    /// The default store.
+    /// The default store, or a file.
     #[serde(rename = "default", alias = "spin")]
     Default {
-        /// File in which Spin keeps the store. It is accepted and not used.
+        /// File in which Spin keeps the store.
         path: Option<String>,
     },
     /// Redis or Valkey.
@@ -92,10 +93,10 @@ pub enum KeyValueConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case", deny_unknown_fields)]
 pub enum SqliteConfig {
-    /// The default store.
+    /// The default store, or a file.
     #[serde(rename = "default", alias = "spin")]
     Default {
-        /// File in which Spin keeps the database. It is accepted and not used.
+        /// File in which Spin keeps the database.
         path: Option<String>,
     },
 }
@@ -168,6 +169,28 @@ impl RuntimeConfig {
             };
             ConfigError { line, message }
         })
+    }
+
+    /// Returns the file in which Spin keeps a key-value store.
+    pub(crate) fn key_value_file(&self, label: &str) -> Option<PathBuf> {
+        match self.key_value_store.get(label) {
+            Some(KeyValueConfig::Default { path }) => path.as_ref().map(PathBuf::from),
+            Some(_) => None,
+            None => self.state_file(label, "sqlite_key_value.db"),
+        }
+    }
+
+    /// Returns the file in which Spin keeps a database.
+    pub(crate) fn sqlite_file(&self, label: &str) -> Option<PathBuf> {
+        match self.sqlite_database.get(label) {
+            Some(SqliteConfig::Default { path }) => path.as_ref().map(PathBuf::from),
+            None => self.state_file(label, "sqlite_db.db"),
+        }
+    }
+
+    fn state_file(&self, label: &str, name: &str) -> Option<PathBuf> {
+        let directory = self.state_dir.as_ref().filter(|directory| label == DEFAULT_LABEL && !directory.is_empty())?;
+        Some(Path::new(directory).join(name))
     }
 }
 

@@ -3,6 +3,7 @@
 mod client;
 mod credential;
 mod embedded;
+mod files;
 pub mod protocol;
 mod server;
 
@@ -23,6 +24,8 @@ use crate::{Network, Result, RuntimeConfig};
 
 pub use credential::{Credential, MAX_NAME};
 use embedded::EmbeddedStore;
+pub(crate) use files::StoreFiles;
+pub use files::{ContainerFiles, FILES_VARIABLE};
 pub use server::Server;
 
 /// Quota of a workload's store in bytes, unless the workload sets another.
@@ -47,6 +50,9 @@ pub struct ServerLocation {
     pub port: u16,
     /// The credential.
     pub credential: Credential,
+    /// If `credential` names one revision of a workload, the credential for the store that all its revisions share.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workload: Option<Box<Credential>>,
 }
 
 /// The default store of one workload. A label names a separate key-value store or database in it.

@@ -26,8 +26,18 @@ pub enum Error {
     #[error("{0}")]
     InvalidArgument(String),
     /// The store is full.
-    #[error("the store has reached its quota: delete data or raise the quota")]
+    #[error("the store has reached its quota, or its volume is full: delete data, or raise the quota or the size")]
     QuotaExceeded,
+    /// A file of a store is missing or damaged.
+    #[error("cannot read {}: {cause}; restore the store from a backup, or accept the loss: {remedy}", file.display())]
+    Damaged {
+        /// The file.
+        file: std::path::PathBuf,
+        /// Description of the damage.
+        cause: String,
+        /// Instruction for starting without the data.
+        remedy: String,
+    },
     /// The server did not answer in time. A write may or may not have happened.
     #[error("{0} did not answer in time")]
     Timeout(String),

@@ -8,8 +8,8 @@ use tokio::sync::OnceCell;
 
 use crate::blobs::BlobStore;
 use crate::blobs::s3::S3Store;
-use crate::config::{BlobConfig, BrokerConfig, DEFAULT_LABEL, KeyValueConfig, RuntimeConfig, SqliteConfig};
-use crate::default_store::{self, DefaultStore, Location};
+use crate::config::{BlobConfig, BrokerConfig, DEFAULT_LABEL, KeyValueConfig, RuntimeConfig};
+use crate::default_store::{self, ContainerFiles, DefaultStore, Location, StoreFiles};
 use crate::key_value::KeyValueStore;
 use crate::key_value::nats::NatsStore;
 use crate::key_value::redis::RedisStore;
@@ -28,6 +28,8 @@ pub struct Backends {
     network: Arc<dyn Network>,
     location: Option<Location>,
     default_store: OnceCell<Arc<dyn DefaultStore>>,
+    files: Option<StoreFiles>,
+    always_uses_files: bool,
 
     key_value_stores: Opened<dyn KeyValueStore>,
     brokers: Opened<dyn Broker>,
@@ -54,6 +56,8 @@ impl Backends {
             network,
             location,
             default_store: OnceCell::new(),
+            files: None,
+            always_uses_files: false,
 
             key_value_stores: Opened::default(),
             brokers: Opened::default(),
@@ -66,12 +70,24 @@ impl Backends {
         }
     }
 
+    /// Enables the files that the configuration names. With `always`, they are used even if the default store has data.
+    #[must_use]
+    pub fn with_files(self, container: Arc<dyn ContainerFiles>, always: bool) -> Self {
+        Self { files: Some(StoreFiles::new(container)), always_uses_files: always, ..self }
+    }
+
     /// Opens a key-value store.
     ///
     /// # Errors
     /// The label is not configured, or the store cannot be opened.
     pub async fn key_value(&self, label: &str) -> Result<Arc<dyn KeyValueStore>> {
         let open = async {
+            if let (Some(files), Some(path)) = (&self.files, self.config.key_value_file(label))
+                && let Some(store) = Box::pin(files.key_value(label, &path, self.alternative_to_files().await?)).await?
+            {
+                return Ok(store);
+            }
+
             match configured("key_value_store", self.config.key_value_store.get(label), label)? {
                 None | Some(KeyValueConfig::Default { .. }) => self.default_store().await?.key_value(label).await,
                 Some(KeyValueConfig::Redis { url }) => Ok(Arc::new(RedisStore(self.redis(&url.0)?)) as _),
@@ -136,9 +152,13 @@ impl Backends {
     /// # Errors
     /// The label is not configured, or the database cannot be opened.
     pub async fn sqlite(&self, label: &str) -> Result<Box<dyn SqliteConnection>> {
-        match configured("sqlite_database", self.config.sqlite_database.get(label), label)? {
-            None | Some(SqliteConfig::Default { .. }) => self.default_store().await?.sqlite(label).await,
+        configured("sqlite_database", self.config.sqlite_database.get(label), label)?;
+        if let (Some(files), Some(path)) = (&self.files, self.config.sqlite_file(label))
+            && let Some(connection) = Box::pin(files.sqlite(label, &path, self.alternative_to_files().await?)).await?
+        {
+            return Ok(connection);
         }
+        self.default_store().await?.sqlite(label).await
     }
 
     /// Returns the container's connections to PostgreSQL.
@@ -172,6 +192,14 @@ impl Backends {
             }
         };
         self.blob_stores.get_or_open(label, open).await
+    }
+
+    /// Returns the default store, if labels that have a file can be in it.
+    async fn alternative_to_files(&self) -> Result<Option<&dyn DefaultStore>> {
+        if self.always_uses_files || self.location.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(self.default_store().await?.as_ref()))
     }
 
     async fn default_store(&self) -> Result<&Arc<dyn DefaultStore>> {

@@ -13,6 +13,7 @@ mod variables;
 
 mod key_value;
 mod storage;
+mod store_files;
 
 mod sql;
 

@@ -144,7 +144,7 @@ impl StoreFactory {
     ) -> Result<Self, WorkerExit> {
         let egress = Egress::new(spec, output, network);
         let backends =
-            interfaces::open_backends(&spec.backends, Arc::clone(&egress.network) as Arc<dyn backends::Network>)?;
+            interfaces::open_backends(spec, output, Arc::clone(&egress.network) as Arc<dyn backends::Network>)?;
         let access = Arc::new(AccessLog::new(output, &spec.grants.source));
         let host = HostContext::new(spec, output, backends, access)?;
 

@@ -161,6 +161,12 @@ pub struct BackendSettings {
     /// Whether the container is the server of the default stores, instead of a guest.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub serves_default_store: bool,
+    /// Newest protocol version of that server; `None` for version 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub store_protocol: Option<u32>,
+    /// Directory of the runtime configuration, if its paths are those of the host and not of a container.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub config_directory: Option<std::path::PathBuf>,
 }
 
 impl BackendSettings {

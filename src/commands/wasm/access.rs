@@ -53,7 +53,8 @@ pub(super) fn backends(options: &Run, dir: &Path) -> anyhow::Result<BackendSetti
         workload,
         runtime_config: runtime_config.transpose()?.map(Into::into),
         default_store: Some(Location::Directory(store)),
-        serves_default_store: false,
+        config_directory: options.runtime_config.as_ref().map(|file| file.with_file_name(".")),
+        ..BackendSettings::default()
     })
 }
 

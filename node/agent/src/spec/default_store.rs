@@ -6,6 +6,7 @@ use runtime_contract::default_store::{DEFAULT_QUOTA, MAX_NAME};
 use sha2::{Digest, Sha256};
 
 use super::ConfigError;
+use crate::pod_conditions::default_store_owner;
 use crate::{pod, quantity};
 
 /// Annotation with the name of a store that several workloads of a namespace share.
@@ -24,9 +25,19 @@ const MAX_JOB_AGE: u64 = 365 * 24 * 60;
 const HASH_DIGITS: usize = 32;
 
 /// Returns `KIND.NAME` of the pod's workload. It is the same across rollouts, and after the workload is created again.
+/// For the controllers of [`workload_of_revision`] it names one revision.
+pub(crate) fn workload(pod: &Pod) -> String {
+    directory_name(owner(pod))
+}
+
+/// Returns `KIND.NAME` of the pod's owner when it first used the store, so that an orphaned or adopted pod keeps its data.
 ///
 /// A node may not read ReplicaSets and Jobs, so their owners are inferred from their names.
-pub(crate) fn workload(pod: &Pod) -> String {
+pub(crate) fn owner(pod: &Pod) -> String {
+    if let Some(recorded) = default_store_owner(pod) {
+        return recorded.to_owned();
+    }
+
     let owner = pod.metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
     let (kind, name) = match owner.map(|owner| (owner.kind.as_str(), owner.name.as_str())) {
         None | Some(("Node", _)) => ("Pod", pod::name(pod)),
@@ -34,8 +45,28 @@ pub(crate) fn workload(pod: &Pod) -> String {
         Some(("Job", job)) => cron_job(pod, job).map_or(("Job", job), |name| ("CronJob", name)),
         Some(other) => other,
     };
+    format!("{}.{name}", kind.to_ascii_lowercase())
+}
 
-    let full = format!("{}.{name}", kind.to_ascii_lowercase());
+/// Returns the store that all revisions share, if the pod's owner is one revision of a workload of Argo Rollouts or a
+/// similar controller, of Knative, or of OpenShift.
+pub(crate) fn workload_of_revision(pod: &Pod) -> Option<String> {
+    let labels = pod.metadata.labels.as_ref().filter(|_| pod::annotation(pod, STORE_NAME).is_none())?;
+    let workload = match owner(pod).split_once('.')? {
+        ("replicaset", set) => {
+            let (name, hash) = set.rsplit_once('-')?;
+            labels.iter().find(|(label, value)| label.ends_with("-hash") && *value == hash)?;
+            format!("rollout.{name}")
+        }
+        ("deployment", _) => format!("knative.{}", labels.get("serving.knative.dev/configuration")?),
+        ("replicationcontroller", _) => format!("deploymentconfig.{}", labels.get("deploymentconfig")?),
+        _ => return None,
+    };
+    Some(directory_name(workload))
+}
+
+/// Shortens a name, and removes unusual characters, in a way that keeps different names apart.
+fn directory_name(full: String) -> String {
     let is_plain = |c: &char| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.');
     let plain: String = full.chars().filter(is_plain).take(MAX_NAME - HASH_DIGITS - 1).collect();
     if plain == full { full } else { format!("{plain}-{}", &hex::encode(Sha256::digest(&full))[..HASH_DIGITS]) }
@@ -106,6 +137,35 @@ mod tests {
         assert_eq!(workload_of("Job", "report-29923920"), "cronjob.report");
         assert_eq!(workload_of("Job", "report-20261123"), "job.report-20261123");
         assert_eq!(workload(&pod_with("ownerReferences", json!([]))), "pod.p");
+    }
+
+    #[test]
+    fn revisions_of_other_controllers_have_one_workload() {
+        for (kind, name, label, value, expected) in [
+            ("ReplicaSet", "web-6c7b9", "rollouts-pod-template-hash", "6c7b9", Some("rollout.web")),
+            (
+                "ReplicaSet",
+                "web-00001-deployment-5d4f",
+                "serving.knative.dev/configuration",
+                "web",
+                Some("knative.web"),
+            ),
+            ("ReplicationController", "web-2", "deploymentconfig", "web", Some("deploymentconfig.web")),
+            ("ReplicaSet", "web-blue", "color", "blue", None),
+            ("ReplicaSet", "web-5d4f", "app", "web", None),
+        ] {
+            let owner = json!({"apiVersion": "v1", "kind": kind, "name": name, "uid": "u", "controller": true});
+            let mut pod = pod_with("ownerReferences", json!([owner]));
+            pod.metadata.labels.as_mut().unwrap().insert(label.to_owned(), value.to_owned());
+            assert_eq!(workload_of_revision(&pod).as_deref(), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn an_orphaned_pod_keeps_its_store() {
+        let condition = json!({"type": "bireme.dev/UsesDefaultStore", "status": "True", "message": "statefulset.web"});
+        let pod = json!({"metadata": {"name": "web-0"}, "status": {"conditions": [condition]}});
+        assert_eq!(workload(&serde_json::from_value(pod).unwrap()), "statefulset.web");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
-use runtime_contract::default_store::{Credential, Location, ServerLocation};
+use runtime_contract::default_store::{Credential, Location, ServerLocation, protocol};
 use runtime_contract::{Image, STORE_IMAGE, WasmConfig};
 use seam::Timestamp;
 
@@ -40,6 +40,9 @@ impl StepRunner {
         let settings = &mut config.backends;
         settings.workload = format!("{}.{}", pod::namespace(&self.pod), default_store::workload(&self.pod));
         settings.serves_default_store = container.image.as_deref() == Some(STORE_IMAGE);
+        if settings.serves_default_store {
+            settings.store_protocol = Some(protocol::VERSION);
+        }
 
         if settings.needs_default_store(&config.grants, image.uses_stores) {
             settings.default_store = Some(Location::Server(self.locate_store().await?));
@@ -62,7 +65,10 @@ impl StepRunner {
         if !is_ready && self.context.seam.now() < later(requested_at, READY_WAIT) {
             return Err(step_failure(WAITING, format!("waiting for the default store: pod {NAME}-0 is not ready")));
         }
-        Ok(ServerLocation { hosts, port: PORT, credential: Credential::derive(&key, &name, quota) })
+
+        let workload =
+            default_store::workload_of_revision(pod).map(|name| Box::new(Credential::derive(&key, &name, quota)));
+        Ok(ServerLocation { hosts, port: PORT, credential: Credential::derive(&key, &name, quota), workload })
     }
 
     /// Asks for the store, and returns when the pod first did so.

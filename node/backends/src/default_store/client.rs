@@ -86,14 +86,14 @@ impl Client {
 
     /// Tries the hosts in turn, and returns the error of the first if none works.
     async fn connect(&self) -> io::Result<Arc<Connection>> {
-        let ServerLocation { hosts, port, credential } = &self.0.location;
+        let ServerLocation { hosts, port, credential, workload } = &self.0.location;
         let started = Instant::now();
         loop {
             let mut first_error = None;
             for host in hosts {
                 let attempt = async {
                     let stream = timeout(CONNECT_TIMEOUT, self.0.network.connect(host, *port)).await??;
-                    Connection::establish(stream, credential).await
+                    Connection::establish(stream, credential, workload.as_deref()).await
                 };
                 match attempt.await {
                     Ok(connection) => return Ok(connection),

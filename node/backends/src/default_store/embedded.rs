@@ -9,10 +9,13 @@
 
 mod blobs;
 mod catalog;
+mod external;
+mod integrity;
 mod key_value;
 mod layout;
 mod quota;
 mod sqlite;
+mod sys;
 
 #[cfg(test)]
 mod tests;
@@ -29,7 +32,10 @@ use crate::sql::SqliteConnection;
 use crate::{Error, Result};
 
 use catalog::Catalog;
+pub(super) use external::ExternalDatabase;
+pub(super) use layout::{damaged, require_store};
 use quota::Quota;
+pub(super) use sqlite::ANY_TABLE;
 
 /// Maximum length of a label in bytes. Three times as much still fits into a file name.
 const MAX_LABEL: usize = 80;
@@ -52,6 +58,26 @@ impl EmbeddedStore {
             Ok(Self { catalog, blobs, databases })
         })
         .await
+    }
+
+    /// Checks that the store is still in its directory.
+    pub(super) fn check(&self) -> Result<()> {
+        self.catalog.check()
+    }
+
+    /// Whether the store has a key, a table or a blob.
+    pub(super) async fn has_data(&self) -> Result<bool> {
+        let sql = "SELECT 1 FROM entries WHERE expires IS NULL OR expires > ?1 UNION ALL SELECT 1 FROM objects";
+        let has_rows =
+            self.catalog.read(move |connection| connection.prepare(sql).or_failed()?.exists([now()]).or_failed());
+        let databases = Arc::clone(&self.databases);
+        Ok(has_rows.await? || blocking(move || databases.have_tables()).await?)
+    }
+
+    /// Forgets the damaged databases, and appends `suffix` to what remains of their files. Returns their labels.
+    pub(super) async fn set_damaged_databases_aside(&self, suffix: String) -> Result<Vec<String>> {
+        let databases = Arc::clone(&self.databases);
+        blocking(move || databases.set_damaged_aside(&suffix)).await
     }
 
     /// Changes the quota, in bytes.
@@ -78,7 +104,7 @@ impl DefaultStore for EmbeddedStore {
 }
 
 /// Runs work that waits for the disk on another thread.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(|error| Error::failed("use the default store", error))?
 }
 
@@ -95,7 +121,7 @@ pub(super) fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, 
 }
 
 /// Returns the time in milliseconds since 1970.
-fn now() -> i64 {
+pub(super) fn now() -> i64 {
     let elapsed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX)
 }

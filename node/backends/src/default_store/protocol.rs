@@ -1,7 +1,8 @@
 //! The protocol between the store's server and its clients.
 //!
 //! The server begins with a [`Greeting`], the client answers with a [`Hello`], and the server with a [`Welcome`]. Then
-//! the client sends [`Request`]s without waiting, and the server sends their [`Response`]s in any order.
+//! the client sends [`Request`]s without waiting, and the server sends their [`Response`]s in any order. From version 2, an
+//! optional [`WorkloadProof`] follows the [`Hello`].
 //!
 //! A frame is a big-endian length of 32 bits and a message in postcard. An empty frame is a heartbeat. The order of
 //! variants and fields is part of the format.
@@ -22,8 +23,8 @@ use crate::blobs::ObjectMetadata;
 use crate::key_value::{KeyPage, MAX_VALUE, Precondition};
 use crate::sql::{MAX_RESULT, SqliteResult, SqliteValue};
 
-/// Version of this protocol.
-pub(super) const VERSION: u32 = 1;
+/// Newest version of this protocol. Both sides also speak version 1.
+pub const VERSION: u32 = 2;
 
 /// Maximum length of a frame of the handshake.
 pub(super) const MAX_HANDSHAKE: u32 = 1024;
@@ -64,6 +65,13 @@ pub struct Hello {
     pub(super) name: String,
     pub(super) quota: u64,
     pub(super) nonce: Nonce,
+    pub(super) proof: Vec<u8>,
+}
+
+/// The workload of which the store in the [`Hello`] is a revision, and the proof that the client may use its store.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct WorkloadProof {
+    pub(super) name: String,
     pub(super) proof: Vec<u8>,
 }
 

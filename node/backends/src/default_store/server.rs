@@ -1,14 +1,17 @@
 //! The server of the default stores of several workloads. Each has a subdirectory.
 
 mod operations;
+mod records;
+mod revisions;
+mod stores;
 
-use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore, mpsc};
@@ -16,9 +19,12 @@ use tokio::task::JoinSet;
 
 use super::credential::{self, Credential, Side};
 use super::embedded::EmbeddedStore;
-use super::protocol::{self, Frame, Greeting, Hello, Operation, Request, Response, StoreResult, Welcome};
+use super::protocol::{
+    self, Frame, Greeting, Hello, Operation, Request, Response, StoreResult, Welcome, WorkloadProof,
+};
 use crate::{Error, OPERATION_TIMEOUT, Result};
 use operations::Handles;
+use stores::Stores;
 
 /// Maximum number of connections. Further ones wait.
 const MAX_CONNECTIONS: usize = 8192;
@@ -41,13 +47,26 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Minimum length of the server's key in bytes.
 const MIN_KEY: usize = 16;
 
+/// Maximum length of the reason for a refusal, which must fit into a frame of the handshake.
+const MAX_REASON: usize = 1000;
+
+/// Beginning of a command line that runs one of the server's commands.
+const EXEC: &str = "kubectl exec bireme-store-0 --";
+
+/// Writes a line for the administrator.
+type Log = Arc<dyn Fn(String) + Send + Sync>;
+
+/// The store of a connection.
+struct ClientStore {
+    name: Arc<str>,
+    store: Arc<EmbeddedStore>,
+}
+
 /// The server of the default stores of several workloads.
 pub struct Server {
-    directory: PathBuf,
     key_file: PathBuf,
-    log: Box<dyn Fn(String) + Send + Sync>,
-    /// The stores that have clients.
-    stores: Mutex<HashMap<String, Weak<EmbeddedStore>>>,
+    log: Log,
+    stores: Mutex<Stores>,
     connections: Arc<Semaphore>,
     request_memory: Arc<Semaphore>,
     response_memory: Arc<Semaphore>,
@@ -55,7 +74,7 @@ pub struct Server {
 
 impl std::fmt::Debug for Server {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Server").field("directory", &self.directory).finish_non_exhaustive()
+        f.debug_struct("Server").finish_non_exhaustive()
     }
 }
 
@@ -63,19 +82,35 @@ impl Server {
     /// Creates a server. It reads `key_file` for each connection, so the key can be replaced. `log` gets lines for the
     /// administrator.
     pub fn new(directory: PathBuf, key_file: PathBuf, log: impl Fn(String) + Send + Sync + 'static) -> Arc<Self> {
+        let log: Log = Arc::new(log);
         Arc::new(Self {
-            directory,
             key_file,
-            log: Box::new(log),
-            stores: Mutex::default(),
+            stores: Mutex::new(Stores::new(directory, Arc::clone(&log))),
+            log,
             connections: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
             request_memory: Arc::new(Semaphore::new(REQUEST_MEMORY)),
             response_memory: Arc::new(Semaphore::new(RESPONSE_MEMORY)),
         })
     }
 
+    /// Runs a command of the administrator, and returns its output.
+    pub fn command(self: Arc<Self>, command: Vec<String>) -> BoxFuture<'static, Result<String>> {
+        Box::pin(async move {
+            let words: Vec<&str> = command.iter().map(String::as_str).collect();
+            let is_valid = words.iter().all(|word| credential::is_valid_name(word));
+            let mut stores = self.stores.lock().await;
+            match words[..] {
+                ["accept-loss", name] if is_valid => stores.accept_loss(name).await,
+                ["choose", name, directory] if is_valid => stores.choose(name, directory).await,
+                _ => Err(Error::InvalidArgument("expected `accept-loss STORE` or `choose STORE DIRECTORY`".to_owned())),
+            }
+        })
+    }
+
     /// Serves clients. Dropping the future closes their connections.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) -> Infallible {
+        self.stores.lock().await.record_existing().await;
+
         let mut connections = JoinSet::new();
         loop {
             let slot = Arc::clone(&self.connections).acquire_owned().await;
@@ -116,29 +151,51 @@ impl Server {
     }
 
     /// Authenticates a client and opens its store; `None` if the client was refused.
-    async fn handshake(&self, stream: &mut TcpStream) -> io::Result<Option<Arc<EmbeddedStore>>> {
+    async fn handshake(&self, stream: &mut TcpStream) -> io::Result<Option<ClientStore>> {
         stream.set_nodelay(true)?;
         let nonce = credential::random().map_err(io::Error::other)?;
         protocol::write_handshake(stream, &Greeting { version: protocol::VERSION, nonce }).await?;
         let hello: Hello = protocol::read_handshake(stream).await?;
+        let workload: Option<WorkloadProof> =
+            if hello.version == protocol::VERSION { protocol::read_handshake(stream).await? } else { None };
 
         let admitted = async {
-            let credential = self.authenticate(&hello, &nonce).await?;
-            Ok::<_, Error>((self.store(&credential).await?, credential.prove(Side::Server, [&nonce, &hello.nonce])))
+            let credential = self.authenticate(&hello, workload.as_ref(), &nonce).await?;
+            let mut stores = self.stores.lock().await;
+            let name = match &workload {
+                Some(workload) => stores.name_for_revision(&hello.name, &workload.name).await?,
+                None if hello.version == 1 => stores.name_for_old_client(&hello.name).await?,
+                None => hello.name.clone(),
+            };
+
+            let store = stores.open(&name).await.map_err(|error| with_remedy(error, &name))?;
+            // The quota of the latest client applies.
+            store.set_quota(credential.quota);
+            Ok::<_, Error>((
+                ClientStore { name: name.into(), store },
+                credential.prove(Side::Server, [&nonce, &hello.nonce]),
+            ))
         };
-        let (store, welcome): (_, Welcome) = match admitted.await {
+        let (store, welcome): (_, Welcome) = match Box::pin(admitted).await {
             Ok((store, proof)) => (Some(store), Ok(proof)),
             Err(error) => {
                 (self.log)(format!("refused a client of the store {:?}: {error}", hello.name));
-                (None, Err(error.to_string()))
+                let mut reason = error.to_string();
+                reason.truncate(reason.floor_char_boundary(MAX_REASON));
+                (None, Err(reason))
             }
         };
         protocol::write_handshake(stream, &welcome).await?;
         Ok(store)
     }
 
-    async fn authenticate(&self, hello: &Hello, nonce: &credential::Nonce) -> Result<Credential> {
-        if hello.version != protocol::VERSION {
+    async fn authenticate(
+        &self,
+        hello: &Hello,
+        workload: Option<&WorkloadProof>,
+        nonce: &credential::Nonce,
+    ) -> Result<Credential> {
+        if !(1..=protocol::VERSION).contains(&hello.version) {
             let versions = format!("the client uses version {}, and the server {}", hello.version, protocol::VERSION);
             return Err(Error::failed("agree on a protocol", versions));
         }
@@ -148,35 +205,25 @@ impl Server {
             return Err(Error::failed(attempt, format!("it has fewer than {MIN_KEY} bytes")));
         }
 
-        let credential = Credential::derive(&key, &hello.name, hello.quota);
-        if !credential.accepts(Side::Client, [nonce, &hello.nonce], &hello.proof)
-            || !credential::is_valid_name(&hello.name)
-        {
-            let advice = "its credential is not valid: if the store's key was replaced, restart the container";
-            return Err(Error::failed("authenticate the client", advice));
+        let verify = |name: &str, proof: &[u8]| {
+            let credential = Credential::derive(&key, name, hello.quota);
+            if !credential.accepts(Side::Client, [nonce, &hello.nonce], proof) || !credential::is_valid_name(name) {
+                let advice = "its credential is not valid: if the store's key was replaced, restart the container";
+                return Err(Error::failed("authenticate the client", advice));
+            }
+            Ok(credential)
+        };
+        if let Some(workload) = workload {
+            verify(&workload.name, &workload.proof)?;
         }
-        Ok(credential)
-    }
-
-    /// Opens a store, unless it is open. The quota of the latest client applies.
-    async fn store(&self, credential: &Credential) -> Result<Arc<EmbeddedStore>> {
-        let mut stores = self.stores.lock().await;
-        if let Some(store) = stores.get(&credential.name).and_then(Weak::upgrade) {
-            store.set_quota(credential.quota);
-            return Ok(store);
-        }
-
-        let store = Arc::new(EmbeddedStore::open(self.directory.join(&credential.name), credential.quota).await?);
-        stores.retain(|_, store| store.strong_count() > 0);
-        stores.insert(credential.name.clone(), Arc::downgrade(&store));
-        Ok(store)
+        verify(&hello.name, &hello.proof)
     }
 
     /// Executes requests until the connection fails. Then all that the client has open is dropped.
     async fn read_requests(
         &self,
         mut stream: impl AsyncRead + Unpin,
-        store: &Arc<EmbeddedStore>,
+        ClientStore { name, store }: &ClientStore,
         responses: mpsc::UnboundedSender<Frame>,
     ) -> io::Result<()> {
         let (mut handles, mut running) = (Handles::default(), JoinSet::new());
@@ -187,6 +234,9 @@ impl Server {
             let Request { id, operation } = protocol::read_content(&mut stream, length).await?;
             while running.try_join_next().is_some() {}
 
+            // The next handshake explains the damage, or opens the restored store.
+            store.check().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, with_remedy(error, name)))?;
+
             if let Operation::Close(handle) = operation {
                 handles.close(handle);
                 continue;
@@ -194,8 +244,9 @@ impl Server {
             let mut slot = Arc::clone(&in_flight).acquire_owned().await.map_err(io::Error::other)?;
             let answer = handles.start(store, id, operation);
             let (responses, response_memory) = (responses.clone(), Arc::clone(&self.response_memory));
+            let name = Arc::clone(name);
             running.spawn(async move {
-                let result = answer.await;
+                let result = answer.await.map_err(|error| with_remedy(error, &name));
                 drop(memory);
 
                 let (content, share) = encode_response(id, result, &response_memory);
@@ -204,6 +255,14 @@ impl Server {
             });
         }
     }
+}
+
+/// Makes an error about lost data name the command that accepts the loss.
+fn with_remedy(mut error: Error, store: &str) -> Error {
+    if let Error::Damaged { remedy, .. } = &mut error {
+        *remedy = format!("run `{EXEC} accept-loss {store}` in this namespace");
+    }
+    error
 }
 
 /// Encodes a response, or an error if too many large responses are waiting.

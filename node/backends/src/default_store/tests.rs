@@ -1,5 +1,8 @@
 //! Tests of the server with its client.
 
+mod files;
+mod losses;
+
 use std::io;
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -40,12 +43,13 @@ impl Network for Loopback {
 struct TestServer {
     directory: TempDir,
     network: Arc<Loopback>,
+    server: Option<Arc<Server>>,
     task: Option<JoinHandle<std::convert::Infallible>>,
 }
 
 impl TestServer {
     async fn new() -> Self {
-        let mut server = Self { directory: TempDir::new().unwrap(), network: Arc::default(), task: None };
+        let mut server = Self { directory: TempDir::new().unwrap(), network: Arc::default(), server: None, task: None };
         std::fs::write(server.directory.path().join("key"), KEY).unwrap();
         server.start().await;
         server
@@ -55,6 +59,7 @@ impl TestServer {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         self.network.0.store(listener.local_addr().unwrap().port(), Ordering::Relaxed);
         let server = Server::new(self.directory.path().join("data"), self.directory.path().join("key"), drop);
+        self.server = Some(Arc::clone(&server));
         self.task = Some(tokio::spawn(server.serve(listener)));
     }
 
@@ -66,7 +71,16 @@ impl TestServer {
     }
 
     async fn client_with(&self, credential: Credential) -> Arc<dyn DefaultStore> {
-        let location = Location::Server(ServerLocation { hosts: vec!["store".to_owned()], port: 1, credential });
+        self.client_of_revision(credential, None).await
+    }
+
+    async fn client_of_revision(
+        &self,
+        credential: Credential,
+        workload: Option<Box<Credential>>,
+    ) -> Arc<dyn DefaultStore> {
+        let location =
+            Location::Server(ServerLocation { hosts: vec!["store".to_owned()], port: 1, credential, workload });
         open(&location, &(Arc::clone(&self.network) as _)).await.unwrap()
     }
 
@@ -77,6 +91,12 @@ impl TestServer {
     async fn bucket(&self, name: &str) -> Arc<dyn KeyValueStore> {
         self.client(name).await.key_value("default").await.unwrap()
     }
+}
+
+#[track_caller]
+fn assert_fails_with<T>(result: Result<T>, part: &str) {
+    let error = result.map(drop).unwrap_err().to_string();
+    assert!(error.contains(part), "{error}");
 }
 
 #[tokio::test]
@@ -107,7 +127,7 @@ async fn a_credential_is_valid_for_one_name_quota_and_key() {
         let error = bucket.get("k").await.unwrap_err().to_string();
         assert!(error.contains("credential is not valid"), "{error}");
     }
-    assert!(!server.directory.path().join("data").exists());
+    assert_eq!(std::fs::read_dir(server.directory.path().join("data")).unwrap().count(), 1, "only the list of stores");
 }
 
 #[tokio::test]
@@ -166,7 +186,7 @@ async fn an_oversized_frame_closes_only_its_connection() {
     let mut received = Vec::new();
     stream.read_to_end(&mut received).await.unwrap();
 
-    assert_eq!(protocol::decode::<protocol::Greeting>(&received[4..]).unwrap().version, 1);
+    assert_eq!(protocol::decode::<protocol::Greeting>(&received[4..]).unwrap().version, protocol::VERSION);
     assert_eq!(server.bucket("a").await.get("k").await.unwrap(), None);
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_nats::jetstream;
@@ -31,11 +32,12 @@ const MAX_ATTEMPTS: usize = 1000;
 /// Number of locks among which the keys are distributed.
 const LOCKS: usize = 16;
 
-/// A key-value store in a bucket, which is created if it does not exist.
+/// A key-value store in a bucket, which is created if it does not exist when the container first uses it.
 pub(crate) struct NatsStore {
     server: NatsServer,
     name: String,
     bucket: ConnectionSlot<Bucket>,
+    was_opened: AtomicBool,
     /// Keep the instances of one container from making each other retry.
     locks: [tokio::sync::Mutex<()>; LOCKS],
 }
@@ -60,7 +62,13 @@ struct Revision {
 
 impl NatsStore {
     pub(crate) fn new(server: NatsServer, name: &str) -> Self {
-        Self { server, name: name.to_owned(), bucket: ConnectionSlot::default(), locks: Default::default() }
+        Self {
+            server,
+            name: name.to_owned(),
+            bucket: ConnectionSlot::default(),
+            was_opened: AtomicBool::new(false),
+            locks: Default::default(),
+        }
     }
 
     async fn open(&self) -> Result<Bucket> {
@@ -72,12 +80,21 @@ impl NatsStore {
         let store = match context.get_key_value(&self.name).await {
             Ok(store) => store,
             Err(error) if error.kind() == KeyValueErrorKind::InvalidStoreName => return Err(self.failed("open", error)),
+            Err(error) if self.was_opened.load(Ordering::Relaxed) => {
+                let advice =
+                    "if the server has lost it, restore it, or restart the container to start with an empty one";
+                return Err(Error::failed(
+                    format!("open the bucket {} again", self.name),
+                    format!("{error}; {advice}"),
+                ));
+            }
             // Creating a stream never changes an existing one.
             Err(_) => {
                 context.create_stream(self.stream_config()).await.map_err(|error| self.failed("create", error))?;
                 context.get_key_value(&self.name).await.map_err(|error| self.failed("open", error))?
             }
         };
+        self.was_opened.store(true, Ordering::Relaxed);
         Ok(Bucket { connection, store })
     }
 

@@ -111,3 +111,17 @@ async fn a_server_that_is_down_or_frozen_gives_errors_until_it_is_back() {
     };
     tokio::join!(check(Kind::Redis), check(Kind::Nats));
 }
+
+#[tokio::test]
+async fn a_bucket_that_nats_has_lost_is_not_created_again() {
+    let mut server = Server::start(Kind::Nats, &[]);
+    let store = open(&server.config()).key_value("default").await.unwrap();
+    store.set("key", b"lost".to_vec(), None).await.unwrap();
+
+    server.restart_empty();
+    eventually(async || {
+        let error = store.get("key").await.unwrap_err();
+        if error.to_string().contains("has lost it") { Ok(()) } else { Err(error) }
+    })
+    .await;
+}

@@ -29,7 +29,7 @@ pub(crate) struct Server {
     scheme: &'static str,
     command: Command,
     child: Option<Child>,
-    _directory: TempDir,
+    directory: TempDir,
     /// Bound but not listening, so that no other test gets the port while the server is down.
     _reservation: TcpSocket,
 }
@@ -65,7 +65,7 @@ impl Server {
         command.args(arguments.map(|argument| if argument == "PORT" { port.to_string() } else { argument.to_owned() }));
         command.env("LD_LIBRARY_PATH", tools).current_dir(&directory).stdout(Stdio::null()).stderr(Stdio::null());
 
-        let mut server = Self { port, scheme, command, child: None, _directory: directory, _reservation: reservation };
+        let mut server = Self { port, scheme, command, child: None, directory, _reservation: reservation };
         server.restart();
         server
     }
@@ -99,6 +99,14 @@ impl Server {
             assert_eq!(child.try_wait().unwrap(), None, "the server has exited");
             TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).ok()
         });
+    }
+
+    /// Starts a NATS server again without its data.
+    #[allow(dead_code, reason = "the tests of other crates include this file too")]
+    pub(crate) fn restart_empty(&mut self) {
+        self.kill();
+        std::fs::remove_dir_all(self.directory.path().join("jetstream")).unwrap();
+        self.restart();
     }
 
     /// Stops the process, so that its connections stay open but silent.

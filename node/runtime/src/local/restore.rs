@@ -81,6 +81,7 @@ pub(super) async fn restore_pods(inner: &Arc<Inner>) -> Result<()> {
         }
     }
     restore_shared_workers(inner);
+    stop_outdated_stores(inner).await;
     keep_unindexed_layers(inner);
     remove_orphans(inner)
 }
@@ -93,6 +94,29 @@ fn restore_shared_workers(inner: &Arc<Inner>) {
         inner.state().set_exited(&entry.record.id, exit, None);
     }
     workers.iter().for_each(|worker| super::shared_workers::supervise(inner, worker));
+}
+
+/// Stops the default stores that speak an older protocol, so that the agent starts them with this release. Otherwise they
+/// would run on indefinitely, and could not serve all newer clients.
+async fn stop_outdated_stores(inner: &Arc<Inner>) {
+    let outdated: BTreeSet<SandboxId> = {
+        let state = inner.state();
+        let configs =
+            state.sandboxes.values().flat_map(|pod| pod.containers.values()).map(|entry| &entry.record.config);
+        let stores = configs.filter(|config| config.wasm.backends.serves_default_store);
+        let current = Some(runtime_contract::default_store::protocol::VERSION);
+        stores
+            .filter(|config| config.wasm.backends.store_protocol < current)
+            .map(|config| config.sandbox.clone())
+            .collect()
+    };
+
+    for id in outdated {
+        tracing::info!(pod = %id.0, "restarting a default store of an earlier release");
+        if let Err(error) = super::sandboxes::stop(inner, &id).await {
+            tracing::warn!(pod = %id.0, error = %error_chain(&error), "cannot stop the default store; delete its pod");
+        }
+    }
 }
 
 /// Protects the layers of containers from garbage collection if the image index was lost, or replaced by an older one.

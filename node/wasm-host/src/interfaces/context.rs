@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use backends::redis::RedisAddress;
 use backends::{Backends, Network, RuntimeConfig};
-use wasm_types::{AccessKind, BackendSettings, Grants, WorkerExit, WorkerSpec};
+use wasm_types::{AccessKind, Grants, WorkerExit, WorkerSpec};
 
 use super::access_log::{AccessDenied, AccessLog};
 use crate::ComponentGrants;
@@ -78,16 +78,18 @@ impl HostContext {
 
 /// Creates the backends of a container.
 pub(crate) fn open_backends(
-    settings: &BackendSettings,
+    spec: &WorkerSpec,
+    output: &Output,
     network: Arc<dyn Network>,
 ) -> Result<Arc<Backends>, WorkerExit> {
     const ATTEMPT: &str = "read the runtime configuration";
-    let config = match &settings.runtime_config {
+    let config = match &spec.backends.runtime_config {
         None => RuntimeConfig::default(),
         Some(text) => {
             let text = str::from_utf8(text.reveal()).map_err(|error| WorkerExit::not_started(ATTEMPT, error))?;
             RuntimeConfig::parse(text).map_err(|error| WorkerExit::not_started(ATTEMPT, error))?
         }
     };
-    Ok(Arc::new(Backends::new(config, network, settings.default_store.clone())))
+    let backends = Backends::new(config, network, spec.backends.default_store.clone());
+    super::store_files::enable(backends, spec, output).map(Arc::new)
 }

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
+use backends::default_store::Server;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 use wasm_host::memory_budget::StoreLimiter;
@@ -55,10 +56,15 @@ pub(super) struct ExportCalls {
 impl ExportCalls {
     /// Handles calls of the program's exports for as long as the guest lives.
     pub(super) fn serve(self, program: LinkedProgram, stores: Arc<StoreFactory>) {
+        self.serve_with(program, stores, None);
+    }
+
+    /// Like [`Self::serve`], but the commands of a default store's server take the place of exports.
+    pub(super) fn serve_with(self, program: LinkedProgram, stores: Arc<StoreFactory>, server: Option<Arc<Server>>) {
         if let Some(channel) = self.channel {
             let calls = Arc::new(Semaphore::new(MAX_CALLS as usize));
             let commands = Arc::new(Semaphore::new(MAX_FILE_COMMANDS));
-            let handler = Arc::new(CallHandler { program, stores, scheduler: self.scheduler, calls, commands });
+            let handler = Arc::new(CallHandler { program, stores, server, scheduler: self.scheduler, calls, commands });
             self.tasks.spawn(handler.serve(channel));
         }
     }
@@ -68,6 +74,7 @@ impl ExportCalls {
 struct CallHandler {
     program: LinkedProgram,
     stores: Arc<StoreFactory>,
+    server: Option<Arc<Server>>,
     scheduler: GuestScheduler,
     /// Limits concurrent calls.
     calls: Arc<Semaphore>,
@@ -165,6 +172,13 @@ impl CallHandler {
     }
 
     async fn call_export(&self, command: &[String]) -> CallAnswer {
+        if let Some(server) = &self.server {
+            return match Arc::clone(server).command(command.to_vec()).await {
+                Ok(output) => CallAnswer::new(0, output),
+                Err(error) => CallAnswer::new(CallAnswer::FAILED, error.to_string()),
+            };
+        }
+
         let Some((name, arguments)) = command.split_first() else {
             return CallAnswer::new(CODE_NOT_FOUND, "the command names no export".to_owned());
         };

@@ -47,10 +47,10 @@ pub(super) async fn run(
 
         let stores = Arc::new(StoreFactory::new(spec, &output)?);
         let placeholder = code.module(preloaded)?;
-        export_calls.serve(LinkedProgram::Module(placeholder), stores);
-
         let log = output.clone();
-        Ok((Server::new(directory, key_file, move |line| log.write_message(&line)), listeners))
+        let server = Server::new(directory, key_file, move |line| log.write_message(&line));
+        export_calls.serve_with(LinkedProgram::Module(placeholder), stores, Some(Arc::clone(&server)));
+        Ok((server, listeners))
     };
 
     run_until_stopped(stop, on_ready, starting, async |(server, listeners): (Arc<Server>, Vec<TcpListener>)| {

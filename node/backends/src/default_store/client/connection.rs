@@ -17,7 +17,7 @@ use crate::default_store::credential::{self, Credential, Side};
 use crate::default_store::embedded::{check_length, lock};
 use crate::default_store::protocol::{
     self, Failure, Frame, Greeting, Handle, HandleOperation, Hello, Operation, Request, Resource, Response,
-    StoreResult, Welcome,
+    StoreResult, Welcome, WorkloadProof,
 };
 use crate::{Error, OPERATION_TIMEOUT, Result};
 
@@ -40,15 +40,30 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Authenticates both sides.
-    pub(super) async fn establish(mut stream: TcpStream, credential: &Credential) -> io::Result<Arc<Self>> {
+    pub(super) async fn establish(
+        mut stream: TcpStream,
+        credential: &Credential,
+        workload: Option<&Credential>,
+    ) -> io::Result<Arc<Self>> {
+        let refused = |reason: String| io::Error::new(io::ErrorKind::PermissionDenied, reason);
         let greeting: Greeting = protocol::read_handshake(&mut stream).await?;
+        let version = greeting.version.min(protocol::VERSION);
+        if version == 1 && workload.is_some() {
+            let reason = "its release would give each revision an empty store: upgrade the node of pod bireme-store-0";
+            return Err(refused(reason.to_owned()));
+        }
+
         let nonce = credential::random().map_err(io::Error::other)?;
         let nonces = [&greeting.nonce, &nonce];
         let (name, quota, proof) = (credential.name.clone(), credential.quota, credential.prove(Side::Client, nonces));
-        let hello = Hello { version: protocol::VERSION, name, quota, nonce, proof };
+        let hello = Hello { version, name, quota, nonce, proof };
         protocol::write_handshake(&mut stream, &hello).await?;
+        if version > 1 {
+            let proof =
+                workload.map(|it| WorkloadProof { name: it.name.clone(), proof: it.prove(Side::Client, nonces) });
+            protocol::write_handshake(&mut stream, &proof).await?;
+        }
 
-        let refused = |reason: String| io::Error::new(io::ErrorKind::PermissionDenied, reason);
         let proof = protocol::read_handshake::<Welcome>(&mut stream).await?.map_err(refused)?;
         if !credential.accepts(Side::Server, nonces, &proof) {
             return Err(refused("the server does not have the store's key".to_owned()));

@@ -168,7 +168,8 @@ impl Blobs {
 
             found = self.find(container, name).await?;
             if found == Some(object) {
-                return Err(layout::damaged(&path, error));
+                let advice = "restore the store from a backup, or delete the object";
+                return Err(Error::failed(format!("read {}", path.display()), format!("{error}; {advice}")));
             }
         }
     }

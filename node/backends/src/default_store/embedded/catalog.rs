@@ -7,6 +7,7 @@ use std::time::Duration;
 use rusqlite::Connection;
 use tokio::sync::{Semaphore, oneshot};
 
+use super::integrity::{self, OpenFiles};
 use super::quota::{Part, Quota};
 use super::{OrFailed, blocking, layout, lock, now};
 use crate::{Error, Result};
@@ -39,6 +40,7 @@ struct Queue {
 /// The store's own SQLite file.
 pub(super) struct Catalog {
     pub(super) quota: Quota,
+    files: OpenFiles,
     /// Connection of the runtime thread, which never waits for a lock.
     inline_reader: Mutex<Connection>,
     reader: Arc<tokio::sync::Mutex<Connection>>,
@@ -49,6 +51,7 @@ pub(super) struct Catalog {
 
 impl Catalog {
     pub(super) fn open(file: &Path, quota: Quota) -> Result<Self> {
+        integrity::check_log(file)?;
         let writer = layout::connect(file)?;
         writer.execute_batch("SELECT 1 FROM entries LIMIT 1").map_err(|error| layout::damaged(file, error))?;
         quota.record(Part::Catalog, layout::size(&writer)?);
@@ -57,12 +60,18 @@ impl Catalog {
         inline_reader.busy_timeout(Duration::ZERO).or_failed()?;
         Ok(Self {
             quota,
+            files: OpenFiles::of(file).map_err(|error| layout::damaged(file, error))?,
             inline_reader: Mutex::new(inline_reader),
             reader: Arc::new(tokio::sync::Mutex::new(layout::connect(file)?)),
             writer: Mutex::new(writer),
             queue: Mutex::default(),
             queue_slots: Arc::new(Semaphore::new(MAX_QUEUED_WRITES)),
         })
+    }
+
+    /// Checks that the file is still in place.
+    pub(super) fn check(&self) -> Result<()> {
+        self.files.check().map_err(|error| layout::damaged(&self.files.path, error))
     }
 
     /// Runs a query that reads a few pages on the calling thread. After `None`, use [`Self::read`].
@@ -113,6 +122,7 @@ impl Catalog {
         let transaction = connection.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate).or_failed()?;
         let value = change(&transaction)?;
         transaction.commit().or_failed()?;
+        self.check()?;
 
         self.quota.record(Part::Catalog, layout::size(&connection)?);
         Ok(value)

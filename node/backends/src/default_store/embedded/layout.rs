@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rusqlite::{Connection, OpenFlags};
 
-use super::OrFailed;
+use super::{OrFailed, integrity};
 use crate::{Error, Result};
 
 /// Directory of the objects' content.
@@ -46,6 +46,12 @@ const SCHEMA: &str = "BEGIN IMMEDIATE;
         container TEXT NOT NULL, name TEXT NOT NULL, file TEXT NOT NULL UNIQUE, size INTEGER NOT NULL,
         created INTEGER NOT NULL, PRIMARY KEY (container, name)) WITHOUT ROWID;
     COMMIT;";
+
+/// Checks that a store was created completely in a directory.
+pub(in crate::default_store) fn require_store(directory: &Path) -> Result<()> {
+    let version = directory.join(VERSION_FILE);
+    fs::metadata(&version).map(drop).map_err(|error| damaged(&version, error))
+}
 
 /// Checks the version of a store, or creates the store. Returns the path of its catalog.
 pub(super) fn prepare(directory: &Path) -> Result<PathBuf> {
@@ -119,10 +125,7 @@ pub(super) fn create_database(file: &Path) -> Result<Connection> {
 
 /// Connects to an SQLite file that must exist.
 pub(super) fn connect(file: &Path) -> Result<Connection> {
-    // SQLite takes an empty file for a new database.
-    if fs::metadata(file).map_err(|error| damaged(file, error))?.len() == 0 {
-        return Err(damaged(file, "the file is empty"));
-    }
+    integrity::database_id(file).map_err(|error| damaged(file, error))?;
     connect_with(file, OpenFlags::empty()).map_err(|error| match error.sqlite_error_code() {
         Some(rusqlite::ErrorCode::NotADatabase | rusqlite::ErrorCode::DatabaseCorrupt) => damaged(file, error),
         _ => Error::failed(format!("open {}", file.display()), error),
@@ -132,6 +135,11 @@ pub(super) fn connect(file: &Path) -> Result<Connection> {
 fn connect_with(file: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {
     let flags = flags | OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(file, flags)?;
+    configure(connection)
+}
+
+/// Applies the settings of all connections.
+pub(super) fn configure(connection: Connection) -> rusqlite::Result<Connection> {
     connection.busy_timeout(BUSY_TIMEOUT)?;
     connection.execute_batch(CONNECTION_SETTINGS)?;
     Ok(connection)
@@ -144,7 +152,6 @@ pub(super) fn size(connection: &Connection) -> Result<u64> {
 }
 
 /// Returns the error for a file that should be there and cannot be read.
-pub(super) fn damaged(file: &Path, cause: impl std::fmt::Display) -> Error {
-    let advice = "restore the store from a backup, or delete its directory to start with an empty store";
-    Error::failed(format!("read {}", file.display()), format!("{cause}; {advice}"))
+pub(in crate::default_store) fn damaged(file: &Path, cause: impl std::fmt::Display) -> Error {
+    Error::Damaged { file: file.to_owned(), cause: cause.to_string(), remedy: "delete its directory".to_owned() }
 }

@@ -15,6 +15,8 @@ use rusqlite::{Connection, ErrorCode};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 use super::catalog::Catalog;
+use super::external::ExternalDatabase;
+use super::integrity::{self, OpenFiles};
 use super::quota::Part;
 use super::{OrFailed, blocking, layout, lock};
 use crate::sql::{MAX_RESULT, SqliteConnection, SqliteResult, SqliteValue};
@@ -24,7 +26,7 @@ use crate::{Error, OPERATION_TIMEOUT, Result};
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum number of open connections to the databases of one store.
-const MAX_CONNECTIONS: usize = 128;
+pub(super) const MAX_CONNECTIONS: usize = 128;
 
 /// Maximum number of databases of one store.
 const MAX_DATABASES: usize = 64;
@@ -44,6 +46,9 @@ const MAX_LOG: u64 = 256 << 20;
 /// Memory of all results that the statements of this process are collecting, in bytes.
 static RESULT_MEMORY: Semaphore = Semaphore::const_new(2 * MAX_RESULT);
 
+/// A query that returns a row if the database has a table.
+pub(in crate::default_store) const ANY_TABLE: &str = "SELECT 1 FROM sqlite_schema LIMIT 1";
+
 /// Pragmas that may have an argument.
 const ALLOWED_PRAGMAS: &str = "analysis_limit application_id automatic_index case_sensitive_like defer_foreign_keys \
     foreign_key_check foreign_key_list foreign_keys ignore_check_constraints index_info index_list index_xinfo \
@@ -59,7 +64,7 @@ pub(super) struct Databases {
     directory: PathBuf,
     catalog: Arc<Catalog>,
     /// One idle connection per database. Without it, each guest that closes its own would cause a checkpoint.
-    idle: Mutex<HashMap<String, Connection>>,
+    idle: Mutex<HashMap<String, (Connection, OpenFiles)>>,
     slots: Arc<Semaphore>,
 }
 
@@ -67,37 +72,61 @@ impl Databases {
     pub(super) fn open(directory: PathBuf, catalog: Arc<Catalog>) -> Result<Self> {
         for label in catalog.transaction(labels)? {
             // A damaged database fails when it is opened, and does not take the others with it.
-            let size = layout::connect(&path(&directory, &label)).and_then(|connection| layout::size(&connection));
+            let size = first_connection(&path(&directory, &label)).and_then(|connection| layout::size(&connection));
             catalog.quota.record(Part::Database(label), size.unwrap_or_default());
         }
         Ok(Self { directory, catalog, idle: Mutex::default(), slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)) })
     }
 
     pub(super) async fn connect(self: Arc<Self>, label: String) -> Result<GuestConnection> {
-        let slot = tokio::time::timeout(OPERATION_TIMEOUT / 2, Arc::clone(&self.slots).acquire_owned()).await;
-        let Ok(Ok(slot)) = slot else {
-            return Err(Error::failed("open the database", format!("all {MAX_CONNECTIONS} connections are in use")));
-        };
-
+        let slot = acquire_slot(&self.slots).await?;
         blocking(move || {
-            let file = path(&self.directory, &label);
-            self.create(&label, &file)?;
-
-            let control = Arc::new(Control::default());
-            let mut connection = layout::connect(&file)?;
-            restrict(&mut connection, &control).or_failed()?;
-            let (part, databases) = (Part::Database(label), self);
-            let session = Session { connection, control: Arc::clone(&control), databases, part, file, _slot: slot };
-            Ok(GuestConnection { session: Arc::new(tokio::sync::Mutex::new(session)), control })
+            let files = self.create(&label, &path(&self.directory, &label))?;
+            let connection = layout::connect(&files.path)?;
+            GuestConnection::new(connection, files, Owner::Store(self, Part::Database(label)), slot)
         })
         .await
     }
 
-    /// Creates a database, unless the catalog has it.
-    fn create(&self, label: &str, file: &Path) -> Result<()> {
+    /// Whether any database has a table.
+    pub(super) fn have_tables(&self) -> Result<bool> {
+        for label in self.catalog.transaction(labels)? {
+            let files = self.create(&label, &path(&self.directory, &label))?;
+            if layout::connect(&files.path)?.prepare(ANY_TABLE).or_failed()?.exists([]).or_failed()? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Forgets the damaged databases, and appends `suffix` to what remains of their files. Returns their labels.
+    pub(super) fn set_damaged_aside(&self, suffix: &str) -> Result<Vec<String>> {
+        let mut damaged = self.catalog.transaction(labels)?;
+        damaged.retain(|label| matches!(self.create(label, &path(&self.directory, label)), Err(Error::Damaged { .. })));
+
         let mut idle = lock(&self.idle);
-        if idle.contains_key(label) {
-            return Ok(());
+        for label in &damaged {
+            let files = ["", integrity::LOG, integrity::LOG_INDEX];
+            let files = files.map(|ending| integrity::with_suffix(&path(&self.directory, label), ending));
+            for file in files.iter().filter(|file| file.exists()) {
+                let renamed = std::fs::rename(file, integrity::with_suffix(file, suffix));
+                renamed.map_err(|error| Error::failed(format!("rename {}", file.display()), error))?;
+            }
+
+            idle.remove(label);
+            self.catalog
+                .transaction(|open| open.execute("DELETE FROM databases WHERE label = ?1", [label]).or_failed())?;
+            self.catalog.quota.record(Part::Database(label.clone()), 0);
+        }
+        Ok(damaged)
+    }
+
+    /// Creates a database, unless the catalog has it, and checks its files.
+    fn create(&self, label: &str, file: &Path) -> Result<OpenFiles> {
+        let mut idle = lock(&self.idle);
+        if let Some((_, files)) = idle.get(label) {
+            files.check().map_err(|error| layout::damaged(file, error))?;
+            return Ok(files.clone());
         }
 
         self.catalog.transaction(|transaction| {
@@ -113,10 +142,24 @@ impl Databases {
             transaction.execute("INSERT INTO databases VALUES (?1)", [label]).or_failed().map(drop)
         })?;
 
-        let connection = layout::connect(file)?;
+        let connection = first_connection(file)?;
         self.catalog.quota.record(Part::Database(label.to_owned()), layout::size(&connection)?);
-        idle.insert(label.to_owned(), connection);
-        Ok(())
+        let files = OpenFiles::of(file).map_err(|error| layout::damaged(file, error))?;
+        idle.insert(label.to_owned(), (connection, files.clone()));
+        Ok(files)
+    }
+}
+
+fn first_connection(file: &Path) -> Result<Connection> {
+    integrity::check_log(file)?;
+    layout::connect(file)
+}
+
+/// Waits for one of [`MAX_CONNECTIONS`] slots.
+pub(super) async fn acquire_slot(slots: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit> {
+    match tokio::time::timeout(OPERATION_TIMEOUT / 2, Arc::clone(slots).acquire_owned()).await {
+        Ok(Ok(slot)) => Ok(slot),
+        _ => Err(Error::failed("open the database", format!("all {MAX_CONNECTIONS} connections are in use"))),
     }
 }
 
@@ -183,6 +226,21 @@ pub(super) struct GuestConnection {
     control: Arc<Control>,
 }
 
+impl GuestConnection {
+    /// Restricts a connection to what a guest may do.
+    pub(super) fn new(
+        mut connection: Connection,
+        files: OpenFiles,
+        owner: Owner,
+        slot: OwnedSemaphorePermit,
+    ) -> Result<Self> {
+        let control = Arc::new(Control::default());
+        restrict(&mut connection, &control).or_failed()?;
+        let session = Session { connection, control: Arc::clone(&control), owner, files, _slot: slot };
+        Ok(Self { session: Arc::new(tokio::sync::Mutex::new(session)), control })
+    }
+}
+
 impl Drop for GuestConnection {
     fn drop(&mut self) {
         self.control.is_closed.store(true, Ordering::Relaxed);
@@ -197,18 +255,39 @@ impl SqliteConnection for GuestConnection {
     }
 }
 
+/// The owner of a database.
+pub(super) enum Owner {
+    /// A store, toward whose quota it counts.
+    Store(Arc<Databases>, Part),
+    /// A volume of the container.
+    Volume(Arc<ExternalDatabase>),
+}
+
 /// The part of a connection that a running statement keeps alive.
 struct Session {
     connection: Connection,
     control: Arc<Control>,
-    databases: Arc<Databases>,
-    part: Part,
-    file: PathBuf,
+    owner: Owner,
+    files: OpenFiles,
     _slot: OwnedSemaphorePermit,
 }
 
 impl Session {
+    /// Runs a statement. Its result counts only if the files were in place before and after it.
     fn execute(&self, sql: &str, parameters: Vec<SqliteValue>) -> Result<SqliteResult> {
+        self.check_files()?;
+        let result = self.run(sql, parameters);
+        self.check_files().and(result)
+    }
+
+    fn check_files(&self) -> Result<()> {
+        self.files.check().map_err(|error| match &self.owner {
+            Owner::Store(..) => layout::damaged(&self.files.path, error),
+            Owner::Volume(database) => database.failed(error),
+        })
+    }
+
+    fn run(&self, sql: &str, parameters: Vec<SqliteValue>) -> Result<SqliteResult> {
         let mut statement = match self.connection.prepare_cached(sql) {
             Err(rusqlite::Error::Empty) => return Ok(SqliteResult::default()),
             prepared => prepared.map_err(statement_error)?,
@@ -235,12 +314,13 @@ impl Session {
 
     /// Limits the file to the space that the rest of the store leaves.
     fn limit_growth(&self, sql: &str) -> Result<()> {
+        let Owner::Store(databases, part) = &self.owner else { return Ok(()) };
         let verb = sql.split_whitespace().next().unwrap_or_default();
         let deletes = ["delete", "drop"].iter().any(|word| verb.eq_ignore_ascii_case(word));
-        let available = self.databases.catalog.quota.available_to(&self.part) / layout::PAGE;
+        let available = databases.catalog.quota.available_to(part) / layout::PAGE;
         let pages = (available + if deletes { DELETION_PAGES } else { 0 }).clamp(1, u64::from(u32::MAX - 1));
 
-        let log_size = || std::fs::metadata(self.file.with_extension("db-wal")).map_or(0, |log| log.len());
+        let log_size = || std::fs::metadata(self.files.path.with_extension("db-wal")).map_or(0, |log| log.len());
         if self.connection.is_autocommit() && log_size() > MAX_LOG {
             self.connection.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)").or_failed()?;
             if log_size() > MAX_LOG {
@@ -255,8 +335,10 @@ impl Session {
     }
 
     fn record_size(&self) {
-        if let Ok(size) = layout::size(&self.connection) {
-            self.databases.catalog.quota.record(self.part.clone(), size);
+        if let Owner::Store(databases, part) = &self.owner
+            && let Ok(size) = layout::size(&self.connection)
+        {
+            databases.catalog.quota.record(part.clone(), size);
         }
     }
 }
