@@ -12,5 +12,6 @@ mod probes_and_hooks;
 mod resource_limits;
 mod shared_process;
 mod spin;
+mod store_upgrade;
 pub(crate) mod templates;
 mod wasi;

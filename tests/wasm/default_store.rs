@@ -15,11 +15,11 @@ use crate::support::wait::{self, LIMIT};
 use crate::support::{http, kernel, repository};
 
 const IMAGE: &str = "storage-http:test";
-const STORE: &str = "pod/bireme-store-0";
-const PORT: u16 = 8080;
+pub(super) const STORE: &str = "pod/bireme-store-0";
+pub(super) const PORT: u16 = 8080;
 
 /// Metadata and specification of a pod that may use the default store, and meets the standard `restricted`.
-fn pod_template(name: &str, image: &str, port: u16, fields: &str) -> String {
+pub(super) fn pod_template(name: &str, image: &str, port: u16, fields: &str) -> String {
     format!(
         "metadata: {{name: {name}, labels: {{app: {name}}}, annotations: \
            {{wasm.bireme.dev/key-value.app: default, wasm.bireme.dev/blobs.app: files}}}}, \
@@ -29,7 +29,7 @@ fn pod_template(name: &str, image: &str, port: u16, fields: &str) -> String {
     )
 }
 
-fn pod(name: &str, image: &str, port: u16, fields: &str) -> String {
+pub(super) fn pod(name: &str, image: &str, port: u16, fields: &str) -> String {
     format!("{{apiVersion: v1, kind: Pod, {}}}", pod_template(name, image, port, fields))
 }
 
@@ -48,7 +48,7 @@ fn deployment(replicas: usize, revision: u32) -> String {
 }
 
 #[track_caller]
-fn wait_for(kubectl: &Kubectl, object: &str, path: &str, condition: impl Fn(&str) -> bool) -> String {
+pub(super) fn wait_for(kubectl: &Kubectl, object: &str, path: &str, condition: impl Fn(&str) -> bool) -> String {
     kubectl.wait_for_field(object, path, LIMIT, condition).unwrap_or_else(|last| {
         panic!("{object}: {path} is still {last:?}\n{}", kubectl.run(&["describe", "pods,statefulsets"]))
     })
@@ -74,11 +74,18 @@ fn outcome(response: &str) -> String {
 }
 
 /// A client of the guest in the network of a node.
-struct Client(Netns, u16);
+pub(super) struct Client(pub(super) Netns, pub(super) u16);
 
 impl Client {
     fn get(&self, address: &str, path: &str) -> String {
         self.0.enter(|| http::try_get(address, self.1, path).map_or_else(|error| error.to_string(), |it| outcome(&it)))
+    }
+
+    /// Waits until reading the counter gives an error that contains `part`.
+    #[track_caller]
+    pub(super) fn expect_error(&self, address: &str, part: &str) {
+        let read = || self.get(address, "/kv/get/default/count");
+        assert!(wait::poll(LIMIT, || read().contains(part).then_some(())).is_some(), "{}", read());
     }
 
     /// Reads the counter until the guest reaches the store.
@@ -90,7 +97,7 @@ impl Client {
     }
 
     #[track_caller]
-    fn increment(&self, address: &str) -> String {
+    pub(super) fn increment(&self, address: &str) -> String {
         self.counter(address);
         self.get(address, "/kv/increment/default/count")
     }

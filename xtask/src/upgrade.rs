@@ -24,8 +24,13 @@ const MATCHING_OPTIONS: [&str; 4] = [
 /// Variable that tells the tests which binary to begin with.
 pub(crate) const OLD_BINARY: &str = "BIREME_OLD";
 /// The tests that restart durable clusters.
-const TESTS: [&str; 4] =
-    ["control_plane::durability::", "control_plane::members::", "docker::volumes::upgraded", "node::volume_upgrade::"];
+const TESTS: [&str; 5] = [
+    "control_plane::durability::",
+    "control_plane::members::",
+    "wasm::store_upgrade::",
+    "docker::volumes::upgraded",
+    "node::volume_upgrade::",
+];
 
 /// Runs the tests with the binary that [`OLD_BINARY`] names, or else with the previous release.
 pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<()> {

@@ -39,5 +39,12 @@ pub const VOLUME_PROTECTION: &str = "kubernetes.io/pv-protection";
 /// Finalizer of a VolumeAttributesClass that stays while a claim or volume has the class.
 pub const ATTRIBUTES_PROTECTION: &str = "kubernetes.io/vac-protection";
 
+/// Name of the StatefulSet, the Service and the Secret of a namespace's default store for Wasm containers.
+pub const STORE_NAME: &str = "bireme-store";
+/// Name of the default store's claim.
+pub const STORE_CLAIM: &str = "data-bireme-store-0";
+/// Annotation of the default store's Secret with the volume that has the data. It outlives the claim.
+pub const STORE_VOLUME_ANNOTATION: &str = "bireme.dev/store-volume";
+
 /// Annotation with the class from before the field existed; it still takes precedence.
 pub const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";

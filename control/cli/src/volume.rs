@@ -7,8 +7,8 @@ use std::time::Duration;
 use api::json::{items, text};
 use api::storage::{
     ACCEPT_LOSS_ANNOTATION, BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, DIRECTORY_PROVISIONER,
-    LOSS_ACCEPTED, LOSS_REQUESTED, NODE_LABEL, RECORDS_USE_ANNOTATION, SELECTED_NODE, Volume, VolumeSource,
-    claims_of_pod, ephemeral_name,
+    LOSS_ACCEPTED, LOSS_REQUESTED, NODE_LABEL, RECORDS_USE_ANNOTATION, SELECTED_NODE, STORE_CLAIM, STORE_NAME,
+    STORE_VOLUME_ANNOTATION, Volume, VolumeSource, claims_of_pod, ephemeral_name,
 };
 use api_client::{Client, CommandError, Result, json_request};
 use futures::future::LocalBoxFuture;
@@ -61,6 +61,9 @@ pub fn accept_loss<'a>(client: &'a Client, options: &'a AcceptLoss) -> LocalBoxF
     Box::pin(async move {
         let name = &options.claim;
         let claim = client.get(&format!("{}/{name}", claims_path(client))).await?;
+        if forget_store_volume(client, name, text(&claim, "/spec/volumeName")).await? {
+            return report(client, name, "the default store starts on its new volume");
+        }
         if claim["status"]["phase"] != "Bound" {
             return Err(Refusal::Unused.into());
         }
@@ -74,6 +77,7 @@ pub fn accept_loss<'a>(client: &'a Client, options: &'a AcceptLoss) -> LocalBoxF
             Err(error) if error.is_not_found() => {
                 check_replacement(&claim, &volume, node, &pods)?;
                 replace_claim(client, &claim, &volume).await?;
+                forget_store_volume(client, name, "").await?;
                 format!(
                     "it gets an empty volume, and PersistentVolume {} of the deleted node {node} is retained",
                     volume.name
@@ -85,8 +89,33 @@ pub fn accept_loss<'a>(client: &'a Client, options: &'a AcceptLoss) -> LocalBoxF
                 format!("its pods start on node {node} without the lost data")
             }
         };
-        Ok(output::line(&format!("Accepted the loss for PVC {}/{name}: {outcome}.", client.namespace))?)
+        report(client, name, &outcome)
     })
+}
+
+fn report(client: &Client, claim: &str, outcome: &str) -> Result<()> {
+    Ok(output::line(&format!("Accepted the loss for PVC {}/{claim}: {outcome}.", client.namespace))?)
+}
+
+/// If `claim` is that of a default store which expects another volume than `current`, lets it start on any volume.
+/// Returns whether it did.
+async fn forget_store_volume(client: &Client, claim: &str, current: &str) -> Result<bool> {
+    if claim != STORE_CLAIM {
+        return Ok(false);
+    }
+    let path = format!("/api/v1/namespaces/{}/secrets/{STORE_NAME}", client.namespace);
+    let metadata = match client.get(&path).await {
+        Err(error) if error.is_not_found() => return Ok(false),
+        secret => secret?["metadata"].take(),
+    };
+    if metadata["annotations"][STORE_VOLUME_ANNOTATION].as_str().is_none_or(|recorded| recorded == current) {
+        return Ok(false);
+    }
+
+    let change =
+        json!({"resourceVersion": metadata["resourceVersion"], "annotations": {STORE_VOLUME_ANNOTATION: null}});
+    let request = json_request(Method::PATCH, &path, "application/merge-patch+json", &json!({"metadata": change}))?;
+    client.json(request).await.map(|_: Value| true)
 }
 
 fn claims_path(client: &Client) -> String {

@@ -1,6 +1,7 @@
 //! The default store of Wasm containers: one pod per namespace, created when a node reports that a pod needs it.
 //!
-//! Only missing objects are created. Existing ones are never changed or deleted, so users can edit them.
+//! Only missing objects are created. Users can edit existing ones: the only change to them is an annotation of the Secret,
+//! by which nodes notice that the store's PVC was replaced.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -9,15 +10,13 @@ use api::change::Change;
 use api::json;
 use api::meta::{Key, Resource, Timestamp};
 use api::record::Record;
+use api::storage::{Claim, STORE_CLAIM, STORE_NAME as NAME, STORE_VOLUME_ANNOTATION};
 use api::view::{Event, View};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::decision::{Decision, DecodeError, EventTemplate};
-use crate::objects::pods_resource;
-
-/// Name of the StatefulSet, the Service and the Secret.
-const NAME: &str = "bireme-store";
+use crate::objects::{patch, pods_resource};
 
 /// Label of all objects of a store. Its value is [`NAME`].
 const LABEL: &str = "app.kubernetes.io/name";
@@ -47,9 +46,9 @@ const RESOURCES: [(&str, &str); 3] = [("", "secrets"), ("", "services"), ("apps"
 pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
     let is_due = match (&event.before, &event.after) {
+        _ if [NAME, STORE_CLAIM].contains(&key.name()) => true,
         (Some(before), Some(pod)) => is_active(before) && mentions_condition(pod),
-        (Some(_), None) => key.name() == NAME,
-        (None, _) => false,
+        _ => false,
     };
     is_due.then(|| Key::new(&Resource::new("", "namespaces"), "", key.namespace()).ok()).flatten().into_iter().collect()
 }
@@ -73,6 +72,9 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
     };
     let existing = RESOURCES.map(|(group, plural)| view.find(group, plural, key.name(), NAME));
     let is_foreign = existing[0].is_some_and(|secret| secret.field("type") != Some(SECRET_TYPE));
+    if let Some(secret) = existing[0].filter(|_| !is_foreign) {
+        record_volume(view, secret, &mut decision)?;
+    }
     if !is_foreign && existing.iter().all(Option::is_some) {
         return Ok(decision);
     }
@@ -103,6 +105,22 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
         decision.change_with_event(Change::Create { resource: Resource::new(group, plural), object }, event);
     }
     Ok(decision)
+}
+
+/// Records the store's volume in its Secret, unless that already names one.
+fn record_volume(view: &View, secret: &Record, decision: &mut Decision) -> Result<(), DecodeError> {
+    let claim = view.find("", "persistentvolumeclaims", secret.key.namespace(), STORE_CLAIM);
+    let Some(claim) = claim.filter(|claim| claim.header.deletion.is_none()) else { return Ok(()) };
+    let (claim, object): (_, Value) = (Claim::of(&claim.decode()?), secret.decode()?);
+
+    if claim.phase == "Bound" && object["metadata"]["annotations"][STORE_VOLUME_ANNOTATION].is_null() {
+        decision.change(patch(
+            secret,
+            None,
+            json!({"metadata": {"annotations": {STORE_VOLUME_ANNOTATION: claim.volume}}}),
+        ));
+    }
+    Ok(())
 }
 
 /// Returns a pod of the namespace that needs the store.

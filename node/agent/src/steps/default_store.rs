@@ -6,19 +6,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use api::storage::{STORE_CLAIM, STORE_NAME as NAME, STORE_VOLUME_ANNOTATION, accept_loss_command};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use runtime_contract::default_store::{Credential, Location, ServerLocation, protocol};
 use runtime_contract::{Image, STORE_IMAGE, WasmConfig};
 use seam::Timestamp;
 
 use super::{StepFailure, StepRunner, step_failure};
+use crate::events::EventType;
 use crate::pod;
 use crate::pod_conditions::default_store_requested_at;
 use crate::spec::default_store;
 use crate::time::later;
-
-/// Name of the store's StatefulSet, Service and Secret.
-const NAME: &str = "bireme-store";
 
 /// Port of the store's Service.
 const PORT: u16 = 7420;
@@ -42,12 +41,38 @@ impl StepRunner {
         settings.serves_default_store = container.image.as_deref() == Some(STORE_IMAGE);
         if settings.serves_default_store {
             settings.store_protocol = Some(protocol::VERSION);
+            self.check_store_volume().await?;
         }
 
         if settings.needs_default_store(&config.grants, image.uses_stores) {
             settings.default_store = Some(Location::Server(self.locate_store().await?));
         }
         Ok(())
+    }
+
+    /// Keeps the store from starting on the empty volume that its StatefulSet creates after the PVC was deleted.
+    async fn check_store_volume(&self) -> Result<(), StepFailure> {
+        const REASON: &str = "ContainerCreating";
+        let mut claims = self.spec().volumes.iter().flatten().filter_map(|it| it.persistent_volume_claim.as_ref());
+        if !claims.any(|claim| claim.claim_name == STORE_CLAIM) {
+            return Ok(());
+        }
+
+        let (cluster, namespace) = (&self.context.cluster, pod::namespace(&self.pod));
+        let read = futures::try_join!(cluster.secret(namespace, NAME), cluster.claim(namespace, STORE_CLAIM));
+        let (secret, claim) = read.map_err(|error| step_failure(REASON, error))?;
+        let recorded = secret.as_ref().and_then(|it| it.metadata.annotations.as_ref()?.get(STORE_VOLUME_ANNOTATION));
+        let Some(lost) = recorded.filter(|volume| claim.is_none_or(|claim| claim.volume != **volume)) else {
+            return Ok(());
+        };
+
+        let message = format!(
+            "The default store's data was on PersistentVolume {lost}, but PVC {STORE_CLAIM} now has another volume. Create \
+             the PVC again with that volumeName, or run `{}` to continue with the new volume",
+            accept_loss_command(namespace, STORE_CLAIM)
+        );
+        self.record_event(None, EventType::Warning, "FailedMount", &message);
+        Err(step_failure(REASON, message))
     }
 
     async fn locate_store(&self) -> Result<ServerLocation, StepFailure> {

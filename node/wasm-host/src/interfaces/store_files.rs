@@ -58,9 +58,13 @@ impl ContainerFiles for Volumes {
     }
 
     fn set_variable_command(&self) -> String {
-        match self.workload.split_once('.') {
-            Some((namespace, workload)) => format!("kubectl -n {namespace} set env {}", workload.replacen('.', "/", 1)),
-            None => "bireme wasm run --env".to_owned(),
+        match self.workload.splitn(3, '.').collect::<Vec<_>>()[..] {
+            [namespace, kind @ ("deployment" | "statefulset" | "daemonset" | "cronjob"), name] => {
+                format!("kubectl -n {namespace} set env {kind}/{name}")
+            }
+            // Other owners are immutable, or have an owner themselves.
+            [_, _, _] => "kubectl set env --local -o yaml -f MANIFEST".to_owned(),
+            _ => "bireme wasm run --env".to_owned(),
         }
     }
 
