@@ -22,7 +22,7 @@ extend() { printf 'FROM %s\nRUN touch /%s\n' "$1" "${2##*/}" | docker build --qu
 # Three private images have a public base, and are only in the registry.
 import_box
 docker login "$REGISTRY" --username tester --password-stdin <<<"$PASSWORD"
-for image in "$REGISTRY"/{tenant,pulled,base}:1; do
+for image in "$REGISTRY"/{tenant,pulled,service}:1; do
     extend box "$image"
     docker push "$image"
     docker rmi "$image"
@@ -30,25 +30,24 @@ done
 "$KUBECTL" create secret docker-registry login --docker-server "$REGISTRY" --docker-username tester --docker-password "$PASSWORD"
 runs "$REGISTRY/tenant:1" IfNotPresent login
 
-# Copies and extensions need the secret, even without the original.
+# Copies need the secret, even without the original.
 docker create --name container "$REGISTRY/tenant:1"
 docker tag "$REGISTRY/tenant:1" tagged:1
 docker save --output tenant.tar tagged:1
 bireme image import --name imported:1 tenant.tar
 eventually Untagged docker rmi --force "$REGISTRY/tenant:1"
-docker commit container committed:1
-extend tagged:1 built:1
-for image in "local.invalid/unnamed@$(field container .Image)" {tagged,imported,committed,built}:1; do is_private "$image"; done
-docker tag built:1 "$REGISTRY/built:1"
-outcome 'ErrImagePull|ImagePullBackOff' "$REGISTRY/built:1" IfNotPresent
-runs built:1 Never login
+for image in "local.invalid/unnamed@$(field container .Image)" {tagged,imported}:1; do is_private "$image"; done
+docker tag tagged:1 "$REGISTRY/tagged:1"
+outcome 'ErrImagePull|ImagePullBackOff' "$REGISTRY/tagged:1" IfNotPresent
+runs tagged:1 Never login
 
-# Docker's login is not for pods, but its user can share the image.
+# Images that the administrator preloads or builds are for all pods, which pipelines rely on.
 docker pull "$REGISTRY/pulled:1"
-extend "$REGISTRY/base:1" shared:1
-is_private "$REGISTRY/pulled:1"
-is_private "$REGISTRY/base:1"
-runs "$REGISTRY/pulled:1" IfNotPresent login
-runs shared:1 Never
-bireme image pull "$REGISTRY/base:1"
-runs "$REGISTRY/base:1" Never
+extend tagged:1 built:1
+runs "$REGISTRY/pulled:1" Never
+runs built:1 Never
+
+# The manager pulls the image of a service to look up its user. That login is only for the service.
+docker swarm init
+docker service create --detach --no-resolve-image --with-registry-auth --replicas 0 --user guest "$REGISTRY/service:1"
+is_private "$REGISTRY/service:1"

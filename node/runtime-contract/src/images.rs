@@ -30,21 +30,21 @@ pub struct NamedImage {
 /// The origin of an image on the node. It decides which pods may use an image that no pod has pulled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ImageLineage {
-    /// It was pulled or imported, and contains no other image of the node.
+    /// It was pulled, built or imported, and is no copy of another image of the node.
     #[default]
     Independent,
-    /// Docker has pulled it with a user's login, or keeps it without a name.
+    /// Docker has pulled it with a service's login, or keeps it without a name.
     DockerOnly,
-    /// It is a copy or an extension of these images ([`Image::id`]), which all have the same content.
-    DerivedFrom(Vec<String>),
+    /// It is a copy of these images ([`Image::id`]), which all have the same manifest.
+    CopyOf(Vec<String>),
 }
 
 impl ImageLineage {
-    /// Returns the ids of the images that it is derived from. The node may have removed them since.
+    /// Returns the ids of the images that it is a copy of. The node may have removed them since.
     #[must_use]
     pub fn sources(&self) -> &[String] {
         match self {
-            Self::DerivedFrom(sources) => sources,
+            Self::CopyOf(sources) => sources,
             Self::Independent | Self::DockerOnly => &[],
         }
     }

@@ -1,6 +1,6 @@
 //! Access to the node's images (KEP-2535): an image that was pulled with a pod's secret is for pods that have an
 //! equivalent secret; for any other pod, the registry must allow the pull first. Images that were there before, or were
-//! pulled without a secret, are for all pods. An image that is derived from another one is as private as that.
+//! pulled without a secret, are for all pods. A copy of an image is as private as the original.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -74,7 +74,7 @@ impl PullRecords {
         allows(&image.id).unwrap_or_else(|| match lineage {
             ImageLineage::Independent => !self.coming.contains_key(&image.reference),
             ImageLineage::DockerOnly => false,
-            ImageLineage::DerivedFrom(sources) => sources.iter().any(|source| allows(source).unwrap_or(true)),
+            ImageLineage::CopyOf(sources) => sources.iter().any(|source| allows(source).unwrap_or(true)),
         })
     }
 
@@ -235,7 +235,7 @@ mod tests {
         let (source, copy) = (crate::fake::image("r/private"), crate::fake::image("copy"));
         accesses.record_pull_result("r/private", Some((&source, Some(secret("a", "1", "p"))))).unwrap();
 
-        let lineage = ImageLineage::DerivedFrom(vec![source.id]);
+        let lineage = ImageLineage::CopyOf(vec![source.id]);
         accesses.retain_images(std::slice::from_ref(&copy), |_| lineage.clone()).unwrap();
 
         assert!(!accesses.may_use(&copy, &lineage, &[]));

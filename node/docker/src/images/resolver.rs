@@ -89,7 +89,7 @@ impl ImageResolver {
             let stored = match store.get(image) {
                 Some(stored) => stored,
                 None => store
-                    .pull_for_docker(image, None, self.credentials.as_ref(), None)
+                    .pull_for_service(image, None, self.credentials.as_ref(), None)
                     .await
                     .map_err(Error::system(format!("pull {image} to find {user} in it")))?,
             };

@@ -23,8 +23,8 @@ pub const UNNAMED_REPOSITORY: &str = "local.invalid/unnamed";
 pub(super) enum Origin {
     /// A registry, which can deliver the image again.
     Registry,
-    /// A registry, with the login of a Docker client.
-    DockerLogin,
+    /// A registry, with the login of a Docker service.
+    ServiceLogin,
     /// A user of this node.
     Local,
 }

@@ -172,18 +172,18 @@ impl ImageStore {
         self.pull_as(reference, kind, credentials, progress, Origin::Registry)
     }
 
-    /// Pulls an image for a Docker client. Pods do not gain access to it through the client's login.
+    /// Pulls an image for a Docker service. Other pods do not gain access to it through the service's login.
     ///
     /// # Errors
     /// Same as [`ImageStore::pull`].
-    pub fn pull_for_docker<'a>(
+    pub fn pull_for_service<'a>(
         self: &'a Arc<Self>,
         reference: &'a str,
         kind: Option<SandboxKind>,
         credentials: Option<&'a Credentials>,
         progress: Option<mpsc::Sender<registry_client::Progress>>,
     ) -> BoxFuture<'a, Result<Arc<StoredImage>, ImageError>> {
-        let origin = if credentials.is_some() { Origin::DockerLogin } else { Origin::Registry };
+        let origin = if credentials.is_some() { Origin::ServiceLogin } else { Origin::Registry };
         self.pull_as(reference, kind, credentials, progress, origin)
     }
 
