@@ -1,7 +1,10 @@
-//! File operations that are easy to get wrong, in one place for all crates: replacing a file, and reading a tar archive.
+//! File operations that are easy to get wrong: replacing a file, deleting a tree, and reading a tar archive.
 
+pub mod file_tree;
 mod replace;
 mod tar_reader;
+#[cfg(test)]
+mod tests;
 
 pub use replace::{OWNER_ONLY, rename_durably, sync_directory, sync_parent, write_atomically, write_durably};
 pub use tar_reader::TarReader;

@@ -57,7 +57,7 @@ impl BlobStore {
                 unfinished(&name)
             };
             if is_stale {
-                crate::file_tree::remove_tree(entry.path())?;
+                file_io::file_tree::remove_tree(entry.path())?;
                 freed = freed.saturating_add(meta.len());
             }
         }

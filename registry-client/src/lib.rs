@@ -7,9 +7,6 @@ pub mod blobs;
 pub mod keyed_lock;
 pub mod digest;
 pub mod docker_config;
-pub mod file_tree;
-#[cfg(test)]
-mod file_io_tests;
 pub mod go_json;
 mod request_error;
 pub mod hosts;

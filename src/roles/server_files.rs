@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use runtime_contract::file_tree::remove_tree;
+use file_io::file_tree::remove_tree;
 use seam::Disk;
 use store::StorePhase;
 

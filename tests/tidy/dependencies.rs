@@ -41,13 +41,14 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("manager", &["api", "seam", "scheduler", "controllers"]),
     ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "wasm"]),
     ("runtime-contract", &["registry-client", "streams", "wasm-types", "file-io"]),
-    ("runtime", &["spin", "wasm", "registry-client", "runtime-contract", "streams"]),
+    ("runtime", &["file-io", "spin", "wasm", "registry-client", "runtime-contract", "streams"]),
     ("builder", &["dockerfile", "registry-client", "runtime", "runtime-contract", "file-io"]),
     ("buildkit", &["builder", "dockerfile"]),
-    ("cri", &["runtime", "runtime-contract", "streams"]),
+    ("cri", &["file-io", "runtime", "runtime-contract", "streams"]),
     (
         "docker",
         &[
+            "file-io",
             "api",
             "builder",
             "buildkit",

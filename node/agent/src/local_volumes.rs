@@ -13,10 +13,10 @@ use api::storage::{
     ACCEPT_LOSS_ANNOTATION, DIRECTORY_FINALIZER, LOSS_REQUESTED, NODE_LABEL, RECYCLED_ANNOTATION, ReclaimPolicy,
     Volume, VolumeSource, may_remove_directory, use_annotation,
 };
+use file_io::file_tree::{clear_directory, remove_tree};
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Client;
-use runtime_contract::file_tree::{clear_directory, remove_tree};
 use seam::Task;
 use serde_json::{Value, json};
 

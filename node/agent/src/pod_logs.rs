@@ -10,9 +10,9 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
+use file_io::file_tree::remove_tree;
 use k8s_openapi::api::core::v1::Pod;
 use runtime_contract::ContainerId;
-use runtime_contract::file_tree::remove_tree;
 
 use crate::pod;
 

@@ -16,11 +16,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
+use file_io::file_tree::{clear_directory, remove_tree};
 use registry_client::Digest;
 use registry_client::image_builder::PackedLayer;
 use registry_client::keyed_lock::KeyedLocks;
 use runtime::images::{ImageStore, Lease};
-use runtime_contract::file_tree::{clear_directory, remove_tree};
 use runtime_contract::runfile;
 use serde::{Deserialize, Serialize};
 

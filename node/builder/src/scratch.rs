@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 
-use runtime_contract::file_tree::remove_tree;
+use file_io::file_tree::remove_tree;
 
 static SERIAL: AtomicU64 = AtomicU64::new(0);
 

@@ -12,10 +12,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use file_io::file_tree::clear_directory;
 use futures::future::LocalBoxFuture;
 use runtime::images::ImageStore;
 use runtime::local::writable_layers;
-use runtime_contract::file_tree::clear_directory;
 use tokio::sync::Semaphore;
 
 use crate::build::{Build, Outcome, host_platform};

@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use runtime_contract::file_tree::remove_tree;
+use file_io::file_tree::remove_tree;
 use runtime_contract::mount_table;
 use seam::Disk;
 use serde::de::DeserializeOwned;

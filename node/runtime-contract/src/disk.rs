@@ -6,11 +6,10 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use file_io::file_tree::{EntryKind, MountPoints, walk};
 use nix::errno::Errno;
 use nix::fcntl::AtFlags;
 use nix::sys::stat::fstatat;
-
-use crate::file_tree::{EntryKind, MountPoints, walk};
 
 /// Most files that one measurement counts: walking a tree of a million files takes about two seconds.
 const FILES_MAX: usize = 1_000_000;

@@ -19,7 +19,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 pub use registry_client::docker_config::{DockerConfig, Keyring, matches};
-pub use registry_client::file_tree;
 pub use registry_client::keyed_lock::KeyedLocks;
 pub use registry_client::{Credentials, Reference};
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use runtime_contract::file_tree::remove_tree;
+use file_io::file_tree::remove_tree;
 use runtime_contract::privileges::Privileges;
 
 use crate::cgroup::{Cgroup, Hierarchy};

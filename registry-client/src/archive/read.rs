@@ -244,4 +244,18 @@ mod tests {
         assert_eq!((of("", "../x"), of("", "./")), (None, None));
         assert_eq!(of("a", &"b".repeat(PATH_LENGTH_MAX)), None);
     }
+
+    #[test]
+    fn an_archive_with_an_oversized_file_name_is_refused() {
+        let mut tar = tar::Builder::new(Vec::new());
+        let mut header = tar::Header::new_gnu();
+        header.set_size(0);
+        tar.append_data(&mut header, "a".repeat(2 << 20), std::io::empty()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let blobs = BlobStore::open(&dir.path().join("blobs")).unwrap();
+
+        let error = Archive::read(std::io::Cursor::new(tar.into_inner().unwrap()), &blobs, dir.path()).unwrap_err();
+
+        assert!(crate::request_error::error_chain(&error).contains("bytes of headers"), "{error:?}");
+    }
 }

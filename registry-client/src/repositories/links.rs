@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Creates an empty directory, and removes an existing one with its files.
 pub(super) fn recreate_dir(dir: &Path) -> io::Result<()> {
-    crate::file_tree::remove_tree(dir)?;
+    file_io::file_tree::remove_tree(dir)?;
     std::fs::create_dir_all(dir)
 }
 

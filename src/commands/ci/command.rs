@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 
 use anyhow::Context;
+use file_io::file_tree::SharedTempDir;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use runtime_contract::file_tree::SharedTempDir;
 use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};

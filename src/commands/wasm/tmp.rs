@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use runtime_contract::file_tree::{SharedTempDir, remove_tree};
+use file_io::file_tree::{SharedTempDir, remove_tree};
 use wasm::Preopen;
 
 /// Temporary directory of a running program. It is removed when dropped; after Ctrl-C or a crash, by the next run.

@@ -5,9 +5,9 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use file_io::file_tree::remove_tree;
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
-use runtime_contract::file_tree::remove_tree;
 use runtime_contract::{Propagation, mount_table};
 
 /// Mounts a tmpfs of at most `limit` bytes, unless one is mounted already. Returns whether it was mounted now. Without

@@ -7,9 +7,9 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
+use file_io::file_tree::{MountPoints, walk};
 use nix::fcntl::{OFlag, open, openat};
 use nix::sys::stat::Mode;
-use runtime_contract::file_tree::{MountPoints, walk};
 
 /// Permissions of the group for files: read and write.
 const WRITABLE: u32 = 0o660;

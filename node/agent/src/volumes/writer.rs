@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
-use runtime_contract::file_tree::remove_tree;
+use file_io::file_tree::remove_tree;
 
 use crate::volumes::payload::{FileContent, Payload};
 

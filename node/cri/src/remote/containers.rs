@@ -9,9 +9,9 @@ use crate::v1::{
     ContainerFilter, ContainerStatus, ContainerStatusRequest, CreateContainerRequest, ListContainersRequest,
     RemoveContainerRequest, StartContainerRequest, StopContainerRequest,
 };
+use file_io::file_tree::remove_tree;
 use runtime::layout::check_path_component;
 use runtime::termination;
-use runtime_contract::file_tree::remove_tree;
 use runtime_contract::{
     Container, ContainerConfig, ContainerId, ContainerState, LinuxUser, Result, RuntimeError, RuntimeEvent, SandboxId,
 };

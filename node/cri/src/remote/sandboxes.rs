@@ -8,9 +8,9 @@ use crate::v1::{
     ContainerFilter, ListContainersRequest, ListPodSandboxRequest, PodSandbox, PodSandboxFilter, PodSandboxState,
     PodSandboxStatus, PodSandboxStatusRequest, RunPodSandboxRequest, StopPodSandboxRequest,
 };
+use file_io::file_tree::remove_tree;
 use runtime::cgroup::Cgroup;
 use runtime::layout::check_path_component;
-use runtime_contract::file_tree::remove_tree;
 use runtime_contract::{
     Container, ContainerId, ContainerState, Result, RuntimeError, SandboxConfig, SandboxId, SandboxKind, runfile,
 };

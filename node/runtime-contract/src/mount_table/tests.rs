@@ -1,7 +1,8 @@
 //! Unmounting, deleting and measuring among real mounts. Needs root.
 
+use file_io::file_tree::{clear_directory, remove_tree};
+
 use super::*;
-use crate::file_tree::{clear_directory, remove_tree};
 
 /// Runs a script and then a test in a mount namespace of their own, on a shared mount. `disk PATH` mounts a file system
 /// that contains `file`.

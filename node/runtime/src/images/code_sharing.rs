@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use file_io::file_tree::remove_tree;
 use registry_client::image_builder::artifact;
 use registry_client::{BlobStore, Client, Credentials, Digest, PullError, PushError, Reference};
-use runtime_contract::file_tree::remove_tree;
 use serde::{Deserialize, Serialize};
 
 /// Media types of the artifact's config and of its layer, the compiled code.

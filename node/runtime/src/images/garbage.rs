@@ -5,9 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use file_io::file_tree::remove_tree;
 use registry_client::local::referenced_blobs;
 use runtime_contract::disk::usage_of;
-use runtime_contract::file_tree::remove_tree;
 
 use super::names;
 use super::store::{ImageStore, StoreError, StoredImage};

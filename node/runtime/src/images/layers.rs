@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use file_io::file_tree::remove_tree;
 use registry_client::Digest;
 use registry_client::keyed_lock::KeyedLocks;
 use registry_client::manifest::Descriptor;
 use registry_client::unpack::{UnpackError, is_layer, unpack_layer};
-use runtime_contract::file_tree::remove_tree;
 use tokio::sync::Semaphore;
 
 use super::layer_size;

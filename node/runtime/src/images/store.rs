@@ -5,12 +5,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use file_io::file_tree::remove_tree;
 use registry_client::keyed_lock::KeyedLocks;
 use registry_client::manifest::{Document, ImageConfig, ProcessConfig};
 use registry_client::repositories::RepositoryError;
 use registry_client::signature::SignaturePolicy;
 use registry_client::{BlobStore, Client, ClientConfig, Digest, Reference, RepositoryStore};
-use runtime_contract::file_tree::remove_tree;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::runfile::{self, RunFileError};
 use runtime_contract::{Image, ImageLineage, SandboxKind};

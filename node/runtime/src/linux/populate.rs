@@ -10,10 +10,10 @@ use std::os::unix::fs::{DirBuilderExt, chroot};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use file_io::file_tree::remove_tree;
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::unistd::{fchdir, syncfs};
-use runtime_contract::file_tree::remove_tree;
 
 use super::container_root::ContainerRoot;
 use super::image_volumes::{copy_directory, copy_metadata};

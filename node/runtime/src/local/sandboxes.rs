@@ -7,11 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use file_io::file_tree;
 use jiff::Timestamp;
 use nix::errno::Errno;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
-use runtime_contract::file_tree;
 use runtime_contract::{ContainerId, Result, RuntimeError, SandboxConfig, SandboxId, SandboxOwner, runfile};
 
 use super::shim_client::{self, ShimClientError};

@@ -1,15 +1,12 @@
-//! Tests of the crate `file-io`, which has no test program of its own.
+//! Tests of the tar reader and of replacing files.
 
 use std::fs;
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{MetadataExt, symlink};
 
-use file_io::TarReader;
 use tar::EntryType;
 
-use crate::BlobStore;
-use crate::archive::Archive;
-use crate::request_error::error_chain;
+use super::*;
 
 /// A size above the limit of headers, and a multiple of tar's block size.
 const LARGE: u64 = 2 << 20;
@@ -35,11 +32,6 @@ fn oversized_headers_of_every_kind_are_refused() {
             entry(EntryType::Regular, 2 * LARGE).chain(entry(kind, LARGE)).chain(entry(EntryType::Regular, 0));
         assert_eq!(sizes(archive), Err(ErrorKind::FileTooLarge), "{kind:?}");
     }
-
-    let dir = tempfile::tempdir().unwrap();
-    let blobs = BlobStore::open(&dir.path().join("blobs")).unwrap();
-    let error = Archive::read(entry(EntryType::GNULongName, LARGE), &blobs, dir.path()).unwrap_err();
-    assert!(error_chain(&error).contains("bytes of headers"), "{error:?}");
 }
 
 #[test]
@@ -55,11 +47,11 @@ fn a_write_replaces_the_file_and_does_not_follow_a_leftover_link() {
     let [path, leftover, other] = ["a.json", "a.json.new", "other"].map(|name| dir.path().join(name));
     let state = || (fs::read_to_string(&path).unwrap(), fs::metadata(&path).unwrap().mode() & 0o777);
 
-    file_io::write_atomically(&path, b"public", 0o644).unwrap();
+    write_atomically(&path, b"public", 0o644).unwrap();
     assert_eq!(state(), ("public".to_owned(), 0o644));
 
     symlink(&other, &leftover).unwrap();
-    file_io::write_durably(&path, b"key", file_io::OWNER_ONLY).unwrap();
+    write_durably(&path, b"key", OWNER_ONLY).unwrap();
     assert_eq!(state(), ("key".to_owned(), 0o600));
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
