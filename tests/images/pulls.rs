@@ -259,7 +259,7 @@ fn replicas_wait_for_one_pull_while_other_images_are_pulled() {
     for pod in replicas {
         wait_for_field(&fixture.cluster, &kubectl, &format!("pod/{pod}"), ".status.phase", "Running");
     }
-    fixture.wait_for_event(&kubectl, "three", &format!("Successfully pulled image \"{reference}\" in 0ms"));
+    fixture.wait_for_event(&kubectl, "three", &format!("Successfully pulled image \"{reference}\" in 0s"));
     fixture.wait_for_event(&kubectl, "stranger", "it requires a user name and a password, and none were given");
 }
 
