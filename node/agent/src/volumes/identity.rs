@@ -46,8 +46,16 @@ fn inode(metadata: &Metadata) -> String {
     format!("{}-{}", metadata.ino(), created.unwrap_or_default().as_nanos())
 }
 
-/// Whether a directory contains more than a new file system does.
+/// Whether a directory is known to contain more than a new file system does.
 fn has_entries(path: &Path) -> io::Result<bool> {
+    match list_for_data(path) {
+        // A pod can use a volume that root cannot list, such as an NFS export with `root_squash`.
+        Err(error) if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported) => Ok(false),
+        listed => listed,
+    }
+}
+
+fn list_for_data(path: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(path)? {
         if entry?.file_name() != "lost+found" {
             return Ok(true);
@@ -97,7 +105,25 @@ pub(crate) fn next_record(record: Option<&UseRecord>, found: Storage) -> UseReco
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
+
+    #[test]
+    fn a_directory_that_cannot_be_listed_is_still_recognized() {
+        // Another user must be able to reach it, whatever TMPDIR is.
+        let dir = tempfile::tempdir_in("/tmp").unwrap();
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o700)).unwrap();
+        let record = next_record(None, Storage::at(dir.path()).unwrap().unwrap());
+
+        let path = dir.path().to_owned();
+        let squashed = std::thread::spawn(move || {
+            nix::unistd::setfsuid(nix::unistd::Uid::from_raw(65534));
+            Storage::at(&path).unwrap()
+        });
+
+        assert_eq!(detect_loss(Some(&record), squashed.join().unwrap().as_ref()), None);
+    }
 
     #[test]
     fn only_the_recorded_storage_or_a_new_copy_with_data_is_used() {
