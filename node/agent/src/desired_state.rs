@@ -51,7 +51,9 @@ pub(crate) fn desired_state(pod: &Pod, observed: &ObservedPod, now: Timestamp) -
         return DesiredState::Gone;
     }
     if let Some(deletion) = &pod.metadata.deletion_timestamp {
-        return DesiredState::Deleted(deletion.0);
+        // `deletionTimestamp` is a time of the API server's clock, which can differ from the node's.
+        let end = observed.grace_start.zip(deletion_grace(pod)).map(|(start, grace)| later(start, grace));
+        return DesiredState::Deleted(end.unwrap_or(deletion.0));
     }
     match pod.status.as_ref().and_then(|status| status.phase.as_deref()) {
         Some("Succeeded") => return DesiredState::Finished(Outcome::Succeeded),
@@ -75,6 +77,16 @@ pub(crate) fn desired_state(pod: &Pod, observed: &ObservedPod, now: Timestamp) -
         };
     }
     outcome(spec, observed).map_or(DesiredState::Run, DesiredState::Finished)
+}
+
+fn deletion_grace(pod: &Pod) -> Option<Duration> {
+    pod.metadata.deletion_grace_period_seconds.map(pod::seconds_to_duration)
+}
+
+/// Start of the grace period of a pod that was deleted before the agent started, so that it does not begin anew.
+pub(crate) fn earlier_grace_start(pod: &Pod, now: Timestamp) -> Option<Timestamp> {
+    let end = pod.metadata.deletion_timestamp.as_ref()?.0;
+    Some(end.checked_sub(deletion_grace(pod)?).ok()?.min(now))
 }
 
 /// Time at which `activeDeadlineSeconds` ends the pod.

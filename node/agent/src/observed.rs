@@ -208,6 +208,8 @@ pub(crate) struct ObservedPod {
     pub termination: Option<Termination>,
     /// Time at which the agent first saw the pod.
     pub start: Option<Timestamp>,
+    /// Start of the deletion's grace period, on the node's clock.
+    pub grace_start: Option<Timestamp>,
     /// Preparing the volumes; the result is the time of the last refresh.
     pub volumes: Attempt<Timestamp>,
     /// A `ConfigMap`, a Secret or the pod's own metadata changed after the last refresh.

@@ -81,6 +81,7 @@ impl PodWorker {
         // The start time must survive a restart of the agent, because `activeDeadlineSeconds` counts from it.
         let reported_start = pod.status.as_ref().and_then(|status| status.start_time.as_ref()).map(|time| time.0);
         observed.start = reported_start.or(observed.start).or_else(|| Some(context.seam.now()));
+        observed.grace_start = desired_state::earlier_grace_start(&pod, context.seam.now());
 
         let allocated_pod = AllocatedPod::new(context.allocations.subscribe());
         let mut worker = Self {
@@ -120,6 +121,9 @@ impl PodWorker {
             }
 
             let now = self.context.seam.now();
+            if pod.metadata.deletion_timestamp.is_some() {
+                self.observed.grace_start.get_or_insert(now);
+            }
             let plan = plan::plan(&pod, &self.observed, now);
 
             self.record_waiting_events(&pod, &plan);

@@ -53,7 +53,6 @@ pub(super) fn plan(spec: &PodSpec, observed: &ObservedPod, verdict: &DesiredStat
 fn remaining_grace(spec: &PodSpec, verdict: &DesiredState, now: Timestamp) -> Duration {
     let full = pod::grace(spec);
     let left = match verdict {
-        // `deletionTimestamp` includes the grace period: an agent that restarts does not begin it anew.
         DesiredState::Deleted(until) => Duration::try_from(until.duration_since(now)).unwrap_or_default(),
         DesiredState::Gone => GRACE_MIN,
         DesiredState::Failed { grace: Some(most), .. } => full.min(*most),

@@ -284,6 +284,23 @@ fn a_deleted_pod_stops_within_its_remaining_grace_period() {
 }
 
 #[test]
+fn clock_skew_does_not_change_the_grace_period() {
+    let check_skew = |deletion: &str, after_agent_restart: &str| {
+        let mut pod = simple();
+        pod.metadata.deletion_timestamp = Some(crate::time::to_api_time(deletion.parse().unwrap()));
+        pod.metadata.deletion_grace_period_seconds = Some(20);
+        let mut observed = observed_pod(vec![running("a")]);
+
+        observed.grace_start = Some(now());
+        check(&pod, &observed, &["stop a 20s"]);
+        observed.grace_start = desired_state::earlier_grace_start(&pod, now());
+        check(&pod, &observed, &[after_agent_restart]);
+    };
+    check_skew("2026-11-23T20:00:00Z", "stop a 20s");
+    check_skew("2026-11-23T10:00:05Z", "stop a 5s");
+}
+
+#[test]
 fn a_sidecar_runs_its_pre_stop_hook_before_it_is_stopped() {
     let hook = json!({ "preStop": { "sleep": { "seconds": 5 } } });
     let mut pod = pod(json!({
