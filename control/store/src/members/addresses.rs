@@ -18,6 +18,9 @@ use crate::replica::Replica;
 /// Time between two rounds of announcements.
 pub(crate) const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Maximum number of rounds in which a member that has moved looks for members that start after it.
+const LATE_ROUNDS_MAX: usize = 600;
+
 /// Announces this member's address to the others, and keeps their latest responses.
 pub(crate) struct Announcer<'a> {
     replica: &'a Replica,
@@ -72,6 +75,29 @@ impl<'a> Announcer<'a> {
         let describe =
             |target: String| format!("{target} ({})", responses.get(&target).map_or("no response yet", String::as_str));
         self.targets().into_iter().map(describe).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// Announces a new address to each configured address that belongs to no known member, until it responds.
+///
+/// A majority can find each other before the member at such an address starts. If that one has moved too, nothing else
+/// tells it where the cluster is.
+pub(crate) async fn announce_to_late_members(replica: Arc<Replica>, address: String, mut targets: Vec<String>) {
+    for _ in 0..LATE_ROUNDS_MAX {
+        let known = replica.peers.addresses();
+        targets.retain(|target| !known.contains(target));
+        if targets.is_empty() {
+            return;
+        }
+
+        for target in std::mem::take(&mut targets) {
+            let peer = Peer { id: None, address: target };
+            let request = Request::Announce { id: replica.identity.member, address: address.clone() };
+            if replica.peers.call(&peer, request, JOIN_MAX).await.is_err() {
+                targets.push(peer.address);
+            }
+        }
+        replica.seam.sleep(ANNOUNCE_INTERVAL).await;
     }
 }
 

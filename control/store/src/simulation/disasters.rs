@@ -59,6 +59,28 @@ fn members_find_each_other_when_the_majority_has_new_addresses() {
 }
 
 #[test]
+fn a_moved_member_is_found_although_the_others_have_a_majority_before_it_starts() {
+    simulate(41, async |world, mut machines| {
+        settled(world, &machines[0], 3).await;
+        machines[0].kill();
+        machines[0].address = "reused:1".to_owned();
+        machines[0].start().await.unwrap();
+        check_addresses(world, &machines).await;
+
+        // The others meet at the former address of the first member. They have its new one in their configuration.
+        machines.iter().for_each(Machine::kill);
+        for (machine, address) in machines.iter_mut().zip(["m1:1", "reused:1", "m33:1"]) {
+            machine.address = address.to_owned();
+        }
+        join_all(machines[1..].iter().map(Machine::start)).await.into_iter().for_each(Result::unwrap);
+        world.seam().sleep(Duration::from_secs(30)).await;
+
+        world.seam().timeout(Duration::from_secs(60), machines[0].start()).await.unwrap().unwrap();
+        check_addresses(world, &machines).await;
+    });
+}
+
+#[test]
 fn a_member_that_was_removed_in_its_absence_is_told_so_at_any_address() {
     simulate(42, async |world, mut machines| {
         settled(world, &machines[0], 3).await;

@@ -72,7 +72,7 @@ pub(super) async fn open(config: StoreConfig, seam: Seam) -> Result<Store, OpenE
     let mut tasks = BackgroundTasks(
         config.transport.clone().map(|transport| spawn_member_tasks(&replica, transport)).unwrap_or_default(),
     );
-    Box::pin(startup::enter_cluster(&config, &replica, &reader, single)).await.map_err(not_started)?;
+    Box::pin(startup::enter_cluster(&config, &replica, &reader, single, &mut tasks.0)).await.map_err(not_started)?;
 
     let leadership = watch::Sender::new(raft::leader_epoch(&raft.metrics().borrow_watched()));
     tasks.0.push(

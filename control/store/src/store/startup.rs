@@ -1,9 +1,10 @@
 //! The start of a member in its cluster: it creates one, joins one, or waits for a majority of its own.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use seam::{Elapsed, Seam};
+use seam::{Elapsed, Seam, Task};
 
 use super::{FIRST_MEMBER, Start, StoreConfig};
 use crate::format::Summary;
@@ -40,11 +41,13 @@ pub struct WaitStatus {
 }
 
 /// Creates a cluster, joins one, or continues in the member's own; returns once the member has recovered.
+/// Adds the work that continues after that to `tasks`.
 pub(super) async fn enter_cluster(
     config: &StoreConfig,
-    replica: &Replica,
+    replica: &Arc<Replica>,
     log: &LogReader,
     single: bool,
+    tasks: &mut Vec<Task>,
 ) -> Result<(), String> {
     let id = replica.identity.member;
     let mut others = raft::member_addresses(&replica.raft).await?;
@@ -73,6 +76,9 @@ pub(super) async fn enter_cluster(
 
     if let Some(old_address) = old_address {
         register_address(replica, old_address, &config.address).await;
+        let announce =
+            members::announce_to_late_members(Arc::clone(replica), config.address.clone(), join_addresses(config));
+        tasks.push(replica.seam.spawn("announcement", announce));
     }
     Ok(())
 }
@@ -139,7 +145,7 @@ async fn register_address(replica: &Replica, old: &str, new: &str) {
 
 /// Fetches the parameters of the cluster that a new member is going to join.
 pub(super) async fn fetch_cluster_constants(config: &StoreConfig, seam: &Seam) -> Result<Summary, String> {
-    let peers = std::sync::Arc::new(Peers::new(seam.clone(), config.transport.clone(), 0, 0));
+    let peers = Arc::new(Peers::new(seam.clone(), config.transport.clone(), 0, 0));
     let addresses = join_addresses(config);
     while_joining(config, seam, Box::pin(members::fetch_cluster_constants(&peers, &addresses))).await
 }
