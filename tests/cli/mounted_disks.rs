@@ -30,7 +30,7 @@ fn down_unmounts_only_the_volumes_of_pods() {
 
 #[test]
 fn purging_the_package_keeps_mounted_disks() {
-    run(r#"for path in /run /var/lib /etc; do disk "$path"; done
+    run(r#"for path in /run /run/bireme/covered /run /var/lib /etc; do disk "$path"; done
         disk '/var/lib/bireme/node/.a disk'
         disk /etc/bireme
         mkdir -p /var/lib/bireme/server/store /var/lib/bireme/node/.own /run/bireme/own
