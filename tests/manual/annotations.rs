@@ -12,7 +12,7 @@ const DOMAIN: &str = "bireme.dev/";
 /// Directories with the source of the product.
 const SOURCES: [&str; 4] = ["src", "control", "node", "registry-client"];
 /// Words that stand for the variable end of a key on the page.
-const PLACEHOLDERS: [&str; 3] = ["CONTAINER", "NETWORK", "PLUGIN"];
+const PLACEHOLDERS: [&str; 4] = ["CONTAINER", "NETWORK", "NODE", "PLUGIN"];
 
 #[test]
 fn the_page_lists_exactly_the_keys_of_the_source() {

@@ -200,7 +200,7 @@ async fn a_grpc_servers_health_decides() {
 async fn a_missing_grpc_server_times_out() {
     let target = dial::target(None, HERE, 1).unwrap();
     let result = grpc::check(&Seam::real(), &target, "", Duration::from_millis(50)).await;
-    let expected = "timeout: failed to connect service \"127.0.0.1:1\" within 0s: context deadline exceeded";
+    let expected = "timeout: failed to connect service \"127.0.0.1:1\" within 50ms: context deadline exceeded";
     assert_eq!(result, ProbeResult::Failure(expected.to_owned()));
 }
 
