@@ -203,12 +203,13 @@ impl Peers {
                 response => Ok(response),
             }
         };
-        self.seam.timeout(timeout, exchange).await.unwrap_or_else(|elapsed| {
-            // The connection may be dead without having ended. The next request opens a new one.
+        let result = self.seam.timeout(timeout, exchange).await.unwrap_or_else(|elapsed| Err(timed_out(elapsed)));
+        result.inspect_err(|_| {
+            // The connection may be dead without having ended, or lead to the machine that has taken over the member's
+            // former address. The next request opens a new one.
             self.with_pool(peer, |pool| {
                 pool.multiplexed = pool.multiplexed.take().filter(|newest| !newest.same_channel(&connection));
             });
-            Err(timed_out(elapsed))
         })
     }
 }

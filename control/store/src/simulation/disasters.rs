@@ -1,6 +1,7 @@
 //! Members with new addresses, and clusters that have lost their majority.
 
 use std::io::Cursor;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::meta::Revision;
@@ -11,9 +12,12 @@ use super::member::Machine;
 use super::membership::{leader, settled, simulate};
 use super::wait_until;
 use crate::backup::{self, Backup};
+use crate::members::fetch_cluster_constants;
+use crate::peers::message::Request;
+use crate::peers::{Peer, Peers};
 use crate::recovery::{LogReplay, StoppedStore};
 use crate::store::StoreConfig;
-use crate::testing::{keys, text, write};
+use crate::testing::{PlainTransport, keys, text, write};
 
 fn objects(backup: Backup) -> u64 {
     let file = backup.map(|part| part.unwrap()).collect::<Vec<_>>().concat();
@@ -77,6 +81,26 @@ fn a_moved_member_is_found_although_the_others_have_a_majority_before_it_starts(
 
         world.seam().timeout(Duration::from_secs(60), machines[0].start()).await.unwrap().unwrap();
         check_addresses(world, &machines).await;
+    });
+}
+
+#[test]
+fn a_member_is_reached_after_another_one_has_answered_at_its_former_address() {
+    simulate(41, async |world, machines| {
+        settled(world, &machines[0], 3).await;
+        let seam = world.host().seam();
+        let config = PlainTransport::at(seam.sockets(), "caller:1", StoreConfig::new("/d".into())).await;
+        let outsider = Arc::new(Peers::new(seam, config.transport, 0, 0));
+        let constants = fetch_cluster_constants(&outsider, std::slice::from_ref(&machines[0].address)).await;
+        let peers = Arc::new(outsider.for_cluster(constants.cluster));
+        let id = machines[1].store().id();
+        let peer = Peer { id: Some(id), address: machines[1].address.clone() };
+
+        peers.set_addresses([(id, machines[0].address.clone())].into_iter());
+        assert!(peers.call(&peer, Request::Constants, Duration::from_secs(5)).await.is_err());
+
+        peers.redirect(id, &peer.address);
+        peers.call(&peer, Request::Constants, Duration::from_secs(5)).await.unwrap();
     });
 }
 
