@@ -18,13 +18,16 @@ type HeaderBudget = Rc<Cell<Option<u64>>>;
 pub struct TarReader<R: Read> {
     archive: tar::Archive<MeteredStream<R>>,
     budget: HeaderBudget,
+    content_end: Rc<Cell<u64>>,
 }
 
 impl<R: Read> TarReader<R> {
     /// Wraps an uncompressed stream.
     pub fn new(stream: R) -> Self {
-        let budget = HeaderBudget::default();
-        Self { archive: tar::Archive::new(MeteredStream { stream, position: 0, budget: Rc::clone(&budget) }), budget }
+        let (budget, content_end) = (HeaderBudget::default(), Rc::default());
+        let stream =
+            MeteredStream { stream, position: 0, budget: Rc::clone(&budget), content_end: Rc::clone(&content_end) };
+        Self { archive: tar::Archive::new(stream), budget, content_end }
     }
 
     /// Iterates over the entries. One with oversized headers is an error of the kind [`ErrorKind::FileTooLarge`].
@@ -34,13 +37,14 @@ impl<R: Read> TarReader<R> {
     pub fn entries(&mut self) -> io::Result<impl Iterator<Item = io::Result<tar::Entry<'_, impl Read>>>> {
         // In this mode the library skips unread content by seeking, which distinguishes it from headers.
         let mut entries = self.archive.entries_with_seek()?;
-        let budget = &self.budget;
+        let (budget, content_end) = (&self.budget, &self.content_end);
 
         Ok(std::iter::from_fn(move || {
             budget.set(Some(HEADERS_MAX));
             let entry = entries.next();
             budget.set(None);
-            Some(entry?.and_then(check_pax_size))
+            let entry = entry?.and_then(check_pax_size);
+            Some(entry.inspect(|entry| content_end.set(entry.raw_file_position().saturating_add(entry.size()))))
         }))
     }
 
@@ -71,6 +75,8 @@ struct MeteredStream<R> {
     stream: R,
     position: u64,
     budget: HeaderBudget,
+    /// Position at which the padding of the last entry begins.
+    content_end: Rc<Cell<u64>>,
 }
 
 impl<R: Read> Read for MeteredStream<R> {
@@ -89,7 +95,9 @@ impl<R: Read> Seek for MeteredStream<R> {
         let SeekFrom::Current(distance @ 0..) = target else { return Err(ErrorKind::NotSeekable.into()) };
         let distance = distance.unsigned_abs();
 
-        if io::copy(&mut self.stream.by_ref().take(distance), &mut io::sink())? < distance {
+        // As in Go's reader, the stream may end without the last padding. Docker's client sends such build contexts.
+        let skipped = io::copy(&mut self.stream.by_ref().take(distance), &mut io::sink())?;
+        if skipped < distance && self.position + skipped < self.content_end.get() {
             return Err(io::Error::new(ErrorKind::UnexpectedEof, "unexpected EOF inside an entry"));
         }
         self.position += distance;

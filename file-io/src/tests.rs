@@ -42,6 +42,13 @@ fn unread_content_is_skipped_but_must_be_complete() {
 }
 
 #[test]
+fn only_the_padding_of_the_last_entry_may_be_missing() {
+    let archive = || entry(EntryType::Regular, 512).chain(entry(EntryType::Regular, 10));
+    assert_eq!(sizes(archive()), Ok(vec![512, 10]));
+    assert_eq!(sizes(archive().take(3 * 512 + 9)), Err(ErrorKind::UnexpectedEof));
+}
+
+#[test]
 fn a_write_replaces_the_file_and_does_not_follow_a_leftover_link() {
     let dir = tempfile::tempdir().unwrap();
     let [path, leftover, other] = ["a.json", "a.json.new", "other"].map(|name| dir.path().join(name));

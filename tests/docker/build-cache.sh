@@ -74,6 +74,8 @@ printf 'FROM box\nRUN --mount=type=tmpfs,target=/m <<EOF\necho classic > /file\n
 has '^Successfully tagged classic:latest' docker build -t classic .
 has 'Using cache' docker build -t classic .
 is classic inside classic 'cat /file'
+echo 'FROM box' > ../Outside
+has '^Successfully built' docker build -f ../Outside .
 refused 'returned a non-zero code: 4 \(Dockerfile line 2\)' docker build - <<< $'FROM box\nRUN exit 4'
 refused 'cgroup-parent' docker build --cgroup-parent other .
 tar -cf ../escape.tar Dockerfile -P --transform 's,^log,../log,' -C ../together log
