@@ -30,6 +30,7 @@ mod systemd;
 // Flags and the configuration file.
 pub(crate) mod settings;
 mod signatures;
+mod ulimits;
 pub(crate) mod network_settings;
 mod ephemeral_dir;
 pub(crate) mod host_settings;

@@ -36,7 +36,7 @@ impl Node {
             signatures: registry_client::signature::SignaturePolicy::default(),
             code_sharing: None,
             compile_limits: runtime::config::CompileLimits::default(),
-            open_files: None,
+            default_ulimits: Vec::new(),
             protocol: Versions::default(),
         };
         let runtime = LocalRuntime::open(config.clone()).await?;

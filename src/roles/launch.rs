@@ -80,6 +80,10 @@ pub(crate) struct NodeLaunch {
     pub(crate) machine_id: Option<String>,
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) pod_mtu: Option<u32>,
+    pub(crate) requires_encryption: bool,
+    /// The ports of this machine's servers; `None` if the node shares the machine with others.
+    pub(crate) exposure: Option<network::firewall::Exposure>,
+    pub(crate) default_ulimits: Vec<runtime_contract::Ulimit>,
     /// Network namespace of the node; that of this process by default.
     pub(crate) network_namespace: Option<PathBuf>,
     pub(crate) identity: NodeCredentials,

@@ -51,6 +51,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     launch.instance = launch
         .instance
         .with_data_dir(std::env::current_dir()?.parent().context("the node has no data directory")?.to_owned());
+    process_setup::raise_open_files()?;
     if let Some(namespace) = &launch.network_namespace {
         // Before other threads start, because each has its own.
         network::local_nodes::enter(namespace).context("cannot enter the network of the node")?;
@@ -218,7 +219,7 @@ impl Containers {
         let mut config = runtime_config(&launch.instance, launch.ephemeral.then(|| Arc::new(pipe)))?;
         config.registry = launch.registries.clone();
         config.signatures = launch.image_signatures.clone();
-        config.open_files = Some(process_setup::raise_open_files()?);
+        config.default_ulimits = launch.default_ulimits.clone();
         config.compile_limits = launch.compile_limits;
         config.code_sharing = launch.code_sharing.clone().map(with_credentials).transpose()?;
         let image_dir = config.state.clone();
@@ -232,7 +233,6 @@ impl Containers {
 
     /// Connects to another runtime, which runs only Linux containers.
     async fn start_remote(settings: &RemoteRuntimeSettings, launch: &NodeLaunch) -> anyhow::Result<Self> {
-        process_setup::raise_open_files()?;
         let runtime = settings.start(&launch.instance, launch.registries.clone()).await?;
         let image_dir = runtime.image_dir().await?;
         Ok(Self { runtime, local_runtime: None, registry: None, image_dir })

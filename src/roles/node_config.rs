@@ -33,7 +33,7 @@ pub(crate) fn runtime_config(
         signatures: registry_client::signature::SignaturePolicy::default(),
         code_sharing: None,
         compile_limits: runtime::config::CompileLimits::default(),
-        open_files: None,
+        default_ulimits: Vec::new(),
         protocol: Versions::default(),
     })
 }

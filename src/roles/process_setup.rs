@@ -3,13 +3,10 @@
 use anyhow::Context;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// Raises the limit of open files of this process to its maximum: each stream of a client needs two or three. Returns
-/// the previous limit for its children, because programs that close or list all descriptors are slow if there may be
-/// millions.
-pub(crate) fn raise_open_files() -> anyhow::Result<u64> {
-    let (previous, maximum) = getrlimit(Resource::RLIMIT_NOFILE).context("cannot read the open file limit")?;
-    setrlimit(Resource::RLIMIT_NOFILE, maximum, maximum).context("cannot raise the open file limit")?;
-    Ok(previous)
+/// Raises the limit of open files of this process to its maximum: each stream of a client needs two or three.
+pub(crate) fn raise_open_files() -> anyhow::Result<()> {
+    let (_, maximum) = getrlimit(Resource::RLIMIT_NOFILE).context("cannot read the open file limit")?;
+    setrlimit(Resource::RLIMIT_NOFILE, maximum, maximum).context("cannot raise the open file limit")
 }
 
 /// Returns an async runtime for a parent process. It only waits, so one thread is enough.

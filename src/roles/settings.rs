@@ -31,6 +31,7 @@ use super::network_settings::NetworkSettings;
 use super::registry::RegistrySettings;
 use super::remote_runtime::RemoteRuntimeSettings;
 use super::signatures::{Signatures, SignaturesSection};
+use super::ulimits::UlimitSettings;
 use super::wasm_compiler::WasmCompilerSettings;
 
 /// Required version and kind of the file.
@@ -74,6 +75,8 @@ struct ConfigFile {
     #[serde(default)]
     dashboard: DashboardSettings,
     allowed_unsafe_sysctls: Option<UnsafeSysctls>,
+    #[serde(default)]
+    default_ulimits: UlimitSettings,
     /// Compiled code that several nodes share.
     compiled_code: Option<CodeSharing>,
     check_wasm_imports: Option<bool>,
@@ -156,6 +159,8 @@ pub(crate) struct Settings {
     pub(crate) dashboard: DashboardSettings,
     /// Sysctls that pods may set in addition to the safe ones.
     pub(crate) unsafe_sysctls: UnsafeSysctls,
+    /// Resource limits of Linux containers.
+    pub(crate) default_ulimits: Vec<runtime_contract::Ulimit>,
     /// Sharing of compiled code with other nodes.
     pub(crate) code_sharing: Option<CodeSharing>,
     /// Limits for compiling the Wasm artifacts of pods.
@@ -258,12 +263,8 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
     let registry = file.and_then(|file| file.registry.clone());
     check_code_sharing(file)?;
     let cri = file.and_then(|file| file.cri.clone());
-    let shares_code = file.is_some_and(|file| file.compiled_code.is_some());
     let docker = file.and_then(|file| file.docker.clone()).or_else(|| flags.docker.then(DockerSettings::default));
-    let own_settings = [("registry", registry.is_some()), ("compiledCode", shares_code), ("cri", cri.is_some())];
-    let own_settings = own_settings.into_iter().chain([("docker", docker.is_some())]);
-    let own_settings: Vec<&str> = own_settings.filter_map(|(name, given)| given.then_some(name)).collect();
-    let runtime = file.and_then(|file| file.runtime.clone()).map(|runtime| runtime.resolve(privileges, &own_settings));
+    let runtime = file.and_then(|file| remote_runtime(file, privileges, docker.is_some()));
     let compile_limits = file.map(|file| file.wasm_compiler.resolve()).transpose();
     Ok(Settings {
         privileges,
@@ -291,6 +292,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         audit: file.and_then(|file| file.audit.as_ref()).map(AuditSettings::resolve).transpose().context("audit")?,
         dashboard: file.map(|file| file.dashboard.clone()).unwrap_or_default(),
         unsafe_sysctls: file.and_then(|file| file.allowed_unsafe_sysctls.clone()).unwrap_or_default(),
+        default_ulimits: file.map(|file| file.default_ulimits.resolve()).transpose()?.unwrap_or_default(),
         code_sharing: file.and_then(|file| file.compiled_code.clone()),
         compile_limits: compile_limits.context("wasmCompiler")?.unwrap_or_default(),
         deny_service_external_ips: file.is_some_and(|file| file.deny_service_external_ips),
@@ -307,6 +309,23 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         join_target,
         parts: Parts::All,
     })
+}
+
+/// Resolves `runtime`, which excludes the settings of the built-in runtime.
+fn remote_runtime(
+    file: &ConfigFile,
+    privileges: Privileges,
+    has_docker: bool,
+) -> Option<anyhow::Result<RemoteRuntimeSettings>> {
+    let own_settings = [
+        ("registry", file.registry.is_some()),
+        ("compiledCode", file.compiled_code.is_some()),
+        ("cri", file.cri.is_some()),
+        ("docker", has_docker),
+        ("defaultUlimits", !file.default_ulimits.is_empty()),
+    ];
+    let own_settings: Vec<&str> = own_settings.into_iter().filter_map(|(name, given)| given.then_some(name)).collect();
+    file.runtime.clone().map(|runtime| runtime.resolve(privileges, &own_settings))
 }
 
 /// Combines `registries` with `registriesFile`.

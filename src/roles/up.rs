@@ -211,6 +211,12 @@ impl Cluster {
         let addresses = node_address::resolve(settings, self.identity.as_ref().map(Identity::server)).await?;
         let pod_mtu = node_address::pod_mtu(settings, &addresses, self.instance.ranges().has_ipv6()).await?;
         let launch = NodeLaunch {
+            exposure: local_node
+                .is_none()
+                .then(|| firewall::exposure(settings, &addresses, self.listen))
+                .transpose()?,
+            requires_encryption: settings.network_encryption == Some(NetworkEncryption::WireGuard),
+            default_ulimits: settings.default_ulimits.clone(),
             name: settings.node_name.clone(),
             machine_id: machine_id::of(&self.instance, settings)?,
             addresses,

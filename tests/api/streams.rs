@@ -139,8 +139,9 @@ fn thousands_of_silent_clients_need_little_memory_and_do_not_delay_others() {
     let started = Instant::now();
     assert_eq!(kubectl.ok(&["exec", "quiet", "--", "echo", "still there"]), "still there\n");
     assert!(started.elapsed() < LIMIT);
-    // Containers don't inherit the raised limits of the server and the agent.
-    assert_eq!(kubectl.ok(&["exec", "quiet", "--", "sh", "-c", "ulimit -n"]), format!("{OPEN_FILES}\n"));
+    // Containers do not inherit the soft limit of the shell that started the cluster.
+    let limit: u32 = kubectl.ok(&["exec", "quiet", "--", "sh", "-c", "ulimit -n"]).trim().parse().unwrap();
+    assert!(limit > OPEN_FILES, "{limit}");
     drop(connections);
 }
 

@@ -179,6 +179,7 @@ pub(crate) fn check_wasm(config: &Config, host: &HostConfig) -> Result<()> {
         ("--group-add with a name", !security.group_names.is_empty()),
         ("--security-opt seccomp or apparmor", security.apparmor.is_some() || security.seccomp != Default::default()),
         ("--device", !options.devices.is_empty()),
+        ("--device-cgroup-rule", !options.device_rules.is_empty()),
         ("--tmpfs or --shm-size", !options.tmpfs.is_empty()),
         ("--ulimit", !host.ulimits.is_empty()),
         ("--pid", !host.pid_mode.is_empty()),

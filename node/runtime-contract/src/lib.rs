@@ -52,7 +52,9 @@ pub use images::{
 };
 pub use limits::{Limits, QosClass};
 pub use mount::{ImageFiles, Mount, Propagation};
-pub use options::{CgroupOptions, ContainerOptions, Device, ExecOptions, ProcessOptions, Tmpfs, Ulimit};
+pub use options::{
+    CgroupOptions, ContainerOptions, Device, DeviceKind, DeviceRule, ExecOptions, ProcessOptions, Tmpfs, Ulimit,
+};
 pub use security::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, IdMapping, IdMappings, LinuxUser, Seccomp, Security};
 pub use streams::{Duplex, Session, StreamOptions, TerminalSize};
 pub use usage::{ContainerUsage, DeviceIo, DiskUsage, IoCounts, PodUsage, Usage};

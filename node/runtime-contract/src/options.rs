@@ -22,6 +22,12 @@ pub struct ContainerOptions {
     pub tmpfs: Vec<Tmpfs>,
     /// Devices of the node.
     pub devices: Vec<Device>,
+    /// Further devices that it may open, whichever file leads to them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub device_rules: Vec<DeviceRule>,
+    /// Whether the OOM killer kills only the process that it selects, as with Docker, and not the whole container.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub single_process_oom_kill: bool,
     /// Process namespace to join, as `/proc/<pid>/ns/pid`.
     pub pid_namespace: Option<PathBuf>,
     /// Options of the first process.
@@ -80,6 +86,29 @@ pub struct Device {
     pub access: String,
 }
 
+/// Permission to use the devices that have certain numbers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceRule {
+    /// Type of the devices.
+    pub kind: DeviceKind,
+    /// Major number; all if absent.
+    pub major: Option<u32>,
+    /// Minor number; all if absent.
+    pub minor: Option<u32>,
+    /// Some of the letters `r`, `w` and `m`, for read, write and mknod.
+    pub access: String,
+}
+
+/// The type of a device.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DeviceKind {
+    /// A character device.
+    Character,
+    /// A block device.
+    Block,
+}
+
 /// Further settings of a container's cgroup. Absent ones are not changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CgroupOptions {
@@ -91,7 +120,7 @@ pub struct CgroupOptions {
     pub swap: Option<u64>,
     /// Memory that is reclaimed last, in bytes.
     pub memory_reservation: Option<u64>,
-    /// Readiness to swap, from 0 to 100. Only cgroup v1 has it.
+    /// Readiness to swap, from 0 to 100. Cgroup v2 lacks this setting, so it has no effect there.
     pub swappiness: Option<u64>,
 }
 

@@ -19,6 +19,7 @@ mod group;
 mod hierarchy;
 mod settings;
 mod subtree_control;
+mod sys;
 mod usage;
 
 pub use error::CgroupError;

@@ -4,6 +4,7 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use runtime_contract::Ulimit;
 use runtime_contract::privileges::Privileges;
 pub use wasm::CompileLimits;
 
@@ -34,8 +35,8 @@ pub struct LocalConfig {
     pub code_sharing: Option<CodeSharing>,
     /// Limits for compiling Wasm artifacts.
     pub compile_limits: CompileLimits,
-    /// Soft limit of open files for containers; that of this process if absent.
-    pub open_files: Option<u64>,
+    /// Resource limits of Linux containers that replace the built-in defaults.
+    pub default_ulimits: Vec<Ulimit>,
     /// Protocol versions for shims. Only tests of upgrades change the default.
     pub protocol: Versions,
 }

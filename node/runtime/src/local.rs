@@ -66,6 +66,7 @@ const EVENT_QUEUE: usize = 1024;
 pub(crate) struct Inner {
     privileges: Privileges,
     protocol: Versions,
+    default_ulimits: Vec<runtime_contract::Ulimit>,
     layout: Layout,
     groups: PodCgroups,
     images: Arc<ImageStore>,
@@ -113,8 +114,8 @@ impl LocalRuntime {
                 .with_compile_limits(config.compile_limits)
                 .requiring_signatures(config.signatures);
             let cgroup = layout.shims_cgroup();
-            let LocalConfig { exe, ephemeral, open_files, .. } = config;
-            let zygote_config = zygote::ZygoteConfig { exe, privileges, cgroup, open_files, ephemeral };
+            let LocalConfig { exe, ephemeral, default_ulimits, .. } = config;
+            let zygote_config = zygote::ZygoteConfig { exe, privileges, cgroup, ephemeral };
             let (zygote, zygote_task) = zygote::Zygote::start(zygote_config)
                 .await
                 .map_err(|error| system_error("start the zygote", io::Error::other(error_chain(&error))))?;
@@ -124,6 +125,7 @@ impl LocalRuntime {
             let inner = Arc::new(Inner {
                 privileges,
                 protocol,
+                default_ulimits,
                 layout,
                 groups,
                 images,

@@ -71,8 +71,6 @@ pub enum ZygoteRequest {
         cgroup: String,
         /// Privileges of zygote, shims and workers.
         privileges: Privileges,
-        /// [`crate::config::LocalConfig::open_files`].
-        open_files: Option<u64>,
     },
     /// Create a network namespace that a pod's own user namespace owns: [`ZygoteReply::Network`].
     Network {

@@ -10,7 +10,6 @@ use std::os::unix::net::UnixListener;
 use std::path::Path;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
@@ -80,14 +79,10 @@ fn run() -> Result<(), ZygoteError> {
 
     let stdin = io::stdin();
     let control = stdin.as_fd();
-    let Some((ZygoteRequest::Prepare { cgroup, privileges, open_files }, mut descriptors)) = receive(control)? else {
+    let Some((ZygoteRequest::Prepare { cgroup, privileges }, mut descriptors)) = receive(control)? else {
         return Err(ZygoteError::Unprepared);
     };
     let parent = descriptors.pop();
-    if let Some(first) = open_files {
-        let (_, hard_limit) = attempt("read the limit of open files", getrlimit(Resource::RLIMIT_NOFILE))?;
-        attempt("set the limit of open files", setrlimit(Resource::RLIMIT_NOFILE, first.min(hard_limit), hard_limit))?;
-    }
     // Detected once: the table of mounts grows with every pod, and shims inherit the result.
     let hierarchy = Hierarchy::of(privileges)?;
     hierarchy.group(&cgroup)?.add_current_process()?;

@@ -16,6 +16,7 @@ pub struct HostConfig {
     pub volume_driver: String,
     pub volumes_from: Vec<String>,
     pub devices: Vec<DeviceMapping>,
+    pub device_cgroup_rules: Vec<String>,
     pub shm_size: u64,
 
     pub network_mode: String,

@@ -7,6 +7,7 @@ use serde_json::json;
 use super::request::Request;
 use super::response::{self, JSON, Response};
 use super::routes::no_route;
+use super::system::has_cgroup_v2;
 use crate::containers::{Container, WaitCondition};
 use crate::engine::Engine;
 use crate::error::{Error, Result};
@@ -16,13 +17,17 @@ use crate::spec::{self, CreateRequest};
 pub(super) const PRUNE_FILTERS: [&str; 3] = ["label", "label!", "until"];
 
 pub(super) async fn create(engine: &Arc<Engine>, mut request: Request) -> Result<Response> {
-    let body = CreateRequest::parse(request.json().await?)?;
+    let mut body = CreateRequest::parse(request.json().await?)?;
     for network in body.endpoints.keys().chain([&body.host_config.network_mode]) {
         super::swarm::networks::refuse_for_container(engine, network).await?;
     }
 
+    let swappiness = body.host_config.memory_swappiness.take_if(|value| *value >= 0 && has_cgroup_v2());
+    let warnings =
+        Vec::from_iter(swappiness.map(|_| "Memory swappiness discarded: cgroup v2 does not have this setting."));
+
     let container = engine.create(request.text("name"), request.text("platform"), body).await?;
-    Ok(response::created(&json!({"Id": container.id, "Warnings": []})))
+    Ok(response::created(&json!({"Id": container.id, "Warnings": warnings})))
 }
 
 /// Handles the operations whose response is empty.

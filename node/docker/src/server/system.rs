@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::{HeaderValue, StatusCode};
 use registry_client::manifest::host_architecture;
+use runtime_contract::Runtime;
 use serde_json::{Value, json};
 
 use super::inspect::{self, DRIVER, merged};
@@ -60,11 +61,16 @@ pub(super) fn version() -> Response {
     ))
 }
 
+pub(super) fn has_cgroup_v2() -> bool {
+    Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
+}
+
 pub(super) async fn info(engine: &Engine) -> Result<Response> {
     let phases: Vec<Phase> =
         engine.containers().iter().map(|container| container.read(|record| record.state.phase)).collect();
     let count = |wanted: &[Phase]| phases.iter().filter(|phase| wanted.contains(phase)).count();
-    let is_v2 = Path::new("/sys/fs/cgroup/cgroup.controllers").exists();
+    let apparmor = engine.runtime.supports_default_apparmor().then_some("name=apparmor");
+    let security: Vec<&str> = apparmor.into_iter().chain(["name=seccomp,profile=builtin", "name=cgroupns"]).collect();
 
     let swarm = swarm::info(engine).await;
 
@@ -102,11 +108,11 @@ pub(super) async fn info(engine: &Engine) -> Result<Response> {
         "DriverStatus": [],
         "LoggingDriver": "json-file",
         "CgroupDriver": "cgroupfs",
-        "CgroupVersion": if is_v2 { "2" } else { "1" },
+        "CgroupVersion": if has_cgroup_v2() { "2" } else { "1" },
         "DefaultRuntime": "runc",
         "Runtimes": {"runc": {}, "io.containerd.wasmtime.v1": {}, "io.containerd.spin.v2": {}},
         "Plugins": {"Volume": ["local"], "Network": ["bridge", "host", "null", "overlay"], "Log": ["json-file", "local"]},
-        "SecurityOptions": ["name=seccomp,profile=builtin", "name=cgroupns"],
+        "SecurityOptions": security,
         "Swarm": swarm,
         "LiveRestoreEnabled": true,
         "ExperimentalBuild": false,

@@ -5,7 +5,9 @@ use std::path::Path;
 
 use runtime::linux::{MASKED_PATHS, READ_ONLY_PATHS, additional_paths, ulimit_resource};
 use runtime_contract::sysctls::{Namespace, normalize_name};
-use runtime_contract::{ContainerOptions, Device, ProcessOptions, Seccomp, Security, Tmpfs, Ulimit};
+use runtime_contract::{
+    ContainerOptions, Device, DeviceKind, DeviceRule, ProcessOptions, Seccomp, Security, Tmpfs, Ulimit,
+};
 
 use super::mounts;
 use crate::error::{Error, Result};
@@ -122,7 +124,7 @@ pub(crate) fn container_options(host: &HostConfig) -> Result<ContainerOptions> {
     let devices = host.devices.iter().map(|device| {
         let or = |text: &String, default: &str| if text.is_empty() { default.to_owned() } else { text.clone() };
         let access = or(&device.cgroup_permissions, "rwm");
-        if !access.bytes().all(|letter| b"rwm".contains(&letter)) {
+        if !is_device_access(&access) {
             return Err(Error::invalid("device permissions", &access, "some of the letters r, w and m"));
         }
         if !device.path_on_host.starts_with('/') {
@@ -150,11 +152,42 @@ pub(crate) fn container_options(host: &HostConfig) -> Result<ContainerOptions> {
     Ok(ContainerOptions {
         tmpfs,
         devices: devices.collect::<Result<_>>()?,
+        device_rules: host
+            .device_cgroup_rules
+            .iter()
+            .map(|rule| device_rules(rule))
+            .collect::<Result<Vec<_>>>()?
+            .concat(),
+        single_process_oom_kill: true,
         process,
         masked_paths: additional_paths(host.masked_paths.as_deref().unwrap_or_default(), &MASKED_PATHS),
         read_only_paths: additional_paths(host.readonly_paths.as_deref().unwrap_or_default(), &READ_ONLY_PATHS),
         ..ContainerOptions::default()
     })
+}
+
+fn is_device_access(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|letter| b"rwm".contains(&letter))
+}
+
+/// Parses a value of `--device-cgroup-rule`. The type `a` yields a rule for each type of device.
+fn device_rules(text: &str) -> Result<Vec<DeviceRule>> {
+    let parse = || {
+        let [kind, numbers, access] = text.split_whitespace().collect::<Vec<_>>().try_into().ok()?;
+        let kinds: &[DeviceKind] = match kind {
+            "a" => &[DeviceKind::Character, DeviceKind::Block],
+            "b" => &[DeviceKind::Block],
+            "c" => &[DeviceKind::Character],
+            _ => return None,
+        };
+        let number = |text: &str| if text == "*" { Some(None) } else { text.parse().ok().map(Some) };
+        let (major, minor) = numbers.split_once(':')?;
+        let (major, minor) = (number(major)?, number(minor)?);
+
+        let rules = kinds.iter().map(|kind| DeviceRule { kind: *kind, major, minor, access: access.to_owned() });
+        is_device_access(access).then(|| rules.collect())
+    };
+    parse().ok_or_else(|| Error::invalid("device cgroup rule", text, "a rule such as `c 189:* rwm`"))
 }
 
 /// Splits variables. One without `=` is left out.

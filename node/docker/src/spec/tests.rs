@@ -36,6 +36,10 @@ fn options_that_cannot_be_honoured_are_refused_by_name() {
 fn invalid_values_are_refused() {
     for host_config in [
         json!({"Memory": 1000}),
+        json!({"DeviceCgroupRules": ["c 1:3"]}),
+        json!({"DeviceCgroupRules": ["x 1:3 r"]}),
+        json!({"DeviceCgroupRules": ["c 1:-3 r"]}),
+        json!({"DeviceCgroupRules": ["c 1:3 rx"]}),
         json!({"Memory": 8_000_000, "MemorySwap": 7_000_000}),
         json!({"AutoRemove": true, "RestartPolicy": {"Name": "always"}}),
         json!({"Binds": ["/a:relative"]}),

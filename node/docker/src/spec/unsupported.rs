@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::error::{Error, Result};
 
 /// The fields, and their flags of `docker run`.
-const FIELDS: [(&str, &str); 21] = [
+const FIELDS: [(&str, &str); 20] = [
     ("BlkioDeviceReadBps", "--device-read-bps"),
     ("BlkioDeviceReadIOps", "--device-read-iops"),
     ("BlkioDeviceWriteBps", "--device-write-bps"),
@@ -18,7 +18,6 @@ const FIELDS: [(&str, &str); 21] = [
     ("CpuPercent", "--cpu-percent"),
     ("CpuRealtimePeriod", "--cpu-rt-period"),
     ("CpuRealtimeRuntime", "--cpu-rt-runtime"),
-    ("DeviceCgroupRules", "--device-cgroup-rule"),
     ("DeviceRequests", "--gpus"),
     ("DiskQuota", "a disk quota"),
     ("IOMaximumBandwidth", "--io-maxbandwidth"),

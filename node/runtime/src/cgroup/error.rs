@@ -36,6 +36,11 @@ pub enum CgroupError {
         /// The `cgroup.subtree_control` file.
         path: PathBuf,
     },
+    /// The kernel has no way to restrict the devices of a cgroup.
+    #[error(
+        "cannot restrict access to devices without the devices controller of cgroup v1 or a BPF filter of cgroup v2: {0}"
+    )]
+    NoDeviceFilter(#[source] io::Error),
     /// The cgroup did not reach a state in time.
     #[error("{} did not become {state} within {waited_ms} ms", path.display())]
     Timeout {

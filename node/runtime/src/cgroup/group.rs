@@ -1,5 +1,6 @@
 //! A cgroup: one directory in every mounted tree.
 
+mod container;
 mod options;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +20,7 @@ use runtime_contract::{DeviceIo, Limits, Usage};
 
 use super::hierarchy::CgroupMounts;
 use super::settings::{self, Setting};
-use super::{CgroupError, Controller, block_io, cpuset, devices, files, subtree_control, usage};
+use super::{CgroupError, Controller, block_io, cpuset, files, subtree_control, usage};
 
 /// Interval between two checks of something that the kernel does in the background.
 const POLL: Duration = Duration::from_millis(1);
@@ -75,8 +76,10 @@ impl Cgroup {
             CgroupMounts::Unified { root } => {
                 subtree_control::enable(root, &self.name, &[Controller::Cpu, Controller::Memory, Controller::Pids])?;
                 subtree_control::enable_if_available(root, &self.name, Controller::Hugetlb)?;
-                // Only metrics need it, so pods also run where it cannot be enabled.
-                subtree_control::enable_if_available(root, &self.name, Controller::Io).unwrap_or_default();
+                // Only metrics and runtimes inside containers need these, so pods also run where they cannot be enabled.
+                for controller in [Controller::Io, Controller::Cpuset] {
+                    subtree_control::enable_if_available(root, &self.name, controller).unwrap_or_default();
+                }
             }
             CgroupMounts::Legacy { v2_root: Some(root), .. } => {
                 subtree_control::enable_if_available(root, &self.name, Controller::Hugetlb)?;
@@ -133,20 +136,6 @@ impl Cgroup {
             controllers,
         };
         trees.into_iter().map(directory).collect()
-    }
-
-    /// Sets the rules for the cgroup of one container. On v1 only harmless devices are allowed (unless `all_devices`);
-    /// on v2 an OOM kill ends all processes together, as Kubernetes requires.
-    ///
-    /// # Errors
-    /// The kernel refuses a rule.
-    pub fn set_container_rules(&self, all_devices: bool) -> Result<(), CgroupError> {
-        if let CgroupMounts::Unified { root } = &*self.mounts {
-            return files::write_if_present(&root.join(&self.name).join("memory.oom.group"), "1");
-        }
-        let Some(dir) = self.controller(Controller::Devices).filter(|_| !all_devices) else { return Ok(()) };
-        files::write(&dir.join("devices.deny"), devices::DENY_ALL)?;
-        devices::ALLOWED.iter().try_for_each(|rule| files::write(&dir.join("devices.allow"), rule))
     }
 
     /// Opens its directory in the v2 tree, to start a child in it (clone(2), `CLONE_INTO_CGROUP`); `None` if there is

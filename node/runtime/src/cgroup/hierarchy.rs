@@ -15,7 +15,7 @@ pub enum Controller {
     Cpu,
     /// CPU time accounting; its own controller on v1 only.
     Cpuacct,
-    /// CPUs and memory nodes; used on v1 only.
+    /// CPUs and memory nodes.
     Cpuset,
     /// Memory limit and accounting.
     Memory,

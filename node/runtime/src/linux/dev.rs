@@ -1,8 +1,5 @@
-//! `/dev` of a container.
-//!
-//! The directory is a `nodev` file system; the devices are the node's own files, bound one by one. So device nodes that
-//! a container creates with `mknod` cannot be opened. This works on cgroup v2 too, where otherwise only a BPF program
-//! can filter devices.
+//! `/dev` of a container. The devices are the node's own files, bound one by one, which works with every
+//! [`DeviceBarrier`].
 
 use std::ffi::CString;
 use std::fs;
@@ -15,6 +12,7 @@ use nix::errno::Errno;
 use nix::unistd::symlinkat;
 
 use super::container_root::ContainerRoot;
+use super::device_access::DeviceBarrier;
 use super::tty::PseudoTerminal;
 use super::{LaunchError, Process, Stdio, UserNamespace, mounts, sys};
 
@@ -46,6 +44,7 @@ pub(super) fn populate(
     process: &Process,
     users: Option<&UserNamespace>,
     shared_memory: &OwnedFd,
+    devices: DeviceBarrier,
 ) -> Result<Option<PseudoTerminal>, LaunchError> {
     let dev = Path::new("/dev");
     let quiet = MOUNT_ATTR_NOSUID | MOUNT_ATTR_NOEXEC;
@@ -53,7 +52,7 @@ pub(super) fn populate(
         root,
         c"tmpfs",
         &[(c"mode", Some(c"755")), (c"size", Some(c"65536k"))],
-        MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV | MOUNT_ATTR_STRICTATIME,
+        MOUNT_ATTR_NOSUID | MOUNT_ATTR_STRICTATIME | devices.mount_attribute(),
         dev,
     )?;
     let tty = users.and_then(|users| users.ids().gids.to_node_id(TTY_GROUP)).unwrap_or(TTY_GROUP);

@@ -16,7 +16,7 @@ use super::{ExecSpec, LaunchError, LaunchedProcess, Stdio, spawn, sys, tty};
 pub fn exec(spec: &ExecSpec) -> Result<LaunchedProcess, LaunchError> {
     let prepared = PreparedProcess::new(&spec.process, spec.users.as_deref())?;
     let target = sys::pidfd_open(spec.pid).map_err(LaunchError::system("find the container's process"))?;
-    spawn::spawn(CloneFlags::empty(), &spec.group, Some(&target), |channel| {
+    spawn::spawn(CloneFlags::empty(), &spec.group.for_exec(spec.pid), Some(&target), |channel| {
         setns(&target, CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWCGROUP)
             .map_err(LaunchError::system("join the container's namespaces"))?;
         let terminal = match spec.process.stdio {

@@ -19,6 +19,7 @@ use registry_client::unpack::{ExtractOptions, extract};
 use runtime_contract::{Mount, Security};
 
 use super::container_root::ContainerRoot;
+use super::device_access::DeviceBarrier;
 use super::mounts::DetachedVolume;
 use super::{Rootfs, identity, overlay, rootfs, sys};
 use archive::ArchiveWriter;
@@ -56,9 +57,12 @@ impl ContainerFiles {
     /// A mount fails.
     pub fn mount(rootfs: &Rootfs, mounts: &[Mount], read_only: bool) -> io::Result<Self> {
         Self::mounted_by(&rootfs.merged, || {
-            let root = ContainerRoot::new(overlay::mount_overlay(rootfs, None).map_err(io::Error::other)?);
+            let root = ContainerRoot::new(
+                overlay::mount_overlay(rootfs, None, DeviceBarrier::Mounts).map_err(io::Error::other)?,
+            );
             for mount in mounts {
-                let attached = DetachedVolume::detach(mount, None, false).and_then(|volume| volume.attach(&root));
+                let attached =
+                    DetachedVolume::detach(mount, None, DeviceBarrier::Mounts).and_then(|volume| volume.attach(&root));
                 attached.map_err(io::Error::other)?;
             }
             if read_only {

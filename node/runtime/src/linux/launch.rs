@@ -5,6 +5,7 @@ use std::os::fd::OwnedFd;
 
 use nix::sched::{CloneFlags, unshare};
 
+use super::device_access::DeviceBarrier;
 use super::process::{self, PreparedProcess, io_failed};
 use super::{LaunchError, LaunchSpec, LaunchedProcess, PidNamespace, rootfs, spawn, sys};
 use crate::cgroup::Cgroup;
@@ -20,14 +21,15 @@ use crate::cgroup::Cgroup;
 /// The specification is invalid, the kernel refuses a step, or the command cannot be executed. No process is left then.
 pub fn launch(spec: &LaunchSpec) -> Result<LaunchedProcess, LaunchError> {
     let prepared = PreparedProcess::new(&spec.process, spec.users.as_deref())?;
-    spec.group.set_container_rules(spec.process.security.privileged)?;
-    if !spec.process.security.privileged {
-        spec.options.devices.iter().try_for_each(|device| spec.group.allow_device(device))?;
+    if !spec.options.single_process_oom_kill {
+        spec.group.enable_group_oom_kill()?;
     }
+    let devices = DeviceBarrier::set_up(spec)?;
+
     let (namespaces, join) = pid_namespace(&spec.pid_namespace)?;
     spawn::spawn(CloneFlags::CLONE_NEWNS | namespaces, &spec.group, join.as_ref(), |channel| {
         unshare(CloneFlags::CLONE_NEWCGROUP).map_err(LaunchError::system("create a cgroup namespace"))?;
-        let rootfs = rootfs::enter(spec)?;
+        let rootfs = rootfs::enter(spec, devices)?;
         let users =
             spec.users.as_deref().map(|users| process::UserNamespaceEntry { namespace: users, own_mounts: true });
         process::become_process(&spec.process, prepared, rootfs.terminal, users, channel)

@@ -15,6 +15,7 @@ use nix::unistd::symlinkat;
 use runtime_contract::{ContainerOptions, Mount, Propagation};
 
 use super::container_root::{ContainerRoot, is_dir};
+use super::device_access::DeviceBarrier;
 use super::{LaunchError, UserNamespace, sys};
 use crate::cgroup::{Cgroup, LegacyDirectory};
 
@@ -125,7 +126,11 @@ pub(super) struct DetachedVolume<'a> {
 impl<'a> DetachedVolume<'a> {
     /// Copies the mount and sets the properties that the pod requests. Must happen before the process' mounts become
     /// private, because a copy of a private mount does not receive mounts that the node adds later.
-    pub(super) fn detach(mount: &'a Mount, users: Option<&UserNamespace>, devices: bool) -> Result<Self, LaunchError> {
+    pub(super) fn detach(
+        mount: &'a Mount,
+        users: Option<&UserNamespace>,
+        devices: DeviceBarrier,
+    ) -> Result<Self, LaunchError> {
         let failed = |errno| LaunchError::mount(mount.host.display().to_string(), &mount.container)(errno);
         let detached = clone_mount(&mount.host).map_err(failed)?;
         if let Some(users) = users {
@@ -133,7 +138,7 @@ impl<'a> DetachedVolume<'a> {
         }
         let restricted = || {
             sys::set_propagation(detached.as_fd(), mount.propagation)?;
-            if !devices {
+            if devices == DeviceBarrier::Mounts {
                 sys::mount_setattr(detached.as_fd(), MOUNT_ATTR_NODEV, true)?;
             }
             if mount.read_only {

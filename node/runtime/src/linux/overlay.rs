@@ -11,14 +11,19 @@ use nix::mount::{MsFlags, mount};
 use nix::sys::stat::Mode;
 use nix::unistd::{Gid, Uid, chdir, chown};
 
+use super::device_access::DeviceBarrier;
 use super::{LaunchError, Rootfs, UserNamespace, sys};
 
 /// Mounts the layers on `merged` and returns the root directory of the mount.
 ///
-/// Must run in a private mount namespace. Device files on the mount are not usable (`nodev`).
+/// Must run in a private mount namespace.
 ///
 /// In a pod with its own user namespace the layers are id-mapped, and the writable layer is owned by the pod's root.
-pub(super) fn mount_overlay(rootfs: &Rootfs, users: Option<&UserNamespace>) -> Result<OwnedFd, LaunchError> {
+pub(super) fn mount_overlay(
+    rootfs: &Rootfs,
+    users: Option<&UserNamespace>,
+    devices: DeviceBarrier,
+) -> Result<OwnedFd, LaunchError> {
     if let Some(users) = users {
         rootfs.lowers.iter().try_for_each(|lower| users.cover_with_idmapped_mount(lower))?;
         let ids = users.ids();
@@ -26,12 +31,12 @@ pub(super) fn mount_overlay(rootfs: &Rootfs, users: Option<&UserNamespace>) -> R
             .map_err(LaunchError::system("change the owner of the writable layer"))?;
     }
     let failed = |errno| LaunchError::mount("overlay", &rootfs.merged)(errno);
-    match mount_with_fsconfig(rootfs) {
+    match mount_with_fsconfig(rootfs, devices) {
         Ok(root) => Ok(root),
         // Before Linux 6.5 overlay does not know `lowerdir+`; an option is at most 255 bytes long.
         Err(Errno::EINVAL | Errno::ENOSYS | Errno::ENAMETOOLONG) => {
             let lowers: Vec<&Path> = lowers(rootfs).collect();
-            mount_with_options(&lowers, Some([rootfs.upper.as_path(), rootfs.work.as_path()]), &rootfs.merged)
+            mount_with_options(&lowers, Some([rootfs.upper.as_path(), rootfs.work.as_path()]), &rootfs.merged, devices)
                 .map_err(failed)
         }
         Err(errno) => Err(failed(errno)),
@@ -50,11 +55,11 @@ fn lowers(rootfs: &Rootfs) -> impl Iterator<Item = &Path> {
 pub(super) fn mount_read_only(lowers: &[PathBuf], mount_point: &Path) -> Result<OwnedFd, Errno> {
     // An overlay without a writable layer needs two others.
     let lowers: Vec<&Path> = lowers.iter().map(PathBuf::as_path).chain([mount_point]).collect();
-    mount_with_options(&lowers, None, mount_point)
+    mount_with_options(&lowers, None, mount_point, DeviceBarrier::Mounts)
 }
 
 /// Uses one option per layer, so that only overlay itself limits their number (500).
-fn mount_with_fsconfig(rootfs: &Rootfs) -> Result<OwnedFd, Errno> {
+fn mount_with_fsconfig(rootfs: &Rootfs, devices: DeviceBarrier) -> Result<OwnedFd, Errno> {
     /// The kernel copies option values of up to 255 bytes.
     const OPTION_MAX: usize = 255;
     let context = sys::fsopen(c"overlay")?;
@@ -70,7 +75,7 @@ fn mount_with_fsconfig(rootfs: &Rootfs) -> Result<OwnedFd, Errno> {
     }
     set(c"upperdir", &rootfs.upper)?;
     set(c"workdir", &rootfs.work)?;
-    let detached = sys::fsmount(context.as_fd(), libc::MOUNT_ATTR_NODEV)?;
+    let detached = sys::fsmount(context.as_fd(), devices.mount_attribute())?;
     let merged = open(&rootfs.merged, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty())?;
     sys::move_mount(detached.as_fd(), merged.as_fd())?;
     Ok(detached)
@@ -82,6 +87,7 @@ fn mount_with_options(
     lowers: &[&Path],
     upper_and_work: Option<[&Path; 2]>,
     mount_point: &Path,
+    devices: DeviceBarrier,
 ) -> Result<OwnedFd, Errno> {
     let open_dir = |path: &Path| open(path, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty());
     let open_all = |paths: &[&Path]| paths.iter().map(|path| open_dir(path)).collect::<Result<Vec<_>, _>>();
@@ -96,7 +102,8 @@ fn mount_with_options(
         }
         _ => (format!("lowerdir={names}"), MsFlags::MS_RDONLY),
     };
+    let flags = if devices == DeviceBarrier::Mounts { access | MsFlags::MS_NODEV } else { access };
     chdir("/proc/self/fd")?;
-    mount(Some("overlay"), mount_point, Some("overlay"), MsFlags::MS_NODEV | access, Some(options.as_str()))?;
+    mount(Some("overlay"), mount_point, Some("overlay"), flags, Some(options.as_str()))?;
     open_dir(mount_point)
 }

@@ -9,10 +9,8 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::sys::prctl;
-use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::stat::{Mode, SFlag, fstat, umask};
 use nix::unistd::{Gid, Uid, dup2_stderr, dup2_stdin, dup2_stdout, fchdir, fchown, getcwd, setsid};
-use runtime_contract::Ulimit;
 
 use super::capability::Capabilities;
 use super::command::Command;
@@ -21,6 +19,7 @@ use super::error::errno_of;
 use super::identity::{self, ProcessIdentity};
 use super::seccomp::Filter;
 use super::spawn::Channel;
+use super::ulimits::Ulimits;
 use super::{LaunchError, Process, Stdio, UserNamespace, apparmor, init, sys, tty};
 
 /// Everything that is known before the child is started, so that a wrong configuration is found without one.
@@ -29,6 +28,7 @@ pub(super) struct PreparedProcess {
     command: Command,
     capabilities: Capabilities,
     filter: Filter,
+    ulimits: Ulimits,
     /// Also set for a process that may not load filters otherwise.
     no_new_privileges: bool,
 }
@@ -46,6 +46,7 @@ impl PreparedProcess {
             capabilities,
             no_new_privileges: security.no_new_privileges || !available.has("SYS_ADMIN"),
             filter,
+            ulimits: Ulimits::new(&process.options.ulimits),
         })
     }
 }
@@ -81,7 +82,7 @@ pub(super) fn become_process(
     sys::close_on_exec_from(3).map_err(LaunchError::system("close the node's descriptors"))?;
     sys::reset_signals().map_err(LaunchError::system("reset signals"))?;
     umask(Mode::from_bits_truncate(0o022));
-    process.options.ulimits.iter().try_for_each(set_ulimit)?;
+    prepared.ulimits.set()?;
     if let Some(UserNamespaceEntry { namespace: users, own_mounts }) = users {
         drop(root);
         users.join(own_mounts)?;
@@ -104,10 +105,10 @@ pub(super) fn become_process(
         prctl::set_no_new_privs().map_err(LaunchError::system("give up new privileges"))?;
         prepared.filter.load()?;
     }
+    let profile = process.security.apparmor.as_deref();
     if process.options.init {
-        init::fork_command(channel)?;
-    }
-    if let Some(profile) = &process.security.apparmor {
+        init::fork_command(channel, profile, prepared.capabilities)?;
+    } else if let Some(profile) = profile {
         apparmor::change_profile_on_exec(profile)?;
     }
     executable.execute()
@@ -131,34 +132,6 @@ impl StreamOwner {
         };
         Ok(Self { uid: Uid::from_raw(uid), gid: Gid::from_raw(gid) })
     }
-}
-
-/// Returns the resource of a name such as `nofile` (getrlimit(2)).
-pub fn ulimit_resource(name: &str) -> Option<Resource> {
-    Some(match name {
-        "as" => Resource::RLIMIT_AS,
-        "core" => Resource::RLIMIT_CORE,
-        "cpu" => Resource::RLIMIT_CPU,
-        "data" => Resource::RLIMIT_DATA,
-        "fsize" => Resource::RLIMIT_FSIZE,
-        "locks" => Resource::RLIMIT_LOCKS,
-        "memlock" => Resource::RLIMIT_MEMLOCK,
-        "msgqueue" => Resource::RLIMIT_MSGQUEUE,
-        "nice" => Resource::RLIMIT_NICE,
-        "nofile" => Resource::RLIMIT_NOFILE,
-        "nproc" => Resource::RLIMIT_NPROC,
-        "rss" => Resource::RLIMIT_RSS,
-        "rtprio" => Resource::RLIMIT_RTPRIO,
-        "rttime" => Resource::RLIMIT_RTTIME,
-        "sigpending" => Resource::RLIMIT_SIGPENDING,
-        "stack" => Resource::RLIMIT_STACK,
-        _ => return None,
-    })
-}
-
-fn set_ulimit(Ulimit { name, soft, hard }: &Ulimit) -> Result<(), LaunchError> {
-    let set = ulimit_resource(name).ok_or(Errno::EINVAL).and_then(|resource| setrlimit(resource, *soft, *hard));
-    set.map_err(LaunchError::system(format!("set ulimit {name}")))
 }
 
 fn set_oom_score(score: Option<i32>, channel: &Channel) {

@@ -12,6 +12,7 @@ use nix::unistd::{chdir, fchdir, pivot_root};
 use runtime_contract::{Mount, Tmpfs};
 
 use super::container_root::ContainerRoot;
+use super::device_access::DeviceBarrier;
 use super::mounts::DetachedVolume;
 use super::{LaunchError, LaunchSpec, dev, mounts, overlay, sys, tmpfs, tty};
 
@@ -22,28 +23,28 @@ pub(super) struct EnteredRootfs {
 }
 
 /// Mounts the container's file system in this process' own mount namespace and makes it the root.
-pub(super) fn enter(spec: &LaunchSpec) -> Result<EnteredRootfs, LaunchError> {
+pub(super) fn enter(spec: &LaunchSpec, devices: DeviceBarrier) -> Result<EnteredRootfs, LaunchError> {
     let security = &spec.process.security;
     let users = spec.users.as_deref();
     let mapping = |mount: &Mount| users.filter(|_| !spec.options.unmapped_mounts.contains(&mount.container));
-    let detach = |item| DetachedVolume::detach(item, mapping(item), security.privileged);
+    let detach = |item| DetachedVolume::detach(item, mapping(item), devices);
     let sources: Vec<DetachedVolume<'_>> = spec.mounts.iter().map(detach).collect::<Result<_, _>>()?;
     let shared_memory = spec.shared_memory.detach().map_err(LaunchError::system("copy the pod's shared memory"))?;
     make_private()?;
-    let root = ContainerRoot::new(overlay::mount_overlay(&spec.rootfs, users)?);
+    let root = ContainerRoot::new(overlay::mount_overlay(&spec.rootfs, users, devices)?);
     if let Some(users) = users {
         users.act_as_pod_root()?;
     }
     mounts::mount_kernel_file_systems(&root, security.privileged, &spec.group)?;
-    let terminal = dev::populate(&root, &spec.process, users, &shared_memory)?;
+    let terminal = dev::populate(&root, &spec.process, users, &shared_memory, devices)?;
     spec.options.devices.iter().try_for_each(|device| dev::bind_device_at(&root, &device.host, &device.container))?;
-    attach_volumes(&root, sources, &spec.options.tmpfs)?;
+    attach_volumes(&root, sources, &spec.options.tmpfs, devices)?;
     if !security.privileged && !security.unmasked_proc {
         mounts::mask_paths(&root)?;
     }
     mounts::protect_requested_paths(&root, &spec.options)?;
     if security.read_only_root {
-        sys::mount_setattr(root.fd().as_fd(), libc::MOUNT_ATTR_RDONLY | libc::MOUNT_ATTR_NODEV, false)
+        sys::mount_setattr(root.fd().as_fd(), libc::MOUNT_ATTR_RDONLY, false)
             .map_err(LaunchError::system("make the root file system read-only"))?;
     }
     pivot(&root).map_err(LaunchError::system("make the container's files the root"))?;
@@ -51,7 +52,12 @@ pub(super) fn enter(spec: &LaunchSpec) -> Result<EnteredRootfs, LaunchError> {
 }
 
 /// Attaches volumes, which are in order, and file systems in memory, so that none hides one that is below it.
-fn attach_volumes(root: &ContainerRoot, volumes: Vec<DetachedVolume<'_>>, tmpfs: &[Tmpfs]) -> Result<(), LaunchError> {
+fn attach_volumes(
+    root: &ContainerRoot,
+    volumes: Vec<DetachedVolume<'_>>,
+    tmpfs: &[Tmpfs],
+    devices: DeviceBarrier,
+) -> Result<(), LaunchError> {
     let depth = |path: &Path| path.components().count();
     let mut in_memory: Vec<&Tmpfs> = tmpfs.iter().collect();
     in_memory.sort_by_key(|tmpfs| depth(&tmpfs.path));
@@ -59,11 +65,11 @@ fn attach_volumes(root: &ContainerRoot, volumes: Vec<DetachedVolume<'_>>, tmpfs:
     let mut in_memory = in_memory.into_iter().peekable();
     for volume in volumes {
         while let Some(outer) = in_memory.next_if(|tmpfs| depth(&tmpfs.path) < depth(volume.target())) {
-            tmpfs::mount(root, outer)?;
+            tmpfs::mount(root, outer, devices)?;
         }
         volume.attach(root)?;
     }
-    in_memory.try_for_each(|inner| tmpfs::mount(root, inner))
+    in_memory.try_for_each(|inner| tmpfs::mount(root, inner, devices))
 }
 
 /// Runs a function on a thread with a mount namespace of its own. Its mounts end with the thread, even if this process

@@ -9,10 +9,11 @@ use nix::sys::stat::fstat;
 use runtime_contract::Tmpfs;
 
 use super::container_root::ContainerRoot;
+use super::device_access::DeviceBarrier;
 use super::{LaunchError, mounts};
 
 /// Mounts a new file system. Unless an option says otherwise, it has the mode of the directory that it covers.
-pub(super) fn mount(root: &ContainerRoot, tmpfs: &Tmpfs) -> Result<(), LaunchError> {
+pub(super) fn mount(root: &ContainerRoot, tmpfs: &Tmpfs, devices: DeviceBarrier) -> Result<(), LaunchError> {
     let mounted = || {
         let covered = root.open(&tmpfs.path, OFlag::O_PATH | OFlag::O_DIRECTORY).and_then(fstat);
         let mode = covered.map_or(0o1777, |directory| directory.st_mode & 0o7777);
@@ -27,8 +28,7 @@ pub(super) fn mount(root: &ContainerRoot, tmpfs: &Tmpfs) -> Result<(), LaunchErr
             }
         }
 
-        // Without a devices cgroup, this is what keeps a container from using the device files that it creates.
-        if attributes & MOUNT_ATTR_NODEV == 0 {
+        if devices == DeviceBarrier::Mounts && attributes & MOUNT_ATTR_NODEV == 0 {
             return Err(Errno::EPERM);
         }
         let options: Vec<(&CStr, Option<&CStr>)> =

@@ -17,6 +17,7 @@ use nix::unistd::{Gid, Uid, chown};
 use runtime_contract::Mount;
 
 use super::container_root::ContainerRoot;
+use super::device_access::DeviceBarrier;
 use super::mounts::{clone_mount, detached_mount};
 use super::{IdRange, LaunchError, Rootfs, UserNamespace, overlay, rootfs, sys};
 use crate::protocol::WasmRootfs;
@@ -131,8 +132,8 @@ fn mount_image(spec: &WasmRootfs, uid: u32) -> Result<OwnedFd, LaunchError> {
         attach_at(&root, &rootfs.merged).map_err(failed)?;
         return Ok(root);
     }
-    let id_mapped =
-        UserNamespace::new(IdRange(uid).into()).and_then(|users| overlay::mount_overlay(&rootfs, Some(&users)));
+    let id_mapped = UserNamespace::new(IdRange(uid).into())
+        .and_then(|users| overlay::mount_overlay(&rootfs, Some(&users), DeviceBarrier::Mounts));
     id_mapped.or_else(|_| {
         // Overlay supports id-mapped layers since Linux 5.19. Without them, a guest has the rights of any user.
         for lower in &rootfs.lowers {
@@ -141,7 +142,7 @@ fn mount_image(spec: &WasmRootfs, uid: u32) -> Result<OwnedFd, LaunchError> {
                 Err(errno) => return Err(LaunchError::mount("overlay", "/")(errno)),
             }
         }
-        overlay::mount_overlay(&rootfs, None)
+        overlay::mount_overlay(&rootfs, None, DeviceBarrier::Mounts)
     })
 }
 

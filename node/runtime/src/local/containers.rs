@@ -153,7 +153,7 @@ fn resolve(
         linux::verify_non_root(&config.security, image.image.user.as_deref()).map_err(refused)?;
     }
     check_protected_paths(sandbox, &config, image.image.kind)?;
-    let plan = plan::plan(PlanInput {
+    let mut plan = plan::plan(PlanInput {
         id,
         config: &config,
         sandbox: &sandbox.config,
@@ -164,6 +164,7 @@ fn resolve(
         writable: inner.layout.writable_layer(id),
         worker_uid: sandbox.worker_uid,
     })?;
+    plan::add_default_ulimits(&mut plan, &inner.default_ulimits);
     let id = id.clone();
     let kind = image.image.kind;
     Ok(ContainerRecord { id, config, kind, plan, artifact, created_at: sandboxes::now() })

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use runtime_contract::{
-    APPARMOR_UNCONFINED, ContainerConfig, ContainerId, Mount, Result, RuntimeError, SandboxConfig, SandboxKind,
+    APPARMOR_UNCONFINED, ContainerConfig, ContainerId, Mount, Result, RuntimeError, SandboxConfig, SandboxKind, Ulimit,
 };
 
 use crate::images::{ImageContent, StoredImage};
@@ -92,6 +92,17 @@ pub(super) fn plan(input: PlanInput<'_>) -> Result<StartPlan> {
         sandbox,
         cgroup: input.cgroup,
     })
+}
+
+/// Gives a Linux container the node's limits for the resources that it does not limit itself.
+pub(super) fn add_default_ulimits(plan: &mut StartPlan, defaults: &[Ulimit]) {
+    let PlannedSandbox::Linux(linux) = &mut plan.sandbox else { return };
+    for default in defaults {
+        let ulimits = &mut linux.options.get_or_insert_default().process.ulimits;
+        if ulimits.iter().all(|own| own.name != default.name) {
+            ulimits.push(default.clone());
+        }
+    }
 }
 
 /// `command` replaces the entrypoint and with it the image's arguments; `args` replaces the arguments alone.

@@ -59,7 +59,6 @@ pub(super) struct ZygoteConfig {
     pub(super) exe: PathBuf,
     pub(super) privileges: Privileges,
     pub(super) cgroup: String,
-    pub(super) open_files: Option<u64>,
     pub(super) ephemeral: Option<Arc<OwnedFd>>,
 }
 
@@ -123,9 +122,8 @@ impl Zygote {
             .spawn()
             .map_err(io_error(format!("execute the zygote, {}", self.config.exe.display())))?;
         drop(binary);
-        let ZygoteConfig { privileges, cgroup, open_files, .. } = &self.config;
-        let request =
-            ZygoteRequest::Prepare { cgroup: cgroup.clone(), privileges: *privileges, open_files: *open_files };
+        let ZygoteConfig { privileges, cgroup, .. } = &self.config;
+        let request = ZygoteRequest::Prepare { cgroup: cgroup.clone(), privileges: *privileges };
         match connection.exchange(request, self.config.ephemeral.clone()).await? {
             (ZygoteReply::Prepared, _) => {}
             (other, _) => return Err(unexpected_reply(other)),

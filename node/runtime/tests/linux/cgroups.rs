@@ -76,3 +76,9 @@ pub(crate) fn the_process_limit_prevents_forks() {
         fixture.run(&["sh", "-c", "for i in 1 2 3 4 5 6 7 8 9 10; do sleep 1000 & done; echo all started"]).unwrap();
     assert!(outcome.output.contains("Resource temporarily unavailable"), "{outcome:?}");
 }
+
+pub(crate) fn an_oom_kill_can_spare_the_other_processes() {
+    let mut fixture = Fixture::with_limits(&Limits { memory: Some(32 << 20), ..Limits::default() });
+    fixture.options.single_process_oom_kill = true;
+    fixture.check("{ dd if=/dev/zero of=/dev/null bs=100M count=1; } 2>/dev/null; echo $?", "137");
+}

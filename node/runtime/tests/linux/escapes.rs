@@ -104,10 +104,3 @@ pub(crate) fn no_descriptor_of_the_node_is_inherited() {
         assert!(error.starts_with("cannot enter working directory /proc/self/fd/"), "{error}");
     }
 }
-
-pub(crate) fn device_nodes_created_in_a_container_cannot_be_opened() {
-    let fixture = Fixture::new();
-    let script = "mknod /tmp/null c 1 3 && mknod /dev/null2 c 1 3 && cat /dev/null && for f in /tmp/null /dev/null2; \
-                  do cat $f 2>/dev/null && echo $f opened; done; ls /dev | sort | while read d; do echo -n \"$d \"; done";
-    fixture.check(script, "fd full mqueue null null2 ptmx pts random shm stderr stdin stdout tty urandom zero");
-}

@@ -57,3 +57,19 @@ pub(crate) fn exec_can_have_its_own_terminal() {
     let console = started.console.take().expect("the master comes back");
     assert_eq!(finish(&started, console).output, "/dev/pts/0\r\nxterm\r\n");
 }
+
+/// Docker in Docker and systemd begin like this container.
+pub(crate) fn exec_works_after_a_container_has_enabled_controllers() {
+    let mut fixture = Fixture::new();
+    if !fixture.group.is_unified() {
+        return;
+    }
+    fixture.security.privileged = true;
+    let script = "cd /sys/fs/cgroup && busybox mkdir main && echo 1 >main/cgroup.procs && \
+                  echo +memory >cgroup.subtree_control && exec sleep 1000 >/dev/null 2>&1";
+    let (reader, stdio) = pipes();
+    let container = fixture.start(&["sh", "-c", script], stdio).unwrap();
+    assert_eq!(std::io::read_to_string(std::fs::File::from(reader)).unwrap(), "");
+
+    assert_eq!(run(&fixture, &container, &["cat", "/proc/self/cgroup"]).output, "0::/main\n");
+}

@@ -9,6 +9,7 @@
 #![allow(missing_docs, reason = "tests")]
 
 mod cgroups;
+mod devices;
 mod environment;
 mod escapes;
 mod exec;
@@ -52,6 +53,8 @@ const CHECKS: &[Check] = &checks! {
         a_container_can_have_a_terminal
         a_container_can_have_a_hundred_layers
         containers_can_share_a_process_namespace
+        the_init_process_is_a_process_of_the_container
+        resource_limits_do_not_depend_on_those_of_the_node
         a_container_leaves_no_mounts_or_descriptors;
     environment:
         programs_find_the_containers_limits
@@ -69,10 +72,15 @@ const CHECKS: &[Check] = &checks! {
         mounts_do_not_follow_links_out_of_the_container
         executing_the_nodes_own_program_is_refused
         a_program_opened_read_only_cannot_be_written
-        no_descriptor_of_the_node_is_inherited
-        device_nodes_created_in_a_container_cannot_be_opened;
+        no_descriptor_of_the_node_is_inherited;
+    devices:
+        only_harmless_devices_can_be_opened
+        privileged_containers_can_open_all_devices
+        a_device_can_be_write_only
+        rules_allow_devices_by_their_numbers;
     cgroups:
         exceeding_the_memory_limit_kills_the_container
+        an_oom_kill_can_spare_the_other_processes
         the_process_limit_prevents_forks;
     users:
         root_in_the_pod_is_unprivileged_on_the_node
@@ -83,8 +91,7 @@ const CHECKS: &[Check] = &checks! {
         read_only_mounts_can_include_submounts
         mounts_on_links_create_what_the_links_name
         an_image_without_layers_runs_the_program_of_a_volume
-        later_mounts_propagate_as_configured
-        only_privileged_containers_can_open_devices;
+        later_mounts_propagate_as_configured;
     mount_attacks:
         masks_do_not_come_from_the_image
         kernel_file_systems_are_not_mounted_through_links
@@ -99,6 +106,7 @@ const CHECKS: &[Check] = &checks! {
     exec:
         exec_joins_the_containers_namespaces
         exec_can_have_its_own_terminal
+        exec_works_after_a_container_has_enabled_controllers
         exec_returns_output_and_exit_code;
 };
 

@@ -15,7 +15,7 @@ use runtime::cgroup::{Cgroup, Hierarchy};
 use runtime::linux::{
     LaunchError, LaunchSpec, LaunchedProcess, PidNamespace, Process, Rootfs, SharedMemory, Stdio, UserNamespace, launch,
 };
-use runtime_contract::{Limits, Mount, Security};
+use runtime_contract::{ContainerOptions, Limits, Mount, Security};
 use tempfile::TempDir;
 
 const BUSYBOX: &str = "/bin/busybox";
@@ -33,6 +33,7 @@ pub(crate) struct Fixture {
     pub(crate) dir: TempDir,
     pub(crate) group: Cgroup,
     pub(crate) mounts: Vec<Mount>,
+    pub(crate) options: ContainerOptions,
     pub(crate) security: Security,
     pub(crate) env: Vec<(String, String)>,
     pub(crate) cwd: PathBuf,
@@ -74,6 +75,7 @@ impl Fixture {
             group,
             top,
             mounts: Vec::new(),
+            options: ContainerOptions::default(),
             security: Security::default(),
             env: Vec::new(),
             cwd: "/".into(),
@@ -97,7 +99,7 @@ impl Fixture {
             security: self.security.clone(),
             stdio,
             oom_score_adj: None,
-            options: Default::default(),
+            options: self.options.process.clone(),
         }
     }
 
@@ -109,7 +111,7 @@ impl Fixture {
             process: self.process(command, stdio),
             rootfs: Rootfs { lowers: self.lowers.clone(), upper: at("upper"), work: at("work"), merged: at("merged") },
             mounts: self.mounts.clone(),
-            options: Default::default(),
+            options: self.options.clone(),
             pid_namespace: self.pid_namespace.clone(),
             users: self.users.clone(),
             shared_memory: Arc::clone(shared_memory),

@@ -100,3 +100,33 @@ pub(crate) fn a_container_leaves_no_mounts_or_descriptors() {
     assert_eq!(descriptors(), before, "descriptors are left");
     assert!(!group.exists() && !dir.exists());
 }
+
+pub(crate) fn the_init_process_is_a_process_of_the_container() {
+    let mut fixture = Fixture::new();
+    fixture.options.process.init = true;
+    if runtime::linux::can_load_default_profile() {
+        runtime::linux::load_default_profile().unwrap();
+        fixture.security.apparmor = Some(runtime_contract::APPARMOR_DEFAULT.to_owned());
+        fixture.check("cat /proc/1/attr/current", "bireme-default (enforce)");
+    }
+
+    let script = "echo logged >/proc/1/fd/1; trap 'echo signalled; exit' TERM; kill 1; while true; do sleep 1; done";
+    fixture.check(script, "logged\nsignalled");
+    fixture.check("echo $(ls /proc/1/fd | head -n 3); readlink /proc/1/fd/3 | grep -v signalfd", "0 1 2");
+}
+
+pub(crate) fn resource_limits_do_not_depend_on_those_of_the_node() {
+    use nix::sys::resource::{Resource, getrlimit, setrlimit};
+
+    let resources = [Resource::RLIMIT_NOFILE, Resource::RLIMIT_STACK, Resource::RLIMIT_CORE, Resource::RLIMIT_NPROC];
+    let fixture = Fixture::new();
+    let limits = || fixture.run(&["cat", "/proc/self/limits"]).unwrap().output;
+    let (usual, original) = (limits(), resources.map(|resource| getrlimit(resource).unwrap()));
+
+    for ((resource, (_, hard)), soft) in resources.into_iter().zip(original).zip([1024, 4 << 20, 0, 2000]) {
+        setrlimit(resource, soft, hard).unwrap();
+    }
+    let lowered = limits();
+    resources.into_iter().zip(original).for_each(|(resource, (soft, hard))| setrlimit(resource, soft, hard).unwrap());
+    assert_eq!(lowered, usual);
+}

@@ -106,16 +106,3 @@ pub(crate) fn later_mounts_propagate_as_configured() {
     check(Propagation::HostToContainer, "of the node", false);
     check(Propagation::Bidirectional, "of the node", true);
 }
-
-/// A privileged container can open the node's devices, in `/dev` and in a volume; others cannot.
-pub(crate) fn only_privileged_containers_can_open_devices() {
-    let mut fixture = Fixture::new();
-    fixture.mounts.push(Mount::new("/dev", "/node-dev", false));
-    let script = "cat /node-dev/null 2>/dev/null && echo opened || echo refused; ls -d /dev/kmsg 2>/dev/null; \
-                  ls -d /dev/net/tun 2>/dev/null; echo end";
-    fixture.check(script, "refused\nend");
-    fixture.security = Security { privileged: true, ..Security::default() };
-    let deep = if Path::new("/dev/net/tun").exists() { "/dev/net/tun\n" } else { "" };
-    let script = "cat /node-dev/null && echo opened; ls -d /dev/kmsg; ls -d /dev/net/tun 2>/dev/null; echo end";
-    fixture.check(script, &format!("opened\n/dev/kmsg\n{deep}end"));
-}

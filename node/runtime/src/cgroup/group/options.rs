@@ -1,10 +1,8 @@
 //! Settings of a cgroup that only Docker containers have.
 
 use std::io;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
 
-use nix::sys::stat::{major, minor};
-use runtime_contract::{CgroupOptions, Device};
+use runtime_contract::CgroupOptions;
 
 use super::Cgroup;
 use crate::cgroup::hierarchy::CgroupMounts;
@@ -31,6 +29,7 @@ impl Cgroup {
             let total = swap.zip(memory).map(|(swap, memory)| bytes(swap.saturating_add(memory), "-1"));
             (("memory.memsw.limit_in_bytes", total), "memory.soft_limit_in_bytes")
         };
+        let swappiness = swappiness.filter(|_| !self.is_unified());
         let settings = [
             (Controller::Cpuset, "cpuset.cpus", cpus.clone()),
             (Controller::Cpuset, "cpuset.mems", memory_nodes.clone()),
@@ -45,29 +44,5 @@ impl Cgroup {
             files::write(&self.controller(controller).ok_or_else(missing)?.join(file), &value)?;
         }
         Ok(())
-    }
-
-    /// Allows access to a device.
-    ///
-    /// # Errors
-    /// The file is no device, or the access is partial and this machine cannot restrict it.
-    pub fn allow_device(&self, device: &Device) -> Result<(), CgroupError> {
-        let failed = |cause| CgroupError::io("allow access to device", &device.host, cause);
-        let metadata = std::fs::metadata(&device.host).map_err(failed)?;
-        let kind = match metadata.file_type() {
-            kind if kind.is_char_device() => 'c',
-            kind if kind.is_block_device() => 'b',
-            _ => return Err(failed(io::Error::other("it is not a device"))),
-        };
-
-        match self.controller(Controller::Devices).filter(|_| !self.is_unified()) {
-            Some(dir) => {
-                let rule = format!("{kind} {}:{} {}", major(metadata.rdev()), minor(metadata.rdev()), device.access);
-                files::write(&dir.join("devices.allow"), &rule)
-            }
-            // A container can open exactly the device files that are bound into it.
-            None if device.access.contains('r') && device.access.contains('w') => Ok(()),
-            None => Err(failed(io::Error::other("with cgroup v2, access cannot be limited to reading or writing"))),
-        }
     }
 }
