@@ -74,7 +74,7 @@ async fn measure(config: NetworkConfig) {
     thread::spawn(move || listener.incoming().for_each(drop));
     // Closed connections would keep their ports for a minute, and the client has fewer than it makes connections.
     inside(&client, || std::fs::write("/proc/sys/net/ipv4/tcp_max_tw_buckets", "0").unwrap());
-    let filter = PolicyFilter::new(config.name);
+    let filter = PolicyFilter::open(config.name).unwrap();
     let (none, policies) = (PolicyRules::default(), rules(client.addresses[0], address.ip()));
     connect(&client, address);
     let mut results = [Vec::new(), Vec::new()];

@@ -65,6 +65,8 @@ pub(crate) mod node;
 pub(crate) mod node_config;
 pub(crate) mod host_network;
 pub(crate) mod firewall;
+mod pod_network;
+mod ruleset_repair;
 pub(crate) mod registry;
 pub(crate) mod registry_login;
 pub(crate) mod wasm_compiler;

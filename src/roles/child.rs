@@ -113,6 +113,7 @@ impl Child {
             anyhow::ensure!(!report.is_empty(), "it sent no report");
             match serde_json::from_slice(&report)? {
                 Report::Waiting(reason) => Progress::new().print_line(&reason),
+                Report::Warning(message) => print_warning(&message),
                 // The report that follows has the new ones.
                 Report::CredentialsOutdated => {}
                 report => return Ok(report),
@@ -139,8 +140,10 @@ impl Child {
         let read_notice = async {
             // A report that came too late for its request is skipped. Output ends when the child does.
             while self.stdout.read_until(b'\n', &mut self.line).await.is_ok_and(|length| length > 0) {
-                if let Ok(Report::<()>::CredentialsOutdated) = serde_json::from_slice(&std::mem::take(&mut self.line)) {
-                    return Some(());
+                match serde_json::from_slice(&std::mem::take(&mut self.line)) {
+                    Ok(Report::<()>::CredentialsOutdated) => return Some(()),
+                    Ok(Report::Warning(message)) => print_warning(&message),
+                    Ok(Report::Ready(()) | Report::Failed(_) | Report::Waiting(_)) | Err(_) => {}
                 }
             }
             None
@@ -196,4 +199,8 @@ impl Child {
             }
         }
     }
+}
+
+fn print_warning(message: &str) {
+    Progress::new().print_line(&format!("warning: {message}"));
 }

@@ -31,7 +31,7 @@ pub(crate) const LINK_FILE: &str = "dashboard-link";
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct DashboardSettings {
     enabled: bool,
-    listen: Option<SocketAddr>,
+    pub(crate) listen: Option<SocketAddr>,
 }
 
 impl Default for DashboardSettings {

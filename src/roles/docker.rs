@@ -54,6 +54,11 @@ struct TcpSettings {
 }
 
 impl DockerSettings {
+    /// The address of the API on TCP, if it has one.
+    pub(crate) fn tcp_address(&self) -> Option<SocketAddr> {
+        self.tcp.as_ref().map(|tcp| tcp.listen)
+    }
+
     /// Validates the settings before anything starts, and makes paths absolute for a process with another working
     /// directory.
     pub(crate) fn resolve(mut self, privileges: Privileges) -> anyhow::Result<Self> {

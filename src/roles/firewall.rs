@@ -1,10 +1,31 @@
-//! Exceptions for pod traffic in the host's firewall, and warnings about the rules that still drop it.
+//! Keeps a node working beside the machine's firewall, and warns about the traffic that it blocks.
 
-use network::firewall::{BlockingChain, PodTraffic, add_exceptions, find_blocking};
-use runtime_contract::privileges::Privileges;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent::NodeWarnings;
+use network::contract::{PortAddress, Protocol};
+use network::firewall::{BlockedTraffic, Exposure, ForeignRules, HostFirewall, PodTraffic, PortUser, has_legacy_rules};
+use network::{Network, NetworkError};
+use runtime_contract::runfile;
+use tokio::sync::watch;
 
 use super::instance::Instance;
+use super::launch::Report;
+use super::network_settings::machine_addresses;
 use super::node_config::network_config;
+use super::parent_pipe;
+use super::settings::Settings;
+
+/// Time for which changes are collected. A firewall loads its rules in many steps.
+const DEBOUNCE: Duration = Duration::from_millis(250);
+/// Interval at which legacy iptables are read, and a failed update is tried again.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of warnings that a node prints. Events and `bireme doctor` have the others.
+const PRINTED_MAX: usize = 50;
 
 /// Returns the interfaces and address ranges of a cluster's pods.
 pub(crate) fn pod_traffic(instance: &Instance) -> PodTraffic {
@@ -14,36 +35,127 @@ pub(crate) fn pod_traffic(instance: &Instance) -> PodTraffic {
     }
 }
 
-/// Accepts packets of this node's pods where Docker drops them. Describes each other rule that drops them, with its remedy.
-pub(crate) async fn open_for_pods(instance: Instance) -> Vec<String> {
-    if instance.privileges == Privileges::None {
-        return Vec::new();
-    }
-    let pods = pod_traffic(&instance);
-    let find = || {
-        let pods = pods.clone();
-        async { anyhow::Ok(tokio::task::spawn_blocking(move || find_blocking(&pods)).await??) }
-    };
-    let outcome = async {
-        let chains = find().await?;
-        if chains.iter().all(|chain| chain.docker_user.is_none()) {
-            return Ok(chains);
-        }
-        match add_exceptions(&chains, &pods, &network_config(&instance).run).await {
-            Ok(()) => tracing::info!("accepted packets of pods in Docker's chain DOCKER-USER"),
-            Err(error) => tracing::warn!(%error, "Docker drops packets of pods"),
-        }
-        find().await
-    };
-    match outcome.await {
-        Ok(chains) => chains.iter().map(describe).collect(),
-        Err(error) => {
-            tracing::warn!(%error, "cannot check whether the machine's firewall lets pods through");
-            Vec::new()
-        }
-    }
+/// Returns the run file in which a node lists the traffic that it expects, for `bireme doctor`.
+pub(crate) fn exposure_file(instance: &Instance) -> PathBuf {
+    instance.run_dir().join("exposure.json")
 }
 
-fn describe(BlockingChain { chain, dropped, remedy, .. }: &BlockingChain) -> String {
-    format!("The firewall of this machine drops {dropped} (chain {chain}). To allow them: {remedy}")
+pub(crate) fn tcp_port(address: SocketAddr) -> PortAddress {
+    PortAddress { address: address.ip(), protocol: Protocol::Tcp, port: address.port() }
+}
+
+/// Returns the interface of a machine with these addresses, and the ports of its servers. `api` is that of the API server.
+pub(super) fn exposure(settings: &Settings, addresses: &[IpAddr], api: Option<SocketAddr>) -> anyhow::Result<Exposure> {
+    let servers = [
+        (PortUser::Api, api),
+        (PortUser::Dashboard, api.and(settings.dashboard.listen)),
+        (PortUser::Registry, settings.registry.as_ref().map(|registry| registry.listen)),
+        (PortUser::DockerApi, settings.docker.as_ref().and_then(|docker| docker.tcp_address())),
+    ];
+    let ports = servers.into_iter().filter_map(|(user, address)| Some((user, BTreeSet::from([tcp_port(address?)]))));
+    let interface = machine_addresses()?.into_iter().find(|(address, _)| Some(address) == addresses.first());
+    Ok(Exposure { interface, ports: ports.collect(), ..Exposure::default() })
+}
+
+/// The machine's firewall, as a running node follows it.
+pub(super) struct Firewall {
+    host: Arc<HostFirewall>,
+    pods: PodTraffic,
+    rules: Result<ForeignRules, NetworkError>,
+    changes: watch::Receiver<()>,
+    exposure: watch::Receiver<Exposure>,
+    /// The machine's own part of the exposure; `None` if the other nodes are on this machine too.
+    machine: Option<Exposure>,
+    file: PathBuf,
+}
+
+impl Firewall {
+    /// Adapts to the firewall for the first time. A failure is reported, and tried again, by [`Firewall::follow`].
+    pub(super) async fn open(
+        instance: &Instance,
+        network: &Network,
+        machine: Option<Exposure>,
+    ) -> Result<Self, NetworkError> {
+        for (user, ports) in machine.iter().flat_map(|machine| &machine.ports) {
+            network.expose(*user, ports.iter().copied());
+        }
+        let (changes, exposure) = (network.monitor().firewall_changes(), network.exposure());
+
+        let pods = pod_traffic(instance);
+        let host = Arc::new(HostFirewall::open(&pods.interfaces, network_config(instance).run)?);
+        let rules = host.update(&pods).await;
+        Ok(Self { host, pods, rules, changes, exposure, machine, file: exposure_file(instance) })
+    }
+
+    pub(super) fn rules(&self) -> Arc<HostFirewall> {
+        Arc::clone(&self.host)
+    }
+
+    /// Follows changes of the firewall and of the node's ports, until the task is aborted. Each problem is reported once.
+    pub(super) async fn follow(mut self, warnings: NodeWarnings) {
+        let (mut reported, mut printed, mut saved) = (BTreeSet::new(), 0, None);
+        let (mut pods, mut is_outdated) = (self.pods.clone(), false);
+        loop {
+            let exposure = self.current_exposure();
+            let previous = std::mem::replace(&mut pods, self.pods.with_nodes(&exposure));
+            if is_outdated || pods != previous {
+                self.changes.mark_unchanged();
+                self.rules = self.host.update(&pods).await;
+            }
+
+            let problems = self.problems(&pods, &exposure);
+            for message in problems.difference(&reported) {
+                warnings.record("FirewallBlocksPods", message.clone());
+                printed += 1;
+                if printed <= PRINTED_MAX {
+                    // If the parent is gone, this process ends anyway.
+                    parent_pipe::write(&Report::<()>::Warning(message.clone())).unwrap_or_default();
+                }
+            }
+            reported = problems;
+
+            if saved.as_ref() != Some(&exposure) {
+                match runfile::write(&self.file, &exposure) {
+                    Ok(()) => saved = Some(exposure),
+                    Err(error) => tracing::warn!(%error, "cannot list the node's ports for `bireme doctor`"),
+                }
+            }
+            is_outdated = self.wait_for_change().await;
+        }
+    }
+
+    fn current_exposure(&mut self) -> Exposure {
+        let exposure = self.exposure.borrow_and_update().clone();
+        match &self.machine {
+            Some(machine) => Exposure { interface: machine.interface.clone(), ..exposure },
+            None => Exposure { ports: exposure.ports, ..Exposure::default() },
+        }
+    }
+
+    fn problems(&self, pods: &PodTraffic, exposure: &Exposure) -> BTreeSet<String> {
+        let describe = |blocked: BlockedTraffic| {
+            format!("{blocked}. To allow it, run: {}", BlockedTraffic::remedy(std::slice::from_ref(&blocked)))
+        };
+        match &self.rules {
+            Ok(rules) => rules.blocked(pods, exposure, true).into_iter().map(describe).collect(),
+            Err(error) => BTreeSet::from([format!("The machine's firewall may block pods: {error}")]),
+        }
+    }
+
+    /// Waits until something has changed. Returns whether the firewall's rules must be read again.
+    async fn wait_for_change(&mut self) -> bool {
+        let is_outdated = loop {
+            tokio::select! {
+                Ok(()) = self.changes.changed() => break true,
+                Ok(()) = self.exposure.changed() => break false,
+                () = tokio::time::sleep(POLL_INTERVAL) => {
+                    if self.rules.is_err() || has_legacy_rules() {
+                        break true;
+                    }
+                }
+            }
+        };
+        tokio::time::sleep(DEBOUNCE).await;
+        is_outdated || self.changes.has_changed().unwrap_or_default()
+    }
 }

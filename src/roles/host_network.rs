@@ -7,8 +7,10 @@ use std::os::fd::OwnedFd;
 use std::sync::Once;
 
 use agent::{NetworkError, PodNetworking};
-use network::contract::{ClusterNodes, PodNetwork, Services};
+use network::contract::{ClusterNodes, PodNetwork, Services, WireGuardEndpoint};
 use network::policies::{DroppedPackets, PolicyRules};
+
+use super::pod_network::CANNOT_ENCRYPT;
 
 /// The network of the machine, which all pods share.
 #[derive(Debug)]
@@ -43,6 +45,13 @@ impl PodNetworking for HostNetwork {
     /// The machine's own network leads to other nodes.
     async fn set_nodes(&self, _: &ClusterNodes) -> Result<(), NetworkError> {
         Ok(())
+    }
+
+    async fn set_encryption(&self, is_required: bool) -> Result<Option<WireGuardEndpoint>, NetworkError> {
+        match is_required {
+            true => Err(NetworkError { attempt: CANNOT_ENCRYPT.to_owned(), cause: "WireGuard needs root".into() }),
+            false => Ok(None),
+        }
     }
 
     async fn set_services(&self, services: &Services) -> Result<(), NetworkError> {

@@ -124,6 +124,8 @@ pub(crate) enum Report<T> {
     Failed(String),
     /// The child is not ready yet, for this reason. Another report follows.
     Waiting(String),
+    /// A message for the operator. A child may send this at any time.
+    Warning(String),
     /// The cluster's CAs are being rotated, and credentials must be renewed. A child that is ready may send this at any time.
     CredentialsOutdated,
 }
@@ -134,7 +136,7 @@ impl<T> Report<T> {
         match self {
             Self::Ready(ready) => Ok(ready),
             Self::Failed(why) | Self::Waiting(why) => anyhow::bail!(why),
-            Self::CredentialsOutdated => anyhow::bail!("the child sent no report"),
+            Self::CredentialsOutdated | Self::Warning(_) => anyhow::bail!("the child sent no report"),
         }
     }
 }

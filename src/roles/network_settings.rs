@@ -1,12 +1,19 @@
-//! The setting `network`: the ranges of pods and Services with which a cluster is created.
+//! The setting `network`: the ranges of pods and Services with which a cluster is created, and the encryption of its
+//! traffic.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::path::Path;
 
+use agent::network_encryption::{NAMESPACE, SETTING};
 use anyhow::{Context, bail, ensure};
 use api::ip_range::IpRange;
+use api_client::json_request;
+use cli::arguments::Target;
+use http::Method;
 use runtime_contract::privileges::Privileges;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::addresses::{Cidr, Ranges};
 use super::instance::Instance;
@@ -25,15 +32,39 @@ const SPECIAL: [&str; 7] =
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NetworkSettings {
-    #[serde(rename = "podCIDRs")]
+    #[serde(default, rename = "podCIDRs")]
     pods: Vec<String>,
-    #[serde(rename = "serviceCIDRs")]
+    #[serde(default, rename = "serviceCIDRs")]
     services: Vec<String>,
+    pub(crate) encryption: Option<NetworkEncryption>,
+}
+
+/// The protection of traffic between nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum NetworkEncryption {
+    None,
+    WireGuard,
+}
+
+impl NetworkEncryption {
+    /// Makes this the setting of the whole cluster.
+    pub(crate) async fn publish(self, kubeconfig: &Path) -> anyhow::Result<()> {
+        let client = cli::connect(&Target { kubeconfig: Some(kubeconfig.to_owned()), namespace: None }, None).await?;
+        let path = format!("/api/v1/namespaces/{NAMESPACE}");
+        let patch = json!({"metadata": {"annotations": {SETTING: self}}});
+        client.json(json_request(Method::PATCH, &path, "application/merge-patch+json", &patch)?).await?;
+        Ok(())
+    }
 }
 
 impl NetworkSettings {
-    /// Validates the ranges.
-    pub(crate) fn resolve(&self) -> anyhow::Result<Ranges> {
+    /// Validates the ranges, if there are any.
+    pub(crate) fn ranges(&self) -> anyhow::Result<Option<Ranges>> {
+        (!self.pods.is_empty() || !self.services.is_empty()).then(|| self.resolve()).transpose()
+    }
+
+    fn resolve(&self) -> anyhow::Result<Ranges> {
         let pods = parse_list(&self.pods, &POD_PREFIXES).context("podCIDRs")?;
         let services = parse_list(&self.services, &SERVICE_PREFIXES).context("serviceCIDRs")?;
         ensure!(
@@ -137,7 +168,7 @@ mod tests {
 
     fn resolve(pods: &str, services: &str) -> anyhow::Result<Ranges> {
         let words = |text: &str| text.split_whitespace().map(str::to_owned).collect();
-        NetworkSettings { pods: words(pods), services: words(services) }.resolve()
+        NetworkSettings { pods: words(pods), services: words(services), encryption: None }.resolve()
     }
 
     #[test]

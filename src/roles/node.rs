@@ -1,20 +1,17 @@
 //! The node role: runs the container runtime, the pod network and the agent. As root it runs all pods; as another user
 //! it runs Wasm containers on the machine's network.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{AsFd, OwnedFd};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent::renewal::Credentials;
-use agent::{Agent, AgentConfig, NetworkError, PodNetworking, StaticPods};
+use agent::{Agent, AgentConfig, PodNetworking, StaticPods};
 use anyhow::Context;
-use api::ip_range::IpRange;
-use network::contract::{ClusterNodes, PodNetwork, PortAddress, Services, SysctlWarning};
-use network::policies::{DroppedPackets, PolicyFilter, PolicyRules};
-use network::{Network, NetworkConfig};
+use network::firewall::PortUser;
 use nix::sys::signal::Signal;
 use registry_client::serve::Registry;
 use runtime::config::CodeSharing;
@@ -23,14 +20,16 @@ use runtime_contract::Runtime;
 use runtime_contract::privileges::Privileges;
 use seam::Seam;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
+use tokio::task::JoinSet;
 
+use super::firewall::{Firewall, tcp_port};
 use super::host_network::HostNetwork;
 use super::identity::NodeCredentials;
 use super::launch::{NEW_CREDENTIALS, NodeLaunch, Report};
-use super::node_config::{cluster_dns, network_config, runtime_config};
+use super::node_config::{cluster_dns, runtime_config};
+use super::pod_network::Networking;
 use super::remote_runtime::{self, RemoteRuntimeSettings};
-use super::{parent_pipe, process_setup};
+use super::{parent_pipe, process_setup, ruleset_repair};
 
 /// Version of the kubelet: the served level of the Kubernetes API, and the version of Bireme.
 const VERSION: &str = concat!("v1.37.0+bireme.", env!("CARGO_PKG_VERSION"));
@@ -142,6 +141,8 @@ struct Servers {
     _registry: Option<Registry>,
     _cri: Option<cri::serve::Server>,
     docker: Option<docker::Server>,
+    /// The tasks that follow the machine's firewall.
+    _host_tasks: JoinSet<()>,
 }
 
 /// Starts the runtime, the agent and the optional servers.
@@ -152,14 +153,43 @@ async fn start(launch: &NodeLaunch) -> anyhow::Result<(agent::RunningAgent, Serv
             None => Containers::start_own(launch).await,
         }
     };
-    let firewall_warnings = super::firewall::open_for_pods(launch.instance.clone());
-    // All three at once, because each waits for another process or the kernel, and the first pod waits for them. None is
-    // dropped half-way when another fails.
-    let (containers, networking, firewall_warnings) = tokio::join!(containers, networking(launch), firewall_warnings);
+    // Both at once, because each waits for another process or the kernel, and the first pod waits for them. Neither is
+    // dropped half-way when the other fails.
+    let (containers, root_network) = tokio::join!(containers, root_network(launch));
     let Containers { runtime, local_runtime, registry, image_dir } = containers?;
-    let (networking, network) = networking?;
+    let root_network = root_network?;
+    let network = root_network.as_ref().map(|(networking, _)| Arc::clone(&networking.network));
+    let networking: Arc<dyn PodNetworking> = match &root_network {
+        Some((networking, _)) => Arc::clone(networking) as _,
+        None => Arc::new(HostNetwork::new(launch.addresses.clone())),
+    };
+    let agent =
+        Agent::start(agent_config(launch, image_dir)?, Arc::clone(&runtime), Arc::clone(&networking), Seam::real())
+            .await;
+    let agent = agent.context("cannot start the node agent")?;
+    let mut host_tasks = JoinSet::new();
+    if let Some((networking, firewall)) = root_network {
+        networking.network.expose(PortUser::NodeEndpoint, [tcp_port(agent.endpoint())]);
+        host_tasks.spawn(ruleset_repair::run(networking, firewall.rules(), launch.instance.clone(), agent.warnings()));
+        host_tasks.spawn(firewall.follow(agent.warnings()));
+    }
+    let cri = match &launch.cri {
+        Some(settings) => Some(settings.start(&launch.instance, runtime, networking, agent.client_host_ports()).await?),
+        None => None,
+    };
+    let docker = match (&launch.docker, local_runtime.zip(network)) {
+        (Some(settings), Some((runtime, network))) => {
+            Some(Box::pin(settings.start(launch, runtime, network)).await.context("docker")?)
+        }
+        (Some(_), None) => anyhow::bail!("docker: the engine needs root and the node's own runtime"),
+        (None, _) => None,
+    };
+    Ok((agent, Servers { _registry: registry, _cri: cri, docker, _host_tasks: host_tasks }))
+}
+
+fn agent_config(launch: &NodeLaunch, image_dir: PathBuf) -> anyhow::Result<AgentConfig> {
     let address = *launch.addresses.first().context("the node has no address")?;
-    let config = AgentConfig {
+    Ok(AgentConfig {
         privileges: launch.instance.privileges,
         node_name: launch.name.clone(),
         machine_id: launch.machine_id.clone(),
@@ -175,28 +205,14 @@ async fn start(launch: &NodeLaunch) -> anyhow::Result<(agent::RunningAgent, Serv
         labels: BTreeMap::new(),
         capacity: None,
         cluster_dns: cluster_dns(&launch.instance),
-        firewall_warnings,
+        requires_encryption: launch.requires_encryption,
         image_dir,
         protection: launch.protection.clone(),
         unsafe_sysctls: launch.unsafe_sysctls.clone(),
         ingress: launch.ingress.clone(),
         static_pods: StaticPods { folder: launch.static_pod_path.clone(), url: launch.static_pod_url.clone() },
         version: VERSION.into(),
-    };
-    let agent = Agent::start(config, Arc::clone(&runtime), Arc::clone(&networking), Seam::real()).await;
-    let agent = agent.context("cannot start the node agent")?;
-    let cri = match &launch.cri {
-        Some(settings) => Some(settings.start(&launch.instance, runtime, networking, agent.client_host_ports()).await?),
-        None => None,
-    };
-    let docker = match (&launch.docker, local_runtime.zip(network)) {
-        (Some(settings), Some((runtime, network))) => {
-            Some(Box::pin(settings.start(launch, runtime, network)).await.context("docker")?)
-        }
-        (Some(_), None) => anyhow::bail!("docker: the engine needs root and the node's own runtime"),
-        (None, _) => None,
-    };
-    Ok((agent, Servers { _registry: registry, _cri: cri, docker }))
+    })
 }
 
 /// Runtime of the node's containers.
@@ -239,101 +255,18 @@ impl Containers {
     }
 }
 
-/// Opens the network for the agent. With root, it also returns the pod network behind it.
-async fn networking(launch: &NodeLaunch) -> anyhow::Result<(Arc<dyn PodNetworking>, Option<Arc<Network>>)> {
-    Ok(match launch.instance.privileges {
-        Privileges::Root => {
-            let config = NetworkConfig { pod_mtu: launch.pod_mtu, ..network_config(&launch.instance) };
-            let policies = PolicyFilter::new(config.name.clone());
-            let network = Network::open(config).await.context("cannot set up the pod network")?;
-            (Arc::new(Networking(Arc::clone(&network), policies)), Some(network))
-        }
-        Privileges::None => (Arc::new(HostNetwork::new(launch.addresses.clone())), None),
-    })
+/// Opens the pod network of a node with root, and adapts the machine's firewall to it before any Service is loaded.
+async fn root_network(launch: &NodeLaunch) -> anyhow::Result<Option<(Arc<Networking>, Firewall)>> {
+    if launch.instance.privileges == Privileges::None {
+        return Ok(None);
+    }
+    let networking =
+        Networking::open(&launch.instance, launch.pod_mtu).await.context("cannot set up the pod network")?;
+    let firewall = Firewall::open(&launch.instance, &networking.network, launch.exposure.clone()).await?;
+    Ok(Some((Arc::new(networking), firewall)))
 }
 
 /// Compiled code belongs to the node, not to a pod, so the credentials are those of the machine.
 fn with_credentials(sharing: CodeSharing) -> anyhow::Result<CodeSharing> {
     Ok(CodeSharing { credentials: super::registry_login::credentials(&sharing.repository)?, ..sharing })
-}
-
-/// Adapter from the pod network to the interface of the agent.
-#[derive(Debug)]
-struct Networking(Arc<Network>, PolicyFilter);
-
-#[async_trait::async_trait]
-impl PodNetworking for Networking {
-    async fn attach(&self, pod_uid: &str, namespace: Option<OwnedFd>) -> Result<PodNetwork, NetworkError> {
-        self.0
-            .attach(pod_uid, namespace)
-            .await
-            .map_err(|cause| network_error(format!("cannot attach pod {pod_uid}"), cause))
-    }
-
-    async fn detach(&self, pod_uid: &str) -> Result<(), NetworkError> {
-        self.0.detach(pod_uid).await.map_err(|cause| network_error(format!("cannot detach pod {pod_uid}"), cause))
-    }
-
-    async fn attached(&self) -> Vec<String> {
-        self.0.attached().await
-    }
-
-    async fn set_nodes(&self, nodes: &ClusterNodes) -> Result<(), NetworkError> {
-        self.1.set_nodes(nodes);
-        self.0
-            .set_nodes(nodes)
-            .await
-            .map_err(|cause| network_error("cannot set up the routes to other nodes".into(), cause))
-    }
-
-    fn pod_ranges(&self) -> Vec<IpRange> {
-        self.0.pod_ranges()
-    }
-
-    async fn enforce_sysctls(&self) -> Vec<SysctlWarning> {
-        self.0.enforce_sysctls().await
-    }
-
-    async fn set_services(&self, services: &Services) -> Result<(), NetworkError> {
-        self.0
-            .set_services(services)
-            .await
-            .map_err(|cause| network_error("cannot load the rules of Services".into(), cause))
-    }
-
-    fn waiting_ports(&self) -> Option<watch::Receiver<BTreeSet<PortAddress>>> {
-        Some(self.0.waiting_ports())
-    }
-
-    async fn used_ports(&self) -> Result<BTreeSet<PortAddress>, NetworkError> {
-        let result = self.0.used_ports().await;
-        result.map_err(|cause| network_error("cannot see which Services are in use".into(), cause))
-    }
-
-    fn node_addresses(&self) -> Vec<IpAddr> {
-        self.0.node_addresses()
-    }
-
-    fn other_node_addresses(&self) -> Vec<IpAddr> {
-        self.1.other_nodes()
-    }
-
-    async fn set_policies(&self, rules: &PolicyRules) -> Result<(), NetworkError> {
-        let result = self.1.set(rules, &self.0.node_addresses()).await;
-        result.map_err(|cause| network_error("cannot load the rules of network policies".into(), cause))
-    }
-
-    async fn isolate(&self, pods: &[IpAddr]) -> Result<(), NetworkError> {
-        let result = self.1.isolate(pods).await;
-        result.map_err(|cause| network_error("cannot isolate a pod whose network policies are unknown".into(), cause))
-    }
-
-    async fn dropped_packets(&self) -> Result<DroppedPackets, NetworkError> {
-        let result = self.1.dropped().await;
-        result.map_err(|cause| network_error("cannot count the packets that were dropped".into(), cause))
-    }
-}
-
-fn network_error(attempt: String, cause: network::NetworkError) -> NetworkError {
-    NetworkError { attempt, cause: Box::new(cause) }
 }

@@ -26,7 +26,7 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(crate) struct RegistrySettings {
     #[serde(default = "listen")]
-    listen: SocketAddr,
+    pub(crate) listen: SocketAddr,
     /// Further names (`host[:port]`) under which clients push. Pods whose images have these names run what was pushed.
     #[serde(default)]
     names: Vec<String>,

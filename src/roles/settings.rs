@@ -27,7 +27,7 @@ use super::host_settings::{HostKeys, HostSettings};
 use super::local_nodes::LocalNode;
 use super::logging::{LogSettings, LoggingSection};
 use super::member_join;
-use super::network_settings::NetworkSettings;
+use super::network_settings::{NetworkEncryption, NetworkSettings};
 use super::registry::RegistrySettings;
 use super::remote_runtime::RemoteRuntimeSettings;
 use super::signatures::{Signatures, SignaturesSection};
@@ -133,6 +133,8 @@ pub(crate) struct Settings {
     pub(crate) host: HostSettings,
     /// Ranges of a new cluster, if not those of the instance's slot.
     pub(crate) ranges: Option<Ranges>,
+    /// Encryption of the traffic between nodes; the cluster keeps its setting if absent.
+    pub(crate) network_encryption: Option<NetworkEncryption>,
     /// Number of nodes on this machine.
     pub(crate) nodes: u8,
     /// Network of this node, if there are several on this machine.
@@ -280,6 +282,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         ephemeral: flags.ephemeral,
         host: HostSettings::resolve(flags, file.map(host_keys).unwrap_or_default())?,
         ranges: ranges(file)?,
+        network_encryption: file.and_then(|file| file.network.as_ref()?.encryption),
         nodes: flags.nodes,
         local_node: None,
         static_pod_path: file.and_then(|file| file.static_pod_path.clone()),
@@ -396,7 +399,7 @@ fn backup_schedule(file: Option<&ConfigFile>, data_dir: &Path) -> anyhow::Result
 }
 
 fn ranges(file: Option<&ConfigFile>) -> anyhow::Result<Option<Ranges>> {
-    file.and_then(|file| file.network.as_ref()).map(NetworkSettings::resolve).transpose().context("network")
+    file.and_then(|file| file.network.as_ref()).map_or(Ok(None), NetworkSettings::ranges).context("network")
 }
 
 fn ingress(file: Option<&ConfigFile>, privileges: Privileges) -> anyhow::Result<IngressSettings> {

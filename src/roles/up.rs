@@ -27,9 +27,10 @@ use super::identity::{Identity, NodeCredentials};
 use super::instance::{Instance, start_checks};
 use super::launch::{JANITOR, JanitorLaunch, NODE, NodeLaunch, SERVER, ServerLaunch, ServerReport};
 use super::logging::{ChildLog, LogSettings};
+use super::network_settings::NetworkEncryption;
 use super::private_files::{private_dir, write_private};
 use super::settings::{Parts, Settings, validate_node_name};
-use super::{ephemeral_dir, local_nodes, machine_id, node_address, oom_score};
+use super::{ephemeral_dir, firewall, local_nodes, machine_id, node_address, oom_score};
 
 /// User and group of the server: outside the ranges that distributions and systemd use for people and services.
 const SERVER_USER: u32 = 60_999;
@@ -54,6 +55,8 @@ pub(crate) struct Cluster {
     pub(crate) kubeconfig: PathBuf,
     /// Address at which other machines reach the server.
     address: String,
+    /// Address on which the server listens.
+    listen: Option<SocketAddr>,
     /// Directories and names on this machine.
     pub(crate) instance: Instance,
     server: Option<Child>,
@@ -108,6 +111,7 @@ impl Cluster {
         let mut cluster = Self {
             kubeconfig,
             address: String::new(),
+            listen: None,
             instance,
             server: None,
             node: None,
@@ -149,7 +153,13 @@ impl Cluster {
             Parts::All | Parts::Server => {
                 let server = self.run_server(settings);
                 let url = |(address, _): &(SocketAddr, _)| format!("https://{address}");
-                step(progress, "starting the API server", server, url).await?.1
+                let (address, identity) = step(progress, "starting the API server", server, url).await?;
+                self.listen = Some(address);
+                if let Some(encryption) = settings.network_encryption {
+                    let published = Box::pin(encryption.publish(&self.kubeconfig)).await;
+                    published.context("cannot apply network.encryption to the cluster")?;
+                }
+                identity
             }
             Parts::Node => {
                 // Boxed, because this future is large and seldom needed.

@@ -105,8 +105,8 @@ fn pods_of_several_nodes_reach_each_other_and_the_world_beside_docker() {
         assert_eq!(text.lines().filter(|line| *line == name).count(), count, "{name} in {text}");
     }
 
-    let left = Command::new("iptables-nft").args(["-S", "DOCKER-USER"]).output().unwrap();
-    assert_eq!(String::from_utf8_lossy(&left.stdout), "-N DOCKER-USER\n-A DOCKER-USER -j RETURN\n");
+    let left = Command::new("iptables-nft").args(["-S", "FORWARD"]).output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&left.stdout), "-P FORWARD DROP\n-A FORWARD -j DOCKER-USER\n");
     let links = Command::new("ip").args(["-brief", "link"]).output().unwrap();
     let links = String::from_utf8_lossy(&links.stdout).into_owned();
     assert!(!links.contains("-node"), "{links}");

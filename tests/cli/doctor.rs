@@ -92,7 +92,7 @@ fn a_firewall_that_drops_packets_of_pods_is_found() {
         let output = Command::new("unshare").args(["--net", "sh", "-c", &script]).output().unwrap();
         let report = json(&output);
         assert_eq!(state(&report, "firewall"), "limited", "{report:#}");
-        assert!(report.to_string().contains(&format!("{chain} drops connections between pods")), "{report:#}");
+        assert!(report.to_string().contains(&format!("{chain} blocks connections between pods")), "{report:#}");
     }
 }
 

@@ -233,7 +233,7 @@ mod tests {
     /// Message of the rejection by a node under these pressures.
     fn refused(conditions: &[Pressure], class: &str, spec: Value) -> Option<String> {
         let pod = serde_json::from_value(json!({ "spec": spec, "status": { "qosClass": class } })).unwrap();
-        let state = NodeState { pressures: conditions.iter().copied().collect(), shutting_down: false };
+        let state = NodeState { pressures: conditions.iter().copied().collect(), ..NodeState::default() };
         admit_plain(&pod, &state).err().map(|rejection| format!("{}: {}", rejection.reason, rejection.message))
     }
 

@@ -25,7 +25,7 @@ use crate::config::AgentConfig;
 use crate::context::{Context, TokenCache};
 use crate::contract::PodNetworking;
 use crate::endpoint::{Endpoint, EndpointContext, EndpointCredentials, EndpointError, configz};
-use crate::events::{EventRecorder, EventType, NewEvent};
+use crate::events::{EventRecorder, NodeWarnings};
 use crate::eviction::EvictionManager;
 use crate::image_gc::ImageCollector;
 use crate::images::PullContext;
@@ -47,7 +47,10 @@ use crate::usage::{self, LatestUsage};
 use crate::volumes::pod_certificate::PodCertificates;
 use crate::volumes::provisioned::VolumeRoot;
 use crate::volumes::source_cache::VolumeSourceCache;
-use crate::{ephemeral_storage, local_volumes, network_sysctls, node_watch, pod_logs, service_demand, shutdown};
+use crate::{
+    ephemeral_storage, local_volumes, network_encryption, network_sysctls, node_watch, pod_logs, service_demand,
+    shutdown,
+};
 
 /// Starts agents.
 #[derive(Debug)]
@@ -215,15 +218,11 @@ async fn start_context(
     let dns = config.cluster_dns.clone().map(|cluster| NodeDns::new(seam, cluster, resolv_conf.clone(), saved));
     let services = services.with_dns(dns.clone()).with_endpoints_file(service_endpoints(config));
     let (events, events_task) = EventRecorder::start(seam, Arc::clone(&cluster), config.node_name.clone());
-    for warning in &config.firewall_warnings {
-        tracing::warn!("{warning}");
-        events.record(NewEvent::for_node(&config.node_name, EventType::Warning, "FirewallBlocksPods", warning.clone()));
-    }
     let mut tasks = services.start(seam, client, Arc::clone(&network), config.node_name.clone(), api, &events);
     tasks.push(events_task);
     if config.privileges == Privileges::Root {
-        let sysctls =
-            network_sysctls::enforce(seam.clone(), Arc::clone(&network), events.clone(), config.node_name.clone());
+        let warnings = NodeWarnings::new(events.clone(), config.node_name.clone());
+        let sysctls = network_sysctls::enforce(seam.clone(), Arc::clone(&network), warnings);
         tasks.push(seam.spawn("network sysctls", sysctls));
     }
     tasks.extend(dns.iter().flat_map(|dns| dns.start(seam, client, events.clone(), services.clone())));
@@ -262,7 +261,7 @@ async fn start_context(
     Ok((Arc::new(context), tasks))
 }
 
-/// Starts the watch of Nodes, and the task that handles the requests for new credentials in it.
+/// Starts the watch of Nodes, and the tasks for encryption and for requests for new credentials.
 fn start_node_watch(
     context: &Arc<Context>,
     pods: &Arc<Pods>,
@@ -272,12 +271,18 @@ fn start_node_watch(
 ) -> (Arc<Renewal>, NameOwnership) {
     let (seam, renewal) = (&context.seam, Arc::new(Renewal::new(&config.user_ca_pem)));
     let ownership = NameOwnership::new(config.node_name.clone(), config.machine_id.clone());
+    let (sender, own_endpoint) = watch::channel(None);
+    let encryption =
+        network_encryption::follow(Arc::clone(context), client.clone(), config.requires_encryption, sender);
+    tasks.push(seam.spawn("network encryption", encryption));
+
     let nodes = node_watch::watch(
         Arc::clone(context),
         Arc::clone(pods),
         client.clone(),
         Arc::clone(&renewal),
         ownership.clone(),
+        own_endpoint,
     );
     tasks.push(seam.spawn("watch nodes", nodes));
     tasks.push(seam.spawn("renewal", Arc::clone(&renewal).run(Arc::clone(context), Arc::clone(pods), client.clone())));
@@ -353,6 +358,12 @@ impl RunningAgent {
     #[must_use]
     pub fn endpoint(&self) -> SocketAddr {
         self.endpoint
+    }
+
+    /// Returns a recorder for warnings about the node.
+    #[must_use]
+    pub fn warnings(&self) -> NodeWarnings {
+        NodeWarnings::new(self.context.events.clone(), self.context.facts.name.clone())
     }
 
     /// The host ports of pods that CRI clients create.

@@ -46,8 +46,8 @@ pub struct AgentConfig {
     pub capacity: Option<Capacity>,
     /// The cluster's DNS service, for pods with `dnsPolicy: ClusterFirst`; the node's own is used when absent.
     pub cluster_dns: Option<ClusterDns>,
-    /// Descriptions of rules of the machine's firewall that drop packets of pods. Each becomes an event of the Node.
-    pub firewall_warnings: Vec<String>,
+    /// Whether traffic to other nodes is encrypted, whatever the cluster's setting is.
+    pub requires_encryption: bool,
     /// Directory in which the runtime keeps images and writable layers.
     pub image_dir: PathBuf,
     /// Reservations, eviction thresholds, and limits of the node.

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 
 use api::ip_range::IpRange;
 use async_trait::async_trait;
-use network::contract::{ClusterNodes, PodNetwork, PortAddress, Services, SysctlWarning};
+use network::contract::{ClusterNodes, PodNetwork, PortAddress, Services, SysctlWarning, WireGuardEndpoint};
 use network::policies::{DroppedPackets, PolicyRules};
 use tokio::sync::watch;
 
@@ -38,6 +38,13 @@ pub trait PodNetworking: Send + Sync + std::fmt::Debug {
 
     /// Sets the pod ranges of all nodes. Pods that are attached earlier wait for it.
     async fn set_nodes(&self, nodes: &ClusterNodes) -> Result<(), NetworkError>;
+
+    /// Requires that traffic between nodes is encrypted, or stops requiring it. Returns the endpoint that other nodes need.
+    /// [`PodNetworking::set_nodes`] must follow.
+    async fn set_encryption(&self, is_required: bool) -> Result<Option<WireGuardEndpoint>, NetworkError>;
+
+    /// Sets the TCP ports at which the node serves Ingresses and Gateways, which a firewall should let through.
+    fn set_ingress_ports(&self, _: &[u16]) {}
 
     /// Ranges from which pods get their addresses; none before the cluster has assigned them, and without root.
     fn pod_ranges(&self) -> Vec<IpRange> {

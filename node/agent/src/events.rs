@@ -61,6 +61,25 @@ pub(crate) struct NewEvent {
     pub message: String,
 }
 
+/// Records warnings about the node, for the parts of it that run beside the agent.
+#[derive(Clone, Debug)]
+pub struct NodeWarnings {
+    events: EventRecorder,
+    node: String,
+}
+
+impl NodeWarnings {
+    pub(crate) fn new(events: EventRecorder, node: String) -> Self {
+        Self { events, node }
+    }
+
+    /// Logs a warning, and records it as an event of the Node.
+    pub fn record(&self, reason: &'static str, message: String) {
+        tracing::warn!("{message}");
+        self.events.record(NewEvent::for_node(&self.node, EventType::Warning, reason, message));
+    }
+}
+
 impl NewEvent {
     /// An event about a pod, or one of its containers.
     pub(crate) fn for_pod(

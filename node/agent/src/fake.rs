@@ -291,6 +291,12 @@ impl PodNetworking for FakeNetwork {
     async fn set_nodes(&self, _: &ClusterNodes) -> std::result::Result<(), NetworkError> {
         Ok(())
     }
+    async fn set_encryption(
+        &self,
+        _: bool,
+    ) -> std::result::Result<Option<network::contract::WireGuardEndpoint>, NetworkError> {
+        Ok(None)
+    }
     async fn set_services(&self, _: &Services) -> std::result::Result<(), NetworkError> {
         Ok(())
     }

@@ -7,13 +7,13 @@ use network::contract::SysctlWarning;
 use seam::Seam;
 
 use crate::contract::PodNetworking;
-use crate::events::{EventRecorder, EventType, NewEvent};
+use crate::events::NodeWarnings;
 
 /// Interval of the checks. The kernel does not announce changes of all these settings.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Checks the settings until the task is aborted.
-pub(crate) async fn enforce(seam: Seam, network: Arc<dyn PodNetworking>, events: EventRecorder, node: String) {
+pub(crate) async fn enforce(seam: Seam, network: Arc<dyn PodNetworking>, events: NodeWarnings) {
     let mut previous = Vec::new();
     loop {
         let warnings = network.enforce_sysctls().await;
@@ -24,8 +24,7 @@ pub(crate) async fn enforce(seam: Seam, network: Arc<dyn PodNetworking>, events:
                 SysctlWarning::Failed(_) if previous.contains(warning) => continue,
                 SysctlWarning::Failed(message) => ("SysctlFailed", message),
             };
-            tracing::warn!("{message}");
-            events.record(NewEvent::for_node(&node, EventType::Warning, reason, message.clone()));
+            events.record(reason, message.clone());
         }
 
         previous = warnings;

@@ -28,7 +28,7 @@ use crate::dense;
 use crate::ephemeral_storage;
 use crate::extended_resources;
 use crate::node_properties::Capacity;
-use crate::node_state::{NodeState, Pressure};
+use crate::node_state::{NetworkState, NodeState, Pressure};
 use crate::raw_object::RawApi;
 use crate::static_pods::MirrorPods;
 use crate::time::to_api_time;
@@ -224,7 +224,8 @@ fn node_conditions(snapshot: &NodeSnapshot, previous: &[NodeCondition], now: Tim
         let texts = condition.condition_texts(holds);
         (condition.name(), holds, (texts.reason, texts.message))
     });
-    let ready = match (state.shutting_down, &snapshot.runtime_error) {
+    let network_error = if let NetworkState::Failed(why) = &state.network { Some(why) } else { None };
+    let ready = match (state.shutting_down, snapshot.runtime_error.as_ref().or(network_error)) {
         (true, _) => ("Ready", false, ("KubeletNotReady", "node is shutting down")),
         (false, Some(why)) => ("Ready", false, ("KubeletNotReady", why.as_str())),
         (false, None) => ("Ready", true, ("KubeletReady", "kubelet is posting ready status")),
@@ -377,6 +378,9 @@ impl NodeStatusManager {
 
     /// Creates the Node or takes over an existing one, and records events about the difference.
     async fn register(&self) -> Result<Node, Error> {
+        // A node that cannot encrypt must not be ready even for a moment. The sender lives as long as the context.
+        drop(self.context.node_state.subscribe().wait_for(|state| state.network != NetworkState::Unknown).await);
+
         let status = self.current_status(&Node::default()).await;
         let features = self.runtime.features();
         let node = self.description.node(features, status.clone(), &self.context.network.pod_ranges());

@@ -84,4 +84,18 @@ pub(crate) struct NodeState {
     pub pressures: BTreeSet<Pressure>,
     /// The node is shutting down.
     pub shutting_down: bool,
+    /// State of the pod network.
+    pub network: NetworkState,
+}
+
+/// Whether the pod network is set up as the cluster requires.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum NetworkState {
+    /// The cluster's settings have not been read yet.
+    #[default]
+    Unknown,
+    /// It is.
+    Ready,
+    /// It is not, for this reason.
+    Failed(String),
 }

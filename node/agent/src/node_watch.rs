@@ -9,16 +9,20 @@ use futures::{FutureExt, StreamExt};
 use k8s_openapi::api::core::v1::Node;
 use kube::{Client, ResourceExt};
 use network::contract::{ClusterNodes, RemoteNode};
+use tokio::sync::watch;
 
 use crate::api_watch::{ApiWatch, Change};
 use crate::context::Context;
 use crate::name_ownership::NameOwnership;
+use crate::network_encryption::{self, OwnEndpoint};
 use crate::pods::Pods;
 use crate::renewal::Renewal;
 use crate::services;
 
 /// Wait before a failed update is tried again.
 const RETRY: Duration = Duration::from_secs(1);
+/// Timeout of a request that publishes the key of the node.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(8);
 /// Interval at which missing routes are restored: people and other programs change routes, too.
 const REPAIR_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -36,6 +40,7 @@ fn parse_node(node: &Node) -> RemoteNode {
     RemoteNode {
         addresses: internal.filter_map(|address| address.address.parse().ok()).collect(),
         ranges: ranges.filter_map(|text| services::parse_range(text)).collect(),
+        wireguard: network_encryption::published_endpoint(node),
     }
 }
 
@@ -69,6 +74,7 @@ pub(crate) async fn watch(
     client: Client,
     renewal: Arc<Renewal>,
     ownership: NameOwnership,
+    mut own_endpoint: watch::Receiver<OwnEndpoint>,
 ) {
     let Context { seam, network, services, .. } = &*context;
     let own_name = context.facts.name.as_str();
@@ -80,7 +86,13 @@ pub(crate) async fn watch(
 
     loop {
         // Changes that arrive together are applied together.
-        let mut next = seam.timeout(wait, changes.next()).await.ok();
+        let mut next = tokio::select! {
+            next = seam.timeout(wait, changes.next()) => next.ok(),
+            Ok(()) = own_endpoint.changed() => {
+                applied = None;
+                None
+            }
+        };
         while let Some(batch) = next {
             let Some(batch) = batch else { return };
             for change in batch {
@@ -95,10 +107,23 @@ pub(crate) async fn watch(
             next = changes.next().now_or_never();
         }
 
+        // No route is set before it is known whether it must be encrypted.
+        let Some(endpoint) = *own_endpoint.borrow() else { continue };
+        if nodes_by_name.get(own_name).is_some_and(|own| own.wireguard != endpoint) {
+            let published =
+                seam.timeout(PUBLISH_TIMEOUT, network_encryption::publish(&client, own_name, endpoint)).await;
+            if let Err(error) = published.unwrap_or_else(|elapsed| Err(kube::Error::Service(elapsed.into()))) {
+                tracing::warn!(%error, "cannot publish the node's WireGuard key; retrying");
+                wait = RETRY;
+                continue;
+            }
+        }
+
         let nodes = pod_network_nodes(&nodes_by_name, own_name);
         // A single node has no routes that could get lost.
         let stale = !nodes.remote_nodes.is_empty() && seam.moment().since(last_update) >= REPAIR_INTERVAL;
         if nodes.own_ranges.is_empty() || applied.as_ref() == Some(&nodes) && !stale {
+            wait = REPAIR_INTERVAL;
             continue;
         }
 
@@ -160,7 +185,11 @@ mod tests {
         apply("gone", None);
 
         let range = |text: &str| vec![services::parse_range(text).unwrap()];
-        let b = RemoteNode { addresses: vec!["192.0.2.2".parse().unwrap()], ranges: range("10.64.1.0/24") };
+        let b = RemoteNode {
+            addresses: vec!["192.0.2.2".parse().unwrap()],
+            ranges: range("10.64.1.0/24"),
+            wireguard: None,
+        };
         assert_eq!(
             pod_network_nodes(&nodes_by_name, "own"),
             ClusterNodes { own_ranges: range("10.64.0.0/24"), remote_nodes: vec![b] }

@@ -48,8 +48,7 @@ const DEBOUNCE_FACTOR: u32 = 20;
 const RETRY: Duration = Duration::from_secs(1);
 /// Longest wait of a new pod for the cluster's policies. See [`PolicyWatch::admit`] for what follows.
 const POLICIES_WAIT: Duration = Duration::from_secs(3);
-/// Interval at which the filter's counters are read, and its rules restored if somebody has removed them. New nodes may
-/// reach pods after this time, too.
+/// Interval at which the filter's counters are read. New nodes may reach pods after this time, too.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The stream of policies has not reached a pod yet, so there may be policies for it that the node does not know.

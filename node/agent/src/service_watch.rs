@@ -39,8 +39,8 @@ use crate::services::{API_SERVICE, LocalNode, ObjectKey, ServiceTable};
 const DEBOUNCE: Duration = Duration::from_millis(20);
 /// Wait before a refused table is tried again.
 const RETRY: Duration = Duration::from_secs(1);
-/// Interval at which missing rules are restored: a restart of the machine's firewall removes all.
-const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
+/// Interval at which the table is computed without a change, because a program of the machine may have freed a port.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 /// Timeout for writing the report on load balancers, during which no table is applied.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -349,8 +349,7 @@ impl TableWriter {
         let syncs = SyncMetrics::of_services(seam.metrics());
         let mut latency = ProgrammingLatency::new(&seam);
         loop {
-            // Without a change, the network restores what other programs have removed.
-            match seam.timeout(REPAIR_INTERVAL, version.changed()).await {
+            match seam.timeout(RESYNC_INTERVAL, version.changed()).await {
                 Ok(Err(_)) => return,
                 // A connection that waits for an endpoint waits for every step.
                 Ok(Ok(())) if waiting.as_ref().is_some_and(|ports| !ports.borrow().is_empty()) => {}

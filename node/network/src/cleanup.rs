@@ -12,11 +12,11 @@ use super::config::NetworkConfig;
 use super::error::NetworkError;
 use super::family::Family;
 use super::firewall;
-use super::netlink::NetfilterSocket;
+use super::netlink::NetlinkSocket;
 use super::rules::ANNOUNCED;
 use super::{
-    announce, containers, links, local_nodes, netns, nft, node_routes, policies, rules, service_routes, set_elements,
-    unused_addresses,
+    announce, containers, encryption, links, local_nodes, netns, network_manager, nft, node_routes, rules,
+    service_routes, set_elements, tables, unused_addresses,
 };
 
 /// Like [`crate::Network::cleanup`], for a process without an async runtime and without an open network: the janitor.
@@ -50,9 +50,14 @@ pub(crate) async fn remove_all(config: &NetworkConfig, handle: &Handle) -> Resul
         Ok(addresses) => record(announce::remove(handle, &addresses).await),
         Err(error) => record(Err(NetworkError::io(format!("read the nftables table {}", config.name))(error))),
     }
-    let tables = [config.name.clone(), containers::table_name(&config.name)];
-    record(nft::load(&config.name, &tables.map(|table| rules::render_removal(&table)).concat()).await);
-    record(nft::load(&config.name, &policies::render_removal(&config.name)).await);
+    let name = &config.name;
+    let per_family = [name.clone(), containers::table_name(name)].map(|table| rules::render_removal(&table));
+    let shared = [name.clone(), encryption::table_name(name), firewall::table_name(name)];
+    record(
+        nft::load(name, &(per_family.concat() + &shared.map(|table| tables::render_removal(&table)).concat())).await,
+    );
+    record(links::delete(handle, &encryption::link_name(&config.name)).await);
+    record(network_manager::remove(&config.name));
     let mut config = config.clone();
     match Allocations::load(&config.allocation_file()) {
         Ok(allocations) => {
@@ -69,7 +74,7 @@ pub(crate) async fn remove_all(config: &NetworkConfig, handle: &Handle) -> Resul
     record(local_nodes::remove(&config, handle).await);
     record(firewall::remove_exceptions(&config.run, &config.name).await);
     let node_addresses = config.node_addresses();
-    record(node_routes::set(handle, &config, &[]).await);
+    record(node_routes::remove(handle, &config).await);
     record(service_routes::set(handle, &node_addresses, &[]).await);
     record(links::remove_node_addresses(handle, &node_addresses).await);
     record(unused_addresses::accept(handle, &config.pod_cidrs).await);
@@ -84,7 +89,7 @@ pub(crate) async fn remove_all(config: &NetworkConfig, handle: &Handle) -> Resul
 
 /// Returns the addresses of Services that the node has, by the rules in the kernel.
 pub(crate) fn announced(table: &str) -> io::Result<Vec<IpAddr>> {
-    let socket = NetfilterSocket::open()?;
+    let socket = NetlinkSocket::netfilter()?;
     let mut addresses = Vec::new();
     for family in Family::ALL {
         let elements = match set_elements::list(&socket, table, family, ANNOUNCED) {

@@ -11,7 +11,7 @@ use nix::ifaddrs::getifaddrs;
 
 use super::contract::{Protocol, ServicePort};
 use super::family::Family;
-use super::netlink::{MessageBuffer, NetfilterSocket, find_attribute, flags};
+use super::netlink::{MessageBuffer, NetlinkSocket, find_attribute, flags};
 
 /// Numbers from `linux/netfilter/nfnetlink_conntrack.h`.
 const GET_FLOW: u16 = 1 << 8 | 1;
@@ -77,7 +77,7 @@ fn tuple_address(tuple: &[u8], [v4, v6]: [u16; 2]) -> Option<IpAddr> {
 }
 
 /// Lists the flows of a family, all or those with a bit in their status. Older kernels ignore the bit.
-pub(crate) fn list_flows(socket: &NetfilterSocket, family: Family, status: Option<u32>) -> io::Result<Vec<Flow>> {
+pub(crate) fn list_flows(socket: &NetlinkSocket, family: Family, status: Option<u32>) -> io::Result<Vec<Flow>> {
     let mut request = MessageBuffer::default();
     request.message(GET_FLOW, flags::REQUEST | flags::DUMP, family.number(), 0, |message| {
         if let Some(status) = status {
@@ -91,7 +91,7 @@ pub(crate) fn list_flows(socket: &NetfilterSocket, family: Family, status: Optio
 
 /// Deletes the flows to these ports of UDP that lead to no serving endpoint. Ports without any are left alone, since
 /// their clients could not get another one.
-pub(crate) fn delete_stale(socket: &NetfilterSocket, ports: &[&ServicePort]) -> io::Result<()> {
+pub(crate) fn delete_stale(socket: &NetlinkSocket, ports: &[&ServicePort]) -> io::Result<()> {
     let by_destination: HashMap<SocketAddr, &[IpAddr]> = ports
         .iter()
         .filter(|port| !port.serving.is_empty())

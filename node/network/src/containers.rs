@@ -19,8 +19,10 @@ use super::contract::{PortAddress, Protocol, ServicePort};
 use super::elements::Element;
 use super::error::NetworkError;
 use super::family::Family;
-use super::netlink::NetfilterSocket;
+use super::firewall::PortUser;
+use super::netlink::NetlinkSocket;
 use super::set_elements::{self, Transaction};
+use super::tables::TableHandle;
 use super::{Network, conntrack, nft};
 use ruleset::GroupNumbers;
 pub(crate) use ruleset::table_name;
@@ -63,9 +65,9 @@ pub struct ContainerFilter {
 #[derive(Debug)]
 struct Tables {
     /// Kept open, because closing it after a change waits for the kernel.
-    socket: NetfilterSocket,
-    /// Elements by family. A table is absent until this process has loaded its chains.
-    elements: BTreeMap<Family, BTreeSet<Element>>,
+    socket: NetlinkSocket,
+    /// Handle and elements by family. A table is absent until this process has loaded its chains.
+    elements: BTreeMap<Family, (Option<TableHandle>, BTreeSet<Element>)>,
     groups: GroupNumbers,
     ports: BTreeSet<(PortAddress, Vec<IpAddr>)>,
 }
@@ -76,7 +78,7 @@ impl ContainerFilter {
     /// # Errors
     /// When the kernel has no netfilter.
     pub fn open(network: Arc<Network>, pod_ranges: Vec<IpRange>) -> Result<Self, NetworkError> {
-        let socket = NetfilterSocket::open().map_err(NetworkError::io("open a netfilter socket"))?;
+        let socket = NetlinkSocket::netfilter().map_err(NetworkError::io("open a netfilter socket"))?;
         let tables =
             Tables { socket, elements: BTreeMap::new(), groups: GroupNumbers::default(), ports: BTreeSet::new() };
         Ok(Self { network, pod_ranges, tables: Mutex::new(tables) })
@@ -96,24 +98,28 @@ impl ContainerFilter {
         let table = table_name(&name);
         let failed = || NetworkError::io::<io::Error>(format!("change the nftables table {table}"));
         for family in Family::ALL.into_iter().filter(|family| *family == Family::V4 || has_ipv6()) {
-            let exists =
-                set_elements::has_chain(&tables.socket, &table, family, ruleset::LAST_CHAIN).map_err(failed())?;
-            if !exists && containers.is_empty() {
+            let current = TableHandle::of(&tables.socket, family.number(), &table)?;
+            if current.is_none() && containers.is_empty() {
                 continue;
             }
 
             // Taken out, so that the kernel is asked again after a failure.
-            let loaded = match tables.elements.remove(&family).filter(|_| exists) {
+            let known = tables.elements.remove(&family).filter(|(handle, _)| handle.is_some() && *handle == current);
+            let (handle, loaded) = match known {
                 Some(loaded) => loaded,
                 None => {
                     nft::load(&table, &ruleset::render(&name, family, &self.pod_ranges)).await?;
-                    tables.list(&table, family).map_err(failed())?
+                    let handle = TableHandle::of(&tables.socket, family.number(), &table)?;
+                    (handle, tables.list(&table, family).map_err(failed())?)
                 }
             };
             let wanted = ruleset::elements(&containers, &tables.groups, family);
             tables.replace(&table, family, &loaded, &wanted).map_err(failed())?;
-            tables.elements.insert(family, wanted);
+            tables.elements.insert(family, (handle, wanted));
         }
+
+        let published = containers.iter().flat_map(|container| &container.ports).map(|(port, _)| *port);
+        self.network.expose(PortUser::Container, published);
         tables.end_stale_flows(&containers).map_err(NetworkError::io("end UDP flows to earlier containers"))
     }
 }

@@ -21,6 +21,17 @@ pub struct RemoteNode {
     pub addresses: Vec<IpAddr>,
     /// Ranges of its pods.
     pub ranges: Vec<IpRange>,
+    /// Its end of the encrypted network, if it has published one.
+    pub wireguard: Option<WireGuardEndpoint>,
+}
+
+/// The WireGuard interface of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WireGuardEndpoint {
+    /// Public key (Curve25519).
+    pub public_key: [u8; 32],
+    /// UDP port.
+    pub port: u16,
 }
 
 /// Addresses and pod ranges of the cluster's nodes.
@@ -42,7 +53,7 @@ pub enum SysctlWarning {
 }
 
 /// Transport protocol of a Service port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub enum Protocol {
     /// TCP.
     Tcp,
@@ -66,6 +77,16 @@ impl Protocol {
         }
     }
 
+    /// Name in the commands of firewalls.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Tcp => "tcp",
+            Self::Udp => "udp",
+            Self::Sctp => "sctp",
+        }
+    }
+
     /// The protocol with this number.
     #[must_use]
     pub fn of_number(number: u8) -> Option<Self> {
@@ -74,7 +95,7 @@ impl Protocol {
 }
 
 /// Address at which clients reach a port of a Service. The unspecified address means every address of the node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct PortAddress {
     /// Address.
     pub address: IpAddr,

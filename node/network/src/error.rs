@@ -15,6 +15,9 @@ pub enum NetworkError {
          lists the cluster's CIDRs, and more can be added there"
     )]
     NoRange,
+    /// The kernel cannot create WireGuard interfaces.
+    #[error("the kernel has no WireGuard: install a kernel with the module `wireguard`")]
+    NoWireGuard,
     /// No address is left.
     #[error("no free pod address in {0}: too many pods on this node")]
     Exhausted(String),

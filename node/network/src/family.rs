@@ -4,6 +4,9 @@ use std::net::IpAddr;
 
 use api::ip_range::IpRange;
 
+/// Number of the tables for both families, in netlink messages.
+pub(crate) const INET: u8 = 1;
+
 /// An address family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Family {

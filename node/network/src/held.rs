@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::allocation::fnv;
 use super::contract::{PortAddress, Protocol};
 use super::family::Family;
-use super::netlink::{MessageBuffer, NetfilterSocket, find_attribute, flags};
+use super::netlink::{MessageBuffer, NetlinkSocket, find_attribute, flags};
 use super::rules::HOLD;
 use super::set_elements::Transaction;
 use super::sys::registered;
@@ -164,7 +164,7 @@ impl Drop for HeldConnections {
 #[derive(Debug)]
 struct Queue {
     number: u16,
-    socket: AsyncFd<NetfilterSocket>,
+    socket: AsyncFd<NetlinkSocket>,
     held: Mutex<HeldPackets>,
     /// Ports for which connections wait.
     waiting: Arc<watch::Sender<BTreeSet<PortAddress>>>,
@@ -174,7 +174,7 @@ impl HeldConnections {
     /// Opens a queue in the network namespace of the calling thread. `name` is the node's, and `waiting` gets the ports
     /// for which connections wait.
     pub(crate) fn open(name: &str, waiting: Arc<watch::Sender<BTreeSet<PortAddress>>>) -> io::Result<Self> {
-        let socket = NetfilterSocket::open()?;
+        let socket = NetlinkSocket::netfilter()?;
         let [.., high, low] = fnv(name.as_bytes()).to_be_bytes();
         let first = u16::from_be_bytes([high, low]);
         let last = first.wrapping_add(QUEUES_TRIED - 1);
@@ -209,7 +209,7 @@ impl HeldConnections {
     }
 }
 
-fn bind(socket: &NetfilterSocket, number: u16) -> io::Result<()> {
+fn bind(socket: &NetlinkSocket, number: u16) -> io::Result<()> {
     let mut request = MessageBuffer::default();
     request.message(QUEUE_CONFIG, flags::REQUEST | flags::ACK, 0, number, |message| {
         message.attribute(CONFIG_COMMAND, &[BIND, 0, 0, 0]);
@@ -240,9 +240,9 @@ impl Queue {
     }
 
     /// Reads one packet.
-    fn receive(&self, socket: &NetfilterSocket) -> io::Result<()> {
+    fn receive(&self, socket: &NetlinkSocket) -> io::Result<()> {
         let mut arrived = Vec::new();
-        socket.receive_arrived(|message| {
+        socket.receive_arrived(|_, message| {
             let id = find_attribute(message, PACKET_HEADER).and_then(|header| header.first_chunk().copied());
             let flow = find_attribute(message, PAYLOAD).and_then(PacketFlow::read);
             arrived.extend(id.map(|id| (u32::from_be_bytes(id), flow)));
@@ -289,7 +289,7 @@ impl Queue {
 
 /// Makes the chain [`HOLD`] lead to a queue. `nft` could do it only on kernels that have the expression for it. Others may
 /// have the older target for `iptables`.
-pub(crate) fn lead_to_queue(socket: &NetfilterSocket, table: &str, family: Family, queue: u16) -> io::Result<()> {
+pub(crate) fn lead_to_queue(socket: &NetlinkSocket, table: &str, family: Family, queue: u16) -> io::Result<()> {
     /// Packets pass if nobody reads the queue.
     const BYPASS: u16 = 1;
     let replace = |name: &str, data: &dyn Fn(&mut MessageBuffer)| {

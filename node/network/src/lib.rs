@@ -6,7 +6,7 @@
 //! change without the others.
 //!
 //! The cluster gives each node a range of addresses for its pods. Every node keeps routes to the ranges of the others,
-//! or tunnels if there is a router in between.
+//! or tunnels if there is a router in between. If the cluster encrypts its traffic, all these routes lead through WireGuard.
 //!
 //! Pods of another container runtime get the same by way of a CNI plugin ([`cni`]), and Docker containers have rules of
 //! their own ([`containers`]).
@@ -20,7 +20,9 @@ pub mod containers;
 pub mod contract;
 pub mod firewall;
 pub mod local_nodes;
+pub mod monitor;
 pub mod mtu;
+pub mod network_manager;
 pub mod policies;
 pub mod sysctls;
 
@@ -31,6 +33,7 @@ mod cleanup;
 mod config;
 mod conntrack;
 mod elements;
+mod encryption;
 mod error;
 mod family;
 mod held;
@@ -42,13 +45,16 @@ mod network;
 mod nft;
 mod node_routes;
 mod port_use;
+mod program;
 mod relay;
 mod rules;
 mod service_routes;
 mod service_tables;
 mod set_elements;
 mod sys;
+mod tables;
 mod unused_addresses;
+mod wireguard;
 
 pub use cleanup::cleanup_blocking;
 pub use config::{NetworkConfig, node_addresses};

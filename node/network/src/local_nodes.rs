@@ -46,13 +46,7 @@ impl NodeBridge {
             let link = links::index(&handle, &name).await?.ok_or_else(missing)?;
             let (base, length) = range;
             links::add_address(&handle, link, address(base, 1).into(), length).await?;
-            let rules = format!(
-                "add table ip {name}\n\
-                 add chain ip {name} postrouting {{ type nat hook postrouting priority 100; }}\n\
-                 add rule ip {name} postrouting ip saddr {base}/{length} oifname != \"{}*\" masquerade\n",
-                config.name
-            );
-            nft::load(&name, &rules).await?;
+            masquerade(&config, range).await?;
             Ok(Self { config, handle, range, link })
         })
     }
@@ -94,6 +88,26 @@ impl NodeBridge {
             Ok(path)
         })
     }
+}
+
+/// Loads the rule again that gives the nodes the machine's address towards other networks, if there are several nodes.
+///
+/// # Errors
+/// When `nft` is missing or fails.
+pub async fn restore_masquerade(config: &NetworkConfig, range: (Ipv4Addr, u8)) -> Result<(), NetworkError> {
+    if dir(config).exists() { masquerade(config, range).await } else { Ok(()) }
+}
+
+async fn masquerade(config: &NetworkConfig, (base, length): (Ipv4Addr, u8)) -> Result<(), NetworkError> {
+    let name = name(config);
+    let rules = format!(
+        "add table ip {name}\n\
+         add chain ip {name} postrouting {{ type nat hook postrouting priority 100; }}\n\
+         flush chain ip {name} postrouting\n\
+         add rule ip {name} postrouting ip saddr {base}/{length} oifname != \"{}*\" masquerade\n",
+        config.name
+    );
+    nft::load(&name, &rules).await
 }
 
 /// Moves the calling thread into the network namespace of a node. Threads that it starts afterwards are there too.

@@ -23,6 +23,13 @@ pub fn inside_tunnel(link_mtu: u32, is_over_ipv6: bool, carries_ipv6: bool) -> u
     link_mtu.saturating_sub(VXLAN_OVERHEAD[usize::from(is_over_ipv6)]).max(minimum)
 }
 
+/// Returns the MTU of pods with WireGuard, from the one that they have without. It needs 60 bytes, and VXLAN 50.
+pub(crate) fn with_wireguard(pod_mtu: Option<u32>, carries_ipv6: bool) -> u32 {
+    const WIREGUARD_OVERHEAD: u32 = 60;
+    let link_mtu = pod_mtu.map_or(ETHERNET, |mtu| mtu.saturating_add(VXLAN_OVERHEAD[0]));
+    link_mtu.saturating_sub(WIREGUARD_OVERHEAD).max(if carries_ipv6 { IPV6_MIN } else { IPV4_MIN })
+}
+
 /// Returns the MTU of an interface.
 ///
 /// # Errors

@@ -1,11 +1,13 @@
-//! Messages to the kernel's netfilter subsystems. Requests are answered at once, so a socket needs no task of its own.
+//! Messages to netfilter and to generic netlink families, whose headers have the same size. Requests are answered at once, so
+//! a socket needs no task of its own.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
 use nix::errno::Errno;
 use nix::sys::socket::{
-    AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, recv, sendto, setsockopt, socket, sockopt,
+    AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, sendto, setsockopt, socket,
+    sockopt,
 };
 
 /// Length of a netlink header.
@@ -52,6 +54,11 @@ impl MessageBuffer {
         body(self);
         let length = u32::try_from(self.0.len() - start).unwrap_or(u32::MAX);
         self.0[start..start + 4].copy_from_slice(&length.to_ne_bytes());
+    }
+
+    /// Appends a command for a generic netlink family.
+    pub(crate) fn command(&mut self, family: u16, flags: u16, command: u8, body: impl FnOnce(&mut Self)) {
+        self.message(family, flags, command, 0, body);
     }
 
     /// Appends an attribute.
@@ -110,20 +117,36 @@ pub(crate) fn find_attribute(bytes: &[u8], kind: u16) -> Option<&[u8]> {
     attributes(bytes).find(|(candidate, _)| *candidate == kind).map(|(_, value)| value)
 }
 
-/// A socket to the netfilter subsystems of one network namespace.
+/// A netlink socket in one network namespace.
 #[derive(Debug)]
-pub(crate) struct NetfilterSocket(OwnedFd);
+pub(crate) struct NetlinkSocket(OwnedFd);
 
-impl AsRawFd for NetfilterSocket {
+impl AsRawFd for NetlinkSocket {
     fn as_raw_fd(&self) -> RawFd {
         self.0.as_raw_fd()
     }
 }
 
-impl NetfilterSocket {
-    /// Opens a socket in the network namespace of the calling thread.
-    pub(crate) fn open() -> io::Result<Self> {
-        let protocol = SockProtocol::NetlinkNetFilter;
+impl NetlinkSocket {
+    /// Opens a socket to netfilter, in the network namespace of the calling thread.
+    pub(crate) fn netfilter() -> io::Result<Self> {
+        Self::open(SockProtocol::NetlinkNetFilter)
+    }
+
+    /// Opens a socket to the generic families.
+    pub(crate) fn generic() -> io::Result<Self> {
+        Self::open(SockProtocol::NetlinkGeneric)
+    }
+
+    /// Opens a socket that receives the notifications of a netfilter group. It keeps the default size of its buffer.
+    pub(crate) fn subscribed(group: u32) -> io::Result<Self> {
+        let socket =
+            socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::NetlinkNetFilter)?;
+        bind(socket.as_raw_fd(), &NetlinkAddr::new(0, 1 << (group - 1)))?;
+        Ok(Self(socket))
+    }
+
+    fn open(protocol: SockProtocol) -> io::Result<Self> {
         let socket = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)?;
         // Without the right to exceed the system's limits, small batches still work.
         setsockopt(&socket, sockopt::SndBufForce, &SOCKET_BUFFER).ok();
@@ -153,9 +176,9 @@ impl NetfilterSocket {
         Ok(())
     }
 
-    /// Passes messages that have arrived to a function, without their headers. Fails with `WouldBlock` if there are none.
-    pub(crate) fn receive_arrived(&self, mut each: impl FnMut(&[u8])) -> io::Result<()> {
-        self.receive(MsgFlags::MSG_DONTWAIT, |_, body| each(body)).map(drop)
+    /// Passes the kind and the body of each message that has arrived to a function. Fails with `WouldBlock` if there are none.
+    pub(crate) fn receive_arrived(&self, each: impl FnMut(u16, &[u8])) -> io::Result<()> {
+        self.receive(MsgFlags::MSG_DONTWAIT, each).map(drop)
     }
 
     /// Sends messages, and leaves the answers in the socket.

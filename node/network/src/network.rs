@@ -1,6 +1,7 @@
 //! The network of one node.
 
 mod containers;
+mod host;
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -22,8 +23,11 @@ use super::allocation::{Allocation, Allocations};
 use super::announce::Announcements;
 use super::config::NetworkConfig;
 use super::contract::{ClusterNodes, PodNetwork, PortAddress, ServicePort, Services, SysctlWarning};
+use super::encryption::Encryption;
 use super::error::NetworkError;
+use super::firewall::{Exposure, PortUser};
 use super::held::HeldConnections;
+use super::monitor::RulesetMonitor;
 use super::port_use::PortUse;
 use super::relay::Relays;
 use super::rules::FixedRules;
@@ -67,6 +71,11 @@ pub struct Network {
     /// Ports for which connections wait.
     waiting: Arc<watch::Sender<BTreeSet<PortAddress>>>,
     port_use: Mutex<PortUse>,
+    encryption: Mutex<Encryption>,
+    /// The configured MTU of pods, which encryption lowers.
+    plain_mtu: Option<u32>,
+    monitor: RulesetMonitor,
+    exposure: watch::Sender<Exposure>,
 }
 
 impl Network {
@@ -91,6 +100,8 @@ impl Network {
                     tracing::debug!(%error, "host ports of a pod are not open at 127.0.0.1");
                 }
             }
+            let (encryption, plain_mtu) = (Mutex::new(Encryption::open(&config.name)?), config.pod_mtu);
+            let monitor = RulesetMonitor::start(config.name.clone())?;
             let config = watch::Sender::new(Arc::new(NetworkConfig { pod_cidrs: Vec::new(), ..config }));
             let allocations = Arc::new(Mutex::new(allocations));
             let services = Mutex::new(ServiceRules {
@@ -102,12 +113,27 @@ impl Network {
                 held: OnceCell::new(),
                 routed: None,
             });
-            let (waiting, port_use) = (Arc::default(), Mutex::default());
-            let network = Arc::new(Self { config, handle, allocations, services, waiting, port_use });
-            if !own_ranges.is_empty() {
-                network.set_nodes(&ClusterNodes { own_ranges, remote_nodes: Vec::new() }).await?;
-            }
-            Ok(network)
+            let (waiting, port_use, exposure) = Default::default();
+            let network = Self {
+                config,
+                handle,
+                allocations,
+                services,
+                waiting,
+                port_use,
+                encryption,
+                plain_mtu,
+                monitor,
+                exposure,
+            };
+            // The routes of an earlier run stay until the other nodes are known.
+            network
+                .set_ranges(
+                    &mut *network.services.lock().await,
+                    &ClusterNodes { own_ranges, ..ClusterNodes::default() },
+                )
+                .await?;
+            Ok(Arc::new(network))
         })
     }
 
@@ -129,26 +155,43 @@ impl Network {
     pub fn set_nodes<'a>(&'a self, nodes: &'a ClusterNodes) -> BoxFuture<'a, Result<(), NetworkError>> {
         Box::pin(async move {
             let mut rules = self.services.lock().await;
-            if !nodes.own_ranges.is_empty() && self.config().pod_cidrs != nodes.own_ranges {
-                self.set_own_ranges(&nodes.own_ranges).await?;
-                rules.routed = None;
-            }
+            self.set_ranges(&mut rules, nodes).await?;
             let config = self.config();
             if config.pod_cidrs.is_empty() {
                 return Ok(());
             }
-            rules.remote_ranges = nodes.remote_nodes.iter().flat_map(|node| node.ranges.clone()).collect();
-            // The rules of an earlier run stay until this one has the Services.
-            if rules.services.is_some()
-                || rules.tables.is_loaded()
-                || !rules.tables.exist_earlier(&FixedRules::new(&config))?
-            {
-                self.load(&mut rules).await?;
-            } else {
-                service_routes::extend(&self.handle, &config.node_addresses(), &config.service_cidrs).await?;
-            }
-            node_routes::set(&self.handle, &config, &nodes.remote_nodes).await
+
+            let mut encryption = self.encryption.lock().await;
+            encryption.set_nodes(&config.pod_cidrs, &nodes.remote_nodes).await?;
+            let is_cut_off = encryption.is_required() && encryption.link().is_none();
+            let reachable = if is_cut_off { &[][..] } else { &nodes.remote_nodes };
+            let transports = node_routes::set(&self.handle, &config, reachable, encryption.link()).await?;
+            self.expose_to_nodes(&transports, nodes);
+            Ok(())
         })
+    }
+
+    /// Brings the node's addresses and rules up to date with the ranges of all nodes.
+    async fn set_ranges(&self, rules: &mut ServiceRules, nodes: &ClusterNodes) -> Result<(), NetworkError> {
+        if !nodes.own_ranges.is_empty() && self.config().pod_cidrs != nodes.own_ranges {
+            self.set_own_ranges(&nodes.own_ranges).await?;
+            rules.routed = None;
+        }
+        let config = self.config();
+        if config.pod_cidrs.is_empty() {
+            return Ok(());
+        }
+
+        rules.remote_ranges = nodes.remote_nodes.iter().flat_map(|node| node.ranges.clone()).collect();
+        // The rules of an earlier run stay until this one has the Services.
+        if rules.services.is_some()
+            || rules.tables.is_loaded()
+            || !rules.tables.exist_earlier(&FixedRules::new(&config))?
+        {
+            self.load(rules).await
+        } else {
+            service_routes::extend(&self.handle, &config.node_addresses(), &config.service_cidrs).await
+        }
     }
 
     /// Changes the ranges of this node's pods.
@@ -163,7 +206,7 @@ impl Network {
         unused_addresses::refuse(&self.handle, &config.pod_cidrs).await?;
         let mut allocations = self.allocations.lock().await;
         if !old_addresses.is_empty() {
-            node_routes::set(&self.handle, &old_config, &[]).await?;
+            node_routes::remove(&self.handle, &old_config).await?;
             service_routes::set(&self.handle, &old_addresses, &[]).await?;
             for allocation in allocations.all() {
                 links::configure_node(&self.handle, allocation, &new_addresses).await?;
@@ -175,7 +218,7 @@ impl Network {
             allocations.ranges = ranges.to_vec();
             allocations.save(&config.allocation_file())?;
         }
-        self.config.send_replace(Arc::new(config));
+        self.config.send_modify(|current| Arc::make_mut(current).pod_cidrs = config.pod_cidrs);
         Ok(())
     }
 
@@ -287,6 +330,9 @@ impl Network {
         Box::pin(async move {
             let mut rules = self.services.lock().await;
             rules.services = Some(services.clone());
+            let external =
+                services.ports.iter().filter(|port| port.external.is_some() || port.address.is_unspecified());
+            self.expose(PortUser::Service, external.map(ServicePort::port_address));
             self.load(&mut rules).await
         })
     }

@@ -1,10 +1,12 @@
 //! Routes to the pods of other nodes. A node on the same link is the gateway to its pods. A node behind a router, which
-//! does not know the pod ranges, is reached through a VXLAN tunnel (RFC 7348).
+//! does not know the pod ranges, is reached through a VXLAN tunnel (RFC 7348). With encryption, all nodes are reached through
+//! WireGuard.
 //!
 //! The kernel is the only record of these routes: they are those that have an address of this node as source and lead
 //! over a gateway. The MAC address and the VXLAN network identifier of a node's tunnel endpoint are derived from its
 //! own address in its first range of pods, so nodes need no other information about each other.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use api::ip_range::IpRange;
@@ -22,7 +24,7 @@ use super::mtu;
 use super::service_routes::{address, list_own_routes};
 
 /// UDP port of tunnels (IANA).
-const VXLAN_PORT: u16 = 4789;
+pub(crate) const VXLAN_PORT: u16 = 4789;
 
 /// Route to a range of pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +32,14 @@ struct PodRoute {
     range: IpRange,
     gateway: IpAddr,
     link: u32,
+}
+
+/// The way in which packets of pods travel to another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Transport {
+    Direct,
+    Vxlan,
+    WireGuard,
 }
 
 /// Path from this machine to another one.
@@ -64,20 +74,39 @@ impl TunnelEndpoint {
     }
 }
 
-/// Replaces the routes by those to exactly these nodes. A node that cannot be reached does not affect the others.
+/// Removes the routes to all other nodes, and the tunnel.
+pub(crate) async fn remove(handle: &Handle, config: &NetworkConfig) -> Result<(), NetworkError> {
+    set(handle, config, &[], None).await.map(drop)
+}
+
+/// Replaces the routes by those to exactly these nodes, through the link `wireguard` if it is given. Returns the way in which
+/// each node's pods are reached. A node that cannot be reached does not affect the others.
 ///
 /// # Errors
 /// Returns the first error. The other routes are set.
-pub(crate) async fn set(handle: &Handle, config: &NetworkConfig, others: &[RemoteNode]) -> Result<(), NetworkError> {
+pub(crate) async fn set(
+    handle: &Handle,
+    config: &NetworkConfig,
+    others: &[RemoteNode],
+    wireguard: Option<u32>,
+) -> Result<BTreeSet<(IpAddr, Transport)>, NetworkError> {
     let node_addresses = config.node_addresses();
     let existing = list_routes(handle, &node_addresses).await?;
 
-    let mut wanted = Vec::new();
+    let (mut wanted, mut transports) = (Vec::new(), BTreeSet::new());
     let mut result = Ok(());
     for node in others {
         for &range in &node.ranges {
-            match prepare_route(handle, config, node, range).await {
-                Ok(route) => wanted.extend(route),
+            let route = match wireguard {
+                Some(link) => Ok(Some((PodRoute { range, gateway: nth(range, 1), link }, Transport::WireGuard))),
+                None => prepare_route(handle, config, node, range).await,
+            };
+            match route {
+                Ok(Some((route, transport))) => {
+                    wanted.push(route);
+                    transports.extend(node.addresses.first().map(|address| (*address, transport)));
+                }
+                Ok(None) => {}
                 Err(error) => result = result.and(Err(error)),
             }
         }
@@ -89,21 +118,21 @@ pub(crate) async fn set(handle: &Handle, config: &NetworkConfig, others: &[Remot
         result = result.and(added.map_err(|error| NetworkError::netlink(attempt())(error)));
     }
 
-    let tunnel = links::index(handle, &tunnel_name(config)).await?;
+    let tunnel = links::index(handle, &tunnel_name(&config.name)).await?;
     for route in existing.iter().filter(|route| !wanted.iter().any(|new_route| new_route.range == route.range)) {
         result = result.and(delete_route(handle, route, tunnel, &node_addresses).await);
     }
 
     // After an error, `wanted` may lack a route that still needs the tunnel.
     if tunnel.is_some() && !wanted.iter().any(|route| Some(route.link) == tunnel) && result.is_ok() {
-        links::delete(handle, &tunnel_name(config)).await?;
+        links::delete(handle, &tunnel_name(&config.name)).await?;
     }
-    result
+    result.map(|()| transports)
 }
 
 /// Returns the name of the tunnel interface.
-fn tunnel_name(config: &NetworkConfig) -> String {
-    format!("{}-vxlan", config.name)
+pub(crate) fn tunnel_name(name: &str) -> String {
+    format!("{name}-vxlan")
 }
 
 /// Returns the route to a range of a node's pods, and sets up a tunnel if necessary. Returns `None` if the pods are on
@@ -113,7 +142,7 @@ async fn prepare_route(
     config: &NetworkConfig,
     node: &RemoteNode,
     range: IpRange,
-) -> Result<Option<PodRoute>, NetworkError> {
+) -> Result<Option<(PodRoute, Transport)>, NetworkError> {
     let same_family = node.addresses.iter().find(|address| address.is_ipv4() == range.address.is_ipv4());
     let Some(&machine) = node.addresses.first() else { return Ok(None) };
 
@@ -121,13 +150,13 @@ async fn prepare_route(
     if let Some(&gateway) = same_family.filter(|address| **address != machine)
         && let Ok(Reachability::OnLink(link)) = look_up_node(handle, gateway).await
     {
-        return Ok(Some(PodRoute { range, gateway, link }));
+        return Ok(Some((PodRoute { range, gateway, link }, Transport::Direct)));
     }
 
     match look_up_node(handle, machine).await? {
         Reachability::Local => Ok(None),
         Reachability::OnLink(link) if same_family == Some(&machine) => {
-            Ok(Some(PodRoute { range, gateway: machine, link }))
+            Ok(Some((PodRoute { range, gateway: machine, link }, Transport::Direct)))
         }
         Reachability::OnLink(under) | Reachability::ViaRouter(under) => {
             let endpoint_address = nth(range, 1);
@@ -136,7 +165,7 @@ async fn prepare_route(
             let first = node.ranges.first().unwrap_or(&range);
             let endpoint = TunnelEndpoint::of(nth(*first, 1));
             add_tunnel_peer(handle, link, endpoint_address, endpoint, machine).await?;
-            Ok(Some(PodRoute { range, gateway: endpoint_address, link }))
+            Ok(Some((PodRoute { range, gateway: endpoint_address, link }, Transport::Vxlan)))
         }
     }
 }
@@ -177,7 +206,7 @@ async fn ensure_tunnel(
     machine: IpAddr,
     under: u32,
 ) -> Result<u32, NetworkError> {
-    let name = tunnel_name(config);
+    let name = tunnel_name(&config.name);
     let carries_ipv6 = config.pod_cidrs.iter().any(|range| range.address.is_ipv6());
     let mtu = link_mtu(handle, under).await?.map(|link| mtu::inside_tunnel(link, machine.is_ipv6(), carries_ipv6));
     if let Some(index) = links::index(handle, &name).await? {
@@ -292,8 +321,6 @@ async fn list_routes(handle: &Handle, node_addresses: &[IpAddr]) -> Result<Vec<P
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     #[test]

@@ -9,6 +9,7 @@
 //! those of a pod to its node do.
 
 mod filter;
+mod guard;
 mod ruleset;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +18,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 pub use filter::{DroppedPackets, PolicyFilter};
-pub(crate) use ruleset::render_removal;
 
 /// Number of TCP (IANA).
 const TCP: u8 = 6;

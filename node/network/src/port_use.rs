@@ -11,7 +11,7 @@ use super::conntrack::{DESTINATION_REPLACED, Flow, list_flows};
 use super::contract::{PortAddress, ServicePort};
 use super::family::Family;
 use super::held::find_port;
-use super::netlink::NetfilterSocket;
+use super::netlink::NetlinkSocket;
 
 /// Remembers which closed connections have been counted. The kernel keeps them for up to two minutes.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl PortUse {
             self.closed.clear();
             return Ok(BTreeSet::new());
         }
-        let socket = NetfilterSocket::open()?;
+        let socket = NetlinkSocket::netfilter()?;
         let families: BTreeSet<Family> = served.keys().map(|port| Family::of(port.address)).collect();
         let list = move || {
             let lists = families.into_iter().map(|family| list_flows(&socket, family, Some(DESTINATION_REPLACED)));

@@ -27,6 +27,9 @@ pub(crate) const ANNOUNCED: &str = "announced";
 pub(crate) const HOLD: &str = "hold";
 /// Bit in the mark of packets to a relay, by which network policies recognize them.
 pub(crate) const RELAYED: u32 = 0x2000_0000;
+/// Bit in the mark of packets to ports that the machine's firewall has closed ([`crate::firewall`]). They are not translated,
+/// so that the firewall sees them as they were sent.
+pub(crate) const CLOSED: u32 = 0x0800_0000;
 /// Maximum number of clients with session affinity. Further ones are balanced for each connection.
 const CLIENTS_MAX: u32 = 1 << 18;
 
@@ -175,8 +178,12 @@ impl TableWriter<'_> {
         }
     }
 
-    /// Drops packets to ports that do not accept their source.
+    /// Leaves packets to closed ports to the machine's firewall, and drops those to ports that do not accept their source.
     fn guard(&mut self, chain: &str) {
+        if chain.ends_with("prerouting") {
+            self.rule(chain, &format!("meta mark & {CLOSED:#x} != 0 return"));
+        }
+
         let (keyword, key) = (self.family.keyword(), Destination::Address.key(self.family));
         // For sets with ranges, nft 1.0 converts `meta l4proto` as if it had two bytes, which Linux 7 refuses. The field of the
         // header is the same, except after IPv6 extension headers, with which nobody reaches such a port.

@@ -13,10 +13,11 @@ use super::elements::{Element, SetName, elements, endpoint_addresses, hairpin};
 use super::error::NetworkError;
 use super::family::Family;
 use super::held;
-use super::netlink::NetfilterSocket;
+use super::netlink::NetlinkSocket;
 use super::nft;
 use super::rules::{ANY_LAYOUT, FixedRules, LAYOUT, render_removal};
 use super::set_elements::{self, Transaction};
+use super::tables::TableHandle;
 
 /// Most bytes of one transaction. Larger changes are split between ports, each of which changes as a whole.
 const TRANSACTION_MAX: usize = 8 << 20;
@@ -24,8 +25,12 @@ const TRANSACTION_MAX: usize = 8 << 20;
 /// Rules and elements that the kernel has, as far as this process knows.
 #[derive(Debug)]
 pub(crate) struct ServiceTables {
-    socket: Arc<NetfilterSocket>,
+    socket: Arc<NetlinkSocket>,
     rules: Option<FixedRules>,
+    /// Handles of the tables with these rules.
+    handles: Vec<Option<TableHandle>>,
+    /// Whether another program has deleted the tables since the last call of [`ServiceTables::take_deletion`].
+    was_deleted: bool,
     balancers: BTreeSet<(Family, Balancer)>,
     /// Served ports, sorted; `None` until they are known.
     ports: Option<Arc<[ServicePort]>>,
@@ -36,10 +41,12 @@ pub(crate) struct ServiceTables {
 impl ServiceTables {
     /// Uses the network namespace of the calling thread.
     pub(crate) fn open() -> Result<Self, NetworkError> {
-        let socket = NetfilterSocket::open().map_err(NetworkError::io("open a netfilter socket"))?;
+        let socket = NetlinkSocket::netfilter().map_err(NetworkError::io("open a netfilter socket"))?;
         Ok(Self {
             socket: Arc::new(socket),
             rules: None,
+            handles: Vec::new(),
+            was_deleted: false,
             balancers: BTreeSet::new(),
             ports: None,
             endpoints: HashMap::new(),
@@ -70,13 +77,7 @@ impl ServiceTables {
     pub(crate) async fn apply(&mut self, rules: FixedRules, mut ports: Vec<ServicePort>) -> Result<(), NetworkError> {
         ports.dedup_by_key(|port| (port.address, port.protocol, port.port));
         let ports: Arc<[ServicePort]> = ports.into();
-        if self.is_loaded() && !self.exist_with(&rules, LAYOUT)? {
-            tracing::warn!(
-                table = rules.name,
-                "another program removed the nftables rules of Services; restoring them"
-            );
-            self.forget();
-        }
+        self.check_deletion()?;
         let result = self.try_apply(&rules, &ports).await;
         if result.is_err() {
             // Elements differ from those that this process knows.
@@ -84,6 +85,26 @@ impl ServiceTables {
             return self.try_apply(&rules, &ports).await.inspect_err(|_| self.forget());
         }
         result
+    }
+
+    /// Returns whether another program has deleted the tables, and they have not been restored yet.
+    pub(crate) fn check_deletion(&mut self) -> Result<bool, NetworkError> {
+        if let Some(rules) = &self.rules
+            && (self.handles.contains(&None) || self.read_handles(rules)? != self.handles)
+        {
+            self.forget();
+            self.was_deleted = true;
+        }
+        Ok(self.was_deleted && !self.is_loaded())
+    }
+
+    /// Returns whether the tables were deleted since the last call, even if a change of Services has restored them.
+    pub(crate) fn take_deletion(&mut self) -> bool {
+        std::mem::take(&mut self.was_deleted)
+    }
+
+    fn read_handles(&self, rules: &FixedRules) -> Result<Vec<Option<TableHandle>>, NetworkError> {
+        rules.families().map(|(family, _)| TableHandle::of(&self.socket, family.number(), &rules.name)).collect()
     }
 
     /// Ports that are served, as far as this process knows.
@@ -159,6 +180,9 @@ impl ServiceTables {
                 }
             }
         }
+        if self.rules.as_ref() != Some(rules) {
+            self.handles = self.read_handles(rules)?;
+        }
         self.rules = Some(rules.clone());
         self.balancers.extend(needed);
         Ok(())
@@ -217,7 +241,7 @@ fn compare<'a>(old: &'a [ServicePort], new: &'a [ServicePort]) -> (Vec<&'a Servi
 
 /// Changes of one table.
 struct TableChange<'a> {
-    socket: &'a NetfilterSocket,
+    socket: &'a NetlinkSocket,
     name: &'a str,
     family: Family,
     /// Elements that the kernel has and that may have to go, by set and key.

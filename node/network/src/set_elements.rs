@@ -4,14 +4,14 @@
 use std::io;
 
 use super::elements::{Element, Value};
-use super::family::Family;
-use super::netlink::{MessageBuffer, NetfilterSocket, attributes, find_attribute, flags};
+use super::family::{Family, INET};
+use super::netlink::{MessageBuffer, NetlinkSocket, attributes, find_attribute, flags};
 
 /// Most bytes of elements in one message. The length of an attribute has 16 bits.
 const MESSAGE_MAX: usize = 32_000;
 
 /// Numbers from `linux/netfilter/nfnetlink.h` and `nf_tables.h`.
-const SUBSYSTEM: u16 = 10;
+pub(crate) const SUBSYSTEM: u16 = 10;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 const NEW_ELEMENT: u16 = SUBSYSTEM << 8 | 12;
@@ -37,13 +37,22 @@ const GOTO: i32 = -4;
 #[derive(Debug)]
 pub(crate) struct Transaction<'a> {
     table: &'a str,
-    family: Family,
+    family: u8,
     buffer: MessageBuffer,
     is_empty: bool,
 }
 
 impl<'a> Transaction<'a> {
     pub(crate) fn new(table: &'a str, family: Family) -> Self {
+        Self::with_number(table, family.number())
+    }
+
+    /// Begins a change of a table for both address families.
+    pub(crate) fn inet(table: &'a str) -> Self {
+        Self::with_number(table, INET)
+    }
+
+    fn with_number(table: &'a str, family: u8) -> Self {
         let mut buffer = MessageBuffer::default();
         buffer.message(BATCH_BEGIN, flags::REQUEST, 0, SUBSYSTEM, |_| ());
         Self { table, family, buffer, is_empty: true }
@@ -70,7 +79,7 @@ impl<'a> Transaction<'a> {
             while let Some(first) = rest.peek() {
                 self.is_empty = false;
                 let set = first.set;
-                self.buffer.message(kind, flags, self.family.number(), 0, |message| {
+                self.buffer.message(kind, flags, self.family, 0, |message| {
                     message.text(LIST_TABLE, self.table);
                     message.text(LIST_SET, set);
                     message.nested(LIST_ELEMENTS, |list| {
@@ -89,11 +98,11 @@ impl<'a> Transaction<'a> {
     /// Adds a change of anything else in the table.
     pub(crate) fn message(&mut self, operation: u16, flags: u16, body: impl FnOnce(&mut MessageBuffer)) {
         self.is_empty = false;
-        self.buffer.message(SUBSYSTEM << 8 | operation, flags::REQUEST | flags, self.family.number(), 0, body);
+        self.buffer.message(SUBSYSTEM << 8 | operation, flags::REQUEST | flags, self.family, 0, body);
     }
 
     /// Sends the changes, if there are any. They take effect as a whole, or not at all.
-    pub(crate) fn commit(mut self, socket: &NetfilterSocket) -> io::Result<()> {
+    pub(crate) fn commit(mut self, socket: &NetlinkSocket) -> io::Result<()> {
         if self.is_empty {
             return Ok(());
         }
@@ -120,12 +129,7 @@ fn write(item: &mut MessageBuffer, element: &Element) {
 }
 
 /// Returns the elements of a set.
-pub(crate) fn list(
-    socket: &NetfilterSocket,
-    table: &str,
-    family: Family,
-    set: &'static str,
-) -> io::Result<Vec<Element>> {
+pub(crate) fn list(socket: &NetlinkSocket, table: &str, family: Family, set: &'static str) -> io::Result<Vec<Element>> {
     let mut request = MessageBuffer::default();
     request.message(GET_ELEMENT, flags::REQUEST | flags::DUMP, family.number(), 0, |message| {
         message.text(LIST_TABLE, table);
@@ -151,7 +155,7 @@ fn read(item: &[u8], set: &'static str) -> Option<Element> {
 }
 
 /// Whether a table exists and has this chain.
-pub(crate) fn has_chain(socket: &NetfilterSocket, table: &str, family: Family, chain: &str) -> io::Result<bool> {
+pub(crate) fn has_chain(socket: &NetlinkSocket, table: &str, family: Family, chain: &str) -> io::Result<bool> {
     let mut request = MessageBuffer::default();
     request.message(GET_CHAIN, flags::REQUEST | flags::ACK, family.number(), 0, |message| {
         message.text(CHAIN_TABLE, table);

@@ -7,10 +7,10 @@ use std::os::fd::{FromRawFd, OwnedFd};
 
 use tokio::io::unix::AsyncFd;
 
-use super::netlink::NetfilterSocket;
+use super::netlink::NetlinkSocket;
 
 /// Lets tasks wait for messages on a socket. Must be called by a task.
-pub(crate) fn registered(socket: NetfilterSocket) -> io::Result<AsyncFd<NetfilterSocket>> {
+pub(crate) fn registered(socket: NetlinkSocket) -> io::Result<AsyncFd<NetlinkSocket>> {
     // SAFETY: the socket owns its descriptor, which it neither closes nor replaces while it exists.
     Ok(unsafe { AsyncFd::register(socket) }?)
 }

@@ -2,14 +2,17 @@
 //! install, without what concerns other traffic. Needs root, nftables, iproute2 and iptables, and fails with the reason
 //! without them.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
-use network::firewall::{BlockingChain, PodTraffic, add_exceptions, find_blocking};
+use network::contract::{ExternalPolicy, PodNetwork, ServicePort};
+use network::firewall::{BlockedTraffic, Exposure, HostFirewall, PodTraffic};
+use network::{Network, NetworkConfig};
 
-use crate::common::{on_node, probe, request, two_pods};
+use crate::common::{machine, on_node, port, probe, request, run, services_with, two_pods};
 
 const DOCKER: &str = "*filter
 :INPUT ACCEPT [0:0]
@@ -37,6 +40,7 @@ const UFW: &str = "*filter
 :INPUT DROP [0:0]
 :FORWARD DROP [0:0]
 :OUTPUT ACCEPT [0:0]
+:ufw-after-forward - [0:0]
 :ufw-after-input - [0:0]
 :ufw-before-forward - [0:0]
 :ufw-before-input - [0:0]
@@ -47,6 +51,8 @@ const UFW: &str = "*filter
 -A INPUT -j ufw-before-input
 -A INPUT -j ufw-after-input
 -A FORWARD -j ufw-before-forward
+-A FORWARD -j ufw-after-forward
+-A FORWARD -j REJECT
 -A ufw-after-input -p udp -m udp --dport 137 -j ufw-skip-to-policy-input
 -A ufw-before-forward -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
 -A ufw-before-forward -p icmp -m icmp --icmp-type 8 -j ACCEPT
@@ -61,19 +67,14 @@ const UFW: &str = "*filter
 -A ufw-skip-to-policy-input -j DROP
 COMMIT
 ";
-/// Rules that the commands of the remedy add.
-const UFW_REMEDY: &str = "*filter
--A ufw-user-forward -s 10.1.0.0/24 -j ACCEPT
--A ufw-user-forward -d 10.1.0.0/24 -j ACCEPT
--A ufw-user-input -s 10.1.0.0/24 -j ACCEPT
-COMMIT
-";
 
+/// The node's interfaces are in the zone `trusted` already.
 const FIREWALLD: &str = "table inet firewalld {
-    chain filter_IN_public { tcp dport 22 accept; meta l4proto { icmp, ipv6-icmp } accept; reject with icmpx admin-prohibited; }
+    set friends { type ipv4_addr; flags interval; elements = { 198.51.100.64/26 } }
+    chain filter_IN_public { tcp dport 22 accept; ip saddr @friends accept; meta l4proto { icmp, ipv6-icmp } accept; reject with icmpx admin-prohibited; }
     chain filter_FWD_public { reject with icmpx admin-prohibited; }
-    chain filter_INPUT_ZONES { goto filter_IN_public; }
-    chain filter_FORWARD_ZONES { goto filter_FWD_public; }
+    chain filter_INPUT_ZONES { iifname \"brtest*\" accept; goto filter_IN_public; }
+    chain filter_FORWARD_ZONES { iifname \"brtest*\" accept; goto filter_FWD_public; }
     chain filter_INPUT {
         type filter hook input priority filter + 10; policy accept;
         ct state { established, related } accept; ct status dnat accept; iifname lo accept; ct state invalid drop
@@ -88,10 +89,6 @@ const FIREWALLD: &str = "table inet firewalld {
     }
 }
 ";
-/// Rules that the commands of the remedy add.
-const FIREWALLD_REMEDY: &str = "insert rule inet firewalld filter_INPUT_ZONES ip saddr 10.1.0.0/24 accept
-insert rule inet firewalld filter_FORWARD_ZONES ip saddr 10.1.0.0/24 accept
-";
 
 /// Gives a text to a command.
 fn feed(command: &str, text: &str) {
@@ -101,65 +98,175 @@ fn feed(command: &str, text: &str) {
     assert!(child.wait().unwrap().success(), "{command}");
 }
 
-/// Loads rules that cut off pods, checks that their chains are found, and that pods work after exceptions: those that the node
-/// makes, where it may, and the remedies.
-fn check(command: &'static str, rules: &'static str, chains: &'static [&str], remedy: fn(&[BlockingChain])) {
-    on_node(false, move |config| async move {
-        let (network, a, b) = two_pods(&config).await;
-        let other = SocketAddr::new(b.addresses[0], 8080);
-        let pods = PodTraffic { interfaces: config.name.clone(), ranges: config.pod_cidrs.clone() };
-        assert_eq!(find_blocking(&pods).unwrap(), []);
-        feed(command, rules);
-        assert!(!probe(a.netns.as_deref(), other).await.starts_with("b "), "the rules drop nothing");
-        let found = find_blocking(&pods).unwrap();
-        let names: BTreeSet<&str> = found.iter().map(|found| found.chain.as_str()).collect();
-        assert_eq!(names, chains.iter().copied().collect());
-        if found.iter().any(|chain| chain.docker_user.is_some()) {
-            add_exceptions(&found, &pods, &config.run).await.unwrap();
-        } else {
-            remedy(&found);
-        }
-        assert_eq!(find_blocking(&pods).unwrap(), []);
-        assert_eq!(request(a.netns.as_deref(), other).await, "b 10.1.0.2");
-        network.cleanup().await.unwrap();
-        if found.iter().any(|chain| chain.docker_user.is_some()) {
-            assert_eq!(find_blocking(&pods).unwrap(), found, "the exceptions stay");
-            remedy(&found);
-            assert_eq!(find_blocking(&pods).unwrap(), []);
-        }
-    });
+/// A node with two pods, a node port that leads to the second, and another machine on its link.
+struct Host {
+    network: Arc<Network>,
+    firewall: HostFirewall,
+    traffic: PodTraffic,
+    pods: [PodNetwork; 2],
+    neighbour: PathBuf,
 }
 
-/// Runs the remedies as a person would.
-fn run_remedies(found: &[BlockingChain]) {
-    for BlockingChain { remedy, .. } in found {
-        assert!(Command::new("sh").args(["-c", remedy]).status().unwrap().success(), "{remedy}");
+impl Host {
+    async fn start(config: &NetworkConfig) -> Self {
+        let (network, a, b) = two_pods(config).await;
+        let node_port = ServicePort {
+            port: 30080,
+            external: Some(ExternalPolicy::Cluster),
+            ..port("0.0.0.0", &[(b.addresses[0], 8080)])
+        };
+        network.set_services(&services_with([node_port])).await.unwrap();
+
+        let neighbour = config.run.join("neighbour");
+        machine(&neighbour).await;
+        run(&format!("ip link add lan up type veth peer name eth0 netns {}", neighbour.display()));
+        run("ip addr add 198.51.100.1/24 dev lan");
+        for command in ["link set eth0 up", "addr add 198.51.100.2/24 dev eth0", "route add default via 198.51.100.1"] {
+            run(&format!("nsenter --net={} ip {command}", neighbour.display()));
+        }
+
+        let traffic = PodTraffic { interfaces: config.name.clone(), ranges: config.pod_cidrs.clone() };
+        let firewall = HostFirewall::open(&config.name, config.run.clone()).unwrap();
+        Self { network, firewall, traffic, pods: [a, b], neighbour }
+    }
+
+    /// Lets the node adapt to the firewall, and returns the command for what is still blocked.
+    async fn update(&self) -> String {
+        let exposure: Exposure = self.network.exposure().borrow().clone();
+        BlockedTraffic::remedy(&self.firewall.update(&self.traffic).await.unwrap().blocked(
+            &self.traffic,
+            &exposure,
+            true,
+        ))
+    }
+
+    fn second_pod(&self) -> SocketAddr {
+        SocketAddr::new(self.pods[1].addresses[0], 8080)
+    }
+
+    async fn expect_pods_work(&self) {
+        assert_eq!(request(self.pods[0].netns.as_deref(), self.second_pod()).await, "b 10.1.0.2");
+    }
+
+    async fn expect_node_port(&self, is_open: bool) {
+        let (from, to) = (Some(self.neighbour.as_path()), "198.51.100.1:30080".parse().unwrap());
+        let answer = if is_open { request(from, to).await } else { probe(from, to).await };
+        assert_eq!(answer.starts_with("b "), is_open, "{answer}");
+    }
+
+    async fn stop(self) {
+        nix::mount::umount2(&self.neighbour, nix::mount::MntFlags::MNT_DETACH).unwrap();
+        self.network.cleanup().await.unwrap();
+    }
+}
+
+fn rules_of(iptables: &str) -> String {
+    String::from_utf8(Command::new(iptables).arg("-S").output().unwrap().stdout).unwrap()
+}
+
+#[test]
+fn pods_and_node_ports_work_beside_docker() {
+    for iptables in ["iptables-nft", "iptables-legacy"] {
+        on_node(false, move |config| async move {
+            let host = Host::start(&config).await;
+            feed(&format!("{iptables}-restore"), DOCKER);
+            let original = rules_of(iptables);
+            assert_eq!(probe(host.pods[0].netns.as_deref(), host.second_pod()).await, "TimedOut");
+
+            // The exception of an earlier release is replaced.
+            run(&format!("{iptables} -I DOCKER-USER -o brtest+ -j ACCEPT"));
+            assert_eq!(host.update().await, "");
+            host.expect_pods_work().await;
+            host.expect_node_port(true).await;
+
+            // The administrator's rules come first.
+            run(&format!("{iptables} -I DOCKER-USER 1 -i lan -j REJECT"));
+            host.update().await;
+            host.expect_node_port(false).await;
+            run(&format!("{iptables} -D DOCKER-USER 1"));
+
+            host.stop().await;
+            assert_eq!(rules_of(iptables), original);
+        });
     }
 }
 
 #[test]
-fn pods_work_beside_docker() {
-    check("iptables-nft-restore", DOCKER, &["ip filter FORWARD"], run_remedies);
+fn pods_work_beside_ufw_and_docker_and_node_ports_follow_its_rules() {
+    for iptables in ["iptables-nft", "iptables-legacy"] {
+        on_node(false, move |config| async move {
+            let host = Host::start(&config).await;
+            feed(&format!("{iptables}-restore"), DOCKER);
+            host.update().await;
+            feed(&format!("{iptables}-restore --noflush"), UFW);
+
+            assert_eq!(host.update().await, "ufw allow 30080/tcp");
+            let adapted = rules_of(iptables);
+            host.expect_pods_work().await;
+            host.expect_node_port(false).await;
+            assert!(!probe(Some(&host.neighbour), host.second_pod()).await.starts_with("b "), "the pod's own address");
+            host.update().await;
+            assert_eq!(rules_of(iptables), adapted);
+
+            for (source, is_open) in [("198.51.100.3", false), ("198.51.100.0/24", true)] {
+                run(&format!(
+                    "{iptables} -A ufw-user-input -s {source} -p tcp -m multiport --dports 80,30000:32767 -j ACCEPT"
+                ));
+                host.update().await;
+                host.expect_node_port(is_open).await;
+            }
+
+            host.stop().await;
+            assert!(!rules_of(iptables).contains("brtest"));
+        });
+    }
 }
 
+/// Firewalld itself accepts every translated connection.
 #[test]
-fn pods_work_beside_docker_with_iptables_legacy() {
-    check("iptables-legacy-restore", DOCKER, &["iptables-legacy filter FORWARD"], run_remedies);
-}
+fn node_ports_follow_the_rules_of_firewalld() {
+    on_node(false, |config| async move {
+        let host = Host::start(&config).await;
+        feed("nft -f -", FIREWALLD);
+        assert_eq!(
+            host.update().await,
+            "firewall-cmd --permanent --zone=public --add-port=30080/tcp && firewall-cmd --reload"
+        );
+        host.expect_pods_work().await;
+        host.expect_node_port(false).await;
 
-#[test]
-fn pods_work_beside_ufw_after_the_remedy() {
-    check("iptables-nft-restore", UFW, &["ip filter FORWARD", "ip filter INPUT"], |found| {
-        assert!(found.iter().all(|found| found.remedy.starts_with("ufw ")), "{found:?}");
-        feed("iptables-nft-restore --noflush", UFW_REMEDY);
+        run("nft delete table inet brtest-firewall");
+        assert!(host.firewall.restore().await.unwrap());
+        host.expect_node_port(false).await;
+
+        let mut changes = host.network.monitor().firewall_changes();
+        run("nft add element inet firewalld friends { 198.51.100.2 }");
+        changes.changed().await.unwrap();
+        host.update().await;
+        host.expect_node_port(true).await;
+
+        run("nft insert rule inet firewalld filter_IN_public tcp dport 30080 drop");
+        host.update().await;
+        host.expect_node_port(false).await;
+        run("nft delete table inet firewalld");
+        assert_eq!(host.update().await, "");
+        host.expect_node_port(true).await;
+        host.stop().await;
     });
 }
 
 #[test]
-fn pods_work_beside_firewalld_after_the_remedy() {
-    let chains = &["inet firewalld filter_INPUT", "inet firewalld filter_FORWARD"];
-    check("nft -f -", FIREWALLD, chains, |found| {
-        assert!(found.iter().all(|found| found.remedy.starts_with("firewall-cmd ")), "{found:?}");
-        feed("nft -f -", FIREWALLD_REMEDY);
+fn pods_work_beside_another_firewall_after_the_remedy() {
+    on_node(false, |config| async move {
+        let host = Host::start(&config).await;
+        feed("nft -f -", "table inet mine { chain passing { type filter hook forward priority 0; policy drop; }; }");
+        feed("iptables-nft-restore", "*filter\n:INPUT DROP [0:0]\nCOMMIT\n");
+
+        let remedy = host.update().await;
+        assert!(Command::new("sh").args(["-c", &remedy]).status().unwrap().success(), "{remedy}");
+        assert_eq!(host.update().await, "");
+        host.expect_pods_work().await;
+        host.expect_node_port(true).await;
+        host.stop().await;
     });
 }

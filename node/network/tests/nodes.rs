@@ -77,7 +77,8 @@ impl Machine {
 
     /// Passes the ranges of this node and the others to its network.
     async fn set_nodes(&self, others: &[&Machine]) {
-        let neighbour = |one: &&Machine| RemoteNode { addresses: vec![one.address], ranges: vec![one.range] };
+        let neighbour =
+            |one: &&Machine| RemoteNode { addresses: vec![one.address], ranges: vec![one.range], wireguard: None };
         let nodes = ClusterNodes { own_ranges: vec![self.range], remote_nodes: others.iter().map(neighbour).collect() };
         self.run_task(|network| async move { network.set_nodes(&nodes).await.unwrap() }).await;
     }
@@ -343,6 +344,7 @@ fn nodes_with_two_addresses_route_ipv6_directly_on_their_link_and_tunnel_it_over
             nodes.push(RemoteNode {
                 addresses: vec![machine.address, address.parse().unwrap()],
                 ranges: vec![machine.range, IpRange::parse(range).unwrap()],
+                wireguard: None,
             });
         }
 
@@ -363,5 +365,29 @@ fn nodes_with_two_addresses_route_ipv6_directly_on_their_link_and_tunnel_it_over
             let answer = request_until_ready(&pods[0], SocketAddr::new(to.addresses[0], 8081)).await;
             assert_eq!(answer, format!("ipv6 {}", pods[0].addresses[0]), "{routes}");
         }
+    });
+}
+
+/// The kernel of a test machine may lack WireGuard. `cargo xtask test-host` has one with it.
+#[test]
+fn a_node_that_must_encrypt_exchanges_no_clear_text() {
+    run_as_router(|folder| async move {
+        let [a, b, _] = machines(&folder, &V4).await;
+        a.set_nodes(&[&b]).await;
+        b.set_nodes(&[&a]).await;
+        let (near, other) = (a.pod("near").await, b.pod("other").await);
+        let at = |pod: &PodNetwork| SocketAddr::new(pod.addresses[0], 8080);
+        assert!(request(near.netns.as_deref(), at(&other)).await.starts_with("other "));
+
+        // The routes are still there, and the other node knows nothing of the setting.
+        let cluster = [IpRange::parse("10.64.0.0/16").unwrap()];
+        a.run_task(move |network| async move { drop(network.enable_encryption(&cluster).await) }).await;
+        assert_eq!(probe(near.netns.as_deref(), at(&other)).await, "TimedOut");
+        assert_eq!(probe(other.netns.as_deref(), at(&near)).await, "TimedOut");
+        assert!(request(Some(&a.netns), at(&near)).await.starts_with("near "), "the node reaches its own pods");
+
+        a.run_task(|network| async move { network.disable_encryption().await.unwrap() }).await;
+        a.set_nodes(&[&b]).await;
+        assert!(request(other.netns.as_deref(), at(&near)).await.starts_with("near "));
     });
 }

@@ -54,7 +54,7 @@ async fn first_connections(config: NetworkConfig, cluster: &str) {
     }
 
     // A policy for the pod applies to a connection that has waited for it.
-    let filter = PolicyFilter::new(config.name.clone());
+    let filter = PolicyFilter::open(config.name.clone()).unwrap();
     let closed =
         PolicyRules { ingress: [(target.0, Arc::new(AllowedPeers::default()))].into(), ..PolicyRules::default() };
     filter.set(&closed, &network.node_addresses()).await.unwrap();

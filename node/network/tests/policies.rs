@@ -12,7 +12,7 @@ use network::contract::{PodNetwork, Services};
 use network::policies::{AllowedPeers, AllowedPorts, DroppedPackets, PeerGroup, PolicyFilter, PolicyRules, PortRange};
 use network::{Network, NetworkConfig};
 
-use crate::common::{TIMEOUT, on_node, port, request, run_inside, serve};
+use crate::common::{TIMEOUT, on_node, port, request, run, run_inside, serve};
 
 const TCP: u8 = 6;
 const UDP: u8 = 17;
@@ -38,7 +38,12 @@ impl Node {
             serve(&pod, name, 8081).await;
             pods.push(pod);
         }
-        Self { network, filter: PolicyFilter::new(config.name.clone()), pods: pods.try_into().unwrap(), rules: None }
+        Self {
+            network,
+            filter: PolicyFilter::open(config.name.clone()).unwrap(),
+            pods: pods.try_into().unwrap(),
+            rules: None,
+        }
     }
 
     async fn set(&mut self, rules: &PolicyRules) {
@@ -325,18 +330,49 @@ fn pods_are_isolated_until_their_policies_are_known() {
         let closed = PolicyRules { ingress: [(a.ip(), peers(ports([]), []))].into(), ..PolicyRules::default() };
         node.set(&closed).await;
         // The next run of the agent does not know its policies yet.
-        let next = PolicyFilter::new(config.name.clone());
+        node.filter = PolicyFilter::open(config.name.clone()).unwrap();
         node.expect_blocked(2, a).await;
         node.rules = None;
-        next.isolate(&[b.ip()]).await.unwrap();
-        next.isolate(&[b.ip()]).await.unwrap();
+        node.filter.isolate(&[b.ip()]).await.unwrap();
+        node.filter.isolate(&[b.ip()]).await.unwrap();
         node.expect_blocked(2, b).await;
         node.expect_blocked(1, SocketAddr::new(node.address(2), 8080)).await;
         node.expect_blocked(2, a).await;
         assert!(request(None, b).await.starts_with("b "), "the node reaches its pods");
-        next.set(&PolicyRules::default(), &[]).await.unwrap();
+        // The rules of the earlier run cannot be restored, so every pod is isolated.
+        run("nft flush ruleset");
+        assert!(node.filter.restore(&node.network.pod_addresses().await).await.unwrap());
+        node.expect_blocked(2, a).await;
+        node.filter.set(&PolicyRules::default(), &[]).await.unwrap();
         node.expect_open(2, b).await;
         node.expect_open(2, a).await;
         node.network.cleanup().await.unwrap();
+    });
+}
+
+#[test]
+fn a_flush_of_the_ruleset_never_suspends_policies() {
+    on_node(false, |config| async move {
+        let mut node = Node::start(&config).await;
+        let [a, b, _] = [0, 1, 2].map(|pod| SocketAddr::new(node.address(pod), 8080));
+        let closed = PolicyRules { ingress: [(a.ip(), peers(ports([]), []))].into(), ..PolicyRules::default() };
+        node.set(&closed).await;
+        assert!(!node.filter.restore(&[]).await.unwrap());
+
+        let mut deletions = node.network.monitor().deletions();
+        run("nft flush ruleset");
+        tokio::time::timeout(TIMEOUT, deletions.changed()).await.unwrap().unwrap();
+        node.expect_blocked(2, a).await;
+
+        assert!(node.filter.restore(&[]).await.unwrap());
+        node.expect_blocked(2, a).await;
+        node.expect_open(2, b).await;
+
+        // A saved ruleset brings back an outdated table.
+        run("nft flush ruleset; add table inet brtest");
+        assert!(node.filter.restore(&[]).await.unwrap());
+        node.expect_open(2, b).await;
+        node.set(&PolicyRules::default()).await;
+        node.expect_open(2, a).await;
     });
 }

@@ -97,8 +97,11 @@ impl Testbed {
         ));
         run(&format!("{far_net} ip route add {}/{} via {}", plan.own_range.0, plan.own_range.1, plan.node_link[0]));
         let range = |(base, length): (&str, u8)| IpRange { address: base.parse().unwrap(), prefix_length: length };
-        let other =
-            RemoteNode { addresses: vec![plan.node_link[1].parse().unwrap()], ranges: vec![range(plan.remote_range)] };
+        let other = RemoteNode {
+            addresses: vec![plan.node_link[1].parse().unwrap()],
+            ranges: vec![range(plan.remote_range)],
+            wireguard: None,
+        };
         let nodes = ClusterNodes { own_ranges: vec![range(plan.own_range)], remote_nodes: vec![other] };
         network.set_nodes(&nodes).await.unwrap();
         let pod = PodNetwork { netns: Some(far.5.clone()), addresses: vec![plan.remote_pod.parse().unwrap()] };
@@ -274,6 +277,11 @@ fn tables_that_were_damaged_or_left_by_a_killed_agent_are_repaired() {
         assert_ne!(probe(None, at("10.96.0.10", 80)).await, "b 10.1.0.1");
         network.set_services(&services).await.unwrap();
         assert_eq!(ask("10.96.0.10").await, "b 10.1.0.1", "after a restart of the firewall");
+        assert!(network.restore_tables().await.unwrap(), "the deletion is still reported");
+        assert!(!network.restore_tables().await.unwrap());
+        run("nft flush ruleset");
+        assert!(network.restore_tables().await.unwrap());
+        assert_eq!(ask("10.96.0.10").await, "b 10.1.0.1", "without a change of Services");
         // As if the agent was killed between two changes.
         drop(network);
         run("nft flush map ip brtest endpoints");

@@ -1,8 +1,10 @@
 //! Checks: what each fact means for a cluster. They are pure, and do not access the machine.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use network::firewall::BlockedTraffic;
 use runtime_contract::privileges::Privileges;
 
 use super::facts::Facts;
@@ -88,6 +90,7 @@ const CHECKS: &[Check] = &[
     ("firewall", firewall),
     ("seccomp", seccomp),
     ("AppArmor", app_armor),
+    ("SELinux", selinux),
     ("WebAssembly", web_assembly),
     ("disk writes", disk_writes),
     ("disk room", disk_room),
@@ -272,21 +275,22 @@ fn raise(cost: &'static str, state: &SysctlState) -> Shortcoming {
 }
 
 fn firewall(facts: &Facts) -> (String, Outcome) {
-    let (chains, has_cluster) = match &facts.firewall {
+    let (blocked, has_cluster) = match &facts.firewall {
         Err(why) => return for_linux(facts, format!("unknown: {why}"), Outcome::Unchecked),
-        Ok((chains, _)) if chains.is_empty() => {
-            return ("found no rule that drops pod traffic".to_owned(), Outcome::Fine);
+        Ok((blocked, _)) if blocked.is_empty() => {
+            return ("found no rule that blocks the cluster's traffic".to_owned(), Outcome::Fine);
         }
-        Ok((chains, has_cluster)) => (chains, *has_cluster),
+        Ok((blocked, has_cluster)) => (blocked, *has_cluster),
     };
-    let found: Vec<String> = chains.iter().map(|chain| format!("{} drops {}", chain.chain, chain.dropped)).collect();
-    let remedy = if has_cluster {
-        let commands: Vec<&str> = chains.iter().map(|chain| chain.remedy.as_str()).collect();
-        Cow::Owned(commands.join(" && "))
+
+    let found: BTreeSet<String> = blocked.iter().map(ToString::to_string).collect();
+    // The commands for pods name the cluster's interfaces.
+    let remedy = if has_cluster || blocked.iter().all(|blocked| blocked.traffic.starts_with("port ")) {
+        Cow::Owned(BlockedTraffic::remedy(blocked))
     } else {
         Cow::Borrowed("run bireme doctor again after the first bireme up to get the exact command")
     };
-    (found.join("; "), Outcome::Limited(Shortcoming { cost: "pods cannot reach each other or other machines", remedy }))
+    (Vec::from_iter(found).join("; "), Outcome::Limited(Shortcoming { cost: "these connections fail", remedy }))
 }
 
 fn seccomp(facts: &Facts) -> (String, Outcome) {
@@ -303,6 +307,17 @@ fn app_armor(facts: &Facts) -> (String, Outcome) {
     }
     let remedy = "boot with apparmor=1 security=apparmor if you need AppArmor profiles";
     for_linux(facts, "not enabled".to_owned(), limited("pods that request an AppArmor profile are rejected", remedy))
+}
+
+fn selinux(facts: &Facts) -> (String, Outcome) {
+    let cost = "containers get no SELinux labels, so seLinuxOptions have no effect and SELinux does not separate containers; \
+                namespaces, capabilities and seccomp still do. Bireme has not been tested under an enforcing policy";
+    let remedy = "if a container fails with `permission denied`, look for denials with: ausearch -m avc -ts recent";
+    match facts.selinux {
+        None => ("disabled".to_owned(), Outcome::Fine),
+        Some(false) => ("permissive".to_owned(), Outcome::Fine),
+        Some(true) => for_linux(facts, "enforcing".to_owned(), limited(cost, remedy)),
+    }
 }
 
 fn web_assembly(facts: &Facts) -> (String, Outcome) {

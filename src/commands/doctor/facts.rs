@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use network::firewall::BlockingChain;
+use network::firewall::BlockedTraffic;
 use runtime_contract::privileges::Privileges;
 
 use super::sysctls::{self, SysctlState};
@@ -37,6 +37,8 @@ pub(super) struct Facts {
     pub(super) missing_modules: Option<Vec<&'static str>>,
     pub(super) seccomp: bool,
     pub(super) app_armor: bool,
+    /// Whether SELinux is enforcing; `None` if it is disabled.
+    pub(super) selinux: Option<bool>,
     /// Data directory, or its first parent that exists.
     pub(super) directory: PathBuf,
     /// Time of one synchronous write there, or the error.
@@ -57,9 +59,9 @@ pub(super) struct Facts {
     pub(super) conntrack: Vec<SysctlState>,
     /// Whether a node runs in the data directory.
     pub(super) has_running_node: bool,
-    /// Rules of other programs that drop packets of pods, or why they are unknown. Only root can see them.
-    /// With them, whether the data directory has a cluster, so that the names of its interfaces are known.
-    pub(super) firewall: Result<(Vec<BlockingChain>, bool), String>,
+    /// Traffic that the rules of other programs block, or why it is unknown. Only root can see them.
+    /// With it, whether the data directory has a cluster, so that the names of its interfaces are known.
+    pub(super) firewall: Result<(Vec<BlockedTraffic>, bool), String>,
     /// Free bytes of memory.
     pub(super) available_memory: Option<u64>,
     /// Whether the WebAssembly engine can be created, or why not.
@@ -87,6 +89,7 @@ impl Facts {
             seccomp: Path::new("/proc/sys/kernel/seccomp/actions_avail").exists(),
             app_armor: fs::read_to_string("/sys/module/apparmor/parameters/enabled")
                 .is_ok_and(|text| text.starts_with('Y')),
+            selinux: number("/sys/fs/selinux/enforce").map(|mode| mode == 1),
             sync: sync_time(&directory).map_err(|error| error.to_string()),
             free_disk: disk.map(|disk| disk.blocks_available().saturating_mul(disk.fragment_size())),
             disk_capacity: disk.map(|disk| disk.blocks().saturating_mul(disk.fragment_size())),
@@ -103,7 +106,7 @@ impl Facts {
             forwarding: sysctls::forwarding(data),
             conntrack: sysctls::conntrack(),
             has_running_node: sysctls::has_running_node(data),
-            firewall: firewall::find(privileges, data).map_err(|error| format!("{error:#}")),
+            firewall: firewall::find(privileges, data, listen).map_err(|error| format!("{error:#}")),
             available_memory: fs::read_to_string("/proc/meminfo").ok().and_then(|text| available(&text)),
             wasm: wasm::PreloadedEngines::new().map(drop).map_err(|error| error.to_string()),
             leftovers: leftovers(privileges, data),

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::NodeDns;
 use super::names::DNS_SERVICE;
-use super::upstream::{DnsSettings, read_resolv_conf};
+use super::upstream::{DnsSettings, machine_servers};
 use crate::api_watch::{ApiWatch, Change, Changes};
 use crate::events::{EventRecorder, EventType, NewEvent};
 use crate::raw_object::RawApi;
@@ -58,8 +58,8 @@ pub(super) async fn follow(dns: NodeDns, seam: Seam, client: Client, events: Eve
     let mut service = dns.0.service.subscribe();
 
     loop {
-        let resolv_conf = read_resolv_conf(&dns.0.resolv_conf);
-        let upstreams = cluster.settings.upstreams(&resolv_conf, &dns.own_addresses());
+        let own = dns.own_addresses();
+        let upstreams = cluster.settings.upstreams(machine_servers(&dns.0.resolv_conf, &own), &own);
         let has_server = !upstreams.servers.is_empty();
         dns.0.resolver.set_upstreams(upstreams);
         if had_server && !has_server {
@@ -145,7 +145,7 @@ mod tests {
         for expected in ["192.0.2.1:53", "192.0.2.2:53"] {
             let batch = seam.timeout(Duration::from_mins(1), changes.next()).await.unwrap().unwrap();
             cluster.apply(batch, |_, message| panic!("{message}"));
-            let servers = cluster.settings.upstreams("nameserver 192.0.2.2\n", &[]).servers;
+            let servers = cluster.settings.upstreams(vec!["192.0.2.2:53".parse().unwrap()], &[]).servers;
             assert_eq!(servers, [expected.parse::<SocketAddr>().unwrap()]);
         }
         assert!(cluster.config_map.is_none());

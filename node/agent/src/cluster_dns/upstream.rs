@@ -20,7 +20,27 @@ const RESOLVED_SERVERS: &str = "/run/systemd/resolve/resolv.conf";
 const STUB_DOMAINS: &str = "stubDomains";
 const UPSTREAM_SERVERS: &str = "upstreamNameservers";
 
-/// Reads the machine's settings. Instead of systemd-resolved, the servers count that it asks.
+/// Returns the servers that the machine uses, without `own` addresses, which would ask themselves.
+///
+/// systemd-resolved comes first, because only it knows which domains belong to a VPN. The servers behind it follow, for the
+/// names that it refuses, such as those with a single label, and for a node in another network namespace.
+pub(super) fn machine_servers(file: &Path, own: &[IpAddr]) -> Vec<SocketAddr> {
+    let servers = |text: &str| {
+        let texts = ResolvConf::parse(text).servers;
+        texts.iter().filter_map(|text| parse_server(text).ok()).collect::<Vec<_>>()
+    };
+    let (direct, mut behind) =
+        (servers(&std::fs::read_to_string(file).unwrap_or_default()), servers(&read_resolv_conf(file)));
+
+    let is_own = |server: &SocketAddr| own.contains(&server.ip());
+    if direct != behind && !behind.iter().any(is_own) {
+        behind.splice(..0, parse_server(RESOLVED_STUB).ok());
+    }
+    behind.retain(|server| !is_own(server));
+    behind
+}
+
+/// Reads the machine's settings for pods. These cannot reach systemd-resolved, so they get the servers that it asks.
 pub(super) fn read_resolv_conf(file: &Path) -> String {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
     let text = read(file);
@@ -71,13 +91,9 @@ impl DnsSettings {
     }
 
     /// The servers to ask, without `own` addresses, which would ask themselves.
-    pub(super) fn upstreams(&self, resolv_conf: &str, own: &[IpAddr]) -> Upstreams {
+    pub(super) fn upstreams(&self, machine: Vec<SocketAddr>, own: &[IpAddr]) -> Upstreams {
         let is_other = |server: &SocketAddr| !own.contains(&server.ip());
-        let machine = || {
-            let texts = ResolvConf::parse(resolv_conf).servers;
-            texts.iter().filter_map(|text| parse_server(text).ok()).collect()
-        };
-        let servers: Vec<SocketAddr> = self.servers.clone().unwrap_or_else(machine);
+        let servers: Vec<SocketAddr> = self.servers.clone().unwrap_or(machine);
         let stub_domains = self.stub_domains.iter().map(|(name, servers)| {
             let servers = servers.iter().copied().filter(is_other).collect();
             (name.clone(), servers)
@@ -111,9 +127,11 @@ mod tests {
 
     #[test]
     fn servers_of_the_configmap_replace_those_of_the_machine() {
-        let machine = "nameserver 192.0.2.1\nnameserver 10.96.0.10\nnameserver fe80::1%eth0\n";
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "nameserver 192.0.2.1\nnameserver 10.96.0.10\nnameserver fe80::1%eth0\n").unwrap();
         let own = ["10.96.0.10".parse().unwrap()];
-        let servers = |settings: DnsSettings| settings.upstreams(machine, &own).servers;
+        let machine = machine_servers(file.path(), &own);
+        let servers = |settings: DnsSettings| settings.upstreams(machine.clone(), &own).servers;
         assert_eq!(servers(DnsSettings::default()), ["192.0.2.1:53".parse().unwrap()]);
         let others = settings(UPSTREAM_SERVERS, "[\"192.0.2.2:5353\", \"fd00::1\"]").unwrap();
         assert_eq!(servers(others), ["192.0.2.2:5353".parse().unwrap(), "[fd00::1]:53".parse().unwrap()]);
@@ -123,7 +141,7 @@ mod tests {
 
     /// Plays the files of such a machine in a mount namespace, which needs root.
     #[test]
-    fn the_servers_behind_systemd_resolved_are_asked() {
+    fn systemd_resolved_is_asked_before_its_servers_unless_it_asks_the_cluster() {
         let read = std::thread::spawn(|| {
             unshare(CloneFlags::CLONE_NEWNS).unwrap();
             mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>).unwrap();
@@ -133,14 +151,14 @@ mod tests {
             // `/etc/resolv.conf` is a link to this file.
             let stub = folder.join("stub-resolv.conf");
             std::fs::write(&stub, "nameserver 127.0.0.53\noptions edns0 trust-ad\nsearch corp.example\n").unwrap();
-            let without_servers = read_resolv_conf(&stub);
+            let without_servers = machine_servers(&stub, &[]);
             std::fs::write(RESOLVED_SERVERS, "nameserver 192.0.2.1\nnameserver fd00::1\nsearch corp.example\n")
                 .unwrap();
-            [without_servers, read_resolv_conf(&stub)]
+            [without_servers, machine_servers(&stub, &[]), machine_servers(&stub, &["192.0.2.1".parse().unwrap()])]
         });
-        let servers = read.join().unwrap().map(|text| DnsSettings::default().upstreams(&text, &[]).servers);
         let parse = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect::<Vec<SocketAddr>>();
-        assert_eq!(servers, [parse(&["127.0.0.53:53"]), parse(&["192.0.2.1:53", "[fd00::1]:53"])]);
+        let all = ["127.0.0.53:53", "192.0.2.1:53", "[fd00::1]:53"];
+        assert_eq!(read.join().unwrap(), [parse(&all[..1]), parse(&all), parse(&all[2..])]);
     }
 
     #[test]

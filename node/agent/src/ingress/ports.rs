@@ -75,6 +75,10 @@ impl Ports {
             }
         }
 
+        let open = self.ports.iter().filter(|(_, port)| port.listener.is_some()).map(|((number, _), _)| *number);
+        let shared: Vec<u16> = open.filter(|number| tables.service_port(*number).is_none()).collect();
+        self.context.network.set_ingress_ports(&shared);
+
         self.annotations = self.describe(tables, objects);
         let is_published = self.publish().await;
         !is_published || self.ports.values().any(|port| port.listener.is_none())

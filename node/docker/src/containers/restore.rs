@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use runtime_contract::{ContainerState, Runtime, SandboxId, SandboxOwner};
+use tokio::sync::watch;
 
 use super::{Container, ContainerRecord, Phase};
 use crate::engine::Engine;
 use crate::error::{Error, Result, log_failure};
 use crate::spec::Restart;
 
-/// Interval at which the rules are checked, because `nft flush ruleset` would end the isolation of networks.
-const RULES_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Wait before a failed restoration of the rules is tried again.
+const RULES_RETRY: Duration = Duration::from_secs(1);
 
 impl Engine {
     /// Adopts the running containers, records the exits of the others, and applies restart policies.
@@ -32,6 +33,7 @@ impl Engine {
         {
             container.change(|record| record.state.run.iter_mut().for_each(|run| run.interface = None));
         }
+        let deletions = self.network.monitor().deletions();
         self.update_rules().await?;
 
         for container in containers.iter().filter(|container| container.read(|record| record.state.run.is_none())) {
@@ -49,14 +51,18 @@ impl Engine {
             }
         }
 
-        let engine = Arc::clone(self);
-        self.spawn(async move {
-            loop {
-                tokio::time::sleep(RULES_CHECK_INTERVAL).await;
-                log_failure(engine.update_rules().await);
-            }
-        });
+        self.spawn(Arc::clone(self).restore_rules(deletions));
         Ok(())
+    }
+
+    /// Loads the rules again whenever another program deletes them, which would end the isolation of networks.
+    async fn restore_rules(self: Arc<Self>, mut deletions: watch::Receiver<()>) {
+        while deletions.changed().await.is_ok() {
+            while let failure @ Err(_) = self.update_rules().await {
+                log_failure(failure);
+                tokio::time::sleep(RULES_RETRY).await;
+            }
+        }
     }
 
     /// Finishes the creations and removals that were interrupted.

@@ -11,12 +11,11 @@ use api::ip_range::IpRange;
 use super::ContainerEndpoint;
 use crate::elements::{Element, KeyBytes, Value};
 use crate::family::Family;
+use crate::rules::CLOSED;
 
 /// Names of all sets and maps.
 pub(super) const SETS: [&str; 8] =
     ["interfaces", "internal", "containers", "groups", "reachable", "hairpin", "node_ports", "address_ports"];
-/// A chain that exists in every complete table.
-pub(super) const LAST_CHAIN: &str = "nat_postrouting";
 /// Length of an interface name in the kernel's registers (`IFNAMSIZ`).
 const INTERFACE_NAME_SIZE: usize = 16;
 
@@ -118,8 +117,9 @@ fn nat_chains(instance: &str, family: Family) -> [Chain; 3] {
         format!("fib daddr type local dnat {ip} to meta l4proto . th dport map @node_ports"),
     ];
 
-    // Other machines must not reach what is published only on the loopback.
-    let prerouting = [format!("{ip} daddr {loopback} return")].into_iter().chain(publish.clone()).collect();
+    // Other machines must not reach what is published only on the loopback, or what the firewall has closed.
+    let closed = [format!("{ip} daddr {loopback} return"), format!("meta mark & {CLOSED:#x} != 0 return")];
+    let prerouting = closed.into_iter().chain(publish.clone()).collect();
     // IPv6 cannot route packets of the loopback to another interface.
     let unroutable = (family == Family::V6).then(|| format!("{ip} daddr {loopback} return"));
     let postrouting = vec![
@@ -129,7 +129,7 @@ fn nat_chains(instance: &str, family: Family) -> [Chain; 3] {
     [
         ("nat_prerouting", "{ type nat hook prerouting priority -99; }", prerouting),
         ("nat_output", "{ type nat hook output priority -99; }", unroutable.into_iter().chain(publish).collect()),
-        (LAST_CHAIN, "{ type nat hook postrouting priority 101; }", postrouting),
+        ("nat_postrouting", "{ type nat hook postrouting priority 101; }", postrouting),
     ]
 }
 

@@ -1,111 +1,103 @@
-//! Rules as Docker, ufw and firewalld write them, shortened.
+//! The traffic that tables block, and the commands that allow it.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
+use crate::contract::Protocol;
+
+const UFW: &str =
+    "-A INPUT -j ufw-before-input\n-A FORWARD -j ufw-user-forward\n-A ufw-before-input -j ufw-user-input\n";
 
 fn pods() -> PodTraffic {
     PodTraffic { interfaces: "bcdfghj".to_owned(), ranges: vec![("10.64.0.0".parse().unwrap(), 16).into()] }
 }
 
-/// A table of base chains `(name, hook, policy)`, and rules of `(chain, expressions)`.
-fn table(name: &str, chains: &[(&str, &str, &str)], rules: &[(&str, Value)]) -> Value {
-    let chains = chains.iter().map(|(chain, hook, policy)| {
-        json!({"chain": {"family": "ip", "table": name, "name": chain, "type": "filter", "hook": hook, "policy": policy}})
-    });
-    let rules = rules.iter().map(|(chain, expr)| json!({"rule": {"table": name, "chain": chain, "expr": expr}}));
-    json!({ "nftables": chains.chain(rules).collect::<Vec<_>>() })
+/// A node with one port and one neighbour.
+fn exposure(user: PortUser, protocol: Protocol, port: u16) -> Exposure {
+    Exposure {
+        interface: Some(("198.51.100.1".parse().unwrap(), "eth0".to_owned())),
+        ports: [(user, [PortAddress { address: [0; 4].into(), protocol, port }].into())].into(),
+        nodes: ["198.51.100.2".parse().unwrap()].into(),
+        ..Exposure::default()
+    }
 }
 
-fn jump(chain: &str) -> Value {
-    json!([{"counter": {}}, {"jump": {"target": chain}}])
+fn iptables(rules: &str) -> Value {
+    iptables::listing(
+        &format!("*filter\n:INPUT DROP [0:0]\n:FORWARD DROP [9:9]\n{rules}COMMIT\n"),
+        "ip",
+        "iptables-legacy",
+    )
 }
 
-fn accept_if(key: &str, value: &str) -> Value {
-    json!([{"match": {"op": "==", "left": {"meta": {"key": key}}, "right": value}}, {"counter": {}}, {"accept": null}])
+/// A table with an input chain, and rules of `(chain, statements)`.
+fn nftables(name: &str, rules: &[(&str, Value)]) -> Value {
+    let chain = json!({"chain": {"family": "inet", "table": name, "name": "in", "type": "filter", "hook": "input", "policy": "drop"}});
+    let rules =
+        rules.iter().map(|(chain, statements)| json!({"rule": {"table": name, "chain": chain, "expr": statements}}));
+    json!({"nftables": ([chain].into_iter().chain(rules).collect::<Vec<_>>())})
 }
 
-fn accept_range(field: &str, base: &str) -> Value {
-    let left = json!({"payload": {"protocol": "ip", "field": field}});
-    json!([{"match": {"op": "==", "left": left, "right": {"prefix": {"addr": base, "len": 16}}}}, {"accept": null}])
-}
-
-#[test]
-fn docker_blocks_pods_until_its_chain_for_users_accepts_them() {
-    let chains = [("FORWARD", "forward", "drop"), ("INPUT", "input", "accept")];
-    let mut rules = vec![
-        ("FORWARD", jump("DOCKER-USER")),
-        ("FORWARD", accept_if("oifname", "docker0")),
-        ("DOCKER-USER", json!([{"counter": {}}, {"return": null}])),
-    ];
-    let found = blocking_chains(&table("filter", &chains, &rules), &pods());
-    let expected = BlockingChain {
-        chain: "ip filter FORWARD".to_owned(),
-        dropped: "connections between pods",
-        remedy: "iptables -I DOCKER-USER -i 'bcdfghj+' -j ACCEPT && iptables -I DOCKER-USER -o 'bcdfghj+' -j ACCEPT"
-            .to_owned(),
-        docker_user: Some("iptables".to_owned()),
-    };
-    assert_eq!(found, [expected]);
-    rules.insert(0, ("DOCKER-USER", accept_if("iifname", "bcdfghj*")));
-    let found = blocking_chains(&table("filter", &chains, &rules), &pods());
-    assert_eq!(found[0].dropped, "connections from other machines to pods", "half of the remedy");
-    rules.insert(0, ("DOCKER-USER", accept_if("oifname", "bcdfghj*")));
-    assert_eq!(blocking_chains(&table("filter", &chains, &rules), &pods()), []);
+fn remedy(listing: &Value, exposure: &Exposure) -> String {
+    BlockedTraffic::remedy(&ForeignRules(vec![Table::parse(listing)]).blocked(&pods(), exposure, false))
 }
 
 #[test]
-fn ufw_blocks_pods_until_routes_and_connections_are_allowed() {
-    let chains = [("FORWARD", "forward", "drop"), ("INPUT", "input", "drop")];
-    let mut rules = vec![("FORWARD", jump("ufw-user-forward")), ("INPUT", jump("ufw-user-input"))];
-    rules.push(("ufw-user-limit", json!([{"counter": {}}, {"reject": {"type": "icmp"}}])));
-    let remedies: Vec<String> =
-        blocking_chains(&table("filter", &chains, &rules), &pods()).into_iter().map(|found| found.remedy).collect();
-    let expected =
-        ["ufw route allow from 10.64.0.0/16 && ufw route allow to 10.64.0.0/16", "ufw allow from 10.64.0.0/16"];
-    assert_eq!(remedies, expected);
-    rules.push(("ufw-user-forward", accept_range("saddr", "10.64.0.0")));
-    rules.push(("ufw-user-forward", accept_range("daddr", "10.64.0.0")));
-    rules.push(("ufw-user-input", accept_range("saddr", "10.64.0.0")));
-    assert_eq!(blocking_chains(&table("filter", &chains, &rules), &pods()), []);
+fn a_port_behind_ufw_is_named_until_a_rule_allows_it() {
+    let check =
+        |rules: &str| remedy(&iptables(&format!("{UFW}{rules}")), &exposure(PortUser::Service, Protocol::Tcp, 30080));
+    let allow = |options: &str| check(&format!("-A ufw-user-input {options} -j ACCEPT\n"));
+    assert_eq!(check(""), "ufw allow 30080/tcp");
+    for options in
+        ["-p udp -m udp --dport 30080", "-p tcp -m tcp --dport 80", "-i eth1", "-m comment --comment \"a -j b\" -f"]
+    {
+        assert_eq!(allow(options), "ufw allow 30080/tcp", "{options}");
+    }
+    for options in [
+        "-p tcp -m tcp --dport 30080",
+        "-p tcp -m multiport --dports 80,30000:32767",
+        "-s 198.51.100.0/24",
+        "! -i eth1",
+    ] {
+        assert_eq!(allow(options), "", "{options}");
+    }
 }
 
 #[test]
-fn firewalld_rejects_pods_at_the_end_of_a_chain_that_accepts() {
-    let state = json!({"match": {"op": "in", "left": {"ct": {"key": "state"}}, "right": ["established", "related"]}});
-    let rules = [
-        ("filter_FORWARD", json!([state, {"accept": null}])),
-        ("filter_FORWARD", json!([{"reject": {"type": "icmpx", "expr": "admin-prohibited"}}])),
-    ];
-    let found = blocking_chains(&table("firewalld", &[("filter_FORWARD", "forward", "accept")], &rules), &pods());
+fn the_traffic_of_nodes_is_allowed_only_for_them() {
+    let tunnel = exposure(PortUser::Vxlan, Protocol::Udp, 4789);
+    assert_eq!(remedy(&iptables(UFW), &tunnel), "ufw allow from 198.51.100.2 to any port 4789 proto udp");
+
+    let direct = Exposure { has_direct_routes: true, ..Exposure::default() };
     assert_eq!(
-        found[0].remedy,
-        "firewall-cmd --permanent --zone=trusted --add-source=10.64.0.0/16 && firewall-cmd --reload"
+        remedy(&iptables(UFW), &direct),
+        "ufw allow from 10.64.0.0/16 && ufw route allow from 10.64.0.0/16 to 10.64.0.0/16"
     );
 }
 
 #[test]
-fn other_firewalls_are_named_with_the_interfaces_to_accept() {
-    let found = blocking_chains(&table("mine", &[("in", "input", "drop")], &[]), &pods());
-    assert_eq!(found[0].remedy, "accept packets there whose iifname is \"bcdfghj*\"");
-    assert_eq!(blocking_chains(&table("mine", &[("in", "input", "accept")], &[]), &pods()), []);
+fn a_port_behind_firewalld_is_opened_in_the_zone_of_its_interface() {
+    let from_eth0 = json!({"match": {"op": "==", "left": {"meta": {"key": "iifname"}}, "right": "eth0"}});
+    let rules = [
+        ("in", json!([{"jump": {"target": "filter_IN_policy_allow-host-ipv6"}}])),
+        ("in", json!([from_eth0, {"goto": {"target": "filter_IN_work"}}])),
+        ("in", json!([{"goto": {"target": "filter_IN_public"}}])),
+    ];
+    assert_eq!(
+        remedy(&nftables("firewalld", &rules), &exposure(PortUser::Ingress, Protocol::Tcp, 80)),
+        "firewall-cmd --permanent --zone=work --add-port=80/tcp && firewall-cmd --reload"
+    );
 }
 
 #[test]
-fn rules_of_iptables_legacy_are_followed_like_others() {
-    let rules = |exception: &str| {
-        let text = format!(
-            "# Generated by iptables-save v1.8.9\n*filter\n:INPUT ACCEPT [0:0]\n:FORWARD DROP [9:9]\n:DOCKER-USER - [0:0]\n\
-             -A FORWARD -j DOCKER-USER\n-A FORWARD -o docker0 -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT\n\
-             -A FORWARD ! -i docker0 -p tcp -m comment --comment \"a \\\"quoted\\\" -j ACCEPT\" -j ACCEPT\n\
-             {exception}-A DOCKER-USER -j RETURN\nCOMMIT\n"
-        );
-        blocking_chains(&legacy::listing(&text, "ip", "iptables-legacy"), &pods())
-    };
-    let found = rules("");
-    assert_eq!((found.len(), found[0].chain.as_str()), (1, "iptables-legacy filter FORWARD"));
-    assert!(found[0].remedy.starts_with("iptables-legacy -I DOCKER-USER -i 'bcdfghj+' -j ACCEPT && "));
-    assert_eq!(rules("-A DOCKER-USER -i bcdfghj+ -j ACCEPT\n-A DOCKER-USER -o bcdfghj+ -j ACCEPT\n"), []);
-    assert_eq!(rules("-A DOCKER-USER -s 10.64.0.0/16 -j ACCEPT\n-A DOCKER-USER -d 10.64.0.0/16 -j ACCEPT\n"), []);
-    assert_eq!(rules("-A DOCKER-USER ! -i docker0 -j ACCEPT\n"), []);
+fn other_firewalls_get_the_commands_of_their_own_program() {
+    let api = exposure(PortUser::Api, Protocol::Tcp, 6443);
+    assert_eq!(
+        remedy(&nftables("mine", &[]), &api),
+        "nft insert rule inet mine in iifname '\"bcdfghj*\"' accept && nft insert rule inet mine in tcp dport 6443 accept"
+    );
+    assert_eq!(
+        remedy(&iptables("-A INPUT -i bcdfghj+ -j ACCEPT\n-A FORWARD -j DOCKER-USER\n"), &api),
+        "iptables-legacy -I INPUT -p tcp --dport 6443 -j ACCEPT"
+    );
 }

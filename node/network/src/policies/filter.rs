@@ -15,9 +15,12 @@ use tokio::time::timeout;
 use super::super::config::node_addresses;
 use super::super::contract::ClusterNodes;
 use super::super::error::NetworkError;
+use super::super::family::INET;
+use super::super::netlink::NetlinkSocket;
 use super::super::nft;
-use super::PolicyRules;
+use super::super::tables::TableHandle;
 use super::ruleset::{Ruleset, render_isolation};
+use super::{PolicyRules, guard};
 
 /// Timeout for reading the counters.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,16 +39,76 @@ pub struct DroppedPackets {
 pub struct PolicyFilter {
     /// [`crate::NetworkConfig::name`].
     name: String,
-    /// Content of the table. `None` until the first rules are complete: those of an earlier run stay so long.
-    loaded: Mutex<Option<Ruleset>>,
+    table: Mutex<PolicyTable>,
     other_nodes: std::sync::Mutex<Vec<IpAddr>>,
+}
+
+/// The kernel's table, as far as this process knows it.
+#[derive(Debug)]
+struct PolicyTable {
+    name: String,
+    /// It also owns the [`guard`].
+    socket: NetlinkSocket,
+    /// `None` until the first rules are complete: those of an earlier run stay so long.
+    content: Option<Ruleset>,
+    handle: Option<TableHandle>,
+    is_guarded: bool,
+}
+
+impl PolicyTable {
+    fn current_handle(&self) -> Result<Option<TableHandle>, NetworkError> {
+        TableHandle::of(&self.socket, INET, &self.name)
+    }
+
+    fn has_rules(&self) -> bool {
+        self.content.as_ref().is_some_and(|content| *content != Ruleset::default())
+    }
+
+    /// Whether another program has deleted the table, or replaced it.
+    fn was_deleted(&self) -> Result<bool, NetworkError> {
+        let current = self.current_handle()?;
+        Ok(current != self.handle || current.is_none() && self.has_rules())
+    }
+
+    /// Replaces the table, whatever it contains.
+    async fn replace(&mut self, content: Ruleset) -> Result<(), NetworkError> {
+        // The guard would drop everything without the table.
+        if self.is_guarded && content == Ruleset::default() {
+            guard::delete(&self.socket, &self.name)
+                .map_err(NetworkError::io("delete the guard of network policies"))?;
+            self.is_guarded = false;
+        }
+
+        nft::load(&self.name, &content.render(&self.name)).await?;
+        self.content = Some(content);
+        self.handle = self.current_handle()?;
+
+        if !self.is_guarded && self.has_rules() {
+            let warn = |error: &io::Error| {
+                tracing::warn!(%error, "a flush of the nftables ruleset suspends network policies until they are restored");
+            };
+            self.is_guarded = guard::create(&self.socket, &self.name).inspect_err(warn).is_ok();
+        }
+        Ok(())
+    }
+
+    async fn isolate(&mut self, pods: &[IpAddr]) -> Result<(), NetworkError> {
+        nft::load(&self.name, &render_isolation(&self.name, pods)).await?;
+        self.handle = self.current_handle()?;
+        Ok(())
+    }
 }
 
 impl PolicyFilter {
     /// Changes nothing yet.
-    #[must_use]
-    pub fn new(name: String) -> Self {
-        Self { name, loaded: Mutex::default(), other_nodes: std::sync::Mutex::default() }
+    ///
+    /// # Errors
+    /// When the kernel has no nftables.
+    pub fn open(name: String) -> Result<Self, NetworkError> {
+        let socket = NetlinkSocket::netfilter().map_err(NetworkError::io("open a netfilter socket"))?;
+        let handle = TableHandle::of(&socket, INET, &name)?;
+        let table = PolicyTable { name: name.clone(), socket, content: None, handle, is_guarded: false };
+        Ok(Self { name, table: Mutex::new(table), other_nodes: std::sync::Mutex::default() })
     }
 
     /// Remembers the nodes of the cluster.
@@ -68,15 +131,15 @@ impl PolicyFilter {
     pub fn set<'a>(&'a self, rules: &'a PolicyRules, node: &'a [IpAddr]) -> BoxFuture<'a, Result<(), NetworkError>> {
         Box::pin(async move {
             let new = Ruleset::of(rules, node, &self.name);
-            let mut loaded = self.loaded.lock().await;
-            if loaded.as_ref() == Some(&new) {
+            let mut table = self.table.lock().await;
+            if table.content.as_ref() == Some(&new) {
                 return Ok(());
             }
             let none = Ruleset::default();
-            if let Some(old) = loaded.as_ref().filter(|old| **old != none && new != none) {
+            if let Some(old) = table.content.as_ref().filter(|old| **old != none && new != none) {
                 match nft::load(&self.name, &new.render_changes(old, &self.name)).await {
                     Ok(()) => {
-                        *loaded = Some(new);
+                        table.content = Some(new);
                         return Ok(());
                     }
                     Err(error) => {
@@ -84,9 +147,26 @@ impl PolicyFilter {
                     }
                 }
             }
-            nft::load(&self.name, &new.render(&self.name)).await?;
-            *loaded = Some(new);
-            Ok(())
+            table.replace(new).await
+        })
+    }
+
+    /// Loads the rules again if another program has deleted them, and returns whether that was so. If they were those of an
+    /// earlier run, `pods` are isolated instead.
+    ///
+    /// # Errors
+    /// When `nft` is missing or fails.
+    pub fn restore<'a>(&'a self, pods: &'a [IpAddr]) -> BoxFuture<'a, Result<bool, NetworkError>> {
+        Box::pin(async move {
+            let mut table = self.table.lock().await;
+            if !table.was_deleted()? {
+                return Ok(false);
+            }
+            match table.content.clone() {
+                Some(content) => table.replace(content).await?,
+                None => table.isolate(pods).await?,
+            }
+            Ok(true)
         })
     }
 
@@ -95,20 +175,20 @@ impl PolicyFilter {
     /// # Errors
     /// When `nft` is missing or fails.
     pub async fn isolate(&self, pods: &[IpAddr]) -> Result<(), NetworkError> {
-        let loaded = self.loaded.lock().await;
-        if loaded.is_some() {
+        let mut table = self.table.lock().await;
+        if table.content.is_some() {
             return Ok(());
         }
-        nft::load(&self.name, &render_isolation(&self.name, pods)).await
+        table.isolate(pods).await
     }
 
-    /// Reads the counters of dropped packets; zeros if there are no rules. Notices if somebody has removed the rules.
+    /// Reads the counters of dropped packets; zeros if there are no rules.
     ///
     /// # Errors
     /// When `nft` is missing or fails.
     pub fn dropped(&self) -> BoxFuture<'_, Result<DroppedPackets, NetworkError>> {
         Box::pin(async move {
-            if self.loaded.lock().await.as_ref().is_none_or(|ruleset| *ruleset == Ruleset::default()) {
+            if !self.table.lock().await.has_rules() {
                 return Ok(DroppedPackets::default());
             }
             let mut nft = Command::new("nft");
@@ -118,8 +198,7 @@ impl PolicyFilter {
             let output =
                 output.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(NetworkError::io(attempt))?;
             if !output.status.success() {
-                // Somebody has removed the table, as `nft flush ruleset` does. The next call of `set` restores it.
-                *self.loaded.lock().await = None;
+                // Another program has just deleted the table.
                 return Ok(DroppedPackets::default());
             }
             let listed: Listing = serde_json::from_slice(&output.stdout).map_err(NetworkError::io(attempt))?;

@@ -10,6 +10,8 @@ use std::sync::Arc;
 
 use super::super::allocation::fnv;
 use super::super::rules::RELAYED;
+use super::super::tables::render_removal;
+use super::guard::CHECKED;
 use super::{AllowedPeers, AllowedPorts, PolicyRules, PortRange};
 
 /// Protocols and ports of the node's DNS server.
@@ -43,11 +45,6 @@ pub(super) struct Ruleset {
     /// Hook and rules of each chain.
     chains: BTreeMap<String, (&'static str, Vec<String>)>,
     sets: BTreeMap<String, Elements>,
-}
-
-/// Writes the transaction that removes the table, whether or not it exists.
-pub(crate) fn render_removal(name: &str) -> String {
-    format!("add table inet {name}\ndelete table inet {name}\n")
 }
 
 /// Writes the transaction that isolates pods until their policies are known: nobody but their node reaches them, and
@@ -221,7 +218,8 @@ impl Ruleset {
         let spoofed = format!(
             "iifname \"{name}*\" iifname != \"{name}-vxlan\" fib saddr . iif oif missing counter name egress drop"
         );
-        let mut forward = vec![established.clone(), spoofed];
+        let checked = format!("meta mark set meta mark | {CHECKED:#x}");
+        let mut forward = vec![established.clone(), checked.clone(), spoofed];
         for (family, keyword) in [(4, "ip"), (6, "ip6")] {
             forward.push(format!("{keyword} saddr . {keyword} daddr @self{family} accept"));
         }
@@ -236,6 +234,7 @@ impl Ruleset {
         let of_pods = format!("iifname \"{name}*\" iifname != \"{name}-*\"");
         let mut input = vec![
             established,
+            checked,
             format!("{NEIGHBOR_DISCOVERY} accept"),
             format!("{of_pods} ip6 saddr fe80::/10 counter name egress drop"),
             format!("{of_pods} fib saddr . iif oif missing counter name egress drop"),

@@ -1,6 +1,5 @@
 //! Tests of the checks, with facts of imaginary machines.
 
-use network::firewall::BlockingChain;
 use network::sysctls;
 
 use super::*;
@@ -20,6 +19,7 @@ fn machine() -> Facts {
         missing_modules: Some(Vec::new()),
         seccomp: true,
         app_armor: true,
+        selinux: None,
         directory: "/var/lib".into(),
         sync: Ok(Duration::from_micros(200)),
         free_disk: Some(1 << 40),
@@ -129,17 +129,23 @@ fn without_root_only_the_needs_of_wasm_count() {
 
 #[test]
 fn a_firewall_that_drops_packets_of_pods_is_named_with_its_remedy() {
-    let chain = BlockingChain {
-        chain: "ip filter FORWARD".to_owned(),
-        dropped: "connections between pods",
-        remedy: "iptables -I DOCKER-USER -i 'b+' -j ACCEPT".to_owned(),
-        docker_user: Some("iptables".to_owned()),
-    };
-    check(|facts| facts.firewall = Ok((vec![chain.clone()], true)), &["firewall"], &[]);
+    let command = "firewall-cmd --permanent --zone=trusted --add-source=10.64.0.0/16";
+    let blocked = ["connections between pods", "connections from pods to this machine"].map(|traffic| BlockedTraffic {
+        firewall: "firewalld".to_owned(),
+        traffic: traffic.to_owned(),
+        commands: vec![command.to_owned()],
+    });
+    check(|facts| facts.firewall = Ok((blocked.to_vec(), true)), &["firewall"], &[]);
     let report =
-        |has_cluster| report::table(&all(&Facts { firewall: Ok((vec![chain.clone()], has_cluster)), ..machine() }));
-    assert!(report(true).contains("fix:    iptables -I DOCKER-USER"), "{}", report(true));
+        |has_cluster| report::table(&all(&Facts { firewall: Ok((blocked.to_vec(), has_cluster)), ..machine() }));
+    assert!(report(true).contains(&format!("fix:    {command} && firewall-cmd --reload\n")), "{}", report(true));
     assert!(report(false).contains("after the first bireme up"), "{}", report(false));
+}
+
+#[test]
+fn only_enforcing_selinux_is_a_limitation() {
+    check(|facts| facts.selinux = Some(true), &["SELinux"], &[]);
+    check(|facts| facts.selinux = Some(false), &[], &[]);
 }
 
 #[test]

@@ -1,54 +1,71 @@
-//! Rules of `iptables-legacy`, which `nft` does not list: the kernel keeps them apart, and packets pass both.
+//! Reads the table `filter` of iptables, which has two backends. The kernel keeps the rules of `iptables-legacy` apart from
+//! nftables, and packets pass both.
 
 use std::io;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use serde_json::{Value, json};
 
-/// Families, with the kernel's file of their tables and the programs that print them.
-const FAMILIES: [(&str, &str, &str, [&str; 2]); 2] = [
-    ("ip", "ip_tables_names", "iptables-legacy", ["iptables-legacy-save", "iptables-save"]),
-    ("ip6", "ip6_tables_names", "ip6tables-legacy", ["ip6tables-legacy-save", "ip6tables-save"]),
-];
+use super::ruleset::output_of;
+
+/// Families, with the kernel's file of their legacy tables and the name of their program.
+const FAMILIES: [(&str, &str, &str); 2] =
+    [("ip", "ip_tables_names", "iptables"), ("ip6", "ip6_tables_names", "ip6tables")];
 /// The only table in which packets are dropped.
 const TABLE: &str = "filter";
-/// Word in the first line of programs that print the rules which `nft` lists too.
-const NOT_LEGACY: &str = "nf_tables";
+/// Word in the first line that the nftables backend prints.
+const NFTABLES: &str = "(nf_tables)";
 
-/// The rules of each family that has any, in the form of `nft -j`, with the program that changes them. The network
-/// namespace is that of the calling thread.
-///
-/// # Errors
-/// When the rules cannot be printed.
-pub(super) fn list() -> io::Result<Vec<Value>> {
-    let mut listings = Vec::new();
-    for (family, names, program, printers) in FAMILIES {
-        // Asking for a table creates it, so the kernel says first whether it is in use.
+/// Whether any program uses the legacy backend, whose changes the kernel does not announce.
+#[must_use]
+pub fn has_legacy_rules() -> bool {
+    legacy_families().next().is_some()
+}
+
+/// Asking for a legacy table creates it, so the kernel must say first whether it is in use.
+fn legacy_families() -> impl Iterator<Item = (&'static str, &'static str)> {
+    FAMILIES.into_iter().filter_map(|(family, names, program)| {
         let in_use = std::fs::read_to_string(format!("/proc/thread-self/net/{names}")).unwrap_or_default();
-        if !in_use.lines().any(|name| name == TABLE) {
-            continue;
-        }
-        let text = printers.into_iter().find_map(|printer| match save(printer) {
-            Ok(text) => (!text.lines().next().unwrap_or_default().contains(NOT_LEGACY)).then_some(Ok(text)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => Some(Err(error)),
-        });
-        if let Some(text) = text.transpose()? {
-            listings.push(listing(&text, family, program));
-        }
-    }
-    Ok(listings)
+        in_use.lines().any(|name| name == TABLE).then_some((family, program))
+    })
 }
 
-fn save(printer: &str) -> io::Result<String> {
-    let output = Command::new(printer).args(["-t", TABLE]).stdin(Stdio::null()).output()?;
-    if !output.status.success() {
-        return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+/// Returns the rules of both backends.
+pub(super) fn list() -> io::Result<Vec<Value>> {
+    let nftables = FAMILIES.into_iter().filter_map(|(family, ..)| list_nftables(family, TABLE));
+    Ok(list_legacy()?.into_iter().chain(nftables).collect())
 }
 
-/// Converts the text of `iptables-save`.
+/// Returns the legacy rules of each family that has any, in the form of `nft -j`.
+pub(super) fn list_legacy() -> io::Result<Vec<Value>> {
+    legacy_families().filter_map(|(family, program)| save(family, program, "legacy").transpose()).collect()
+}
+
+/// Returns the rules of an nftables table, if iptables has written it and is installed.
+pub(super) fn list_nftables(family: &str, table: &str) -> Option<Value> {
+    let (.., program) = FAMILIES.into_iter().find(|(known, ..)| *known == family && table == TABLE)?;
+    save(family, program, "nft").ok().flatten()
+}
+
+/// Runs the program of a backend. A machine with only one backend may have it under the plain name.
+fn save(family: &str, program: &str, backend: &str) -> io::Result<Option<Value>> {
+    for program in [&format!("{program}-{backend}"), program] {
+        let text = match output_of(Command::new(format!("{program}-save")).args(["-t", TABLE])) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            text => text?,
+        };
+        // It prints no chain of a table that was written with `nft`.
+        let is_complete = text.lines().any(|line| line.starts_with(":FORWARD "));
+        if is_complete
+            && text.lines().any(|line| line.starts_with('#') && line.contains(NFTABLES)) == (backend == "nft")
+        {
+            return Ok(Some(listing(&text, family, program)));
+        }
+    }
+    Ok(None)
+}
+
+/// Converts the text of `iptables-save`. Each rule keeps its line in the field `text`.
 pub(super) fn listing(text: &str, family: &str, program: &str) -> Value {
     let objects = text.lines().filter_map(|line| {
         if let Some(chain) = line.strip_prefix(':') {
@@ -66,7 +83,7 @@ pub(super) fn listing(text: &str, family: &str, program: &str) -> Value {
         }
         let words = words(line.strip_prefix("-A ")?);
         let (chain, conditions) = words.split_first()?;
-        Some(json!({"rule": {"table": TABLE, "chain": chain, "expr": statements(conditions, family)}}))
+        Some(json!({"rule": {"table": TABLE, "chain": chain, "expr": statements(conditions, family), "text": line}}))
     });
     json!({"nftables": objects.collect::<Vec<_>>(), "program": program})
 }
@@ -112,13 +129,21 @@ fn statements(options: &[String], family: &str) -> Vec<Value> {
                 let field = if option == "-s" { "saddr" } else { "daddr" };
                 condition(json!({"payload": {"protocol": family, "field": field}}), range(value()));
             }
+            "-p" => condition(json!({"meta": {"key": "l4proto"}}), json!(value())),
+            "--dport" | "--dports" => {
+                condition(json!({"payload": {"protocol": "th", "field": "dport"}}), ports(value()));
+            }
+            "--sport" | "--sports" => {
+                condition(json!({"payload": {"protocol": "th", "field": "sport"}}), ports(value()));
+            }
             "--ctstate" | "--state" => {
                 let states: Vec<String> = value().split(',').map(str::to_lowercase).collect();
                 condition(json!({"ct": {"key": "state"}}), json!(states));
             }
             // Only its own options restrict a rule.
             "-m" | "--comment" => drop(value()),
-            "--dst-type" if value() == "LOCAL" => statements.push(json!({"xt": {"name": "addrtype"}})),
+            // ufw begins with this test for packets to the machine, and ports of Services count as the machine's.
+            "--dst-type" if value() == "LOCAL" && operator == "==" => {}
             "-g" => {
                 statements.push(json!({"goto": {"target": value()}}));
                 break;
@@ -139,6 +164,16 @@ fn statements(options: &[String], family: &str) -> Vec<Value> {
         operator = "==";
     }
     statements
+}
+
+/// Converts a list such as `80,443,30000:32767`.
+fn ports(text: &str) -> Value {
+    let number = |text: &str| text.parse::<u16>().unwrap_or_default();
+    let ports = text.split(',').map(|item| match item.split_once(':') {
+        Some((first, last)) => json!({"range": [number(first), number(last)]}),
+        None => json!(number(item)),
+    });
+    json!({"set": ports.collect::<Vec<_>>()})
 }
 
 fn range(text: &str) -> Value {

@@ -1,0 +1,153 @@
+//! Exceptions for the node's own pods in the firewalls that it knows. They open nothing to other machines.
+//!
+//! In iptables they follow the administrator's own rules, so they override only the default policy. Firewalld owns its table,
+//! so there the node's interfaces join the zone `trusted`, until firewalld stops.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use super::PodTraffic;
+use super::iptables;
+use super::ruleset::{Manager, Statement, Table, text};
+use crate::allocation::fnv;
+use crate::error::NetworkError;
+use crate::program;
+
+/// Seconds to wait for other programs that change iptables.
+const LOCK_SECONDS: &str = "10";
+/// The command line of firewalld.
+const FIREWALL_CMD: &str = "firewall-cmd";
+
+/// Rules for a built-in chain of iptables.
+struct Exceptions {
+    chain: &'static str,
+    /// They follow the rule that leads to this chain.
+    after: String,
+    conditions: Vec<String>,
+}
+
+/// Brings the exceptions up to date with the tables, and returns whether that changed anything.
+pub(super) async fn update(tables: &[Table], pods: &PodTraffic, run: &Path) -> Result<bool, NetworkError> {
+    let mut has_changed = false;
+    for table in tables {
+        if let Some(program) = &table.iptables
+            && let Some(changes) = iptables_changes(table, &pods.interfaces, &wanted(table, pods))
+        {
+            record(run, program)?;
+            restore(program, &changes).await?;
+            has_changed = true;
+        } else if table.manager() == Manager::Firewalld && !names_interfaces(table, &pods.interfaces) {
+            record(run, FIREWALL_CMD)?;
+            let added = change_trusted_zone("--add-interface", &pods.interfaces).await;
+            added.map_err(NetworkError::io("add the interfaces of pods to the zone `trusted` of firewalld"))?;
+            has_changed = true;
+        }
+    }
+    Ok(has_changed)
+}
+
+/// Removes the exceptions that are left.
+pub(crate) async fn remove_exceptions(run: &Path, interfaces: &str) -> Result<(), NetworkError> {
+    let file = record_file(run);
+    let programs = match std::fs::read_to_string(&file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        programs => programs.map_err(NetworkError::io(format!("read {}", file.display())))?,
+    };
+
+    if programs.lines().any(|program| program == FIREWALL_CMD)
+        && let Err(error) = change_trusted_zone("--remove-interface", interfaces).await
+    {
+        tracing::debug!(%error, "cannot remove the interfaces of pods from firewalld, which may have stopped");
+    }
+    for table in iptables::list().map_err(NetworkError::io("list the rules of iptables"))?.iter().map(Table::parse) {
+        if let Some((program, changes)) = table.iptables.as_ref().zip(iptables_changes(&table, interfaces, &[])) {
+            restore(program, &changes).await?;
+        }
+    }
+    std::fs::remove_file(&file).map_err(NetworkError::io(format!("remove {}", file.display())))
+}
+
+fn wanted(table: &Table, pods: &PodTraffic) -> Vec<Exceptions> {
+    let (from_pods, to_pods) = (format!("-i {}+", pods.interfaces), format!("-o {}+", pods.interfaces));
+    // A connection to a node port has passed the mirror if it is translated. Its pod can be on another node.
+    let translated = |condition: &str| format!("{condition} -m conntrack --ctstate DNAT");
+    let ranges = || pods.ranges.iter().filter(|range| table.applies_to(range.address));
+    let to_any_pod = ranges().map(|range| translated(&format!("-d {range}")));
+
+    match table.manager() {
+        Manager::Ufw => {
+            let prefix = if table.family == "ip6" { "ufw6" } else { "ufw" };
+            let forwarded = [from_pods.clone(), translated(&to_pods)].into_iter().chain(to_any_pod).collect();
+            let chains = [("INPUT", vec![from_pods]), ("FORWARD", forwarded), ("OUTPUT", vec![to_pods])];
+            let after = |chain: &str| format!("{prefix}-after-{}", chain.to_lowercase());
+            chains.map(|(chain, conditions)| Exceptions { chain, after: after(chain), conditions }).into()
+        }
+        // Docker drops what it does not know, including replies. That is no decision of the administrator.
+        Manager::Docker => {
+            let replies = ranges().map(|range| translated(&format!("-s {range}")));
+            let conditions = [from_pods, to_pods].into_iter().chain(to_any_pod).chain(replies).collect();
+            vec![Exceptions { chain: "FORWARD", after: "DOCKER-USER".to_owned(), conditions }]
+        }
+        Manager::Firewalld | Manager::Other => Vec::new(),
+    }
+}
+
+/// Writes the input of `iptables-restore` that replaces the node's rules by the wanted ones; `None` if they are in place.
+fn iptables_changes(table: &Table, name: &str, wanted: &[Exceptions]) -> Option<String> {
+    // iptables prints rules in a form of its own, so they are recognized by a comment that changes with them.
+    let conditions: Vec<&str> = wanted.iter().flat_map(|it| &it.conditions).map(String::as_str).collect();
+    let comment = format!("bireme-{name}-{:016x}", fnv(conditions.concat().as_bytes()));
+    let is_own = |rule: &&Value| {
+        let line = text(rule, "text");
+        let of_earlier_release = ["-i", "-o"].map(|option| format!("-A DOCKER-USER {option} {name}+ -j ACCEPT"));
+        line.contains(&format!("bireme-{name}-")) || of_earlier_release.iter().any(|known| known == line)
+    };
+    let present: Vec<&str> = table.rules.values().flatten().filter(is_own).map(|rule| text(rule, "text")).collect();
+    if present.len() == conditions.len() && present.iter().all(|line| line.contains(&comment)) {
+        return None;
+    }
+
+    let mut lines: Vec<String> = present.iter().map(|line| line.replacen("-A", "-D", 1)).collect();
+    for Exceptions { chain, after, conditions } in wanted {
+        let rules = table.rules_of(chain);
+        let end = table.position_of_jump(chain, after).map_or(rules.len(), |position| position + 1);
+        let number = rules[..end].iter().filter(|rule| !is_own(rule)).count() + 1;
+        lines.extend(
+            conditions.iter().map(|it| format!("-I {chain} {number} {it} -m comment --comment {comment} -j ACCEPT")),
+        );
+    }
+    Some(format!("*filter\n{}\nCOMMIT\n", lines.join("\n")))
+}
+
+async fn restore(iptables: &str, changes: &str) -> Result<(), NetworkError> {
+    let program = format!("{iptables}-restore");
+    let changed = program::run(&program, &["--noflush", "-w", LOCK_SECONDS], changes).await;
+    changed.map_err(NetworkError::io(format!("change the exceptions for pods with {program}")))
+}
+
+/// Whether the node's interfaces are in a zone. One that the administrator has chosen stays.
+fn names_interfaces(table: &Table, interfaces: &str) -> bool {
+    let pattern = format!("{interfaces}*");
+    let mut statements = table.rules.values().flatten().flat_map(|rule| Statement::of_rule(rule, false));
+    statements.any(|statement| matches!(statement, Statement::Condition(condition) if condition["right"] == pattern))
+}
+
+async fn change_trusted_zone(option: &str, interfaces: &str) -> io::Result<()> {
+    Ok(program::run(FIREWALL_CMD, &["--zone=trusted", &format!("{option}={interfaces}+")], "").await?)
+}
+
+/// Notes a program before it adds exceptions, so that they are removed even after a crash.
+fn record(run: &Path, program: &str) -> Result<(), NetworkError> {
+    let file = record_file(run);
+    let noted = std::fs::read_to_string(&file).unwrap_or_default();
+    let programs: Vec<&str> = noted.lines().filter(|other| *other != program).chain([program]).collect();
+    let written = std::fs::create_dir_all(run).and_then(|()| std::fs::write(&file, programs.join("\n")));
+    written.map_err(NetworkError::io(format!("write {}", file.display())))
+}
+
+/// The file that names those programs. Earlier releases, which knew only Docker, have chosen its name.
+fn record_file(run: &Path) -> PathBuf {
+    run.join("docker-user")
+}

@@ -1,0 +1,114 @@
+//! The parts of a node's network that concern its machine: encryption, other programs' changes, and open ports.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use api::ip_range::IpRange;
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+
+use super::Network;
+use crate::contract::{ClusterNodes, PortAddress, Protocol, WireGuardEndpoint};
+use crate::error::NetworkError;
+use crate::firewall::{Exposure, PortUser};
+use crate::monitor::RulesetMonitor;
+use crate::mtu;
+use crate::node_routes::{Transport, VXLAN_PORT};
+
+impl Network {
+    /// Requires that traffic between nodes is encrypted, and returns what the other nodes must know. `ranges` are the pod
+    /// ranges of the whole cluster. [`Network::set_nodes`] must follow.
+    ///
+    /// # Errors
+    /// When the node cannot encrypt. Its pods are then cut off from those of other nodes.
+    pub fn enable_encryption<'a>(
+        &'a self,
+        ranges: &'a [IpRange],
+    ) -> BoxFuture<'a, Result<WireGuardEndpoint, NetworkError>> {
+        Box::pin(async move {
+            let mtu = mtu::with_wireguard(self.plain_mtu, ranges.iter().any(|range| range.address.is_ipv6()));
+            self.set_pod_mtu(Some(mtu));
+
+            let endpoint = self.encryption.lock().await.enable(&self.handle, ranges, mtu).await?;
+            self.expose(PortUser::WireGuard, [udp_port(endpoint.port)]);
+            Ok(endpoint)
+        })
+    }
+
+    /// Lets traffic between nodes travel in clear text. [`Network::set_nodes`] must follow.
+    ///
+    /// # Errors
+    /// When the kernel refuses.
+    pub fn disable_encryption(&self) -> BoxFuture<'_, Result<(), NetworkError>> {
+        Box::pin(async move {
+            self.set_pod_mtu(self.plain_mtu);
+            self.expose(PortUser::WireGuard, []);
+            self.encryption.lock().await.disable(&self.handle).await
+        })
+    }
+
+    fn set_pod_mtu(&self, mtu: Option<u32>) {
+        self.config.send_modify(|config| Arc::make_mut(config).pod_mtu = mtu);
+    }
+
+    /// The subscription to changes that other programs make to nftables.
+    #[must_use]
+    pub fn monitor(&self) -> &RulesetMonitor {
+        &self.monitor
+    }
+
+    /// Loads the tables of encryption and Services again if another program has deleted them. Returns whether that was so.
+    ///
+    /// # Errors
+    /// When `nft` is missing or fails.
+    pub fn restore_tables(&self) -> BoxFuture<'_, Result<bool, NetworkError>> {
+        Box::pin(async move {
+            let is_restored = self.encryption.lock().await.table.restore().await?;
+
+            let mut rules = self.services.lock().await;
+            if rules.tables.check_deletion()? {
+                self.load(&mut rules).await?;
+            }
+            Ok(rules.tables.take_deletion() || is_restored)
+        })
+    }
+
+    /// Returns the addresses of all attached pods.
+    pub async fn pod_addresses(&self) -> Vec<IpAddr> {
+        self.allocations.lock().await.all().flat_map(|allocation| allocation.addresses.clone()).collect()
+    }
+
+    /// Replaces the ports at which a user of the network expects connections from other machines.
+    pub fn expose(&self, user: PortUser, ports: impl IntoIterator<Item = PortAddress>) {
+        let ports: BTreeSet<PortAddress> = ports.into_iter().filter(|port| !port.address.is_loopback()).collect();
+        self.exposure.send_if_modified(|exposure| {
+            let current = exposure.ports.entry(user).or_default();
+            let has_changed = *current != ports;
+            *current = ports;
+            has_changed
+        });
+    }
+
+    /// The traffic that this node expects from other machines.
+    #[must_use]
+    pub fn exposure(&self) -> watch::Receiver<Exposure> {
+        self.exposure.subscribe()
+    }
+
+    pub(super) fn expose_to_nodes(&self, transports: &BTreeSet<(IpAddr, Transport)>, nodes: &ClusterNodes) {
+        let is_used = |wanted| transports.iter().any(|(_, transport)| *transport == wanted);
+        self.expose(PortUser::Vxlan, is_used(Transport::Vxlan).then(|| udp_port(VXLAN_PORT)));
+
+        let addresses = transports.iter().map(|(address, _)| *address).collect();
+        let ranges = nodes.remote_nodes.iter().flat_map(|node| node.ranges.clone()).collect();
+        self.exposure.send_modify(|exposure| {
+            (exposure.nodes, exposure.node_ranges) = (addresses, ranges);
+            exposure.has_direct_routes = is_used(Transport::Direct);
+        });
+    }
+}
+
+fn udp_port(port: u16) -> PortAddress {
+    PortAddress { address: IpAddr::from([0; 4]), protocol: Protocol::Udp, port }
+}
