@@ -30,8 +30,10 @@ mv "%{buildroot}/usr/share/zsh/vendor-completions" "%{buildroot}/usr/share/zsh/s
 %files
 %dir /etc/bireme
 %config(noreplace) /etc/bireme/up.yaml
+%config(noreplace) /etc/ufw/applications.d/bireme
 /usr/bin/bireme
 /usr/lib/bireme
+/usr/lib/firewalld/services/bireme-*.xml
 /usr/lib/systemd/system/*.service
 /usr/share/bash-completion/completions/bireme
 /usr/share/fish/vendor_completions.d/bireme.fish

@@ -23,11 +23,16 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "usr/share/zsh/vendor-completions/_bireme"),
 ];
 /// Files of `packaging/`, where they are installed, and whether they are programs.
-const FILES: [(&str, &str, bool); 4] = [
+const FILES: [(&str, &str, bool); 9] = [
     ("bireme.service", "usr/lib/systemd/system/bireme.service", false),
     ("bireme-pods.service", "usr/lib/systemd/system/bireme-pods.service", false),
     ("end-pods", "usr/lib/bireme/end-pods", true),
     ("up.yaml", "etc/bireme/up.yaml", false),
+    ("firewall/ufw", "etc/ufw/applications.d/bireme", false),
+    ("firewall/bireme-api.xml", "usr/lib/firewalld/services/bireme-api.xml", false),
+    ("firewall/bireme-node.xml", "usr/lib/firewalld/services/bireme-node.xml", false),
+    ("firewall/bireme-ingress.xml", "usr/lib/firewalld/services/bireme-ingress.xml", false),
+    ("firewall/bireme-nodeports.xml", "usr/lib/firewalld/services/bireme-nodeports.xml", false),
 ];
 /// Documents of the repository, and their paths below `usr/share/doc/bireme`. `NOTICE` refers to these paths.
 const DOCUMENTS: [(&str, &str); 7] = [
@@ -45,8 +50,14 @@ const C_LIBRARY_NOTICES: [(&str, &str); 2] = [
     ("/usr/share/common-licenses/LGPL-2.1", "licenses/LGPL-2.1.txt"),
 ];
 /// Files that control the installation, and whether they are programs.
-const CONTROL: [(&str, bool); 5] =
-    [("control", false), ("conffiles", false), ("postinst", true), ("prerm", true), ("postrm", true)];
+const CONTROL: [(&str, bool); 6] = [
+    ("control", false),
+    ("conffiles", false),
+    ("preinst", true),
+    ("postinst", true),
+    ("prerm", true),
+    ("postrm", true),
+];
 
 /// Makes all packages in `target/package`. Without a binary, it is built.
 pub(crate) fn run(workspace: &Workspace, binary: Option<&str>) -> anyhow::Result<()> {
