@@ -27,6 +27,7 @@ mod notices;
 mod package;
 mod release;
 mod upgrade;
+mod host;
 mod suites;
 
 use std::io::Write;
@@ -50,6 +51,8 @@ usage: cargo xtask <command>
   test-s3          install SeaweedFS with micromamba, and test backups and blobs in S3 against it
   test-docker      run the integration tests of Docker's Python SDK against the Docker Engine API
   test-sdks        install Spin's SDKs for Python and JavaScript, and run applications built with them on two nodes
+  test-host [scenario...]
+                   install the package in an emulated Debian with systemd, cgroup v2, AppArmor and firewalls, and test it there
   package [binary] make a tarball, a Debian package and a container image in target/package, of a dist build or of that binary
   bench [name] [--dist] [options]
                    run a benchmark of benches/README.md on the release or the dist build; by default the headline
@@ -85,6 +88,7 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         ["test-all", names @ ..] => suites::run(&workspace, names)?,
         ["test-s3"] => s3::run(&workspace)?,
         ["test-docker"] => docker::run(&workspace)?,
+        ["test-host", scenarios @ ..] => host::run(&workspace, scenarios)?,
         ["test-sdks"] => sdks::run(&workspace)?,
         ["test-release", rest @ ..] if rest.len() <= 1 => release::checks::run(&workspace, rest.first().copied())?,
         ["bench", rest @ ..] => bench::run(&workspace, rest)?,

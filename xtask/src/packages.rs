@@ -75,6 +75,12 @@ pub(crate) const QEMU: Requirement = Requirement {
     purpose: "runs the tests of containers on a kernel with only cgroup v2",
     is_installed: || is_program("qemu-system-x86_64"),
 };
+/// Runs commands in the emulated host of `test-host`.
+pub(crate) const SSH: Requirement = Requirement {
+    package: "openssh-client",
+    purpose: "runs commands in an emulated host",
+    is_installed: || is_program("ssh"),
+};
 /// Creates the disk of that machine.
 pub(crate) const E2FSPROGS: Requirement = Requirement {
     package: "e2fsprogs",

@@ -8,7 +8,7 @@ use anyhow::Context;
 use crate::debug_build::Scope;
 use crate::test::{self, Selection};
 use crate::workspace::Workspace;
-use crate::{docker, packages, release, report, s3, sdks, upgrade};
+use crate::{docker, host, packages, release, report, s3, sdks, upgrade};
 
 /// The ignored test that measures the host interfaces of Wasm guests.
 pub(crate) const OVERHEAD_TEST: &str = "overhead::of_host_interfaces";
@@ -20,7 +20,7 @@ struct Suite {
     run: fn(&Workspace) -> anyhow::Result<()>,
 }
 
-const SUITES: [Suite; 8] = [
+const SUITES: [Suite; 9] = [
     Suite { name: "gate", run: |workspace| test::check(workspace, &Selection::default()) },
     Suite { name: "extended", run: |workspace| test::check(workspace, &Selection::extended()) },
     Suite {
@@ -32,6 +32,7 @@ const SUITES: [Suite; 8] = [
     Suite { name: "sdks", run: sdks::run },
     Suite { name: "s3", run: s3::run },
     Suite { name: "release", run: |workspace| release::checks::run(workspace, None) },
+    Suite { name: "host", run: |workspace| host::run(workspace, &[]) },
 ];
 
 /// Prints the names of the suites.

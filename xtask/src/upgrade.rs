@@ -12,7 +12,7 @@ use crate::workspace::Workspace;
 use crate::{process, report};
 
 /// The commit of the previous release.
-const PREVIOUS_RELEASE: &str = "1cf325837c9c56cf89fa7287168bc0deda521b49";
+pub(crate) const PREVIOUS_RELEASE: &str = "1cf325837c9c56cf89fa7287168bc0deda521b49";
 /// Options that give that commit's dependencies the profile and features of the debug build, so that they are reused.
 const MATCHING_OPTIONS: [&str; 4] = [
     "--config=profile.dev.debug=false",
@@ -32,17 +32,19 @@ const TESTS: [&str; 5] = [
     "node::volume_upgrade::",
 ];
 
-/// Runs the tests with the binary that [`OLD_BINARY`] names, or else with the previous release.
+/// Runs the tests.
 pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<()> {
-    let old = match std::env::var_os(OLD_BINARY) {
-        Some(path) => {
-            fs::canonicalize(&path).with_context(|| format!("cannot find {OLD_BINARY}={}", path.display()))?
-        }
-        None => previous_release(workspace).context("cannot build the previous release")?,
-    };
-
+    let old = old_binary(workspace)?;
     let (scope, names) = (Scope::BINARY_TESTS, TESTS.to_vec());
     test::check(workspace, &Selection { scope, names, old_binary: Some(&old), ..Selection::default() })
+}
+
+/// Returns the binary that [`OLD_BINARY`] names, or else that of the previous release.
+pub(crate) fn old_binary(workspace: &Workspace) -> anyhow::Result<PathBuf> {
+    match std::env::var_os(OLD_BINARY) {
+        Some(path) => fs::canonicalize(&path).with_context(|| format!("cannot find {OLD_BINARY}={}", path.display())),
+        None => previous_release(workspace).context("cannot build the previous release"),
+    }
 }
 
 /// Returns the binary of the previous release, which is built once and kept with the tools.

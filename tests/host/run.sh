@@ -1,0 +1,75 @@
+# Usage: run.sh [SCENARIO...], with the variables that `cargo xtask test-host` sets.
+#
+# Boots a fresh guest, installs the previous release, upgrades it, and runs the scenarios there. Each one leaves the cluster
+# running for the next.
+set -uo pipefail
+here=$(realpath "$(dirname "$0")")
+scenarios=${*:-containers nested firewalls resolver wireguard reboot power_cut removal}
+work=$(mktemp -d)
+guest() { bash "$here/guest.sh" "$@"; }
+trap 'guest reset; rm -rf "$work"' EXIT
+trap exit INT TERM
+
+inside() { guest run "cd /opt/test && bash -c '. docker/prelude.sh; . host/prelude.sh; . host/$1.sh; ${2:-}'" </dev/null; }
+
+# The package of the previous release: its binary, with its own units and scripts.
+old_package() {
+    local root=$work/old file
+    while read -r file target; do
+        git show "$OLD_COMMIT:packaging/$file" | install -D -m 755 /dev/stdin "$root/$target" || return
+    done <<END
+debian/postinst DEBIAN/postinst
+debian/prerm DEBIAN/prerm
+debian/postrm DEBIAN/postrm
+end-pods usr/lib/bireme/end-pods
+bireme.service usr/lib/systemd/system/bireme.service
+bireme-pods.service usr/lib/systemd/system/bireme-pods.service
+up.yaml etc/bireme/up.yaml
+END
+    chmod 644 "$root"/usr/lib/systemd/system/* "$root/etc/bireme/up.yaml"
+    git show "$OLD_COMMIT:packaging/debian/conffiles" >"$root/DEBIAN/conffiles"
+    { echo 'Version: 0.1.0'; dpkg-deb --field "$PACKAGE" Package Architecture Maintainer Depends Description; } >"$root/DEBIAN/control"
+    install -D -s "$OLD_BINARY" "$root/usr/bin/bireme" && dpkg-deb --root-owner-group -Znone --build "$root" "$work/old.deb" >/dev/null
+}
+
+prepare() {
+    # The disk is built again when its recipe changes.
+    cmp -s "$here/guest.sh" "$VM_DIR/recipe" || { guest build && cp "$here/guest.sh" "$VM_DIR/recipe"; } || return
+    old_package && cp "$PACKAGE" "$work/new.deb" && guest reset && guest up &&
+        guest copy "$here" "$here/../docker" "$work"/{old,new}.deb "$TOOLS/kubectl-1.37/kubectl" samples/fixtures/storage-http.wasm /opt/test
+}
+
+reboot() { inside restarts before_reboot && guest reboot && inside restarts after_reboot; }
+
+# The writers print what was acknowledged, so that the list is outside the guest when it loses power.
+power_cut() {
+    inside restarts prepare_writes || return
+    inside restarts write_until_stopped >"$work/acknowledged" &
+    local writers=$! kind
+    for kind in api database store; do
+        until [ "$(grep -c "^$kind " "$work/acknowledged")" -ge 20 ]; do
+            kill -0 $writers || return
+            sleep 0.2
+        done
+    done
+    guest powercut
+    wait $writers
+    guest up && guest copy "$work/acknowledged" /opt/test && inside restarts check_writes
+}
+
+prepare || { echo "cannot prepare the guest" >&2; exit 1; }
+passed=0 failed=0
+for scenario in upgrade $scenarios; do
+    start=$SECONDS
+    if if declare -F "$scenario" >/dev/null; then "$scenario"; else inside "$scenario"; fi; then
+        echo "$scenario: ok ($((SECONDS - start)) s)"
+        passed=$((passed + 1))
+    else
+        echo "$scenario: FAILED"
+        guest run 'journalctl -u bireme -n 20 --no-pager; tail -n 30 /var/lib/bireme/node.log' </dev/null
+        failed=$((failed + 1))
+        [ "$scenario" != upgrade ] || break
+    fi
+done
+echo "$passed passed, $failed failed"
+[ $failed = 0 ]
