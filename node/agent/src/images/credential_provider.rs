@@ -26,6 +26,27 @@ const RESPONSE_MAX: u64 = 1 << 20;
 /// Most cached responses.
 const CACHE_MAX: usize = 1024;
 
+/// The reason why a plugin gave no credentials.
+#[derive(Debug, thiserror::Error)]
+enum ProviderError {
+    #[error("cannot run {}: {cause}", program.display())]
+    Run {
+        program: PathBuf,
+        #[source]
+        cause: std::io::Error,
+    },
+    #[error("it did not respond within {} s", TIMEOUT.as_secs())]
+    Timeout,
+    #[error("{status}: {stderr}")]
+    Failed { status: std::process::ExitStatus, stderr: String },
+    #[error("its response: {0}")]
+    Malformed(#[source] serde_json::Error),
+    #[error("it responded with {api_version} {kind}")]
+    UnknownKind { api_version: String, kind: String },
+    #[error("its cacheDuration {0:?} is not a duration")]
+    CacheDuration(String),
+}
+
 /// A credential provider plugin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CredentialProvider {
@@ -192,15 +213,13 @@ impl ProviderCache {
                 return credentials.clone();
             }
         }
-        let response_text = match seam.timeout(TIMEOUT, run_provider(provider, &name, identity)).await {
-            Ok(response_text) => response_text,
-            Err(_) => Err(format!("it did not respond within {} s", TIMEOUT.as_secs())),
-        };
+        let response_text = seam.timeout(TIMEOUT, run_provider(provider, &name, identity)).await;
+        let response_text = response_text.unwrap_or(Err(ProviderError::Timeout));
         let (response, cached) =
             match response_text.and_then(|response_text| parse_response(&response_text, provider.cached)) {
                 Ok(response_text) => response_text,
                 Err(error) => {
-                    tracing::warn!(error, provider = provider.name(), image = name, "credential provider failed");
+                    tracing::warn!(%error, provider = provider.name(), image = name, "credential provider failed");
                     return ImageCredentials::new();
                 }
             };
@@ -242,14 +261,14 @@ impl CredentialProvider {
 }
 
 /// Parses a response, with its cache time.
-fn parse_response(bytes: &[u8], cached: Duration) -> Result<(Response, Duration), String> {
-    let response: Response = serde_json::from_slice(bytes).map_err(|error| format!("its response: {error}"))?;
+fn parse_response(bytes: &[u8], cached: Duration) -> Result<(Response, Duration), ProviderError> {
+    let response: Response = serde_json::from_slice(bytes).map_err(ProviderError::Malformed)?;
     if response.api_version != API_VERSION || response.kind != "CredentialProviderResponse" {
-        return Err(format!("it responded with {} {}", response.api_version, response.kind));
+        return Err(ProviderError::UnknownKind { api_version: response.api_version, kind: response.kind });
     }
     let cached = match &response.cache_duration {
         None => cached,
-        Some(text) => parse_duration(text).ok_or_else(|| format!("its cacheDuration {text:?} is not a duration"))?,
+        Some(text) => parse_duration(text).ok_or_else(|| ProviderError::CacheDuration(text.clone()))?,
     };
     Ok((response, cached))
 }
@@ -259,7 +278,8 @@ async fn run_provider(
     provider: &CredentialProvider,
     image: &str,
     identity: Option<&PodIdentity>,
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, ProviderError> {
+    let cannot_run = |cause| ProviderError::Run { program: provider.program.clone(), cause };
     let request = Request {
         api_version: API_VERSION,
         kind: "CredentialProviderRequest",
@@ -267,7 +287,7 @@ async fn run_provider(
         service_account_token: identity.map(|identity| identity.token.as_str()),
         service_account_annotations: identity.map(|identity| &identity.annotations),
     };
-    let request = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
+    let request = serde_json::to_vec(&request).map_err(|error| cannot_run(error.into()))?;
     let mut program = tokio::process::Command::new(&provider.program)
         .args(&provider.arguments)
         .envs(provider.environment.iter().map(|variable| (&variable.name, &variable.value)))
@@ -276,7 +296,7 @@ async fn run_provider(
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
-        .map_err(|error| format!("cannot run {}: {error}", provider.program.display()))?;
+        .map_err(cannot_run)?;
     let input = program.stdin.take();
     let output = program.stdout.take();
     let errors = program.stderr.take();
@@ -288,11 +308,11 @@ async fn run_provider(
     };
     let ((), output_text, errors, status) =
         tokio::join!(write_request, read_limited(output), read_limited(errors), program.wait());
-    let status = status.map_err(|error| error.to_string())?;
+    let status = status.map_err(cannot_run)?;
     if status.success() {
         Ok(output_text)
     } else {
-        Err(format!("{status}: {}", String::from_utf8_lossy(&errors).trim()))
+        Err(ProviderError::Failed { status, stderr: String::from_utf8_lossy(&errors).trim().to_owned() })
     }
 }
 
