@@ -1,8 +1,8 @@
 # Usage: docker-py.sh BIREME TOOLS [PYTEST OPTION...]
 #
 # Runs the integration tests of Docker's Python SDK that docker-py.txt and docker-py-services.txt list. Others need
-# --device-cgroup-rule or the Internet. Everything runs in a network namespace without a route out, in which a local
-# registry stands in for Docker Hub.
+# the Internet. Everything runs in a network namespace without a route out, in which a local registry stands in for
+# Docker Hub.
 set -euo pipefail
 here=$(realpath "$(dirname "$0")") bireme=$(realpath "$1") tools=$(realpath "$2")
 suite=$tools/docker-py
