@@ -68,7 +68,8 @@ firewall-cmd --quiet --permanent --remove-port={30080,8080,80,443}/tcp
 systemctl restart firewalld
 check_pods
 check_closed
-firewall-cmd --quiet --add-service=bireme-{nodeports,ingress} --add-port=8080/tcp
+firewall-cmd --quiet --add-service=bireme-{nodeports,ingress}
+firewall-cmd --quiet --add-port=8080/tcp
 check_open
 systemctl stop firewalld
 
@@ -77,7 +78,7 @@ kubectl apply -f - >/dev/null <<END
 {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed}, spec: {podSelector: {matchLabels: {app: client}}}}
 END
 eventually guard nft list tables
-client=$(value pod/client .status.podIP) node=$(pgrep -f 'node-role$')
+client=$(value pod/client-0 .status.podIP) node=$(pgrep -f 'node-role$')
 kill -STOP "$node"
 systemctl restart nftables
 (unreachable in_pod web curl "$client") && held=yes || held=no

@@ -50,7 +50,7 @@ check_pod_network() {
     dns=$(kubectl get service kube-dns -n kube-system -o 'jsonpath={.spec.clusterIP}') service=$(value service/web .spec.clusterIP)
     eventually "$service" in_pod client busybox nslookup -type=a web.default.svc.cluster.local "$dns"
     eventually '^web$' in_pod client "${CURL[@]}" "$service"
-    is web in_pod client "${CURL[@]}" "$(value pod/web .status.podIP)"
+    is web in_pod client "${CURL[@]}" "$(value pod/web-0 .status.podIP)"
     has . in_pod client "${CURL[@]}" --insecure "https://$(value service/kubernetes .spec.clusterIP)/livez"
 }
 

@@ -14,7 +14,7 @@ dpkg --install new.deb >/dev/null
 is enabled systemctl is-enabled bireme
 is active systemctl is-active bireme
 eventually . pgrep -f 'serve client$'
-ready pod/web pod/client
+ready pod/web-0 pod/client-0
 check_pod_network
 
 # An upgrade respects the administrator's choice.

@@ -23,8 +23,8 @@ network office 203.0.113
 resolvectl domain office '~office.example'
 
 # The node reads the machine's settings every five seconds.
-eventually 192.0.2.9 kubectl exec client -- nslookup -type=a git.home.example.
-has 203.0.113.9 kubectl exec client -- nslookup -type=a git.office.example.
+eventually 192.0.2.9 kubectl exec client-0 -- nslookup -type=a git.home.example.
+has 203.0.113.9 kubectl exec client-0 -- nslookup -type=a git.office.example.
 has 203.0.113.9 docker run --rm box nslookup -type=a git.office.example.
 # systemd-resolved itself refuses names with a single label.
-has 192.0.2.9 kubectl exec client -- nslookup -type=a home.
+has 192.0.2.9 kubectl exec client-0 -- nslookup -type=a home.

@@ -4,7 +4,7 @@
 check_return() {
     eventually '^active$' systemctl is-active bireme
     for name in web client published; do eventually . pgrep -f "serve $name\$"; done
-    ready pod/web pod/client
+    ready pod/web-0 pod/client-0
     check_pod_network
     eventually '^published$' get 127.0.0.1:8080
 }

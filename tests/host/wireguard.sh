@@ -24,7 +24,7 @@ eventually 'worker +Ready' kubectl get nodes
 docker save box | bireme image import --node worker - >/dev/null
 pod remote 'nodeName: worker'
 ready pod/remote
-remote=$(value pod/remote .status.podIP) web=$(value pod/web .status.podIP)
+remote=$(value pod/remote .status.podIP) web=$(value pod/web-0 .status.podIP)
 
 # capture COMMAND...: runs a command, and keeps the packets between the nodes.
 capture() {
@@ -49,7 +49,8 @@ echo 'install wireguard /bin/false' >/etc/modprobe.d/no-wireguard.conf
 configure "${CONFIGURATION[@]}" 'network: {encryption: wireguard}'
 systemctl restart bireme
 for node in guest worker; do
-    eventually '^False cannot encrypt.*no WireGuard' value node/$node '.status.conditions[?(@.type=="Ready")]["status","message"]'
+    eventually '^cannot encrypt.*no WireGuard' value node/$node '.status.conditions[?(@.type=="Ready")].message'
+    is False value node/$node '.status.conditions[?(@.type=="Ready")].status'
 done
 capture eval 'unreachable in_pod client curl $remote; unreachable in_pod remote curl $web'
 check_no_clear_text
@@ -64,7 +65,7 @@ has "$(instance)-wg:unmanaged" nmcli --terse --fields DEVICE,STATE device
 exits 1 grep -v :unmanaged <(nmcli --terse --fields DEVICE,STATE device | grep "^$(instance)")
 
 # Packets of full size arrive, although the pods are older than the setting.
-head -c 1000000 /dev/urandom | tee large >"/proc/$(pgrep -of 'serve remote$')/root/tmp/large"
+head -c 1000000 /dev/urandom | tee large | kubectl exec -i remote -- sh -c 'cat >/tmp/large'
 in_pod client curl --silent --max-time 60 "$remote/large" | cmp - large
 
 # A machine without a key cannot reach pods, even with a route to them.
