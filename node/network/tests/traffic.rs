@@ -48,8 +48,9 @@ async fn every_path(config: NetworkConfig, cluster: &str, idle: &str, expected: 
     assert_eq!(seen, both, "40 connections meet both endpoints");
     let pod_neighbours = run_inside(a.netns.as_deref(), || Ok(ip(&["neighbour"]))).await.unwrap();
     let neighbours = String::from_utf8([ip(&["neighbour"]), pod_neighbours].concat()).unwrap();
-    let is_permanent = |line: &str| line.ends_with("PERMANENT ");
-    assert!(neighbours.lines().count() >= 3 && neighbours.lines().all(is_permanent), "learned: {neighbours}");
+    // The node learns a pod's link-local address from its router solicitation, which can come at any time.
+    let (permanent, learned): (Vec<_>, Vec<_>) = neighbours.lines().partition(|line| line.ends_with("PERMANENT "));
+    assert!(permanent.len() >= 3 && learned.iter().all(|line| line.starts_with("fe80:")), "learned: {neighbours}");
     network.cleanup().await.unwrap();
 }
 

@@ -107,9 +107,14 @@ pub(crate) fn the_default_app_armor_profile_confines_containers() {
         assert_eq!(load_default_profile().unwrap_err().to_string(), expected);
         return;
     }
+
+    // Another check may have loaded the default profile already.
+    let default = fixture.security.apparmor.replace("missing".to_owned());
     let error = fixture.run(&["true"]).unwrap_err().to_string();
-    let expected = "AppArmor profile bireme-default: the node has not loaded it, or refuses it: ";
+    let expected = "AppArmor profile missing: the node has not loaded it, or refuses it: ";
     assert!(error.starts_with(expected), "{error}");
+
+    fixture.security.apparmor = default;
     load_default_profile().unwrap();
     load_default_profile().unwrap();
     let script = "cat /proc/self/attr/current; echo x > /tmp/x && cat /tmp/x; sleep 100 & kill $! && echo killed; \
