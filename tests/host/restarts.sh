@@ -45,7 +45,7 @@ prepare_writes() {
   template: {metadata: {labels: {app: database}}, spec: {securityContext: {runAsUser: $user}, volumes: [$USR_VOLUME],
     containers: [{name: main, image: system, imagePullPolicy: Never, env: [{name: PGDATA, value: /data/postgresql}],
       volumeMounts: [$USR_MOUNT, {name: data, mountPath: /data}], command: [sh, -c,
-        '[ -e \$PGDATA ] || { $programs/initdb --auth trust && echo host all all all trust >>\$PGDATA/pg_hba.conf; };
+        '[ -e \$PGDATA ] || { $programs/initdb --auth trust && echo host all all all trust >>\$PGDATA/pg_hba.conf && sync; };
          exec $programs/postgres -h "*" -k ""']}]}}}}
 ---
 {apiVersion: v1, kind: Service, metadata: {name: database}, spec: {selector: {app: database}, ports: [{port: 5432}]}}
