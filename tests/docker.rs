@@ -1,6 +1,7 @@
 //! The Docker Engine API, driven by the real `docker` and `docker compose`. The scenarios are the scripts in `docker/`.
 
 mod builds;
+mod networks;
 mod services;
 mod volumes;
 
@@ -68,11 +69,6 @@ pub(crate) fn run(cluster: &mut Cluster, script: &str, variables: &[(&str, &str)
 #[test]
 fn containers_run_with_their_options_streams_files_and_logs() {
     run(&mut start(|_| String::new()), ". $SCENARIOS/containers.sh", &[]);
-}
-
-#[test]
-fn networks_isolate_and_name_containers_and_volumes_outlive_them() {
-    run(&mut start(|_| String::new()), ". $SCENARIOS/networks.sh", &[]);
 }
 
 #[test]

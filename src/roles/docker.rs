@@ -1,14 +1,15 @@
 //! Serves the Docker Engine API of a node.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
+use api::ip_range::IpRange;
 use api::quantity::Quantity;
 use docker::orchestrator::Orchestrator;
-use docker::{Engine, EngineConfig, Listeners};
+use docker::{AddressPool, Engine, EngineConfig, Listeners};
 use network::Network;
 use runtime::local::LocalRuntime;
 use runtime_contract::privileges::Privileges;
@@ -28,6 +29,10 @@ use super::node_config::{CLUSTER_DOMAIN, cluster_dns};
 const GROUP_MODE: u32 = 0o660;
 /// Default size of the build cache, in bytes.
 const BUILD_CACHE_SIZE_DEFAULT: u64 = 10 << 30;
+/// Default prefix length of the subnet of a network. It has about as many addresses as a bridge can have ports.
+const SUBNET_SIZE_DEFAULT: u8 = 22;
+/// The private range that Docker's own default pools leave out.
+const FALLBACK_POOL: (Ipv4Addr, u8) = (Ipv4Addr::new(172, 16, 0, 0), 16);
 
 /// Section `docker` of the configuration file. Without it and without `--docker`, the API is not served.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +45,29 @@ pub(crate) struct DockerSettings {
     tcp: Option<TcpSettings>,
     /// Size to which the build cache is reduced after each build, such as `10Gi`.
     build_cache_size: Option<String>,
+    /// Ranges from which networks get their subnets.
+    #[serde(default)]
+    address_pools: Vec<PoolSettings>,
+}
+
+/// An entry of `addressPools`, as in `default-address-pools` of Docker's daemon.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PoolSettings {
+    base: String,
+    /// Prefix length of each subnet.
+    size: u8,
+}
+
+impl PoolSettings {
+    fn parse(&self) -> anyhow::Result<AddressPool> {
+        let Self { base: text, size } = self;
+        let base = IpRange::parse(text)
+            .with_context(|| format!("addressPools: {text:?} is not a CIDR such as 10.20.0.0/16"))?;
+        let (min, max) = (base.prefix_length, base.address_bits() - 2);
+        anyhow::ensure!((min..=max).contains(size), "addressPools: the size of {text} must be from {min} to {max}");
+        Ok(AddressPool { base, size: *size })
+    }
 }
 
 /// The API on TCP, which always requires a client certificate.
@@ -72,6 +100,7 @@ impl DockerSettings {
         anyhow::ensure!(!is_unreachable, "group: also set socket, because only root can enter the default directory");
         self.tcp.as_ref().map(TcpSettings::tls).transpose().context("tcp")?;
         self.build_cache_size()?;
+        self.address_pools.iter().try_for_each(|pool| pool.parse().map(drop))?;
         Ok(self)
     }
 
@@ -88,6 +117,23 @@ impl DockerSettings {
         let Some(text) = &self.build_cache_size else { return Ok(BUILD_CACHE_SIZE_DEFAULT) };
         let bytes = text.parse::<Quantity>().ok().and_then(|quantity| u64::try_from(quantity.bytes()).ok());
         bytes.with_context(|| format!("buildCacheSize: {text:?} is not a valid size: use a value such as 10Gi"))
+    }
+
+    /// Returns the configured pools. By default, each cluster of a machine has its own: the rest of the /16 that begins with the
+    /// range of its local nodes.
+    fn address_pools(&self, instance: &Instance) -> anyhow::Result<Vec<AddressPool>> {
+        if !self.address_pools.is_empty() {
+            return self.address_pools.iter().map(PoolSettings::parse).collect();
+        }
+
+        let first = instance.node_range().0.to_bits();
+        let own =
+            (17..=SUBNET_SIZE_DEFAULT).rev().map(|length| (Ipv4Addr::from_bits(first | 1 << (32 - length)), length));
+        let pool = |(address, prefix_length): (Ipv4Addr, u8)| AddressPool {
+            base: IpRange { address: address.into(), prefix_length },
+            size: SUBNET_SIZE_DEFAULT,
+        };
+        Ok(own.chain([FALLBACK_POOL]).map(pool).collect())
     }
 
     fn group_id(&self) -> anyhow::Result<Option<u32>> {
@@ -135,6 +181,8 @@ impl DockerSettings {
             id: instance.id.clone(),
             data: instance.docker_dir(),
             run: instance.run_dir().join("docker"),
+            mounts: mounts_dir(instance),
+            address_pools: self.address_pools(instance)?,
             orchestrator: orchestrator(launch, &socket),
             socket,
             pod_ranges: instance.ranges().pods.into_iter().map(Into::into).collect(),
@@ -150,6 +198,11 @@ impl DockerSettings {
 /// Returns the socket of an instance's engine, or a link to it, which `bireme build` finds without the configuration.
 pub(crate) fn default_socket(instance: &Instance) -> PathBuf {
     instance.run_dir().join("docker.sock")
+}
+
+/// Returns the directory in which an instance's engine mounts volumes.
+pub(crate) fn mounts_dir(instance: &Instance) -> PathBuf {
+    instance.run_dir().join("docker-mounts")
 }
 
 /// Returns the cluster behind swarm mode. Only a control-plane node has it: root there is the cluster's administrator

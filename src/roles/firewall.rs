@@ -29,10 +29,7 @@ const PRINTED_MAX: usize = 50;
 
 /// Returns the interfaces and address ranges of a cluster's pods.
 pub(crate) fn pod_traffic(instance: &Instance) -> PodTraffic {
-    PodTraffic {
-        interfaces: instance.network_name(),
-        ranges: instance.ranges().pods.into_iter().map(Into::into).collect(),
-    }
+    PodTraffic::new(instance.network_name(), instance.ranges().pods.into_iter().map(Into::into).collect())
 }
 
 /// Returns the run file in which a node lists the traffic that it expects, for `bireme doctor`.
@@ -97,7 +94,7 @@ impl Firewall {
         let (mut pods, mut is_outdated) = (self.pods.clone(), false);
         loop {
             let exposure = self.current_exposure();
-            let previous = std::mem::replace(&mut pods, self.pods.with_nodes(&exposure));
+            let previous = std::mem::replace(&mut pods, self.pods.with_exposure(&exposure));
             if is_outdated || pods != previous {
                 self.changes.mark_unchanged();
                 self.rules = self.host.update(&pods).await;
@@ -128,7 +125,7 @@ impl Firewall {
         let exposure = self.exposure.borrow_and_update().clone();
         match &self.machine {
             Some(machine) => Exposure { interface: machine.interface.clone(), ..exposure },
-            None => Exposure { ports: exposure.ports, ..Exposure::default() },
+            None => Exposure { ports: exposure.ports, bridges: exposure.bridges, ..Exposure::default() },
         }
     }
 

@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::Context;
 use nix::sys::signal::{SigSet, Signal};
 use runtime::local::writable_layers;
-use runtime_contract::mount_table::{MountEntry, unmount_matching};
+use runtime_contract::mount_table::{MountEntry, unmount_below, unmount_matching};
 use runtime_contract::privileges::Privileges;
 
 use super::instance::Instance;
@@ -60,6 +60,8 @@ pub(crate) fn clean(instance: &Instance) -> anyhow::Result<()> {
     runtime::cleanup::cleanup(&runtime_config(instance, None)?).context("cannot clean up after containers")?;
     unmount_volumes(&instance.data)?;
     if instance.privileges == Privileges::Root {
+        unmount_below(&super::docker::mounts_dir(instance))
+            .context("cannot unmount the volumes of Docker containers")?;
         agent::remove_logs(&pods).context("cannot remove the logs of pods")?;
         network::cleanup_blocking(&network_config(instance)).context("cannot clean up the network")?;
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use network::containers::is_bridge_name;
 use runtime_contract::privileges::Privileges;
 use seam::Seam;
 use serde::{Deserialize, Serialize};
@@ -122,7 +123,7 @@ impl MachineNetwork {
 
         // A cluster that listens only on loopback needs no network.
         let is_shared = !listen.is_some_and(|listen| listen.is_loopback());
-        let any = || self.first_ipv4(|interface| is_shared && interface != LOOPBACK);
+        let any = || self.first_ipv4(|interface| is_shared && interface != LOOPBACK && !is_bridge_name(interface));
         match (towards_server.or(self.default_source).or_else(any), remote.first()) {
             (Some(address), _) => Ok(address),
             (None, None) => Ok(Ipv4Addr::LOCALHOST.into()),

@@ -30,6 +30,21 @@ cached 3 -t app --build-arg SOURCE_DATE_EPOCH=1700000000 --cache-from "$REGISTRY
 is "$first" field app .Id
 has 'without the cache' docker build --progress plain --cache-from "$REGISTRY/missing" .
 
+# The same with a directory of the client, in which a damaged layer is not used.
+local_cache=(--build-arg SOURCE_DATE_EPOCH=1700000000 --cache-from 'type=local,src=../local cache')
+cached 3 "${local_cache[@]}" --cache-to 'type=local,dest=../local cache,mode=max'
+docker rmi app; docker builder prune --all --force
+cached 3 -t app "${local_cache[@]}"
+is "$first" field app .Id
+docker rmi app; docker builder prune --all --force
+for blob in ../local\ cache/blobs/sha256/*; do ! gzip -t "$blob" 2>/dev/null || truncate -s -1 "$blob"; done
+has 'is damaged' docker build --progress plain "${local_cache[@]}" .
+
+docker build --metadata-file ../metadata -o "type=moby,name=$REGISTRY/untagged,push-by-digest=true,name-canonical=true,push=true" .
+docker pull "$REGISTRY/untagged@$(grep -oP '"containerimage.digest": *"\K[^"]+' ../metadata)"
+refused 'not found|unknown' docker pull "$REGISTRY/untagged"
+refused 'docker buildx create --use --driver docker-container' docker build --provenance true .
+
 project platforms
 build --platform linux/amd64,linux/arm64 -t "$REGISTRY/multi" --push <<'END'
 FROM --platform=$BUILDPLATFORM box AS maker
@@ -74,6 +89,7 @@ printf 'FROM box\nRUN --mount=type=tmpfs,target=/m <<EOF\necho classic > /file\n
 has '^Successfully tagged classic:latest' docker build -t classic .
 has 'Using cache' docker build -t classic .
 is classic inside classic 'cat /file'
+has '"id":"moby.image.id"' api '/build?version=2' --data-binary @<(tar -c Dockerfile)
 echo 'FROM box' > ../Outside
 has '^Successfully built' docker build -f ../Outside .
 refused 'returned a non-zero code: 4 \(Dockerfile line 2\)' docker build - <<< $'FROM box\nRUN exit 4'

@@ -114,3 +114,19 @@ refused 'secret token: not found' build <<< $'FROM box\nRUN --mount=type=secret,
 refused 'network.host is not allowed' build <<< $'FROM box\nRUN --network=host true'
 refused 'security.insecure is not allowed' build <<< $'FROM box\nRUN --security=insecure true'
 is_clean
+
+project replaced
+mkdir -p archive/file && echo new > archive/directory && echo inner > archive/file/inner && tar -C archive -cf archive.tar .
+build -t replaced --add-host gateway:host-gateway <<END
+FROM box
+RUN mkdir -p /out/directory/old; touch /out/file; grep "^$(docker network inspect -f '{{(index .IPAM.Config 0).Gateway}}' bridge).gateway" /etc/hosts
+ADD archive.tar /out/
+END
+is $'new\ninner' inside replaced 'cat /out/directory /out/file/inner'
+
+# A stand-in for BuildKit, which only has to start.
+printf 'FROM box\nRUN ln -s echo.sh /bin/buildctl; echo "#!/bin/sh" > /bin/echo.sh; chmod +x /bin/echo.sh\nENTRYPOINT ["serve"]\n' | build -t builder
+docker buildx create --name contained --driver docker-container --driver-opt image=127.0.0.1:1/builder
+docker tag builder 127.0.0.1:1/builder
+timeout 60 docker buildx inspect --bootstrap contained || true
+is 'true true' docker inspect --format '{{.State.Running}} {{.HostConfig.Privileged}}' buildx_buildkit_contained0

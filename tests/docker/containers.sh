@@ -23,8 +23,26 @@ is "" docker run --rm --init box sh -c '[ $$ != 1 ]'
 refused "fork" docker run --rm --pids-limit 3 box sh -c 'for i in 1 2 3 4; do sleep 9 & done'
 exits 137 docker run --name greedy -m 16m box dd if=/dev/zero of=/dev/null bs=64M count=1
 is true field greedy .State.OOMKilled
+is /new/directory docker run --rm --read-only -u guest -w /new/directory box sh -c 'ls . && pwd'
+is logged docker run --rm --log-opt mode=non-blocking --log-opt max-buffer-size=4m box echo logged
+is "$(readlink /proc/self/ns/cgroup)" docker run --rm --cgroupns host box readlink /proc/self/ns/cgroup
 refused 'blkio-weight' docker run --rm --blkio-weight 300 box true
 refused 'gpus' docker run --rm --gpus all box true
+
+# A variable without a value removes that of the image, or of the container.
+tar -C root -c . | docker import --change 'ENV FIRST=1 SECOND=2' - variables
+docker run -d --name donor --ipc shareable -e FIRST variables sh -c 'echo shared > /dev/shm/file; sleep 9999'
+is 'unset 2' docker exec donor sh -c 'echo ${FIRST-unset} $SECOND'
+is unset docker exec -e SECOND donor sh -c 'echo ${SECOND-unset}'
+
+docker run -d --name joined --ipc container:donor box sleep 9999
+eventually '^shared$' docker exec joined cat /dev/shm/file
+is "$(docker exec donor readlink /proc/1/ns/ipc | sed p)" docker exec joined sh -c 'for pid in 1 self; do readlink /proc/$pid/ns/ipc; done'
+docker create --name private --health-cmd true --health-interval 30s box
+refused 'non-shareable' docker run --rm --ipc container:private box true
+exits 1 grep -E 'Retries|StartPeriod' <(api /containers/private/json)
+has '"OomKillDisable":false' api /containers/private/json
+docker rm --force donor joined private
 
 # The life of a container.
 docker run -d --name web --health-cmd 'test -e /tmp/index.html' --health-interval 100ms box serve hi

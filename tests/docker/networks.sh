@@ -28,7 +28,8 @@ docker run -d --name open -p 8081:80 box serve open
 eventually '^open$' fetch front host.docker.internal:8081
 docker run -d --name host --network host box sh -c 'echo node > /tmp/index.html; exec httpd -f -p 8082 -h /tmp'
 eventually '^node$' fetch front host.docker.internal:8082
-exits 143 fetch sealed "$(field open .NetworkSettings.Networks.bridge.Gateway):8081" 1
+refused unreachable fetch sealed "$(field open .NetworkSettings.Networks.bridge.Gateway):8081"
+for port in 8081 8082; do exits 143 fetch sealed "$(docker network inspect -f '{{(index .IPAM.Config 0).Gateway}}' sealed):$port" 1; done
 is web fetch container:web 127.0.0.1
 is lo docker run --rm --network none box ls /sys/class/net
 docker rm --force web db open host

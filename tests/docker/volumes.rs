@@ -32,6 +32,11 @@ fn an_interrupted_copy_of_image_files_is_completed() {
 }
 
 #[test]
+fn file_systems_are_mounted_while_in_use_and_subpaths_stay_inside_their_volume() {
+    run_with_restarts(&["mount_file_systems", "unmount_file_systems"]);
+}
+
+#[test]
 fn upgraded_stacks_keep_their_data_until_the_user_chooses() {
     run_with_restarts(&["fill_both_volumes", "choose_a_volume"]);
 }

@@ -128,3 +128,39 @@ choose_a_volume() {
     deploy switched
     prints shop_db 'container switched'
 }
+
+mount_file_systems() {
+    import_box
+    docker volume create -o type=tmpfs -o device=tmpfs -o o=size=1m,uid=405,noexec memory
+    docker run -d --name holder --stop-timeout 0 -v memory:/data box sleep 9999
+    docker run --rm -u guest -v memory:/data box sh -c 'echo shared > /data/file'
+    has ' /data tmpfs rw,noexec.*size=1024k' docker exec holder cat /proc/mounts
+
+    # A container never gets the node's disk in place of a file system that cannot be mounted.
+    docker volume create -o type=nothing -o device=none -o o=password=secret broken
+    refused 'cannot mount none as volume broken: the kernel has no file system of type nothing$' docker run --rm -v broken:/data box true
+    refused 'missing required option: "device"' docker volume create -o type=tmpfs incomplete
+    docker volume create -o type=none -o o=bind,ro -o "device=$PWD/root/seeded" readonly
+    refused 'Read-only' docker run --rm -v readonly:/data box touch /data/new
+
+    docker run --rm -v parts:/data box sh -c 'cd /data; mkdir one empty; echo one > one/file; ln -s one inner; ln -s /etc outer; ln -s .. up'
+    part() { docker run --rm --mount "source=parts,target=/seeded,volume-subpath=$1" box "${@:2}"; }
+    is one part inner cat /seeded/file
+    is seed part empty cat /seeded/file
+    is one docker run --rm --mount source=parts,target=/file,volume-subpath=one/file box cat /file
+    for link in outer up; do refused 'leads out of the volume' part $link true; done
+    refused 'No such file' part missing true
+    docker create --name stopped --mount source=parts,target=/data,volume-subpath=one box
+    is one sh -c 'docker cp stopped:/data/file - | tar xO'
+}
+
+unmount_file_systems() {
+    is shared docker run --rm -v memory:/data box cat /data/file
+    docker restart holder
+    is '' docker exec holder ls /data
+    docker stop holder
+    exits 1 grep -F "$(docker volume inspect --format '{{.Mountpoint}}' memory)" /proc/mounts
+
+    # The cluster's removal finds this one mounted.
+    docker start holder
+}

@@ -7,10 +7,16 @@ kubectl apply -f - >/dev/null <<END
 {apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}, spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}}
 END
 
+docker network create --opt com.docker.network.bridge.name=br-named named >/dev/null
+for name in left right; do docker run -d --name $name --network named --stop-timeout 0 box serve $name >/dev/null; done
+
 check_pods() {
     check_pod_network
     is outside in_pod client "${CURL[@]}" 198.51.100.2
     is outside docker exec published wget -qO- 198.51.100.2
+    [ -e /sys/class/net/br-named ] || return 0
+    eventually '^outside right web published$' docker exec left sh -c \
+        'echo $(for host in 198.51.100.2 right web.default.svc.cluster.local host.docker.internal:8080; do timeout 9 wget -qO- $host; done)'
 }
 check_open() {
     eventually '^web$' neighbour "${CURL[@]}" 198.51.100.1:30080
@@ -71,6 +77,9 @@ check_closed
 firewall-cmd --quiet --add-service=bireme-{nodeports,ingress}
 firewall-cmd --quiet --add-port=8080/tcp
 check_open
+docker rm --force left right >/dev/null
+docker network rm named >/dev/null
+eventually '^0$' sh -c 'firewall-cmd --zone=trusted --list-interfaces | grep -c br-named || true'
 systemctl stop firewalld
 
 # A reload of the nftables service flushes all rules. A NetworkPolicy holds throughout, even while the node is frozen.

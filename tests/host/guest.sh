@@ -18,10 +18,10 @@ dir=$(realpath -m "${VM_DIR:-target/host/guest}") port=${VM_PORT:-2222}
 
 # Installed but disabled, so that a test can start the one that it needs.
 optional_units="ufw firewalld nftables docker docker.socket containerd systemd-resolved NetworkManager
-  NetworkManager-wait-online postgresql"
+  NetworkManager-wait-online postgresql nfs-server nfs-client.target nfs-blkmap rpcbind rpcbind.socket ksmbd"
 packages="linux-image-amd64 systemd-sysv udev dbus libpam-systemd apparmor openssh-server sudo nftables iptables
   iproute2 procps kmod curl jq busybox-static ca-certificates zstd dnsmasq-base
-  ufw firewalld docker.io docker-cli systemd-resolved network-manager postgresql tcpdump"
+  ufw firewalld docker.io docker-cli systemd-resolved network-manager postgresql tcpdump nfs-kernel-server ksmbd-tools"
 
 build() {
   local root=$dir/root suite=trixie mirror

@@ -77,6 +77,8 @@ pub struct BuildRequest {
     pub always_pull: bool,
     /// Images in registries whose cache is used.
     pub cache_from: Vec<String>,
+    /// Caches in directories of the client that are used.
+    pub local_caches: Vec<LocalCache>,
     /// `--allow security.insecure`.
     pub allows_privileged: bool,
     /// `--allow network.host`.
@@ -86,6 +88,15 @@ pub struct BuildRequest {
     pub is_classic: bool,
     /// Settings of `RUN`.
     pub run: RunSettings,
+}
+
+/// A cache that was exported to a directory of the client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalCache {
+    /// The directory, for [`Client::read_blob`].
+    pub directory: String,
+    /// The digest of the cache's manifest.
+    pub digest: String,
 }
 
 /// Settings of the containers of `RUN`.
@@ -144,6 +155,8 @@ pub enum Output {
         /// Whether to push it.
         push: bool,
     },
+    /// An image without a tag in the repositories with these names.
+    ByDigest(Vec<String>),
     /// An OCI layout as a tar archive, which `docker load` reads too.
     OciArchive {
         /// Names of the image.
@@ -157,6 +170,8 @@ pub enum Output {
     Files,
     /// The cache of all steps, as an artifact with this reference in a registry.
     Cache(String),
+    /// The same artifact, as an OCI layout in a tar archive.
+    CacheArchive(Writer),
 }
 
 impl Debug for Output {
@@ -194,6 +209,9 @@ pub trait Client: Send + Sync + Debug {
 
     /// Reads the content of a [`Context::Upload`].
     async fn upload(&self, name: &str) -> io::Result<Box<dyn AsyncRead + Send + Unpin>>;
+
+    /// Reads a blob from the directory of a [`LocalCache`]. The caller verifies the content.
+    async fn read_blob(&self, directory: &str, digest: &str) -> io::Result<Box<dyn AsyncRead + Send + Unpin>>;
 
     /// Returns the user name and the password for a registry, such as `docker.io`. With an empty name, the password is
     /// an identity token.

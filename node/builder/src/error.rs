@@ -10,6 +10,9 @@ pub enum Error {
     /// The request, an instruction or a context is invalid.
     #[error("{0}")]
     Invalid(String),
+    /// The build needs a feature of BuildKit; the text continues "Bireme does not support".
+    #[error("Bireme does not support {0}. {advice}", advice = dockerfile::BUILDKIT_ADVICE)]
+    Unsupported(String),
     /// The Dockerfile or `.dockerignore` cannot be parsed or planned.
     #[error(transparent)]
     Dockerfile(#[from] dockerfile::Error),

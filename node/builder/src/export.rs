@@ -41,18 +41,22 @@ pub(crate) async fn export(
 ) -> Result<Exported> {
     let title = match &output {
         Output::Image { .. } => "exporting to image",
+        Output::ByDigest(_) => "exporting to registry",
         Output::OciArchive { .. } => "exporting to oci image format",
         Output::Tar(_) => "exporting to client tarball",
         Output::Files => "exporting to client directory",
         Output::Cache(_) => "exporting cache to registry",
+        Output::CacheArchive(_) => "exporting cache to client directory",
     };
     let export = Export { outcome, client, task: Task::start(progress, title).await };
 
     let exported = match output {
         Output::Image { names, push } => Box::pin(export.image(&names, push)).await.map(summary),
+        Output::ByDigest(names) => Box::pin(export.push_by_digest(&names)).await.map(summary),
         Output::OciArchive { names, writer } => export.oci_archive(&names, writer).await.map(summary),
         Output::Tar(writer) => export.tar(writer).await.map(|()| Exported::default()),
         Output::Cache(name) => Box::pin(export.cache(&name)).await.map(|()| Exported::default()),
+        Output::CacheArchive(writer) => export.cache_archive(writer).await.map(summary),
         Output::Files => export.files().await.map(|entries| {
             let with_place = |entry: Entry| {
                 // A client opens every regular file.
@@ -107,6 +111,20 @@ impl Export<'_> {
         Ok(if push { manifests.root.clone() } else { stored.clone() })
     }
 
+    async fn push_by_digest(&self, names: &[String]) -> Result<Descriptor> {
+        let has_tag = |name: &&String| name.rsplit('/').next().is_some_and(|last| last.contains(':'));
+        if let Some(name) = names.iter().find(has_tag) {
+            return Err(Error::Invalid(format!("{name} cannot be pushed by digest: remove its tag")));
+        }
+
+        let mut documents = Documents::new(&self.outcome.node.store);
+        let manifests = documents.write_images(&self.outcome.images).await?;
+        for name in parse_names(names)? {
+            self.push_all(&name.pinned(&manifests.root.digest), &manifests).await?;
+        }
+        Ok(manifests.root)
+    }
+
     async fn push_all(&self, name: &Reference, manifests: &Manifests) -> Result<()> {
         for manifest in manifests.images.iter().filter(|manifest| manifest.digest != manifests.root.digest) {
             self.push(&name.pinned(&manifest.digest), manifest).await?;
@@ -122,17 +140,31 @@ impl Export<'_> {
     }
 
     async fn cache(&self, name: &str) -> Result<()> {
+        let mut documents = Documents::new(&self.outcome.node.store);
+        let manifest = self.write_cache(&mut documents).await?;
+        self.push(&parse_reference(name)?, &manifest).await
+    }
+
+    async fn cache_archive(&self, writer: Writer) -> Result<Descriptor> {
+        let mut documents = Documents::new(&self.outcome.node.store);
+        let manifest = self.write_cache(&mut documents).await?;
+        self.send_layout(manifest, &[], writer).await
+    }
+
+    async fn write_cache(&self, documents: &mut Documents) -> Result<Descriptor> {
         let config = [("os", "linux"), ("architecture", host_architecture())];
         let config: Map<_, _> = config.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect();
-        let mut documents = Documents::new(&self.outcome.node.store);
-
-        let manifest = documents.write_image(config, &exported_layers(&self.outcome.records)).await?;
-        self.push(&parse_reference(name)?, &manifest).await
+        documents.write_image(config, &exported_layers(&self.outcome.records)).await
     }
 
     async fn oci_archive(&self, names: &[String], writer: Writer) -> Result<Descriptor> {
         let mut documents = Documents::new(&self.outcome.node.store);
         let root = documents.write_images(&self.outcome.images).await?.root;
+        self.send_layout(root, names, writer).await
+    }
+
+    /// Sends an OCI layout with one manifest or index, and returns that.
+    async fn send_layout(&self, root: Descriptor, names: &[String], writer: Writer) -> Result<Descriptor> {
         let references = parse_names(names)?.into_iter().map(Some).chain(names.is_empty().then_some(None));
         let images: Vec<_> =
             references.map(|reference| ExportedImage { digest: root.digest.clone(), reference }).collect();
@@ -149,9 +181,7 @@ impl Export<'_> {
 
     async fn files(&self) -> Result<Vec<Entry>> {
         let [image] = self.outcome.images.as_slice() else {
-            return Err(Error::Invalid(
-                "Bireme cannot export the files of several platforms: build one at a time".to_owned(),
-            ));
+            return Err(Error::Unsupported("exporting the files of several platforms: build one at a time".to_owned()));
         };
         let files = image.snapshot.tree(&self.outcome.node.mount_point()).await?;
         blocking("list the files", move || tree::walk(&*files, Path::new(""), |_| Verdict::Keep)).await

@@ -69,7 +69,7 @@ async fn read(build: &Build, home: &OpenContext, name: &str, task: &Task) -> Res
     // buildx applies the policy beside a local Dockerfile itself, and cannot see the one in an archive or a repository.
     let policy = format!("{name}.rego");
     if !build.request.is_classic && files.get(Path::new(&policy)).is_some() {
-        return Err(Error::Invalid(format!("Bireme does not support source policies, and the context has {policy}")));
+        return Err(Error::Unsupported(format!("source policies, and the context has {policy}")));
     }
 
     for candidate in &names {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use builder::contract::{BuildError, Location};
+use dockerfile::BUILDKIT_ADVICE;
 use prost::Message;
 use serde_json::json;
 use tonic::{Code, Status};
@@ -19,7 +20,7 @@ const SOURCE_DETAIL: &str = "github.com/moby/buildkit/errdefs.Source+json";
 /// The failure of a call.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("Bireme does not support {feature}: {advice}")]
+    #[error("Bireme does not support {feature}: {advice}. {BUILDKIT_ADVICE}")]
     Unsupported { feature: String, advice: &'static str },
     #[error("invalid value {value:?} for {option}: expected {expected}")]
     InvalidOption { option: String, value: String, expected: &'static str },
@@ -27,7 +28,9 @@ pub(crate) enum Error {
     MissingEntitlement(&'static str),
     /// buildx reads remote files through LLB. For every remote context it looks for an optional policy file, and
     /// continues only if the message contains "not found".
-    #[error("remote file not found, because Bireme cannot read it on behalf of the client: download it first")]
+    #[error(
+        "remote file not found, because Bireme cannot read it on behalf of the client: download it first. {BUILDKIT_ADVICE}"
+    )]
     RemoteFile,
     #[error("the build result {0:?} does not exist: its build has ended")]
     UnknownResult(String),
@@ -62,7 +65,7 @@ impl Error {
     }
 
     pub(crate) fn source_policy() -> Self {
-        Self::unsupported("source policies", "remove the policy, or use another builder")
+        Self::unsupported("source policies", "remove the policy")
     }
 
     fn code(&self) -> Code {

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::limits::PIPE_BYTES_MAX;
 use crate::outputs::Destination;
 use crate::progress::{self, Task};
-use crate::session::Session;
+use crate::session::{EXPORT_STORE, Session, cache_store};
 
 /// Exports one result.
 pub(crate) struct Exporter<'a> {
@@ -27,17 +27,19 @@ pub(crate) struct Exporter<'a> {
 }
 
 impl Exporter<'_> {
-    /// Exports to each destination in turn, and returns the metadata of the first image among them.
+    /// Exports to each destination in turn, and returns their metadata. Of several images, the first is described.
     pub(crate) async fn export_all(&self, destinations: Vec<Destination>) -> Result<BTreeMap<String, String>, Error> {
-        let mut metadata = None;
+        let mut metadata = BTreeMap::new();
         for destination in destinations {
-            let image = self.export_to(destination).await?;
-            metadata = metadata.or(image);
+            let own = self.export_to(destination).await?.unwrap_or_default();
+            if own.keys().all(|key| !metadata.contains_key(key)) {
+                metadata.extend(own);
+            }
         }
-        Ok(metadata.unwrap_or_default())
+        Ok(metadata)
     }
 
-    /// Exports to one destination, and returns its metadata if it is an image.
+    /// Exports to one destination, and returns its metadata if it has any.
     async fn export_to(&self, destination: Destination) -> Result<Option<BTreeMap<String, String>>, Error> {
         let (writer, reader) = tokio::io::duplex(PIPE_BYTES_MAX);
         let writer = Box::new(writer);
@@ -46,13 +48,20 @@ impl Exporter<'_> {
             Destination::Image { names, push } => {
                 (self.export(Output::Image { names: names.clone(), push }).await?, names)
             }
+            Destination::ByDigest { names } => {
+                let exported = self.export(Output::ByDigest(names.clone())).await?;
+                let name = ("image.name".to_owned(), names.join(","));
+                return Ok(exported
+                    .manifest
+                    .map(|manifest| image_metadata(&manifest, &[]).into_iter().chain([name]).collect()));
+            }
             Destination::OciArchive { exporter, names } => {
                 let output = Output::OciArchive { names: names.clone(), writer };
                 (self.stream(output, self.session.send_archive(exporter, reader).boxed()).await?, names)
             }
             Destination::OciLayout { names } => {
                 let output = Output::OciArchive { names: names.clone(), writer };
-                (self.stream(output, self.session.send_layout(reader).boxed()).await?, names)
+                (self.stream(output, self.session.send_layout(EXPORT_STORE, reader).boxed()).await?, names)
             }
             Destination::Tar { exporter } => {
                 let delivery = self.session.send_archive(exporter, reader).boxed();
@@ -60,7 +69,13 @@ impl Exporter<'_> {
             }
             Destination::Directory { exporter } => return self.send_directory(exporter).await.map(|()| None),
             Destination::Cache { reference, ignores_errors } => {
-                return self.push_cache(reference, ignores_errors).await.map(|()| None);
+                return self.cache_metadata(self.export(Output::Cache(reference)).await, ignores_errors).await;
+            }
+            Destination::LocalCache { directory, ignores_errors } => {
+                let store = cache_store(&directory);
+                let exported =
+                    self.stream(Output::CacheArchive(writer), self.session.send_layout(&store, reader).boxed());
+                return self.cache_metadata(exported.await, ignores_errors).await;
             }
         };
         Ok(exported.manifest.map(|manifest| image_metadata(&manifest, &names)))
@@ -77,13 +92,20 @@ impl Exporter<'_> {
         Ok(exported)
     }
 
-    async fn push_cache(&self, reference: String, ignores_errors: bool) -> Result<(), Error> {
-        match self.export(Output::Cache(reference)).await {
+    /// Describes an exported cache. The client writes the index of its directory from that.
+    async fn cache_metadata(
+        &self,
+        exported: Result<Exported, Error>,
+        ignores_errors: bool,
+    ) -> Result<Option<BTreeMap<String, String>>, Error> {
+        match exported {
             Err(error) if ignores_errors => {
                 progress::warn(&self.progress, vec![format!("the cache was not exported: {error}")]).await;
-                Ok(())
+                Ok(None)
             }
-            outcome => outcome.map(drop),
+            exported => {
+                Ok(exported?.manifest.map(|manifest| [("cache.manifest".to_owned(), descriptor(&manifest))].into()))
+            }
         }
     }
 
@@ -97,12 +119,15 @@ impl Exporter<'_> {
     }
 }
 
+fn descriptor(manifest: &ManifestSummary) -> String {
+    json!({"mediaType": manifest.media_type, "digest": manifest.digest, "size": manifest.size}).to_string()
+}
+
 /// Describes an image. The digest of its configuration is left out, because clients would print that as the image's id.
 fn image_metadata(manifest: &ManifestSummary, names: &[String]) -> BTreeMap<String, String> {
-    let descriptor = json!({"mediaType": manifest.media_type, "digest": manifest.digest, "size": manifest.size});
     let mut metadata = BTreeMap::from([
         ("containerimage.digest".to_owned(), manifest.digest.clone()),
-        ("containerimage.descriptor".to_owned(), BASE64_STANDARD.encode(descriptor.to_string())),
+        ("containerimage.descriptor".to_owned(), BASE64_STANDARD.encode(descriptor(manifest))),
     ]);
     if !names.is_empty() {
         let names: Vec<_> = names.iter().map(|name| full_name(name)).collect();

@@ -9,7 +9,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use builder::contract::{BuildRequest, Built};
+use builder::contract::{BuildRequest, Built, LocalCache};
+use dockerfile::BUILDKIT_ADVICE;
 
 use crate::error::Error;
 use crate::proto::TypedOptions;
@@ -62,6 +63,7 @@ pub(crate) fn parse(call: &SolveRequest, origin: &Origin) -> Result<ParsedCall, 
     let mut warnings = Vec::new();
     let imports = [origin.cache_imports, &call.cache_imports].concat();
     let contexts = contexts::parse(&mut options, &call.frontend_inputs, origin, action)?;
+    let (cache_from, local_caches) = cache_sources(&mut options, imports, &mut warnings)?;
     let mut request = BuildRequest {
         context: contexts.main,
         dockerfile_context: contexts.dockerfile,
@@ -73,7 +75,8 @@ pub(crate) fn parse(call: &SolveRequest, origin: &Origin) -> Result<ParsedCall, 
         labels: options.take_prefixed("label:"),
         no_cache: options.take_list("no-cache"),
         always_pull: options.take("image-resolve-mode").is_some_and(|mode| mode == "pull"),
-        cache_from: cache_sources(&mut options, imports, &mut warnings)?,
+        cache_from,
+        local_caches,
         allows_privileged: origin.entitlements.iter().any(|name| name == run::SECURITY_INSECURE),
         allows_host_network: origin.entitlements.iter().any(|name| name == run::NETWORK_HOST),
         is_classic: false,
@@ -165,37 +168,41 @@ fn action(request_id: Option<&str>) -> Result<Action, Error> {
     }
 }
 
-/// Returns the images of `--cache-from`, which clients send in several forms at once. Other sources only cause a
-/// warning, because a build without them has the same result.
+/// Returns the images and directories of `--cache-from`, which clients send in several forms at once. Other sources only
+/// cause a warning, because a build without them has the same result.
 fn cache_sources(
     options: &mut Options,
-    imports: Vec<TypedOptions>,
+    mut sources: Vec<TypedOptions>,
     warnings: &mut Vec<String>,
-) -> Result<Vec<String>, Error> {
-    let mut sources: Vec<_> =
-        imports.into_iter().map(|mut import| (import.r#type, import.attrs.remove("ref"))).collect();
+) -> Result<(Vec<String>, Vec<LocalCache>), Error> {
     if let Some(text) = options.take("cache-imports") {
         let entries: Option<Vec<serde_json::Value>> = serde_json::from_str(&text)
             .map_err(|_| Error::invalid("cache-imports", "(not shown: it may contain tokens)", "a JSON array"))?;
-        for entry in entries.unwrap_or_default() {
-            let kind = entry["Type"].as_str().unwrap_or_default().to_owned();
-            sources.push((kind, entry["Attrs"]["ref"].as_str().map(str::to_owned)));
-        }
+        sources.extend(entries.into_iter().flatten().map(|mut entry| TypedOptions {
+            r#type: entry["Type"].as_str().unwrap_or_default().to_owned(),
+            attrs:
+                entry.get_mut("Attrs").and_then(|attrs| serde_json::from_value(attrs.take()).ok()).unwrap_or_default(),
+        }));
     }
-    let legacy = options.take_list("cache-from").unwrap_or_default();
-    sources.extend(legacy.into_iter().map(|image| ("registry".to_owned(), Some(image))));
+    let legacy = options.take_list("cache-from").unwrap_or_default().into_iter();
+    sources.extend(
+        legacy.map(|image| TypedOptions { r#type: "registry".to_owned(), attrs: [("ref".to_owned(), image)].into() }),
+    );
 
-    let mut images = Vec::new();
-    for (kind, image) in sources {
-        match image {
-            Some(image) if kind == "registry" => push_new(&mut images, image),
-            _ => push_new(warnings, format!("Bireme ignores --cache-from type={kind}: use type=registry,ref=IMAGE")),
+    let (mut images, mut directories) = (Vec::new(), Vec::new());
+    for TypedOptions { r#type: kind, mut attrs } in sources {
+        match (kind.as_str(), attrs.remove("ref"), attrs.remove("src").zip(attrs.remove("digest"))) {
+            ("registry", Some(image), _) => push_new(&mut images, image),
+            ("local", _, Some((directory, digest))) => push_new(&mut directories, LocalCache { directory, digest }),
+            // The client has found no cache in the directory, and says so itself.
+            ("local", ..) => {}
+            _ => push_new(warnings, format!("Bireme ignores --cache-from type={kind}. {BUILDKIT_ADVICE}")),
         }
     }
-    Ok(images)
+    Ok((images, directories))
 }
 
-fn push_new(list: &mut Vec<String>, item: String) {
+fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
     if !list.contains(&item) {
         list.push(item);
     }

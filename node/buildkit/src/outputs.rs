@@ -5,8 +5,9 @@ use crate::options::parse_bool;
 use crate::proto::{SolveRequest, TypedOptions};
 
 /// Attributes of outputs that are applied, that only concern the client, or that ask for the usual behavior.
-const KNOWN_ATTRIBUTES: [&str; 11] = [
+const KNOWN_ATTRIBUTES: [&str; 12] = [
     "name",
+    "name-canonical",
     "push",
     "push-by-digest",
     "tar",
@@ -24,6 +25,8 @@ const KNOWN_ATTRIBUTES: [&str; 11] = [
 pub(crate) enum Destination {
     /// The node's image store, and with `push` registries.
     Image { names: Vec<String>, push: bool },
+    /// Repositories of registries, without a tag.
+    ByDigest { names: Vec<String> },
     /// An image archive on the client.
     OciArchive { exporter: usize, names: Vec<String> },
     /// An OCI layout in a directory of the client, which has at most one.
@@ -34,6 +37,8 @@ pub(crate) enum Destination {
     Directory { exporter: usize },
     /// The cache in a registry.
     Cache { reference: String, ignores_errors: bool },
+    /// The cache in a directory of the client.
+    LocalCache { directory: String, ignores_errors: bool },
 }
 
 /// The destinations of a build, and warnings about attributes that have no effect.
@@ -65,9 +70,6 @@ pub(crate) fn parse(request: &SolveRequest) -> Result<Outputs, Error> {
 }
 
 fn destination(exporter: usize, options: &TypedOptions) -> Result<Option<Destination>, Error> {
-    if flag(options, "push-by-digest")? == Some(true) {
-        return Err(Error::unsupported("push-by-digest", "push with a tag"));
-    }
     let names = options.attrs.get("name").into_iter().flat_map(|names| names.split(','));
     let names: Vec<_> = names.map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect();
 
@@ -77,7 +79,10 @@ fn destination(exporter: usize, options: &TypedOptions) -> Result<Option<Destina
             if push && names.is_empty() {
                 return Err(Error::invalid("the output's name", "", "a tag to push to"));
             }
-            Destination::Image { names, push }
+            match flag(options, "push-by-digest")? {
+                Some(true) if push => Destination::ByDigest { names },
+                _ => Destination::Image { names, push },
+            }
         }
         "oci" | "docker" if flag(options, "tar")? == Some(false) => Destination::OciLayout { names },
         "oci" | "docker" => Destination::OciArchive { exporter, names },
@@ -92,15 +97,22 @@ fn destination(exporter: usize, options: &TypedOptions) -> Result<Option<Destina
 }
 
 fn cache_destination(options: &TypedOptions) -> Result<Option<Destination>, Error> {
-    match (options.r#type.as_str(), options.attrs.get("ref")) {
+    let ignores_errors = flag(options, "ignore-error")?.unwrap_or(false);
+    let required = |name: &str, expected| {
+        let value = options.attrs.get(name).filter(|value| !value.is_empty());
+        value.cloned().ok_or_else(|| Error::invalid(&format!("{name} of --cache-to"), "", expected))
+    };
+
+    match options.r#type.as_str() {
         // Every image that the builder makes can serve as a cache.
-        ("inline", _) => Ok(None),
-        ("registry", Some(reference)) if !reference.is_empty() => Ok(Some(Destination::Cache {
-            reference: reference.clone(),
-            ignores_errors: flag(options, "ignore-error")?.unwrap_or(false),
-        })),
-        ("registry", _) => Err(Error::invalid("ref of --cache-to", "", "an image reference")),
-        (other, _) => Err(Error::unsupported(format!("--cache-to type={other}"), "use type=registry or type=inline")),
+        "inline" => Ok(None),
+        "registry" => {
+            Ok(Some(Destination::Cache { reference: required("ref", "an image reference")?, ignores_errors }))
+        }
+        "local" => Ok(Some(Destination::LocalCache { directory: required("dest", "a directory")?, ignores_errors })),
+        other => {
+            Err(Error::unsupported(format!("--cache-to type={other}"), "use type=registry, type=local or type=inline"))
+        }
     }
 }
 
@@ -159,12 +171,9 @@ mod tests {
 
     #[test]
     fn unsupported_outputs_are_refused_by_name() {
-        for (exporter, name) in [
-            ("image name=a push-by-digest=true", "push-by-digest"),
-            ("image name=a push=perhaps", "perhaps"),
-            ("registry", "a tag to push to"),
-            ("iso", "\"iso\""),
-        ] {
+        for (exporter, name) in
+            [("image name=a push=perhaps", "perhaps"), ("registry", "a tag to push to"), ("iso", "\"iso\"")]
+        {
             assert!(outputs(&[exporter], &[]).unwrap_err().to_string().contains(name), "{exporter}");
         }
         assert!(outputs(&[], &["gha"]).unwrap_err().to_string().contains("--cache-to type=gha"));

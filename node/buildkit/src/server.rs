@@ -3,10 +3,12 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 
-use builder::contract::{BuildService, Built};
+use builder::contract::{BuildService, Built, Client};
 use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response};
 use hyper::body::Incoming;
@@ -27,7 +29,7 @@ use crate::limits::{
 use crate::proto::control_server::ControlServer;
 use crate::proto::frontend::llb_bridge_server::LlbBridgeServer;
 use crate::rendezvous::Rendezvous;
-use crate::session::{self, Session};
+use crate::session::{self, Session, SessionClient};
 use crate::solve::BuildHandle;
 use crate::worker::Worker;
 
@@ -77,6 +79,17 @@ impl Server {
         }
     }
 
+    /// Waits for a session, and returns its services for a build that was requested with `POST /build`.
+    ///
+    /// # Errors
+    /// The client does not open the session in time.
+    pub fn session_client<'a>(&'a self, id: &'a str) -> BoxFuture<'a, io::Result<Arc<dyn Client>>> {
+        Box::pin(async move {
+            let session = self.0.sessions.wait_for(id).await.map_err(io::Error::other)?;
+            Ok(Arc::new(SessionClient::new(session, BTreeMap::new())) as _)
+        })
+    }
+
     fn serve_calls(&self, stream: Box<dyn Connection>) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let (executor, _tasks) = ScopedExecutor::new();
@@ -117,7 +130,7 @@ async fn route(state: Arc<State>, request: Request<Incoming>) -> Result<Response
         (BRIDGE, "Ping" | "Solve" | "Evaluate" | "Return") => {
             return LlbBridgeServer::from_arc(state).max_decoding_message_size(MESSAGE_BYTES_MAX).call(request).await;
         }
-        _ => Error::unsupported(format!("the call {}", request.uri().path()), "use another builder"),
+        _ => Error::unsupported(format!("the call {}", request.uri().path()), "build from a Dockerfile"),
     };
     Ok(Status::from(refusal).into_http())
 }

@@ -28,6 +28,7 @@ use tonic::{Extensions, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 pub(crate) use self::client::SessionClient;
+pub(crate) use self::layout::{EXPORT_STORE, cache_store};
 use crate::error::Error;
 use crate::executor::ScopedExecutor;
 use crate::limits::{

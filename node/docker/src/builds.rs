@@ -28,7 +28,7 @@ impl Engine {
             Builder::open(config, Arc::clone(self.runtime.images()), Box::new(StepExecutor(Arc::downgrade(self))));
         let builder: Arc<dyn BuildService> = Arc::new(builder.await.map_err(Error::system("open the builder"))?);
 
-        let host_gateway = self.network.node_addresses().first().map(ToString::to_string).unwrap_or_default();
+        let host_gateway = self.host_gateways().first().map(ToString::to_string).unwrap_or_default();
         let worker = buildkit::Worker { id: self.config.id.clone(), host_gateway };
         self.builds.get_or_init(|| Builds { buildkit: buildkit::Server::new(Arc::clone(&builder), worker), builder });
         Ok(())

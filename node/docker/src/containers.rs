@@ -14,6 +14,7 @@ mod restore;
 mod streams;
 mod exec;
 mod files;
+mod mounts;
 mod build_step;
 
 use std::path::PathBuf;
@@ -27,10 +28,12 @@ use crate::networks::NetworkResources;
 pub(crate) use build_step::{StepExecutor, step_request};
 pub(crate) use control::WaitCondition;
 pub(crate) use exec::Exec;
-pub(crate) use record::{ContainerRecord, Interface, Phase, Run};
+pub(crate) use record::{ContainerRecord, Phase, Run};
 pub(crate) use streams::ProcessStreams;
 use streams::WaitingClient;
 
+/// Prefix of the ids of the engine's sandboxes.
+const SANDBOX_PREFIX: &str = "docker-";
 /// Name of the log in a container's directory.
 const LOG: &str = "log";
 /// Name of the writable layer there.

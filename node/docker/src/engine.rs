@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use api::ip_range::IpRange;
 use futures::future::LocalBoxFuture;
 use network::Network;
-use network::containers::ContainerFilter;
+use network::containers::{ContainerFilter, ContainerLinks};
 use runtime::local::{LocalRuntime, writable_layers};
 use runtime_contract::WasmConfig;
 use seam::Seam;
@@ -20,7 +20,7 @@ use crate::containers::{Container, Exec};
 use crate::error::{Error, Result};
 use crate::events::EventLog;
 use crate::model::Labels;
-use crate::networks::NetworkRecord;
+use crate::networks::{AddressPool, NetworkRecord};
 use crate::orchestrator::Orchestrator;
 use crate::storage::{self, Collection};
 use crate::volumes::VolumeRecord;
@@ -44,12 +44,16 @@ pub struct EngineConfig {
     pub data: PathBuf,
     /// Directory of files that do not survive a reboot.
     pub run: PathBuf,
+    /// Directory in which volumes are mounted. It must be unmounted when all containers are stopped for good.
+    pub mounts: PathBuf,
     /// The engine's socket, which containers get when they ask for Docker's.
     pub socket: PathBuf,
     /// Ranges of the cluster's pods.
     pub pod_ranges: Vec<IpRange>,
     /// Ranges of its Services.
     pub service_ranges: Vec<IpRange>,
+    /// Ranges from which networks get their subnets, in order.
+    pub address_pools: Vec<AddressPool>,
     /// The cluster behind swarm mode; absent on a node that may not manage it.
     pub orchestrator: Option<Arc<dyn Orchestrator>>,
     /// The cluster's DNS servers.
@@ -66,6 +70,7 @@ pub struct Engine {
     pub(crate) config: EngineConfig,
     pub(crate) runtime: Arc<LocalRuntime>,
     pub(crate) network: Arc<Network>,
+    pub(crate) links: ContainerLinks,
     pub(crate) filter: ContainerFilter,
     pub(crate) seam: Seam,
     pub(crate) events: EventLog,
@@ -75,7 +80,7 @@ pub struct Engine {
     pub(crate) volume_files: Collection,
     /// Problems with stored objects, for `docker info`.
     pub(crate) warnings: Vec<String>,
-    /// Held while a network is created or removed.
+    /// Held while a network is created, prepared or removed.
     pub(crate) network_lock: tokio::sync::Mutex<()>,
     /// Held while volumes are created or removed, and until a new container counts as their user.
     pub(crate) volume_lock: tokio::sync::Mutex<()>,
@@ -123,10 +128,8 @@ impl Engine {
             let (container_files, network_files, volume_files) = (container_files?, network_files?, volume_files?);
 
             let (mut objects, mut warnings) = (Objects::default(), Vec::new());
-            let networks = network_files
-                .load::<NetworkRecord>(&mut warnings)?
-                .into_iter()
-                .chain(NetworkRecord::built_in(&config.id));
+            // The default network is stored once it has a subnet.
+            let networks = NetworkRecord::built_in(&config.id).into_iter().chain(network_files.load(&mut warnings)?);
             objects.networks = networks.map(|network| (network.spec.name.clone(), Arc::new(network))).collect();
             let volumes = volume_files.load::<VolumeRecord>(&mut warnings)?.into_iter();
             objects.volumes = volumes.map(|volume| (volume.spec.name.clone(), Arc::new(volume))).collect();
@@ -138,6 +141,7 @@ impl Engine {
             let filter = ContainerFilter::open(Arc::clone(&network), config.pod_ranges.clone());
             let stopped = CancellationToken::new();
             let engine = Arc::new(Self {
+                links: ContainerLinks::open(Arc::clone(&network)).map_err(Error::system("prepare the networks"))?,
                 filter: filter.map_err(Error::system("prepare the packet filter"))?,
                 config,
                 runtime,

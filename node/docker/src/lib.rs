@@ -31,4 +31,5 @@ mod server;
 mod sys;
 
 pub use engine::{Engine, EngineConfig, WasmConfigurator};
+pub use networks::AddressPool;
 pub use server::{Listeners, Server};

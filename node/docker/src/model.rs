@@ -44,3 +44,8 @@ pub(crate) struct AuthConfig {
     pub(crate) identitytoken: String,
     pub(crate) registrytoken: String,
 }
+
+/// Whether a field is left out of a response, as Docker does with the zero values of some.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

@@ -1,14 +1,24 @@
-//! Networks. One is a set of containers that may connect to each other, and a scope of names.
+//! Networks. One is a bridge with its subnets, or a macvlan or ipvlan on an interface of the node, and a scope of names.
 //!
-//! [`endpoints`] connects containers, [`ports`] publishes their ports, and [`names`] resolves their names.
+//! [`uplinks`] sets up the node's side, with subnets that [`subnets`] chooses. [`endpoints`] connects containers, with the
+//! [`addresses`] and the [`routing`] that follow from all records. [`ports`] publishes their ports, and [`names`] resolves
+//! their names.
 
+mod addresses;
+mod attachment;
 mod endpoints;
+mod name_files;
 mod names;
 mod ports;
+mod routed;
+mod routing;
+mod subnets;
+mod uplinks;
 
 use std::sync::Arc;
 
 use api::ip_range::IpRange;
+use network::containers::Uplink;
 use registry_client::Digest;
 use serde::{Deserialize, Serialize};
 
@@ -17,10 +27,14 @@ use crate::engine::{Engine, Objects, by_prefix};
 use crate::error::{Error, Result, blocking, log_failure};
 use crate::filters::Filters;
 use crate::model::{Labels, NetworkSpec};
-use crate::spec::networks::{check_network, subnets};
-use crate::time;
+use crate::spec::network_options::NetworkOptions;
+use crate::spec::networks::{Subnet, check_network};
+use crate::{spec, time};
+pub(crate) use attachment::Attachment;
 pub(crate) use endpoints::NetworkResources;
 pub(crate) use ports::PublishedPort;
+pub(crate) use routed::RoutedInterface;
+pub use subnets::AddressPool;
 
 /// The network of containers that name none. Its members do not resolve each other's names.
 pub(crate) const BRIDGE: &str = "bridge";
@@ -35,6 +49,9 @@ pub(crate) struct NetworkRecord {
     pub(crate) id: String,
     pub(crate) created: i64,
     pub(crate) spec: NetworkSpec,
+    /// The subnets that the engine has chosen, for the address families in which the user has given none.
+    #[serde(default)]
+    pub(crate) allocated: Vec<IpRange>,
 }
 
 impl NetworkRecord {
@@ -44,6 +61,7 @@ impl NetworkRecord {
             id: Digest::of(format!("{engine}/{name}").as_bytes()).hex().to_owned(),
             created: time::now(),
             spec: NetworkSpec { name: name.to_owned(), driver: driver.to_owned(), ..NetworkSpec::default() },
+            allocated: Vec::new(),
         })
     }
 
@@ -51,9 +69,25 @@ impl NetworkRecord {
         [BRIDGE, HOST, NONE].contains(&self.spec.name.as_str())
     }
 
-    /// Returns its own subnets.
-    pub(crate) fn ranges(&self) -> Vec<IpRange> {
-        subnets(&self.spec).unwrap_or_default().into_iter().map(|subnet| subnet.range).collect()
+    /// Whether its members have an interface in it.
+    pub(crate) fn has_interfaces(&self) -> bool {
+        ![HOST, NONE].contains(&self.spec.name.as_str())
+    }
+
+    /// Returns its subnets, those of the user first.
+    pub(crate) fn subnets(&self) -> Vec<Subnet> {
+        let chosen = spec::networks::subnets(&self.spec).unwrap_or_default();
+        chosen.into_iter().chain(self.allocated.iter().copied().map(Subnet::whole)).collect()
+    }
+
+    /// Returns its options, which were validated at its creation.
+    pub(crate) fn options(&self) -> NetworkOptions {
+        NetworkOptions::parse(&self.spec).unwrap_or_default()
+    }
+
+    /// Whether it leads nowhere else.
+    pub(crate) fn is_internal(&self) -> bool {
+        self.spec.internal || (self.spec.driver != "bridge" && self.has_interfaces() && self.options().parent.is_none())
     }
 }
 
@@ -82,40 +116,49 @@ impl Engine {
 
     pub(crate) async fn create_network(&self, mut spec: NetworkSpec) -> Result<Arc<NetworkRecord>> {
         check_network(&spec)?;
-        "bridge".clone_into(&mut spec.driver);
-        let network = Arc::new(NetworkRecord { id: self.new_id(), created: time::now(), spec });
+        if spec.driver.is_empty() {
+            "bridge".clone_into(&mut spec.driver);
+        }
+        let mut network = NetworkRecord { id: self.new_id(), created: time::now(), spec, allocated: Vec::new() };
 
         let _networks = self.network_lock.lock().await;
-        let name = &network.spec.name;
-        if name == "default" || self.objects().networks.contains_key(name) {
-            return Err(Error::Conflict(format!("network with name {name} already exists")));
-        }
-        self.check_subnets(&network)?;
+        self.check_names_are_free(&network)?;
+        network.allocated = self.allocate_subnets(&network).await?;
+        let network = Arc::new(network);
 
-        let (files, record) = (self.network_files.clone(), Arc::clone(&network));
-        blocking(move || {
-            let stored = files.stage(&record.id, &record).and_then(|_| files.commit(&record.id));
-            stored.inspect_err(|_| log_failure(files.discard(&record.id)))
-        })
-        .await?;
-        self.objects().networks.insert(name.clone(), Arc::clone(&network));
+        // The record comes first, so that a crash leaves no bridge without one.
+        self.store_network(&network).await?;
+        if let Err(error) = self.create_uplink(&network).await {
+            log_failure(self.delete_network(&network).await);
+            return Err(error);
+        }
+
+        self.objects().networks.insert(network.spec.name.clone(), Arc::clone(&network));
         self.publish_network(&network, "create", &[]);
         Ok(network)
     }
 
-    /// Refuses subnets whose addresses are in use, and IPv6 without addresses.
-    fn check_subnets(&self, network: &NetworkRecord) -> Result<()> {
-        let (own, cluster) = (network.ranges(), &self.config.pod_ranges);
-        if network.spec.enable_ipv6 && own.iter().chain(cluster).all(|range| range.address.is_ipv4()) {
-            return Err(Error::unsupported("--ipv6 without an IPv6 --subnet on a cluster without IPv6"));
+    fn check_names_are_free(&self, network: &NetworkRecord) -> Result<()> {
+        let name = &network.spec.name;
+        if name == "default" || self.objects().networks.contains_key(name) {
+            return Err(Error::Conflict(format!("network with name {name} already exists")));
         }
 
-        let others = self.networks().into_iter().flat_map(|other| other.ranges());
-        let mut used = others.chain(cluster.iter().chain(&self.config.service_ranges).copied());
-        let overlap = used.find(|used| own.iter().any(|own| own.contains(used.first()) || used.contains(own.first())));
-        overlap.map_or(Ok(()), |used| {
-            Err(Error::Forbidden(format!("Pool overlaps with other one on this address space: {used}")))
-        })
+        let uplink = self.uplink(network);
+        let has_bridge = |uplink: &Uplink| matches!(uplink, Uplink::Bridge { .. });
+        match self.network_with_uplink(uplink.name()) {
+            Some(other) if has_bridge(&uplink) || has_bridge(&self.uplink(&other)) => {
+                Err(Error::Forbidden(format!("the interface {} belongs to network {}", uplink.name(), other.spec.name)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Deletes the uplink and the record of a network that is not among the engine's.
+    async fn delete_network(&self, network: &NetworkRecord) -> Result<()> {
+        self.remove_uplink(network).await?;
+        let (files, id) = (self.network_files.clone(), network.id.clone());
+        blocking(move || files.delete(&id)).await
     }
 
     pub(crate) async fn remove_network(&self, network: &Arc<NetworkRecord>) -> Result<()> {
@@ -139,9 +182,9 @@ impl Engine {
             objects.networks.remove(name);
         }
 
-        let (files, id) = (self.network_files.clone(), network.id.clone());
-        let deleted = blocking(move || files.delete(&id)).await;
+        let deleted = self.delete_network(network).await;
         deleted.inspect_err(|_| drop(self.objects().networks.insert(name.clone(), Arc::clone(network))))?;
+        log_failure(self.update_rules().await);
         self.publish_network(network, "destroy", &[]);
         Ok(())
     }

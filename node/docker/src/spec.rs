@@ -4,11 +4,13 @@
 
 pub mod changes;
 pub mod mounts;
+pub(crate) mod network_options;
 pub mod networks;
 pub mod ports;
 mod process;
 mod resources;
 mod unsupported;
+pub(crate) mod volumes;
 
 use std::collections::BTreeMap;
 
@@ -18,8 +20,11 @@ use serde_json::Value;
 
 use crate::error::{Error, Result};
 use crate::model::{self, Config, EndpointSettings, HostConfig, NetworkingConfig};
-pub(crate) use process::{NamespaceMode, container_options, environment, security, signal, sysctls};
+pub(crate) use process::{
+    DEFAULT_SHM_SIZE, NamespaceMode, container_options, environment, removed_variables, security, signal, sysctls,
+};
 pub(crate) use resources::{Restart, cgroup_options, limits, log_limits};
+pub(crate) use unsupported::zero_values;
 
 /// Maximum length of the name of a container, network or volume. That of a volume is a file name.
 const NAME_LENGTH_MAX: usize = 255;
@@ -92,6 +97,7 @@ pub(crate) fn check_host_config(host: &HostConfig) -> Result<()> {
     log_limits(&host.log_config)?;
     required_kind(&host.runtime, "")?;
 
+    unsupported::check_cgroup_parent(&host.cgroup_parent)?;
     process::check_namespaces(host)?;
     security(host, "".as_ref())?;
     sysctls(host)?;
@@ -183,6 +189,7 @@ pub(crate) fn check_wasm(config: &Config, host: &HostConfig) -> Result<()> {
         ("--tmpfs or --shm-size", !options.tmpfs.is_empty()),
         ("--ulimit", !host.ulimits.is_empty()),
         ("--pid", !host.pid_mode.is_empty()),
+        ("--ipc container", host.ipc_mode.starts_with("container:")),
     ];
     let option = refused.into_iter().find(|(_, is_set)| *is_set);
     option.map_or(Ok(()), |(option, _)| Err(Error::unsupported(format!("{option} for Wasm containers"))))

@@ -1,5 +1,6 @@
 //! Volumes: directories of the engine that outlive containers.
 
+pub(crate) mod mounted;
 pub(crate) mod shared;
 
 use std::fs;
@@ -18,6 +19,7 @@ use crate::error::{Error, Result, blocking, log_failure};
 use crate::filters::Filters;
 use crate::model::{Labels, VolumeSpec};
 use crate::spec::mounts::MountSource;
+use crate::spec::volumes::{FileSystem, Storage};
 use crate::storage::disk_usage;
 use crate::{spec, time};
 
@@ -38,32 +40,15 @@ pub(crate) struct VolumeRecord {
     /// Whether services may use it, so that the orchestrator must release it before it is removed.
     #[serde(default)]
     pub(crate) is_shared: bool,
+    /// Held while its file system is mounted or unmounted.
+    #[serde(skip)]
+    mounting: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl VolumeRecord {
-    /// Returns the directory of the node that the volume stands for, if it was created with `o=bind`.
-    fn device(&self) -> Option<&Path> {
-        self.spec.driver_opts.get("device").map(Path::new)
-    }
-}
-
-fn check_spec(spec: &VolumeSpec) -> Result<()> {
-    spec::check_name("volume", &spec.name)?;
-    if !matches!(spec.driver.as_str(), "" | "local") {
-        return Err(Error::NotFound(format!(
-            "volume driver {:?} not found: Bireme has only the driver local",
-            spec.driver
-        )));
-    }
-
-    let option = |name: &str| spec.driver_opts.get(name).map_or("", String::as_str);
-    let flags: Vec<&str> = option("o").split(',').filter(|flag| *flag != "rw").collect();
-    let is_bind = matches!(flags[..], ["bind" | "rbind"])
-        && option("device").starts_with('/')
-        && spec.driver_opts.keys().all(|name| ["type", "o", "device"].contains(&name.as_str()));
-    match spec.driver_opts.is_empty() || is_bind {
-        true => Ok(()),
-        false => Err(Error::unsupported("other volume options than type=none, o=bind and device=/a/directory")),
+    /// Returns its file system, if it has one of its own.
+    pub(crate) fn file_system(&self) -> Option<FileSystem<'_>> {
+        if let Storage::FileSystem(file_system) = Storage::of(&self.spec) { Some(file_system) } else { None }
     }
 }
 
@@ -78,7 +63,11 @@ impl Engine {
 
     /// Returns the directory with the files of a volume.
     pub(crate) fn volume_source(&self, volume: &VolumeRecord) -> PathBuf {
-        volume.device().map_or_else(|| self.volume_files.directory(&volume.spec.name).join(DATA), Path::to_owned)
+        match Storage::of(&volume.spec) {
+            Storage::Own => self.volume_files.directory(&volume.spec.name).join(DATA),
+            Storage::Directory(path) => path.to_owned(),
+            Storage::FileSystem(_) => self.mount_point(&volume.spec.name),
+        }
     }
 
     /// Returns the directory with the files of a volume, after checking that it has not been lost. Blocks.
@@ -137,7 +126,7 @@ impl Engine {
 
     /// The caller holds `volume_lock`. Blocks.
     fn ensure_volume(&self, mut spec: VolumeSpec, is_anonymous: bool) -> Result<Arc<VolumeRecord>> {
-        check_spec(&spec)?;
+        spec::volumes::check(&spec)?;
         if let Some(existing) = self.find_volume(&spec.name)? {
             return Ok(existing);
         }
@@ -146,7 +135,7 @@ impl Engine {
         }
 
         let name = spec.name.clone();
-        let record = Arc::new(VolumeRecord { spec, created: time::now(), is_shared: false });
+        let record = Arc::new(VolumeRecord { spec, created: time::now(), is_shared: false, mounting: Arc::default() });
         let stored = self.volume_files.stage(&name, &record).and_then(|directory| {
             create_data_directory(&directory.join(DATA)).map_err(Error::system(format!("create volume {name}")))?;
             self.volume_files.commit(&name)
@@ -159,7 +148,8 @@ impl Engine {
     }
 
     /// Creates the missing volumes of a new container, and fills the empty ones from its image, whose first layer is
-    /// the topmost. `mount_point` is an empty directory. The caller holds `volume_lock`. Blocks.
+    /// the topmost. File systems and subpaths are filled at each start instead. `mount_point` is an empty directory.
+    /// The caller holds `volume_lock`. Blocks.
     pub(crate) fn prepare_volumes(
         &self,
         container: &ContainerRecord,
@@ -167,12 +157,16 @@ impl Engine {
         mount_point: &Path,
     ) -> Result<()> {
         for mount in &container.mounts {
-            let MountSource::Volume { spec, is_anonymous, no_copy } = &mount.source else { continue };
+            let MountSource::Volume { spec, is_anonymous, no_copy, .. } = &mount.source else { continue };
             let volume = self.ensure_volume(spec.clone(), *is_anonymous)?;
+            if volume.file_system().is_some() || mount.subpath().is_some() {
+                continue;
+            }
             let data = self.intact_volume_source(&volume)?;
 
             let prepare = || {
-                if container.kind == SandboxKind::Wasm && volume.device().is_none() && is_empty(&data)? {
+                if container.kind == SandboxKind::Wasm && Storage::of(&volume.spec) == Storage::Own && is_empty(&data)?
+                {
                     open_to_all(&data)?;
                 }
                 populate_volume(if *no_copy { &[] } else { layers }, mount_point, &mount.destination, &data)
@@ -205,6 +199,10 @@ impl Engine {
             return Err(Error::Conflict(format!("remove {name}: volume is in use by a service")));
         }
 
+        // Another volume with this name must not find the file system of this one.
+        if self.volume(name)?.file_system().is_some() {
+            mounted::unmount(&self.mount_point(name)).map_err(Error::system(format!("unmount volume {name}")))?;
+        }
         let deleted = self.volume_files.delete(name);
         if !self.volume_files.directory(name).exists() {
             self.objects().volumes.remove(name);

@@ -18,6 +18,10 @@ pub struct Error {
     lines: Option<Lines>,
 }
 
+/// The sentence that ends each refusal of a feature that BuildKit has.
+pub const BUILDKIT_ADVICE: &str =
+    "To build with BuildKit itself, run `docker buildx create --use --driver docker-container`";
+
 /// The category of an [`Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
@@ -43,7 +47,9 @@ impl Error {
     }
 
     pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), lines: None }
+        let message = message.into();
+        let message = if kind == ErrorKind::Unsupported { format!("{message}. {BUILDKIT_ADVICE}") } else { message };
+        Self { kind, message, lines: None }
     }
 
     pub(crate) fn invalid(message: impl Into<String>) -> Self {

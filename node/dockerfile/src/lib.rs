@@ -25,6 +25,6 @@ mod mode;
 mod platform;
 mod reference;
 
-pub use error::{Error, ErrorKind};
+pub use error::{BUILDKIT_ADVICE, Error, ErrorKind};
 pub use limits::SIZE_MAX;
 pub use syntax::Dockerfile;

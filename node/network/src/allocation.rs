@@ -12,6 +12,7 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use serde::{Deserialize, Serialize};
 
 use super::config::{NetworkConfig, nth};
+use super::containers::Segment;
 use super::error::NetworkError;
 
 /// Version of the file that this release reads and writes.
@@ -45,6 +46,9 @@ pub(crate) struct Allocations {
     /// Whether pods were added or removed since the file was written.
     #[serde(skip)]
     is_modified: bool,
+    /// The networks of Docker containers, whose engine stores them.
+    #[serde(skip)]
+    pub(crate) container_segments: Vec<Segment>,
 }
 
 impl Default for Allocations {
@@ -56,6 +60,7 @@ impl Default for Allocations {
             used: HashSet::new(),
             ranges: Vec::new(),
             is_modified: false,
+            container_segments: Vec::new(),
         }
     }
 }
@@ -120,9 +125,10 @@ impl Allocations {
         self.pods.values()
     }
 
-    /// Whether a pod of this node has the address.
+    /// Whether the address belongs to a pod or a Docker container of this node.
     pub(crate) fn has_address(&self, address: IpAddr) -> bool {
-        self.used.contains(&address)
+        let mut subnets = self.container_segments.iter().flat_map(|segment| &segment.subnets);
+        self.used.contains(&address) || subnets.any(|subnet| subnet.contains(address))
     }
 
     pub(crate) fn interfaces(&self) -> impl Iterator<Item = &str> {

@@ -70,6 +70,7 @@ pub(crate) async fn remove_all(config: &NetworkConfig, handle: &Handle) -> Resul
         }
         Err(error) => record(Err(error)),
     }
+    record(containers::remove_links(handle, &config.name).await);
     record(remove_pins(&config));
     record(local_nodes::remove(&config, handle).await);
     record(firewall::remove_exceptions(&config.run, &config.name).await);

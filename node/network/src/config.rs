@@ -8,7 +8,7 @@ use api::ip_range::IpRange;
 use super::NetworkError;
 
 /// Longest name of a node instance: an interface name has 15 characters, and eight of them distinguish pods.
-const NAME_MAX: usize = 7;
+pub(crate) const NAME_MAX: usize = 7;
 
 /// Configuration of [`crate::Network`].
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,166 +1,92 @@
 //! The networks and published ports of Docker containers.
 //!
-//! A container has a routed interface and addresses like a pod, and there are no bridges. A network is only a set of
-//! members that may connect to each other. The rules are one nftables table per family, `NAME-docker`: its chains are
-//! loaded once, and each change of a container is one netlink transaction on its sets.
+//! A network is a bridge with the addresses of its gateways, or a parent interface for macvlan or ipvlan. A container has one
+//! interface in each of its networks. [`ContainerLinks`] creates all of these, and [`ContainerFilter`] decides what the node
+//! routes between them.
 
+mod bridges;
+mod filter;
+mod interfaces;
+mod resolver;
 mod ruleset;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::net::IpAddr;
-use std::path::Path;
 use std::sync::Arc;
 
-use api::ip_range::IpRange;
-use tokio::sync::Mutex;
+use rtnetlink::Handle;
 
-use super::contract::{PortAddress, Protocol, ServicePort};
-use super::elements::Element;
+use super::allocation::fnv;
+use super::config::NAME_MAX;
 use super::error::NetworkError;
-use super::family::Family;
-use super::firewall::PortUser;
-use super::netlink::NetlinkSocket;
-use super::set_elements::{self, Transaction};
-use super::tables::TableHandle;
-use super::{Network, conntrack, nft};
-use ruleset::GroupNumbers;
-pub(crate) use ruleset::table_name;
+use super::{Network, links};
+pub use bridges::{Bridge, HostRoute};
+pub use filter::{ContainerFilter, ContainerRules, Segment};
+pub use interfaces::{Interface, InterfaceOptions, IpvlanFlag, IpvlanMode, MacvlanMode, Route, Uplink};
+pub use resolver::{RESOLVER, ResolverSockets};
+pub(crate) use ruleset::{FROM_CONTAINER, table_name};
 
-/// A running container, as the rules see it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ContainerEndpoint {
-    /// The node's end of its interface.
-    pub interface: String,
-    /// All its addresses. Published ports lead to the first of their family.
-    pub addresses: Vec<IpAddr>,
-    /// The networks of which it is a member.
-    pub networks: BTreeSet<String>,
-    /// Whether it may connect only to members of its networks.
-    pub is_internal: bool,
-    /// Ports of the node, and the container's ports that they lead to.
-    pub ports: Vec<(PortAddress, u16)>,
-}
+/// The letters after the node's prefix in the names of bridges and of veth pairs. The names of pods' interfaces continue with
+/// hexadecimal digits.
+pub(crate) const BRIDGE_LETTER: char = 'n';
+const PEER_LETTER: char = 'v';
+/// Number of characters that follow such a letter.
+const SUFFIX_LENGTH: usize = 7;
 
-/// Further settings of a container's interface.
-#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct InterfaceSettings {
-    /// Further addresses, each with the subnet for which it is the source.
-    pub addresses: Vec<(IpAddr, Option<IpRange>)>,
-    /// MAC address.
-    pub link_address: Option<[u8; 6]>,
-}
-
-/// The packet filter for the Docker containers of one node.
+/// The bridges and interfaces of the Docker containers of one node.
 #[derive(Debug)]
-pub struct ContainerFilter {
+pub struct ContainerLinks {
     network: Arc<Network>,
-    /// Ranges of all pods of the cluster.
-    pod_ranges: Vec<IpRange>,
-    tables: Mutex<Tables>,
+    handle: Handle,
 }
 
-/// The content of the kernel's tables.
-#[derive(Debug)]
-struct Tables {
-    /// Kept open, because closing it after a change waits for the kernel.
-    socket: NetlinkSocket,
-    /// Handle and elements by family. A table is absent until this process has loaded its chains.
-    elements: BTreeMap<Family, (Option<TableHandle>, BTreeSet<Element>)>,
-    groups: GroupNumbers,
-    ports: BTreeSet<(PortAddress, Vec<IpAddr>)>,
-}
-
-impl ContainerFilter {
-    /// Changes nothing yet: the rules of an earlier run stay until [`ContainerFilter::set`] replaces them.
+impl ContainerLinks {
+    /// Changes nothing yet.
     ///
     /// # Errors
-    /// When the kernel has no netfilter.
-    pub fn open(network: Arc<Network>, pod_ranges: Vec<IpRange>) -> Result<Self, NetworkError> {
-        let socket = NetlinkSocket::netfilter().map_err(NetworkError::io("open a netfilter socket"))?;
-        let tables =
-            Tables { socket, elements: BTreeMap::new(), groups: GroupNumbers::default(), ports: BTreeSet::new() };
-        Ok(Self { network, pod_ranges, tables: Mutex::new(tables) })
+    /// When no netlink socket can be opened.
+    pub fn open(network: Arc<Network>) -> Result<Self, NetworkError> {
+        Ok(Self { network, handle: links::connect()? })
     }
 
-    /// Replaces the rules by those for exactly these containers, and returns when they are in force. `containers` is
-    /// called when no other change is under way, so the last call wins. Tables that somebody has removed are restored.
-    ///
-    /// # Errors
-    /// When `nft` is missing or the kernel refuses.
-    pub async fn set(&self, containers: impl FnOnce() -> Vec<ContainerEndpoint>) -> Result<(), NetworkError> {
-        let mut tables = self.tables.lock().await;
-        let containers = containers();
-        tables.groups.update(&containers);
+    /// Returns the default name of the bridge of a network, whose id has hexadecimal digits.
+    #[must_use]
+    pub fn bridge_name(&self, id: &str) -> String {
+        format!("{}{BRIDGE_LETTER}{id:.SUFFIX_LENGTH$}", self.network.config().name)
+    }
 
-        let name = self.network.config().name.clone();
-        let table = table_name(&name);
-        let failed = || NetworkError::io::<io::Error>(format!("change the nftables table {table}"));
-        for family in Family::ALL.into_iter().filter(|family| *family == Family::V4 || has_ipv6()) {
-            let current = TableHandle::of(&tables.socket, family.number(), &table)?;
-            if current.is_none() && containers.is_empty() {
-                continue;
-            }
+    /// Returns the name of the node's end of a sandbox's interface in a network.
+    #[must_use]
+    pub fn peer_name(&self, sandbox: &str, network: &str) -> String {
+        let hash = fnv(format!("{sandbox}/{network}").as_bytes());
+        let digit = |position: usize| char::from_digit((hash >> (5 * position) & 31) as u32, 32);
+        let suffix: String = (0..SUFFIX_LENGTH).filter_map(digit).collect();
+        format!("{}{PEER_LETTER}{suffix}", self.network.config().name)
+    }
 
-            // Taken out, so that the kernel is asked again after a failure.
-            let known = tables.elements.remove(&family).filter(|(handle, _)| handle.is_some() && *handle == current);
-            let (handle, loaded) = match known {
-                Some(loaded) => loaded,
-                None => {
-                    nft::load(&table, &ruleset::render(&name, family, &self.pod_ranges)).await?;
-                    let handle = TableHandle::of(&tables.socket, family.number(), &table)?;
-                    (handle, tables.list(&table, family).map_err(failed())?)
-                }
-            };
-            let wanted = ruleset::elements(&containers, &tables.groups, family);
-            tables.replace(&table, family, &loaded, &wanted).map_err(failed())?;
-            tables.elements.insert(family, (handle, wanted));
+    fn group(&self) -> u32 {
+        link_group(&self.network.config().name)
+    }
+}
+
+/// Whether an interface has a name of [`ContainerLinks::bridge_name`], of any node.
+#[must_use]
+pub fn is_bridge_name(name: &str) -> bool {
+    let suffix = name.get(NAME_MAX..).and_then(|rest| rest.strip_prefix(BRIDGE_LETTER));
+    suffix.is_some_and(|suffix| suffix.len() == SUFFIX_LENGTH && suffix.bytes().all(|digit| digit.is_ascii_hexdigit()))
+}
+
+/// Returns the group of the links that a node has created for containers. Users can choose the names of some, so only the group
+/// says who may delete them. It is far above the small numbers that administrators use.
+fn link_group(node: &str) -> u32 {
+    (fnv(node.as_bytes()) & 0x3fff_ffff) as u32 | 0x4000_0000
+}
+
+/// Deletes all links of a node's containers.
+pub(crate) async fn remove_links(handle: &Handle, node: &str) -> Result<(), NetworkError> {
+    let message = rtnetlink::LinkMessageBuilder::<rtnetlink::LinkUnspec>::new().link_group(link_group(node)).build();
+    match handle.link().del_with_message(message).execute().await {
+        Err(error) if links::errno(&error) != -libc::ENODEV => {
+            Err(NetworkError::netlink("delete the bridges and interfaces of containers")(error))
         }
-
-        let published = containers.iter().flat_map(|container| &container.ports).map(|(port, _)| *port);
-        self.network.expose(PortUser::Container, published);
-        tables.end_stale_flows(&containers).map_err(NetworkError::io("end UDP flows to earlier containers"))
+        _ => Ok(()),
     }
-}
-
-impl Tables {
-    fn list(&self, table: &str, family: Family) -> io::Result<BTreeSet<Element>> {
-        let sets = ruleset::SETS.map(|set| set_elements::list(&self.socket, table, family, set));
-        Ok(sets.into_iter().collect::<io::Result<Vec<_>>>()?.into_iter().flatten().collect())
-    }
-
-    fn replace(&self, table: &str, family: Family, old: &BTreeSet<Element>, new: &BTreeSet<Element>) -> io::Result<()> {
-        let mut transaction = Transaction::new(table, family);
-        transaction.delete(&old.difference(new).cloned().collect::<Vec<_>>());
-        transaction.add(&new.difference(old).cloned().collect::<Vec<_>>());
-        transaction.commit(&self.socket)
-    }
-
-    /// Ends the flows to UDP ports that lead to another container now. The kernel keeps them as long as packets come.
-    fn end_stale_flows(&mut self, containers: &[ContainerEndpoint]) -> io::Result<()> {
-        let ports = containers.iter().flat_map(|container| {
-            let udp = container.ports.iter().filter(|(port, _)| port.protocol == Protocol::Udp);
-            udp.map(|(port, _)| (*port, container.addresses.clone()))
-        });
-        let earlier = std::mem::replace(&mut self.ports, ports.collect());
-
-        let changed =
-            self.ports.difference(&earlier).map(|(PortAddress { address, protocol, port }, serving)| ServicePort {
-                address: *address,
-                protocol: *protocol,
-                port: *port,
-                endpoints: Vec::new(),
-                external: None,
-                sources: Vec::new(),
-                affinity_seconds: None,
-                serving: serving.clone(),
-                is_on_demand: false,
-            });
-        conntrack::delete_stale(&self.socket, &changed.collect::<Vec<_>>().iter().collect::<Vec<_>>())
-    }
-}
-
-fn has_ipv6() -> bool {
-    Path::new("/proc/sys/net/ipv6").exists()
 }

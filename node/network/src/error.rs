@@ -18,6 +18,17 @@ pub enum NetworkError {
     /// The kernel cannot create WireGuard interfaces.
     #[error("the kernel has no WireGuard: install a kernel with the module `wireguard`")]
     NoWireGuard,
+    /// The kernel cannot create interfaces of a type.
+    #[error("the kernel cannot create this type of interface: install a kernel with the module `{0}`")]
+    NoModule(&'static str),
+    /// An interface that is needed does not exist.
+    #[error("the interface {0} does not exist")]
+    NoInterface(String),
+    /// The name of a new bridge is taken.
+    #[error(
+        "another program has created an interface {0}: choose another name, or use it as the parent of a macvlan network"
+    )]
+    InterfaceExists(String),
     /// No address is left.
     #[error("no free pod address in {0}: too many pods on this node")]
     Exhausted(String),

@@ -39,15 +39,32 @@ pub struct PodTraffic {
     pub interfaces: String,
     /// Ranges of their addresses.
     pub ranges: Vec<IpRange>,
+    /// Bridges of Docker networks whose names do not have that prefix.
+    pub bridges: BTreeSet<String>,
 }
 
 impl PodTraffic {
-    /// Adds the ranges of other nodes that lie outside the cluster's original ones.
+    /// Describes the pods of a node that knows neither other nodes nor Docker networks yet.
     #[must_use]
-    pub fn with_nodes(&self, exposure: &Exposure) -> Self {
+    pub fn new(interfaces: String, ranges: Vec<IpRange>) -> Self {
+        Self { interfaces, ranges, bridges: BTreeSet::new() }
+    }
+
+    /// Adds the named bridges, and the ranges of other nodes that lie outside the cluster's original ones.
+    #[must_use]
+    pub fn with_exposure(&self, exposure: &Exposure) -> Self {
         let is_outside = |range: &&IpRange| !self.ranges.iter().any(|outer| outer.contains(range.address));
         let ranges = self.ranges.iter().chain(exposure.node_ranges.iter().filter(is_outside));
-        Self { interfaces: self.interfaces.clone(), ranges: ranges.copied().collect() }
+        Self {
+            interfaces: self.interfaces.clone(),
+            ranges: ranges.copied().collect(),
+            bridges: exposure.bridges.clone(),
+        }
+    }
+
+    /// Returns the patterns of all interfaces, with the wildcard of iptables and firewalld, or that of nftables.
+    fn interface_patterns(&self, wildcard: char) -> impl Iterator<Item = String> {
+        [format!("{}{wildcard}", self.interfaces)].into_iter().chain(self.bridges.iter().cloned())
     }
 }
 
@@ -90,6 +107,8 @@ pub struct Exposure {
     pub node_ranges: Vec<IpRange>,
     /// Whether packets of their pods arrive without a tunnel.
     pub has_direct_routes: bool,
+    /// Bridges of Docker networks that users have named.
+    pub bridges: BTreeSet<String>,
 }
 
 /// The packet filters of other programs at one moment.

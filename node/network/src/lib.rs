@@ -8,8 +8,8 @@
 //! The cluster gives each node a range of addresses for its pods. Every node keeps routes to the ranges of the others,
 //! or tunnels if there is a router in between. If the cluster encrypts its traffic, all these routes lead through WireGuard.
 //!
-//! Pods of another container runtime get the same by way of a CNI plugin ([`cni`]), and Docker containers have rules of
-//! their own ([`containers`]).
+//! Pods of another container runtime get the same by way of a CNI plugin ([`cni`]), and Docker containers have bridges and
+//! rules of their own ([`containers`]).
 //!
 //! This crate knows no Kubernetes object. It acts in the network namespace of the thread that calls it.
 
@@ -35,6 +35,7 @@ mod conntrack;
 mod elements;
 mod encryption;
 mod error;
+mod expressions;
 mod family;
 mod held;
 mod links;
@@ -59,5 +60,5 @@ mod wireguard;
 pub use cleanup::cleanup_blocking;
 pub use config::{NetworkConfig, node_addresses};
 pub use error::NetworkError;
-pub use network::{AttachedInterface, Network};
+pub use network::Network;
 pub use sys::has_sctp;

@@ -6,16 +6,15 @@ use std::path::Path;
 
 use futures::TryStreamExt;
 use netlink_packet_route::address::AddressHeaderFlags;
-use netlink_packet_route::link::{InfoData, InfoVeth};
+use netlink_packet_route::link::{InfoData, InfoVeth, LinkAttribute, LinkMessage};
 use netlink_packet_route::route::{RouteScope, RouteType};
 use rtnetlink::{Error, Handle, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder};
 
 use super::allocation::Allocation;
 use super::config::NetworkConfig;
-use super::containers::InterfaceSettings;
 use super::error::NetworkError;
 use super::neighbours::{self, LinkAddress, pod_link_address};
-use super::{mtu, netns};
+use super::{mtu, netns, sysctls};
 
 /// Gateway of every pod. The node's end of each veth pair has this address, and it is not visible beyond the pair.
 const GATEWAY_V4: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
@@ -35,13 +34,32 @@ pub(crate) fn connect() -> Result<Handle, NetworkError> {
     Ok(handle)
 }
 
+/// Returns a link, if it exists.
+pub(crate) async fn find(handle: &Handle, name: &str) -> Result<Option<LinkMessage>, NetworkError> {
+    match handle.link().get().match_name(name.to_owned()).execute().try_next().await {
+        Err(error) if errno(&error) == -libc::ENODEV => Ok(None),
+        found => found.map_err(NetworkError::netlink(format!("look for link {name}"))),
+    }
+}
+
+/// Returns a link that must exist.
+pub(crate) async fn existing(handle: &Handle, name: &str) -> Result<LinkMessage, NetworkError> {
+    find(handle, name).await?.ok_or_else(|| NetworkError::NoInterface(name.to_owned()))
+}
+
 /// Returns the index of a link, if it exists.
 pub(crate) async fn index(handle: &Handle, name: &str) -> Result<Option<u32>, NetworkError> {
-    match handle.link().get().match_name(name.to_owned()).execute().try_next().await {
-        Ok(link) => Ok(link.map(|link| link.header.index)),
-        Err(error) if errno(&error) == -libc::ENODEV => Ok(None),
-        Err(error) => Err(NetworkError::netlink(format!("look for link {name}"))(error)),
-    }
+    Ok(find(handle, name).await?.map(|link| link.header.index))
+}
+
+pub(crate) fn name_of(link: &LinkMessage) -> Option<&str> {
+    link.attributes.iter().find_map(|it| if let LinkAttribute::IfName(name) = it { Some(name.as_str()) } else { None })
+}
+
+/// Returns a closure for `map_err` of the creation of a link whose type needs a kernel module.
+pub(crate) fn creation_error(name: &str, module: &'static str) -> impl FnOnce(Error) -> NetworkError {
+    let failed = NetworkError::netlink(format!("create link {name}"));
+    move |error| if errno(&error) == -libc::EOPNOTSUPP { NetworkError::NoModule(module) } else { failed(error) }
 }
 
 /// Connects a namespace: creates the veth pair, and sets addresses and routes on both sides.
@@ -56,7 +74,7 @@ pub(crate) async fn attach(
     make_pair(handle, namespace, &allocation.interface, pod_address, config.pod_mtu.unwrap_or(mtu::ETHERNET)).await?;
     // The link gets a link-local address as soon as the pod's side is up. Removing that address again would make the kernel
     // scan its whole table of tracked connections.
-    set_ipv6(allocation)?;
+    sysctls::set_ipv6(&allocation.interface, allocation.addresses.iter().any(IpAddr::is_ipv6))?;
 
     // Each side waits for a dozen replies of the kernel, and neither needs the other.
     let node = async {
@@ -82,9 +100,7 @@ pub(crate) async fn configure_node(
     sources: &[IpAddr],
 ) -> Result<u32, NetworkError> {
     let name = &allocation.interface;
-    let link = index(handle, name)
-        .await?
-        .ok_or_else(|| NetworkError::netlink(format!("find link {name}"))(Error::RequestFailed))?;
+    let link = existing(handle, name).await?.header.index;
     for address in &allocation.addresses {
         let gateway = gateway(*address);
         add_address(handle, link, gateway, host_length(gateway)).await?;
@@ -95,75 +111,9 @@ pub(crate) async fn configure_node(
     Ok(link)
 }
 
-/// Turns IPv6 on for the node's side of a pair if the pod has an IPv6 address, and otherwise off.
-///
-/// Every link with IPv6 adds a link-local and a multicast route. The kernel searches these linearly, so they make the
-/// start of each further pod slower.
-fn set_ipv6(allocation: &Allocation) -> Result<(), NetworkError> {
-    let is_enabled = allocation.addresses.iter().any(IpAddr::is_ipv6);
-    let path = format!("/proc/sys/net/ipv6/conf/{}/disable_ipv6", allocation.interface);
-    match std::fs::write(&path, if is_enabled { "0" } else { "1" }) {
-        // The kernel has no IPv6, or the MTU is too small for it.
-        Err(error) if !is_enabled && error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        result => result.map_err(NetworkError::io(format!("write {path}"))),
-    }
-}
-
-/// A change of the interface of a Docker container.
-pub(crate) struct InterfaceChange<'a> {
-    pub(crate) allocation: &'a Allocation,
-    /// Further addresses that it no longer has.
-    pub(crate) removed: &'a [IpAddr],
-    pub(crate) settings: &'a InterfaceSettings,
-}
-
-/// Applies a change to both sides of a pair. `sources` are the node's own addresses.
-pub(crate) async fn reconfigure(
-    handle: &Handle,
-    netns_path: &Path,
-    InterfaceChange { allocation, removed, settings }: &InterfaceChange<'_>,
-    sources: &[IpAddr],
-) -> Result<(), NetworkError> {
-    let further = settings.addresses.iter().map(|(address, _)| *address);
-    let addresses: Vec<IpAddr> = allocation.addresses.iter().copied().chain(further).collect();
-    let link_address = settings.link_address.unwrap_or_else(|| pod_link_address(&allocation.addresses));
-
-    let all = Allocation { interface: allocation.interface.clone(), addresses: addresses.clone() };
-    set_ipv6(&all)?;
-    let link = configure_node(handle, &all, sources).await?;
-    for address in &addresses {
-        neighbours::add(handle, link, *address, link_address).await?;
-    }
-
-    let inside = connect_inside(netns_path).await?;
-    for address in *removed {
-        let route = handle.route().del(link_route(link, *address, host_length(*address), None)?);
-        match route.execute().await {
-            // Turning IPv6 off has already removed the link's IPv6 routes.
-            Err(error) if errno(&error) == -libc::ESRCH => {}
-            deleted => deleted.map_err(NetworkError::netlink(format!("delete the route to {address}")))?,
-        }
-        remove_address(&inside, POD_LINK, *address).await?;
-    }
-
-    // This removes the neighbours, which the next step adds again.
-    let message = LinkUnspec::new_with_index(POD_LINK).address(link_address.to_vec()).build();
-    inside.link().set(message).execute().await.map_err(NetworkError::netlink("set the MAC address"))?;
-    configure_pod(&inside, &addresses).await?;
-    for (source, subnet) in settings.addresses.iter().filter_map(|(address, subnet)| Some((*address, (*subnet)?))) {
-        let invalid = |_| NetworkError::Invalid(format!("{source} is not a valid address in {subnet}"));
-        let route = RouteMessageBuilder::<IpAddr>::new().destination_prefix(subnet.first(), subnet.prefix_length);
-        let route = route.and_then(|route| route.pref_source(source)?.gateway(gateway(source))).map_err(invalid)?;
-        let request = inside.route().add(route.output_interface(POD_LINK).onlink().build()).replace();
-        request.execute().await.map_err(NetworkError::netlink(format!("add a route to {subnet}")))?;
-    }
-    Ok(())
-}
-
 /// Lets programs of the node reach host ports of a pod at 127.0.0.1. A rule keeps pods from the node's loopback.
 pub(crate) fn route_loopback(name: &str) -> Result<(), NetworkError> {
-    let path = format!("/proc/sys/net/ipv4/conf/{name}/route_localnet");
-    std::fs::write(&path, "1").map_err(NetworkError::io(format!("write {path}")))
+    sysctls::set_for_interface("ipv4/conf", name, "route_localnet", "1")
 }
 
 /// Deletes a link, if it exists.
@@ -230,7 +180,7 @@ async fn make_pair(
 }
 
 /// Opens a netlink socket in the namespace at a path. It can be used from any thread.
-async fn connect_inside(netns_path: &Path) -> Result<Handle, NetworkError> {
+pub(crate) async fn connect_inside(netns_path: &Path) -> Result<Handle, NetworkError> {
     let runtime = tokio::runtime::Handle::current();
     let (connection, handle, _) = netns::within(netns_path, move || {
         let _guard = runtime.enter();
@@ -290,7 +240,7 @@ async fn configure_pod(handle: &Handle, addresses: &[IpAddr]) -> Result<(), Netw
     Ok(())
 }
 
-async fn set_up(handle: &Handle, index: u32) -> Result<(), NetworkError> {
+pub(crate) async fn set_up(handle: &Handle, index: u32) -> Result<(), NetworkError> {
     let message = LinkUnspec::new_with_index(index).up().build();
     handle.link().set(message).execute().await.map_err(NetworkError::netlink(format!("bring link {index} up")))
 }

@@ -33,7 +33,6 @@ use super::relay::Relays;
 use super::rules::FixedRules;
 use super::service_tables::ServiceTables;
 use super::{cleanup, links, netns, node_routes, service_routes, sysctls, unused_addresses};
-pub use containers::AttachedInterface;
 
 /// Longest pod UID: a UUID has 36 characters, the hash of a static pod 32.
 const UID_MAX: usize = 64;
@@ -147,6 +146,12 @@ impl Network {
         self.config().node_addresses()
     }
 
+    /// Returns the ranges of this node's pods; none until the cluster has assigned them.
+    #[must_use]
+    pub fn pod_ranges(&self) -> Vec<IpRange> {
+        self.config().pod_cidrs.clone()
+    }
+
     /// Sets the pod ranges of this node, and the routes to those of the others. When the ranges of this node change,
     /// its pods keep their addresses.
     ///
@@ -226,7 +231,11 @@ impl Network {
     /// that the operator should know of.
     pub async fn enforce_sysctls(&self) -> Vec<SysctlWarning> {
         // Copied, so that starting pods do not wait for the check.
-        let interfaces: Vec<String> = self.allocations.lock().await.interfaces().map(str::to_owned).collect();
+        let interfaces: Vec<String> = {
+            let allocations = self.allocations.lock().await;
+            let bridges = allocations.container_segments.iter().map(|segment| segment.interface.as_str());
+            allocations.interfaces().chain(bridges).map(str::to_owned).collect()
+        };
         sysctls::restore_route_localnet(&interfaces);
 
         let config = self.config();

@@ -14,6 +14,7 @@ use api::ip_range::IpRange;
 
 use super::chains::{Destination, REPLACE_SOURCE};
 use super::config::NetworkConfig;
+use super::containers::FROM_CONTAINER;
 use super::elements::SetName;
 use super::family::Family;
 
@@ -304,8 +305,8 @@ impl TableWriter<'_> {
             self.line(&line);
         }
 
-        // Only pods of this node, and the node itself, may use the relays.
-        let elsewhere = format!("iifname != \"{name}*\" iifname != \"lo\"");
+        // Only pods and containers of this node, and the node itself, may use the relays.
+        let elsewhere = format!("iifname != \"{name}*\" iifname != \"lo\" meta mark & {FROM_CONTAINER:#x} == 0");
         let (rules, family) = (self.rules, self.family);
         for relay in rules.relays.iter().filter(|relay| Family::of(relay.ip()) == family) {
             let to_relay = format!("{keyword} daddr {} tcp dport {}", relay.ip(), relay.port());

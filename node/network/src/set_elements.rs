@@ -36,7 +36,7 @@ const GOTO: i32 = -4;
 /// Changes of a table that take effect together.
 #[derive(Debug)]
 pub(crate) struct Transaction<'a> {
-    table: &'a str,
+    pub(crate) table: &'a str,
     family: u8,
     buffer: MessageBuffer,
     is_empty: bool,

@@ -88,6 +88,24 @@ fn raise(path: &Path, minimum: u64) -> io::Result<bool> {
     Ok(is_lower)
 }
 
+/// Changes a setting of an interface. `directory` is one such as `ipv4/conf`.
+pub(crate) fn set_for_interface(directory: &str, interface: &str, name: &str, value: &str) -> Result<(), NetworkError> {
+    let path = format!("{ROOT}/net/{directory}/{interface}/{name}");
+    fs::write(&path, value).map_err(NetworkError::io(format!("write {path}")))
+}
+
+/// Turns IPv6 on or off for an interface.
+///
+/// Every link with IPv6 adds a link-local and a multicast route. The kernel searches these linearly, so they make the
+/// start of each further pod slower.
+pub(crate) fn set_ipv6(interface: &str, is_enabled: bool) -> Result<(), NetworkError> {
+    match set_for_interface("ipv6/conf", interface, "disable_ipv6", if is_enabled { "0" } else { "1" }) {
+        // The kernel has no IPv6, or the MTU is too small for it.
+        Err(NetworkError::Io { source, .. }) if !is_enabled && source.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
 /// Restores forwarding for these families, which was on before, and raises the limits of connection tracking.
 pub(crate) fn enforce(forwarding: impl Iterator<Item = Sysctl>) -> Vec<SysctlWarning> {
     let mut warnings = Vec::new();

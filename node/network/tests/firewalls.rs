@@ -125,7 +125,7 @@ impl Host {
             run(&format!("nsenter --net={} ip {command}", neighbour.display()));
         }
 
-        let traffic = PodTraffic { interfaces: config.name.clone(), ranges: config.pod_cidrs.clone() };
+        let traffic = PodTraffic::new(config.name.clone(), config.pod_cidrs.clone());
         let firewall = HostFirewall::open(&config.name, config.run.clone()).unwrap();
         Self { network, firewall, traffic, pods: [a, b], neighbour }
     }

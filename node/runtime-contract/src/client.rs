@@ -81,6 +81,9 @@ pub struct ClientContainer {
     pub image: String,
     /// Log file, which stays when the sandbox is removed; a file below the sandbox's `log_dir` if absent.
     pub log: Option<PathBuf>,
+    /// Variables of the image that it does not get.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub removed_env: Vec<String>,
     /// Options that pods do not have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub options: Option<ContainerOptions>,

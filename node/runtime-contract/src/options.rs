@@ -30,6 +30,12 @@ pub struct ContainerOptions {
     pub single_process_oom_kill: bool,
     /// Process namespace to join, as `/proc/<pid>/ns/pid`.
     pub pid_namespace: Option<PathBuf>,
+    /// A process of another container, whose IPC namespace and `/dev/shm` it shares.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ipc_of: Option<u32>,
+    /// Whether it stays in the node's cgroup namespace.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub host_cgroup_namespace: bool,
     /// Options of the first process.
     pub process: ProcessOptions,
     /// Paths that are masked in addition to the default ones.
@@ -132,6 +138,9 @@ pub struct ExecOptions {
     pub user: Option<String>,
     /// Further environment variables.
     pub env: Vec<(String, String)>,
+    /// Variables of the container that it does not get.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub removed_env: Vec<String>,
     /// Working directory.
     pub working_dir: Option<PathBuf>,
     /// Whether it has all capabilities.

@@ -35,8 +35,8 @@ pub(super) fn find(
         Exposure { ports: api.into_iter().collect(), ..Exposure::default() }
     });
     let pods = instance.as_ref().map_or_else(
-        || PodTraffic { interfaces: FUTURE_INTERFACES.to_owned(), ranges: vec![([10, 64, 0, 0].into(), 16).into()] },
-        |instance| pod_traffic(instance).with_nodes(&exposure),
+        || PodTraffic::new(FUTURE_INTERFACES.to_owned(), vec![([10, 64, 0, 0].into(), 16).into()]),
+        |instance| pod_traffic(instance).with_exposure(&exposure),
     );
 
     let rules = ForeignRules::read(&pods).context("cannot list the firewall rules")?;

@@ -71,7 +71,7 @@ pub(crate) fn read(input: Box<dyn Read + '_>, pack: &Path, cancelled: &Cancellat
             entry.info.size = size;
             offset += size;
         }
-        files.add(entry)?;
+        files.replace(entry)?;
     }
 
     contents.flush()?;

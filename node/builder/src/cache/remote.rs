@@ -1,4 +1,4 @@
-//! The cache in registries.
+//! The cache in registries, and in directories of clients.
 //!
 //! The descriptor of each layer that the builder makes has the key of its step as an annotation, so every built image
 //! is a cache of its last stage. An exported cache is an image that has the layers of all stages.
@@ -7,15 +7,19 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use registry_client::image_builder::PackedLayer;
+use registry_client::manifest::{Descriptor, Document, Manifest};
 use registry_client::progress::Meter;
 use registry_client::{Digest, ResolvedImage};
 use runtime::images::Lease;
+use tokio::io::AsyncReadExt;
 
 use super::Record;
 use crate::base::{self, parse_reference};
 use crate::build::Build;
-use crate::error::{Error, Result};
+use crate::contract::LocalCache;
+use crate::error::{Error, Result, blocking};
 use crate::task::Task;
+use crate::tree::CHUNK_SIZE;
 
 /// Annotations of a layer: the key of its step, and the time at which it was made.
 pub(crate) const KEY: &str = "dev.bireme.build.key";
@@ -24,21 +28,39 @@ pub(crate) const CREATED: &str = "dev.bireme.build.created";
 const ALIAS: &str = "dev.bireme.build.alias";
 /// Estimated ratio of a layer's size on disk to that of its blob.
 const UNPACKED_RATIO: u64 = 4;
+/// Maximum size of the manifest of a cache in a directory, as in registries.
+const MANIFEST_SIZE_MAX: u64 = 4 << 20;
+/// Number of bytes of a client's blob that are written at a time.
+const WRITE_SIZE: u64 = 16 * CHUNK_SIZE as u64;
+
+/// The place from which the blobs of a cache are fetched.
+#[derive(Clone)]
+enum Origin {
+    Registry(Arc<ResolvedImage>),
+    /// A directory of the client.
+    Directory(String),
+}
 
 /// The layers that `--cache-from` offers, by their keys.
 #[derive(Default)]
 pub(crate) struct ImportedCache {
     /// The origin is absent if the image is on the node.
-    layers: HashMap<Digest, (PackedLayer, Option<Arc<ResolvedImage>>)>,
+    layers: HashMap<Digest, (PackedLayer, Option<Origin>)>,
 }
 
 impl ImportedCache {
     /// Reads the manifests. A missing cache is only a warning, since the first run of a pipeline has none.
     pub(crate) async fn open(build: &Build) -> Self {
         let mut cache = Self::default();
-        for name in &build.request.cache_from {
+        let images = build.request.cache_from.iter().map(|name| (name, None));
+        let directories = build.request.local_caches.iter().map(|local| (&local.directory, Some(local)));
+        for (name, local) in images.chain(directories).collect::<Vec<_>>() {
             let task = Task::start(&build.progress, format!("importing cache manifest from {name}")).await;
-            match Box::pin(cache.add(build, name)).await {
+            let added = match local {
+                Some(local) => Box::pin(cache.add_local(build, local)).await,
+                None => Box::pin(cache.add(build, name)).await,
+            };
+            match added {
                 Ok(0) => task.warn(format!("{name} was not built by Bireme, so it has no cache that it can use")).await,
                 Ok(_) => {}
                 Err(error) => task.warn(format!("building without the cache {name}: {error}")).await,
@@ -66,17 +88,41 @@ impl ImportedCache {
 
                 let image = store.client().resolve(&source, credentials.as_ref()).await;
                 let image = image.map_err(Error::system("read its manifest"))?;
-                let lease = fetch(build, &image, &image.manifest.config, &Meter::new(0, None)).await?;
-                (image.manifest.clone(), Some(Arc::new(image)), Some(lease))
+                let (manifest, origin) = (image.manifest.clone(), Origin::Registry(Arc::new(image)));
+                let lease = origin.fetch(build, &manifest.config, &Meter::new(0, None)).await?;
+                (manifest, Some(origin), Some(lease))
             }
         };
 
-        let (_, layers) = base::read_image(store, &manifest)?;
+        self.add_layers(build, &manifest, origin.as_ref())
+    }
+
+    /// Adds the layers of a cache in a directory of the client, and returns how many have a key.
+    async fn add_local(&mut self, build: &Build, LocalCache { directory, digest }: &LocalCache) -> Result<usize> {
+        let (mut bytes, failed) = (Vec::new(), || Error::system::<std::io::Error>("read its manifest"));
+        let reader = build.client.read_blob(directory, digest).await.map_err(failed())?;
+        reader.take(MANIFEST_SIZE_MAX).read_to_end(&mut bytes).await.map_err(failed())?;
+
+        // BuildKit's own caches are indexes, or have a config of another type.
+        let Document::Manifest(manifest) = Document::parse(&bytes).map_err(Error::system("parse its manifest"))? else {
+            return Ok(0);
+        };
+        if manifest.layers.iter().all(|layer| !layer.annotations.contains_key(KEY)) {
+            return Ok(0);
+        }
+
+        let origin = Origin::Directory(directory.clone());
+        let _lease = origin.fetch(build, &manifest.config, &Meter::new(0, None)).await?;
+        self.add_layers(build, &manifest, Some(&origin))
+    }
+
+    fn add_layers(&mut self, build: &Build, manifest: &Manifest, origin: Option<&Origin>) -> Result<usize> {
+        let (_, layers) = base::read_image(&build.node.store, manifest)?;
         let mut count = 0;
         for mut layer in layers {
             let keys = [layer.blob.annotations.remove(ALIAS), layer.blob.annotations.get(KEY).cloned()];
             for key in keys.into_iter().flatten().filter_map(|key| key.parse().ok()) {
-                self.layers.entry(key).or_insert_with(|| (layer.clone(), origin.clone()));
+                self.layers.entry(key).or_insert_with(|| (layer.clone(), origin.cloned()));
                 count += 1;
             }
         }
@@ -94,9 +140,9 @@ impl ImportedCache {
         let Some((layer, origin)) = self.layers.get(key) else { return Ok(None) };
         let _lease = build.node.store.lease(vec![layer.blob.digest.clone()]).await;
 
-        if let Some(image) = origin.as_ref().filter(|_| !build.node.store.blobs().has(&layer.blob.digest)) {
+        if let Some(origin) = origin.as_ref().filter(|_| !build.node.store.blobs().has(&layer.blob.digest)) {
             let fetched = task.track(layer.blob.digest.as_str(), |progress| async move {
-                fetch(build, image, &layer.blob, &Meter::new(layer.blob.size, Some(progress))).await
+                origin.fetch(build, &layer.blob, &Meter::new(layer.blob.size, Some(progress))).await
             });
             if let Err(error) = fetched.await {
                 task.warn(format!("running the step instead of using its cached layer: {error}")).await;
@@ -111,15 +157,43 @@ impl ImportedCache {
     }
 }
 
-async fn fetch(
-    build: &Build,
-    image: &ResolvedImage,
-    blob: &registry_client::manifest::Descriptor,
-    meter: &Meter,
-) -> Result<Lease> {
-    let lease = build.node.store.lease(vec![blob.digest.clone()]).await;
-    image.fetch(blob, build.node.store.blobs(), meter).await.map_err(Error::system("download the cache"))?;
-    Ok(lease)
+impl Origin {
+    /// Adds a blob to the node's store.
+    async fn fetch(&self, build: &Build, blob: &Descriptor, meter: &Meter) -> Result<Lease> {
+        let lease = build.node.store.lease(vec![blob.digest.clone()]).await;
+        match self {
+            Self::Registry(image) => {
+                image
+                    .fetch(blob, build.node.store.blobs(), meter)
+                    .await
+                    .map_err(Error::system("download the cache"))?;
+            }
+            Self::Directory(directory) => receive(build, directory, blob).await?,
+        }
+        Ok(lease)
+    }
+}
+
+/// Copies a blob from a directory of the client to the node's store.
+async fn receive(build: &Build, directory: &str, blob: &Descriptor) -> Result<()> {
+    let attempt = format!("copy {} from {directory}", blob.digest);
+    let reader = build.client.read_blob(directory, blob.digest.as_str()).await.map_err(Error::system(&attempt))?;
+    let mut reader = reader.take(blob.size);
+    let mut writer = build.node.store.blobs().writer().map_err(Error::system(&attempt))?;
+
+    loop {
+        let mut chunk = Vec::new();
+        if (&mut reader).take(WRITE_SIZE).read_to_end(&mut chunk).await.map_err(Error::system(&attempt))? == 0 {
+            break;
+        }
+        writer = blocking(&attempt, move || writer.write(&chunk).map(|()| writer)).await?;
+    }
+
+    let expected = blob.digest.clone();
+    match blocking(&attempt, move || writer.finish(&expected)).await? == blob.digest {
+        true => Ok(()),
+        false => Err(Error::Invalid(format!("the blob {} in {directory} is damaged", blob.digest))),
+    }
 }
 
 /// Returns the layers of an exported cache.

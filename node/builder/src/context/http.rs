@@ -38,7 +38,7 @@ pub(crate) async fn entity_tag(build: &Build, url: &str) -> Option<String> {
 /// Downloads a file, and verifies its checksum. It is named as the URL or the server suggests.
 pub(crate) async fn download(build: &Build, url: &str, checksum: Option<&str>, task: &Task) -> Result<Entry> {
     if let Some(checksum) = checksum.filter(|checksum| !checksum.starts_with("sha256:")) {
-        return Err(Error::Invalid(format!("Bireme does not support the checksum {checksum}: use sha256")));
+        return Err(Error::Unsupported(format!("the checksum {checksum}: use sha256")));
     }
     let response = request(build, Method::GET, url).await?;
     let name = file_name(url, header(&response, &CONTENT_DISPOSITION));

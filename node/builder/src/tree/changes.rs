@@ -1,23 +1,26 @@
 //! Files that are added to a tree, which become a layer.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{Entry, Listing, Tree, resolve};
+use super::{Entry, Listing, Tree, follow, resolve};
 use crate::contract::FileKind;
 
 /// A tree with additions. They include the parents of each file, so that their layer does not depend on the tree.
 pub(crate) struct Changes<'a> {
     base: &'a dyn Tree,
     added: Listing,
+    /// Directories that have replaced another type of file, so that the base has nothing below them.
+    fresh: BTreeSet<PathBuf>,
     /// Owner of the directories that are created because they are missing.
     owner: (u32, u32),
 }
 
 impl<'a> Changes<'a> {
     pub(crate) fn new(base: &'a dyn Tree, owner: (u32, u32)) -> Self {
-        Self { base, added: Listing::default(), owner }
+        Self { base, added: Listing::default(), fresh: BTreeSet::new(), owner }
     }
 
     pub(crate) fn into_entries(self) -> Vec<Entry> {
@@ -61,6 +64,36 @@ impl<'a> Changes<'a> {
         }
         Ok(())
     }
+
+    /// Adds a file of an archive. Unlike with [`Changes::add`], a directory and another type of file replace each other.
+    pub(crate) fn replace(&mut self, entry: Entry) -> io::Result<()> {
+        let (Some(parent), Some(name)) = (entry.info.path.parent(), entry.info.path.file_name()) else { return Ok(()) };
+        let path = self.make_directories(parent)?.join(name);
+        let Some(existing) = self.entry(&path)? else { return self.add(entry) };
+
+        if !entry.is_directory() {
+            self.added.clear(&path);
+        } else if existing.is_directory() || follow(self, &path).ok().flatten().is_some_and(|it| it.is_directory()) {
+            return self.add(entry);
+        } else if !self.is_hidden(&path) && self.base.entry(&path)?.is_some_and(|it| it.is_directory()) {
+            // The layer would not say that the directory's old files are gone.
+            return Err(io::Error::other(format!(
+                "/{} is replaced twice: use an ADD for each archive",
+                path.display()
+            )));
+        } else {
+            self.fresh.insert(path.clone());
+        }
+        self.added.insert(entry.moved_to(path));
+        Ok(())
+    }
+
+    /// Whether a parent of a path has been replaced. If that was a link of the base, it must not be followed any more.
+    fn is_hidden(&self, path: &Path) -> bool {
+        let is_replaced =
+            |parent| self.fresh.contains(parent) || self.added.get(parent).is_some_and(|it| !it.is_directory());
+        path.ancestors().skip(1).any(is_replaced)
+    }
 }
 
 impl Tree for Changes<'_> {
@@ -68,10 +101,7 @@ impl Tree for Changes<'_> {
         if let Some(entry) = self.added.get(path) {
             return Ok(Some(entry.clone()));
         }
-        // An added file may have replaced a link of the base, which must not be followed any more.
-        let is_hidden =
-            path.ancestors().skip(1).find_map(|parent| self.added.get(parent)).is_some_and(|it| !it.is_directory());
-        if is_hidden { Ok(None) } else { self.base.entry(path) }
+        if self.is_hidden(path) { Ok(None) } else { self.base.entry(path) }
     }
 
     fn names(&self, _directory: &Path) -> io::Result<Vec<OsString>> {

@@ -25,6 +25,15 @@ impl Listing {
         self.0.insert(entry.info.path.clone(), entry);
     }
 
+    /// Removes everything below a directory.
+    pub(crate) fn clear(&mut self, directory: &Path) {
+        let later = self.0.range::<Path, _>((Bound::Excluded(directory), Bound::Unbounded)).map(|(path, _)| path);
+        let below: Vec<PathBuf> = later.take_while(|path| path.starts_with(directory)).cloned().collect();
+        for path in below {
+            self.0.remove(&path);
+        }
+    }
+
     pub(crate) fn into_entries(self) -> Vec<Entry> {
         self.0.into_values().collect()
     }

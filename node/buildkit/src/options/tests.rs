@@ -127,11 +127,11 @@ fn named_contexts_have_several_kinds() {
 }
 
 #[test]
-fn only_registries_are_cache_sources() {
+fn unknown_cache_sources_cause_a_warning() {
     let imports = r#"[{"Type":"registry","Attrs":{"ref":"r/a"}},{"Type":"gha","Attrs":null}]"#;
     let ParsedCall { request, warnings, .. } = parsed(&[("cache-imports", imports), ("cache-from", "r/a,r/b")]);
     assert_eq!(request.cache_from, ["r/a", "r/b"]);
-    assert_eq!(warnings, ["Bireme ignores --cache-from type=gha: use type=registry,ref=IMAGE"]);
+    assert_eq!(warnings, [format!("Bireme ignores --cache-from type=gha. {BUILDKIT_ADVICE}")]);
 }
 
 #[test]

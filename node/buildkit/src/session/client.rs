@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::receive::DirectoryTransfer;
-use super::{Session, io_error, messages, reader};
+use super::{Session, cache_store, io_error, messages, reader};
 use crate::proto::session::{Credentials, Lookup};
 use crate::proto::{BytesMessage, Empty};
 
@@ -65,6 +65,10 @@ impl Client for SessionClient {
         let headers = header("urlpath", &format!("/{name}"))?;
         let chunks = self.session.streaming(UPLOAD, headers, stream::empty::<Empty>().boxed()).await;
         Ok(Box::new(reader(chunks.map_err(io_error)?)))
+    }
+
+    async fn read_blob(&self, directory: &str, digest: &str) -> io::Result<Box<dyn AsyncRead + Send + Unpin>> {
+        Ok(Box::new(self.session.read_blob(&cache_store(directory), digest).await?))
     }
 
     async fn credentials(&self, registry: &str) -> io::Result<Option<(String, String)>> {

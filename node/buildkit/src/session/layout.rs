@@ -1,29 +1,54 @@
-//! The transfer of an OCI layout into a directory of the client, which offers it as a containerd content store. The
-//! server sends the blobs, and the client writes the index itself.
+//! OCI layouts in directories of the client, which offers them as containerd content stores. The server sends and reads
+//! blobs, and the client takes care of the index.
 
 use std::io;
 
 use bytes::BytesMut;
-use futures::StreamExt;
 use futures::future::try_join;
+use futures::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::io::StreamReader;
 use tonic::{Code, Status};
 
 use super::{Session, io_error};
 use crate::limits::{CHUNK_BYTES_MAX, QUEUED_PACKETS_MAX};
 use crate::proto::Empty;
-use crate::proto::session::{WriteAction, WriteRequest};
+use crate::proto::session::{ReadRequest, ReadResponse, WriteAction, WriteRequest};
 
+/// The store of `--output type=oci,tar=false`.
+pub(crate) const EXPORT_STORE: &str = "export";
+
+const READ: &str = "/containerd.services.content.v1.Content/Read";
 const WRITE: &str = "/containerd.services.content.v1.Content/Write";
 const STORE_HEADER: HeaderName = HeaderName::from_static("buildkit-attachable-store-id");
 const TAR_BLOCK_BYTES: usize = 512;
 
+/// Returns the store of `--cache-from` and `--cache-to` with `type=local`.
+pub(crate) fn cache_store(directory: &str) -> String {
+    format!("local:{directory}")
+}
+
+fn store_header(store: &str) -> io::Result<HeaderMap> {
+    Ok(HeaderMap::from_iter([(STORE_HEADER, HeaderValue::from_str(store).map_err(io::Error::other)?)]))
+}
+
 impl Session {
+    /// Reads a blob of a store.
+    pub(super) async fn read_blob(
+        &self,
+        store: &str,
+        digest: &str,
+    ) -> io::Result<impl AsyncRead + Send + Unpin + use<>> {
+        let request = stream::iter([ReadRequest { digest: digest.to_owned() }]).boxed();
+        let chunks = self.streaming::<_, ReadResponse>(READ, store_header(store)?, request).await.map_err(io_error)?;
+        Ok(StreamReader::new(chunks.map_ok(|chunk| chunk.data).map_err(io_error)))
+    }
+
     /// Sends the blobs of an OCI layout, which is read as a tar archive.
-    pub(crate) async fn send_layout(&self, mut archive: impl AsyncRead + Unpin) -> io::Result<()> {
+    pub(crate) async fn send_layout(&self, store: &str, mut archive: impl AsyncRead + Unpin) -> io::Result<()> {
         let mut block = [0; TAR_BLOCK_BYTES];
         loop {
             archive.read_exact(&mut block).await?;
@@ -35,14 +60,21 @@ impl Session {
 
             let mut entry = (&mut archive).take(size.next_multiple_of(TAR_BLOCK_BYTES as u64));
             if let Some(digest) = blob_digest(header) {
-                self.send_blob(digest, size, (&mut entry).take(size)).await?;
+                self.send_blob(store, digest, size, (&mut entry).take(size)).await?;
             }
             skip(entry).await?;
         }
     }
 
     /// Sends a blob, or only its beginning if the client already has it.
-    async fn send_blob(&self, digest: String, size: u64, mut content: impl AsyncRead + Unpin) -> io::Result<()> {
+    async fn send_blob(
+        &self,
+        store: &str,
+        digest: String,
+        size: u64,
+        mut content: impl AsyncRead + Unpin,
+    ) -> io::Result<()> {
+        let headers = store_header(store)?;
         let (outgoing, requests) = mpsc::channel(QUEUED_PACKETS_MAX);
         let blob =
             WriteRequest { r#ref: digest.clone(), expected: digest, total: size.cast_signed(), ..Default::default() };
@@ -63,7 +95,6 @@ impl Session {
             }
         };
         let confirm = async {
-            let headers = HeaderMap::from_iter([(STORE_HEADER, HeaderValue::from_static("export"))]);
             let mut responses = self.streaming(WRITE, headers, ReceiverStream::new(requests).boxed()).await?;
             while let Some(Empty {}) = responses.message().await? {}
             Ok(())

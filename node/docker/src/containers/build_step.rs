@@ -9,12 +9,12 @@ use builder::{Executor, Process, Task};
 use bytes::Bytes;
 use dockerfile::plan::Network;
 use runtime_contract::logs::Stream;
-use runtime_contract::{ContainerId, Runtime, SandboxId, SandboxKind, StreamOptions};
+use runtime_contract::{Runtime, SandboxId, SandboxKind, StreamOptions};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::record::State;
-use super::{Container, ContainerRecord, ProcessStreams, Run};
+use super::{Container, ContainerRecord, ProcessStreams, Run, SANDBOX_PREFIX};
 use crate::engine::{Engine, short_id};
 use crate::error::{Error, Result, log_failure};
 use crate::spec::{self, CreateRequest};
@@ -36,7 +36,7 @@ impl Executor for StepExecutor {
     ) -> std::result::Result<i32, Box<dyn std::error::Error + Send + Sync>> {
         let engine =
             self.0.upgrade().filter(|engine| !engine.closing.is_cancelled()).ok_or("the node is shutting down")?;
-        let sandbox = SandboxId(format!("docker-build-{}", short_id(&engine.new_id())).into());
+        let sandbox = SandboxId(format!("{SANDBOX_PREFIX}build-{}", short_id(&engine.new_id())).into());
         let container = Container::new(engine.step_record(&process, &sandbox)?);
         engine.objects().build_steps.insert(container.id.clone(), Arc::clone(&container));
 
@@ -89,8 +89,6 @@ pub(crate) fn step_request(process: &Process) -> Result<CreateRequest> {
 impl Engine {
     fn step_record(&self, process: &Process, sandbox: &SandboxId) -> Result<ContainerRecord> {
         let CreateRequest { config, host_config, .. } = step_request(process)?;
-        let run =
-            Run { sandbox: sandbox.clone(), container: ContainerId("".into()), pid: 0, netns: None, interface: None };
 
         Ok(ContainerRecord {
             id: self.new_id(),
@@ -102,7 +100,7 @@ impl Engine {
             mounts: Vec::new(),
             config,
             host_config,
-            state: State { run: Some(run), ..State::default() },
+            state: State { run: Some(Run::new(sandbox.clone())), ..State::default() },
             exits: Default::default(),
             is_removed: false,
         })

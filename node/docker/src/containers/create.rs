@@ -73,7 +73,7 @@ impl Engine {
         }
 
         // Names may change, and ids do not.
-        for mode in [&mut host_config.network_mode, &mut host_config.pid_mode] {
+        for mode in [&mut host_config.network_mode, &mut host_config.pid_mode, &mut host_config.ipc_mode] {
             if let NamespaceMode::Container(other) = NamespaceMode::of(mode) {
                 *mode = format!("container:{}", self.container(other)?.id);
             }

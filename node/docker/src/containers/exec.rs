@@ -118,6 +118,7 @@ impl Engine {
         let options = ExecOptions {
             user: Some(config.user.clone()).filter(|user| !user.is_empty()),
             env: spec::environment(&config.env)?,
+            removed_env: spec::removed_variables(&config.env),
             working_dir: (!config.working_dir.is_empty()).then(|| config.working_dir.clone().into()),
             privileged: config.privileged,
             terminal_size: sizes.map(|[rows, columns]| (columns, rows)).find(|size| *size != (0, 0)),

@@ -26,7 +26,7 @@ pub(crate) struct OpenFiles {
 
 impl Engine {
     /// Opens the files of a container, with its volumes.
-    pub(crate) async fn open_files(&self, container: &Container) -> Result<OpenFiles> {
+    pub(crate) async fn open_files(self: &Arc<Self>, container: &Container) -> Result<OpenFiles> {
         let operation = container.lock().await?;
         let record = container.record();
         let rootfs = self.rootfs(&record).await?;
@@ -39,15 +39,20 @@ impl Engine {
             return Ok(OpenFiles { files, _operation: None });
         }
 
-        let mounts = self.mounts(&record)?;
-        blocking(move || {
-            let files = ContainerFiles::mount(&rootfs, &mounts, record.host_config.readonly_rootfs);
-            Ok(OpenFiles {
-                files: files.map_err(Error::system("mount the container's files"))?,
-                _operation: Some(operation),
+        let read_only = record.host_config.readonly_rootfs;
+        let mounted = async {
+            let prepared = self.prepare_mounts(&record).await?;
+            blocking(move || {
+                // The volumes stay mounted until they are copied.
+                let prepared = prepared;
+                ContainerFiles::mount(&rootfs, &prepared.mounts, read_only)
+                    .map_err(Error::system("mount the container's files"))
             })
-        })
-        .await
+            .await
+        };
+        let files = mounted.await;
+        self.release_mounts(&record).await;
+        Ok(OpenFiles { files: files?, _operation: Some(operation) })
     }
 
     /// Opens the files of a container for reading, without its volumes.

@@ -1,16 +1,14 @@
 //! The stored form of a container.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::PathBuf;
 
-use network::containers::InterfaceSettings;
 use runtime_contract::{ContainerId, SandboxId, SandboxKind};
 use serde::{Deserialize, Serialize};
 
 use super::health::Health;
 use crate::model::{Config, EndpointSettings, HostConfig};
-use crate::networks::PublishedPort;
+use crate::networks::{Attachment, RoutedInterface};
 use crate::spec::mounts::MountPoint;
 
 /// A container: its request, and its state.
@@ -94,25 +92,25 @@ pub(crate) struct Run {
     pub(crate) pid: u32,
     /// Its network namespace; the node's if absent.
     pub(crate) netns: Option<PathBuf>,
-    /// Absent unless it has an interface of its own.
-    pub(crate) interface: Option<Interface>,
+    /// Absent unless it has interfaces of its own.
+    pub(crate) attachment: Option<Attachment>,
+    /// Present if an earlier release has started it.
+    #[serde(rename = "interface")]
+    pub(crate) routed: Option<RoutedInterface>,
 }
 
-/// The network interface of a running container.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Interface {
-    /// Name of the node's end.
-    pub(crate) name: String,
-    /// Its addresses in the node's range of pods.
-    pub(crate) addresses: Vec<IpAddr>,
-    /// Its MAC address, unless the settings have another one.
-    pub(crate) link_address: [u8; 6],
-    /// Its addresses in networks that have their own subnets, by the network's name.
-    pub(crate) assigned: BTreeMap<String, Vec<IpAddr>>,
-    /// The further addresses that the kernel has.
-    pub(crate) settings: InterfaceSettings,
-    pub(crate) ports: Vec<PublishedPort>,
+impl Run {
+    /// Returns a run whose start is beginning.
+    pub(crate) fn new(sandbox: SandboxId) -> Self {
+        Self { sandbox, container: ContainerId("".into()), pid: 0, netns: None, attachment: None, routed: None }
+    }
+
+    /// Completes a run that an earlier release has stored.
+    pub(crate) fn migrate(&mut self) {
+        if self.attachment.is_none() {
+            self.attachment = self.routed.as_ref().map(RoutedInterface::attachment);
+        }
+    }
 }
 
 impl Phase {
@@ -133,18 +131,6 @@ impl Phase {
 }
 
 impl ContainerRecord {
-    /// Returns its interface, while it runs with one.
-    pub(crate) fn interface(&self) -> Option<&Interface> {
-        self.state.run.as_ref()?.interface.as_ref()
-    }
-
-    /// Changes its interface, if it has one.
-    pub(crate) fn change_interface(&mut self, change: impl FnOnce(&mut Interface)) {
-        if let Some(interface) = self.state.run.as_mut().and_then(|run| run.interface.as_mut()) {
-            change(interface);
-        }
-    }
-
     /// Records the end of a run, or a failed start.
     pub(crate) fn count_exit(&mut self, code: i32) {
         self.state.exit_code = code;
@@ -155,14 +141,5 @@ impl ContainerRecord {
     /// Returns the names of its volumes.
     pub(crate) fn volumes(&self) -> impl Iterator<Item = &str> {
         self.mounts.iter().filter_map(MountPoint::volume)
-    }
-}
-
-impl Interface {
-    /// Returns the addresses under which members of a network reach it.
-    pub(crate) fn addresses_in(&self, network: &str) -> Vec<IpAddr> {
-        let assigned = self.assigned.get(network).map_or(&[][..], Vec::as_slice);
-        let lacks_family = |address: &&IpAddr| assigned.iter().all(|other| other.is_ipv4() != address.is_ipv4());
-        assigned.iter().chain(self.addresses.iter().filter(lacks_family)).copied().collect()
     }
 }

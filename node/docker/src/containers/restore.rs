@@ -7,7 +7,7 @@ use std::time::Duration;
 use runtime_contract::{ContainerState, Runtime, SandboxId, SandboxOwner};
 use tokio::sync::watch;
 
-use super::{Container, ContainerRecord, Phase};
+use super::{Container, ContainerRecord, Phase, Run, SANDBOX_PREFIX};
 use crate::engine::Engine;
 use crate::error::{Error, Result, log_failure};
 use crate::spec::Restart;
@@ -19,21 +19,29 @@ impl Engine {
     /// Adopts the running containers, records the exits of the others, and applies restart policies.
     pub(crate) async fn restore(self: &Arc<Self>, is_first_start_since_boot: bool) -> Result<()> {
         self.discard_leftovers()?;
+        self.unmount_subpaths(None)?;
         let containers = self.containers();
         self.remove_unknown_sandboxes(&containers).await?;
 
+        for container in &containers {
+            container.change(|record| record.state.run.iter_mut().for_each(Run::migrate));
+        }
         let runs = containers
             .iter()
             .filter_map(|container| Some((container, container.read(|record| record.state.run.clone())?)));
         let runs: Vec<_> =
             runs.map(|(container, run)| (container, self.runtime.container_state(&run.container), run)).collect();
-        // After a reboot, pods may have the addresses in these records, so no rule must be made of them.
+        // No rule must be made for containers that have ended. After a reboot, pods may even have their addresses.
         for (container, ..) in
             runs.iter().filter(|(_, state, _)| !matches!(state, Some(ContainerState::Running { .. })))
         {
-            container.change(|record| record.state.run.iter_mut().for_each(|run| run.interface = None));
+            container.change(|record| {
+                record.change_attachment(|attachment| attachment.ports.clear());
+                record.state.run.iter_mut().for_each(|run| run.routed = None);
+            });
         }
         let deletions = self.network.monitor().deletions();
+        self.prepare_networks().await;
         self.update_rules().await?;
 
         for container in containers.iter().filter(|container| container.read(|record| record.state.run.is_none())) {
@@ -43,7 +51,7 @@ impl Engine {
             let _operation = container.lock().await?;
             match state {
                 Some(ContainerState::Running { .. }) => {
-                    log_failure(self.resume_network(container, &run.sandbox).await);
+                    log_failure(self.resume_network(container, &run).await);
                     self.supervise(container, run.container);
                 }
                 Some(ContainerState::Exited(exit)) => self.finish(container, Some(exit)).await,
@@ -51,6 +59,7 @@ impl Engine {
             }
         }
 
+        self.unmount_unused_volumes(self.volumes()).await;
         self.spawn(Arc::clone(self).restore_rules(deletions));
         Ok(())
     }
@@ -87,6 +96,15 @@ impl Engine {
                 self.runtime.remove_pod_sandbox(id).await.map_err(Error::runtime("remove a sandbox"))?;
                 self.network.detach(&id.0).await.map_err(Error::system("remove an interface"))?;
             }
+        }
+
+        // A start creates the network namespace before the sandbox.
+        let namespaces = self.network.namespaces().map_err(Error::system("list the network namespaces"))?;
+        for id in namespaces
+            .iter()
+            .filter(|id| id.starts_with(SANDBOX_PREFIX) && !known.contains(&SandboxId(id.as_str().into())))
+        {
+            self.network.detach(id).await.map_err(Error::system("remove an interface"))?;
         }
         Ok(())
     }

@@ -1,19 +1,18 @@
 //! Starts containers: network, sandbox, and the runtime's container.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use runtime_contract::default_store::Location;
 use runtime_contract::{
-    APPARMOR_DEFAULT, ClientContainer, ClientPod, ContainerConfig, ContainerId, ContainerOptions, Limits, LogLimits,
-    Mount, QosClass, Runtime, SandboxConfig, SandboxId, SandboxKind, SandboxOwner, WasmConfig,
+    APPARMOR_DEFAULT, ClientContainer, ClientPod, ContainerConfig, ContainerOptions, Limits, LogLimits, QosClass,
+    Runtime, SandboxConfig, SandboxId, SandboxKind, SandboxOwner, WasmConfig,
 };
 
 use super::health::Health;
-use super::{Container, ContainerRecord, LAYER, Phase, Run, SECCOMP_PROFILE};
+use super::{Container, ContainerRecord, LAYER, Phase, Run, SANDBOX_PREFIX, SECCOMP_PROFILE};
 use crate::engine::{Engine, short_id};
 use crate::error::{self, Error, Result, log_failure};
-use crate::spec::mounts::{MountSource, parse_propagation};
 use crate::spec::{self, NamespaceMode};
 use crate::time;
 
@@ -21,8 +20,6 @@ use crate::time;
 const NAMESPACE: &str = "docker";
 /// The default store of a Spin application. It is part of the writable layer, so it lasts as long as the container.
 const STORE: &str = "upper/store";
-/// The paths under which clients expect the socket of their engine.
-const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 
 impl Engine {
     /// Starts a container at the request of a client.
@@ -51,17 +48,19 @@ impl Engine {
     /// Runs a container, whose lock the caller holds. After a failure nothing of the run is left, and the record has
     /// the reason.
     pub(super) async fn launch(self: &Arc<Self>, container: &Arc<Container>) -> Result<()> {
-        let sandbox = SandboxId(format!("docker-{}-{}", short_id(&container.id), short_id(&self.new_id())).into());
-        let run =
-            Run { sandbox: sandbox.clone(), container: ContainerId("".into()), pid: 0, netns: None, interface: None };
+        let sandbox =
+            SandboxId(format!("{SANDBOX_PREFIX}{}-{}", short_id(&container.id), short_id(&self.new_id())).into());
         let earlier = container.read(|record| record.state.clone());
-        container.change(|record| record.state.run = Some(run));
+        container.change(|record| record.state.run = Some(Run::new(sandbox.clone())));
 
-        let Err(failure) = Box::pin(self.run_processes(container, &sandbox)).await else { return Ok(()) };
+        let started = Box::pin(self.run_processes(container, &sandbox)).await;
+        self.release_mounts(&container.record()).await;
+        let Err(failure) = started else { return Ok(()) };
 
         // The sandbox goes first, because the container may run and must not do so without its rules.
         log_failure(self.runtime.stop_pod_sandbox(&sandbox).await.map_err(Error::runtime("stop the sandbox")));
         self.release_run(container).await;
+        self.release_mounts(&container.record()).await;
         container.held().waiting.clear();
         container.change(|record| {
             record.state = super::record::State { error: error::message(&failure), ..earlier };
@@ -80,6 +79,7 @@ impl Engine {
         let record = container.record();
         self.check_writable_layer(&record)?;
         let config = self.container_config(&record, sandbox, image)?;
+        let config = ContainerConfig { mounts: self.prepare_mounts(&record).await?.mounts, ..config };
         let failed = || Error::runtime("start the container");
         self.runtime.run_pod_sandbox(self.sandbox_config(&record, sandbox)?).await.map_err(failed())?;
         let id = self.runtime.create_container(config).await.map_err(failed())?;
@@ -125,7 +125,7 @@ impl Engine {
             name: record.name.clone(),
             hostname: record.config.hostname.clone(),
             netns: record.state.run.as_ref().and_then(|run| run.netns.clone()),
-            addresses: record.interface().map(|interface| interface.addresses.clone()).unwrap_or_default(),
+            addresses: record.addresses(),
             limits: sandbox_limits(spec::limits(host)?),
             log_dir: self.config.run.join(&*id.0),
             resolv_conf,
@@ -143,6 +143,7 @@ impl Engine {
         })
     }
 
+    /// Returns the runtime's container, without its mounts.
     pub(super) fn container_config(
         &self,
         record: &ContainerRecord,
@@ -163,6 +164,7 @@ impl Engine {
         let client = ClientContainer {
             image: config.image.clone(),
             log: Some(log),
+            removed_env: spec::removed_variables(&config.env),
             options: (!is_wasm).then(|| self.container_options(record)).transpose()?,
             ..ClientContainer::default()
         };
@@ -189,7 +191,7 @@ impl Engine {
             args,
             working_dir: Some(config.working_dir.clone()).filter(|directory| !directory.is_empty()),
             env: [self.link_environment(record)?, spec::environment(&config.env)?].concat(),
-            mounts: self.mounts(record)?,
+            mounts: Vec::new(),
             limits: spec::limits(host)?,
             log: log_limits,
             security,
@@ -217,39 +219,22 @@ impl Engine {
             base_layer: Some(self.base_layer()),
             user: Some(record.config.user.clone()),
             pid_namespace,
+            ipc_of: self.ipc_donor(record)?,
             ..spec::container_options(&record.host_config)?
         })
     }
 
-    /// Returns the mounts of a container, and creates the missing sources that `-v` creates.
-    pub(super) fn mounts(&self, record: &ContainerRecord) -> Result<Vec<Mount>> {
-        let mut mounts = Vec::new();
-        for point in &record.mounts {
-            let mut mount = Mount { recursive: point.read_only, ..Mount::new("", &point.destination, point.read_only) };
-            match &point.source {
-                MountSource::Volume { spec, .. } => {
-                    let volume = self.find_volume(&spec.name)?.map_or_else(|| self.volume(&spec.name), Ok)?;
-                    mount.host = self.intact_volume_source(&volume)?;
-                }
-                MountSource::Bind { path, propagation, is_created, keeps_inner_writable } => {
-                    mount.host = self.bind_source(path).to_owned();
-                    mount.propagation = parse_propagation(propagation)?;
-                    mount.recursive &= !keeps_inner_writable;
-                    if *is_created && !mount.host.exists() {
-                        let attempt = format!("create the source of the mount {}", path.display());
-                        std::fs::create_dir_all(&mount.host).map_err(Error::system(attempt))?;
-                    }
-                }
-            }
-            mounts.push(mount);
+    /// Returns a process of the container whose IPC namespace a container joins, if it joins one.
+    fn ipc_donor(&self, record: &ContainerRecord) -> Result<Option<u32>> {
+        let NamespaceMode::Container(other) = NamespaceMode::of(&record.host_config.ipc_mode) else { return Ok(None) };
+        let donor = self.container(other)?;
+        if donor.read(|donor| matches!(donor.host_config.ipc_mode.as_str(), "" | "private")) {
+            return Err(Error::Invalid(format!(
+                "cannot join the IPC namespace of container {}, which is non-shareable: create it with --ipc shareable",
+                donor.read(|donor| donor.name.clone())
+            )));
         }
-        Ok(mounts)
-    }
-
-    /// Returns the path that a bind mount shows. A container that asks for Docker's socket means the engine that runs
-    /// it: with another one, the reaper of testcontainers would remove that engine's containers.
-    pub(super) fn bind_source<'a>(&'a self, path: &'a Path) -> &'a Path {
-        if DOCKER_SOCKETS.iter().any(|socket| path == Path::new(socket)) { &self.config.socket } else { path }
+        Ok(Some(donor.running()?.pid))
     }
 }
 

@@ -39,6 +39,7 @@ impl Engine {
     pub(super) async fn finish(self: &Arc<Self>, container: &Arc<Container>, exit: Option<Exit>) {
         let code = exit.as_ref().map_or(UNKNOWN_EXIT_CODE, |exit| exit.code);
         let sandbox = self.release_network(container).await;
+        self.release_mounts(&container.record()).await;
 
         let mut delay = None;
         container.change(|record| {

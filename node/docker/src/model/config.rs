@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Empty, Labels};
+use super::{Empty, Labels, is_default};
 
 /// `Config` of a container or an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,11 +47,17 @@ pub struct Config {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Healthcheck {
+    #[serde(skip_serializing_if = "is_default")]
     pub test: Vec<String>,
+    #[serde(skip_serializing_if = "is_default")]
     pub interval: u64,
+    #[serde(skip_serializing_if = "is_default")]
     pub timeout: u64,
+    #[serde(skip_serializing_if = "is_default")]
     pub start_period: u64,
+    #[serde(skip_serializing_if = "is_default")]
     pub start_interval: u64,
+    #[serde(skip_serializing_if = "is_default")]
     pub retries: u64,
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Labels;
+use super::{Labels, is_default};
 
 /// `HostConfig` of a container. The body of an update has the same names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +56,7 @@ pub struct HostConfig {
     pub uts_mode: String,
     pub userns_mode: String,
 
+    pub cgroup_parent: String,
     pub cpu_shares: u64,
     pub nano_cpus: u64,
     pub cpu_period: u64,
@@ -77,8 +78,10 @@ pub struct HostConfig {
 pub struct MountSpec {
     #[serde(rename = "Type")]
     pub kind: String,
+    #[serde(skip_serializing_if = "is_default")]
     pub source: String,
     pub target: String,
+    #[serde(skip_serializing_if = "is_default")]
     pub read_only: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bind_options: Option<BindOptions>,
@@ -91,17 +94,24 @@ pub struct MountSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct BindOptions {
+    #[serde(skip_serializing_if = "is_default")]
     pub propagation: String,
+    #[serde(skip_serializing_if = "is_default")]
     pub non_recursive: bool,
+    #[serde(skip_serializing_if = "is_default")]
     pub create_mountpoint: bool,
+    #[serde(skip_serializing_if = "is_default")]
     pub read_only_non_recursive: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct VolumeOptions {
+    #[serde(skip_serializing_if = "is_default")]
     pub no_copy: bool,
+    #[serde(skip_serializing_if = "is_default")]
     pub labels: Labels,
+    #[serde(skip_serializing_if = "is_default")]
     pub subpath: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub driver_config: Option<DriverConfig>,
@@ -110,16 +120,21 @@ pub struct VolumeOptions {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct DriverConfig {
+    #[serde(skip_serializing_if = "is_default")]
     pub name: String,
+    #[serde(skip_serializing_if = "is_default")]
     pub options: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct TmpfsOptions {
+    #[serde(skip_serializing_if = "is_default")]
     pub size_bytes: u64,
+    #[serde(skip_serializing_if = "is_default")]
     pub mode: u32,
     /// Each is a name, or a name and a value.
+    #[serde(skip_serializing_if = "is_default")]
     pub options: Vec<Vec<String>>,
 }
 

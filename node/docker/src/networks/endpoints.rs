@@ -1,31 +1,34 @@
-//! Connects containers to networks: interfaces, addresses, and the rules of the node.
+//! Connects containers to networks, and disconnects them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 
 use dns::forwarder::Forwarder;
-use network::containers::{ContainerEndpoint, InterfaceSettings};
+use network::containers::{Interface, InterfaceOptions, Uplink};
 use runtime_contract::SandboxId;
 
+use super::addresses::{check_addresses, interface_name};
+use super::attachment::Endpoint;
 use super::ports::{self, PortReservation};
-use super::{BRIDGE, HOST, NONE, NetworkRecord, no_such_network};
-use crate::containers::{Container, ContainerRecord, Interface};
-use crate::engine::{Engine, Objects};
+use super::{Attachment, BRIDGE, HOST, NONE, NetworkRecord};
+use crate::containers::{Container, ContainerRecord, Run};
+use crate::engine::Engine;
 use crate::error::{Error, Result, log_failure};
 use crate::model::{Config, EndpointSettings, HostConfig};
-use crate::spec::networks::{check_endpoint, link_address, link_local_addresses, static_addresses, subnets};
+use crate::spec::network_options::EndpointOptions;
+use crate::spec::networks::{check_endpoint, link_address, link_local_addresses};
 use crate::spec::{self, NamespaceMode};
 
 /// The sockets that the engine holds for a running container.
 #[derive(Debug, Default)]
 pub(crate) struct NetworkResources {
     ports: Vec<PortReservation>,
+    /// The addresses of those ports that name none. There are none while no network publishes the container's ports.
+    default_hosts: Vec<IpAddr>,
     _dns: Option<Forwarder>,
 }
-
-/// Addresses in the subnets of networks, by the network's name.
-type AssignedAddresses = BTreeMap<String, Vec<IpAddr>>;
 
 impl Engine {
     /// Returns the networks of a new container.
@@ -67,93 +70,74 @@ impl Engine {
         sandbox: &SandboxId,
     ) -> Result<()> {
         let record = container.record();
-        let failed = || Error::system("set up the container's network");
-        let set_netns =
-            |netns| container.change(|record| record.state.run.iter_mut().for_each(|run| run.netns.clone_from(&netns)));
+        let change_run =
+            |change: &dyn Fn(&mut Run)| container.change(|record| record.state.run.iter_mut().for_each(change));
 
         if let NamespaceMode::Container(other) = NamespaceMode::of(&record.host_config.network_mode) {
-            return self.container(other)?.running().map(|other| set_netns(other.netns));
+            return self.container(other)?.running().map(|other| change_run(&|run| run.netns.clone_from(&other.netns)));
         } else if record.networks.contains_key(HOST) {
             return Ok(());
-        } else if record.networks.contains_key(NONE) {
-            return self
-                .network
-                .attach_loopback(&sandbox.0)
-                .await
-                .map(|netns| set_netns(Some(netns)))
-                .map_err(failed());
         }
 
-        let attachment = self.network.attach(&sandbox.0, None).await.map_err(failed())?;
-        set_netns(attachment.netns);
-        let link = self.network.interface(&sandbox.0).await;
-        let link = link.ok_or_else(|| Error::Conflict("the container's interface was removed".to_owned()))?;
+        let netns =
+            self.network.attach_loopback(&sandbox.0).await.map_err(Error::system("set up the container's network"))?;
+        change_run(&|run| run.netns = Some(netns.clone()));
+        if record.networks.contains_key(NONE) {
+            return Ok(());
+        }
 
-        let is_internal = self.objects().is_internal(&record);
-        let bindings =
-            if is_internal { Vec::new() } else { spec::ports::published(&record.config, &record.host_config)? };
-        let reservations = ports::reserve(&self.seam, &bindings, &attachment.addresses).await?;
-        let interface = Interface {
-            name: link.name,
-            addresses: attachment.addresses,
-            link_address: link.link_address,
-            assigned: BTreeMap::new(),
-            settings: InterfaceSettings::default(),
-            ports: reservations.iter().map(|reservation| reservation.port).collect(),
-        };
-        container.change(|record| record.state.run.iter_mut().for_each(|run| run.interface = Some(interface.clone())));
-
-        let dns = self.serve_names(container, sandbox).await?;
-        container.held().network = NetworkResources { ports: reservations, _dns: Some(dns) };
+        change_run(&|run| run.attachment = Some(Attachment::default()));
+        self.serve_names(container, &netns).await.map(|dns| container.held().network._dns = Some(dns))?;
         self.apply_membership(container).await?;
         self.publish_membership(container, "connect");
         Ok(())
     }
 
-    /// Takes the sockets of a running container again, after a start of the node. Its rules have stayed.
-    pub(crate) async fn resume_network(
-        self: &Arc<Self>,
-        container: &Arc<Container>,
-        sandbox: &SandboxId,
-    ) -> Result<()> {
-        let Some(published) = container.read(|record| Some(record.interface()?.ports.clone())) else { return Ok(()) };
+    /// Takes the sockets of a running container again, after a start of the node. Its interfaces have stayed.
+    pub(crate) async fn resume_network(self: &Arc<Self>, container: &Arc<Container>, run: &Run) -> Result<()> {
+        let (Some(attachment), Some(netns)) = (&run.attachment, &run.netns) else { return Ok(()) };
+        let record = container.record();
+        let default_hosts = self.objects().port_target(&record).map(|target| target.default_hosts).unwrap_or_default();
+
         // A port that another program has taken meanwhile still leads to the container.
-        container.held().network.ports =
-            published.into_iter().filter_map(|port| PortReservation::of(port).ok()).collect();
-        let dns = self.serve_names(container, sandbox).await?;
-        container.held().network._dns = Some(dns);
-        Ok(())
+        let ports = attachment.ports.iter().filter_map(|port| PortReservation::of(*port).ok()).collect();
+        container.held().network = NetworkResources { ports, default_hosts, _dns: None };
+        self.serve_names(container, netns).await.map(|dns| container.held().network._dns = Some(dns))
     }
 
     /// Ends the run of a container without processes, and frees its ports and addresses. Returns its sandbox.
-    pub(crate) async fn release_network(&self, container: &Container) -> Option<SandboxId> {
-        let (sandbox, has_interface) = container
-            .read(|record| (record.state.run.as_ref().map(|run| run.sandbox.clone()), record.interface().is_some()));
-        // A container that has joined its network may still use the interface, so the rules must not open it.
-        if has_interface && let Some(sandbox) = sandbox.as_ref().filter(|_| self.is_network_shared(container)) {
-            log_failure(self.network.detach(&sandbox.0).await.map_err(Error::system("remove an interface")));
+    pub(crate) async fn release_network(self: &Arc<Self>, container: &Container) -> Option<SandboxId> {
+        let run = container.read(|record| record.state.run.clone())?;
+
+        // The namespace can outlive this run, for example in a container that has joined it.
+        for endpoint in run.attachment.iter().flat_map(|attachment| attachment.endpoints.values()) {
+            let removed = match (endpoint.has_peer, &run.netns) {
+                (false, Some(netns)) => self.links.unplug(netns, &endpoint.interface, false).await,
+                _ => self.links.cut_off(&endpoint.interface).await,
+            };
+            log_failure(removed.map_err(Error::system("remove an interface")));
+        }
+        if run.routed.is_some() {
+            log_failure(self.network.detach(&run.sandbox.0).await.map_err(Error::system("remove an interface")));
         }
 
         container.change(|record| record.state.run = None);
-        if has_interface {
-            log_failure(self.update_rules().await);
+        if let Some(attachment) = &run.attachment {
+            if !attachment.ports.is_empty() || run.routed.is_some() {
+                log_failure(self.update_rules().await);
+            }
             self.publish_membership(container, "disconnect");
         }
+        if run.routed.is_some() {
+            self.update_all_routes();
+        }
         container.held().network = NetworkResources::default();
-        sandbox
-    }
-
-    fn is_network_shared(&self, container: &Container) -> bool {
-        let joins = |record: &ContainerRecord| {
-            record.state.run.is_some()
-                && NamespaceMode::of(&record.host_config.network_mode) == NamespaceMode::Container(&container.id)
-        };
-        self.containers().iter().any(|other| other.read(joins))
+        Some(run.sandbox)
     }
 
     /// Connects a container to a network.
     pub(crate) async fn connect(
-        &self,
+        self: &Arc<Self>,
         network: &NetworkRecord,
         container: &Container,
         settings: EndpointSettings,
@@ -171,7 +155,7 @@ impl Engine {
             )));
         }
         let is_joined = matches!(NamespaceMode::of(&record.host_config.network_mode), NamespaceMode::Container(_));
-        if is_joined || (is_running && (record.interface().is_none() || network.spec.driver != "bridge")) {
+        if is_joined || (is_running && (record.attachment().is_none() || !network.has_interfaces())) {
             return Err(Error::Invalid(format!("container {} cannot change its network namespace", record.name)));
         }
 
@@ -184,7 +168,7 @@ impl Engine {
     }
 
     /// Disconnects a container from a network.
-    pub(crate) async fn disconnect(&self, network: &NetworkRecord, container: &Container) -> Result<()> {
+    pub(crate) async fn disconnect(self: &Arc<Self>, network: &NetworkRecord, container: &Container) -> Result<()> {
         let _operation = container.lock().await?;
         let (name, mut networks) = (&network.spec.name, container.read(|record| record.networks.clone()));
         if networks.remove(name).is_none() {
@@ -200,45 +184,144 @@ impl Engine {
     }
 
     /// Replaces the networks of a container, whose lock the caller holds. After a failure it has the earlier ones.
-    async fn change_networks(&self, container: &Container, networks: BTreeMap<String, EndpointSettings>) -> Result<()> {
-        let earlier = container.read(|record| record.networks.clone());
+    async fn change_networks(
+        self: &Arc<Self>,
+        container: &Container,
+        networks: BTreeMap<String, EndpointSettings>,
+    ) -> Result<()> {
+        let earlier = container.record();
         container.change(|record| record.networks = networks);
 
-        let changed = async { self.apply_membership(container).await.and(self.save(container).await) };
-        let Err(error) = changed.await else { return Ok(()) };
-        container.change(|record| record.networks = earlier);
-        log_failure(self.apply_membership(container).await.and(self.save(container).await));
-        Err(error)
+        let changed = async { self.apply_membership(container).await.and(self.save(container).await) }.await;
+        if changed.is_err() {
+            container.change(|record| record.networks.clone_from(&earlier.networks));
+            log_failure(self.apply_membership(container).await.and(self.save(container).await));
+        }
+
+        log_failure(self.update_name_files(&earlier, &container.record()));
+        if earlier.routed().is_some() {
+            self.update_all_routes();
+        }
+        changed
     }
 
-    /// Gives a running container the addresses and rules that its networks demand.
+    /// Gives a running container the interfaces, routes and published ports that its networks demand.
     async fn apply_membership(&self, container: &Container) -> Result<()> {
         let record = container.record();
-        let (Some(run), Some(interface)) = (&record.state.run, record.interface()) else { return Ok(()) };
+        let netns = record.state.run.as_ref().and_then(|run| run.netns.as_deref());
+        let (Some(attachment), Some(netns)) = (record.attachment(), netns) else { return Ok(()) };
 
-        let settings = {
-            // One step, so that no other container gets the same addresses and no network is removed meanwhile.
-            let objects = self.objects();
-            let assigned = objects.assign_addresses(&record, &interface.assigned)?;
-            let settings = objects.interface_settings(&record, &assigned)?;
-            container.change(|record| record.change_interface(|interface| interface.assigned = assigned));
-            settings
-        };
+        for (name, endpoint) in attachment.endpoints.iter().filter(|(name, _)| !record.networks.contains_key(*name)) {
+            let removed = self.links.unplug(netns, &endpoint.interface, endpoint.has_peer).await;
+            removed.map_err(Error::system(format!("disconnect from network {name}")))?;
+            container.change(|record| {
+                record.change_attachment(|attachment| {
+                    attachment.endpoints.remove(name);
+                    attachment.routes.retain(|route| route.interface != endpoint.interface.name);
+                });
+            });
+        }
 
-        let configured = self.network.configure(&run.sandbox.0, &interface.settings, &settings).await;
-        configured.map_err(Error::system("configure the container's interface"))?;
-        container.change(|record| record.change_interface(|interface| interface.settings = settings));
+        // The network of `--network` gets the first interface, and the MAC address of the container.
+        let primary = self.find_network(&record.host_config.network_mode).map(|network| network.spec.name.clone()).ok();
+        let mut names = record.networks_by_priority();
+        names.sort_by_key(|name| Some(*name) != primary.as_deref());
+        for (position, name) in names.into_iter().enumerate() {
+            if record.addresses_in(name).is_empty() {
+                Box::pin(self.add_endpoint(container, netns, name, position == 0)).await?;
+            }
+        }
+
+        self.update_routes(container).await?;
+        self.update_ports(container).await?;
         self.update_rules().await
     }
 
-    /// Makes the node's rules those of the containers that run now.
-    pub(crate) async fn update_rules(&self) -> Result<()> {
-        let endpoints = || {
-            let objects = self.objects();
-            let containers = objects.containers.values().chain(objects.build_steps.values());
-            containers.filter_map(|container| container.read(|record| objects.endpoint(record))).collect()
+    async fn add_endpoint(&self, container: &Container, netns: &Path, name: &str, is_primary: bool) -> Result<()> {
+        let (network, record) = (self.prepare_network(name).await?, container.record());
+        let (Some(run), Some(settings)) = (&record.state.run, record.networks.get(name)) else { return Ok(()) };
+        let options = InterfaceOptions {
+            uplink: self.uplink(&network),
+            link_local: link_local_addresses(settings)?,
+            sysctls: EndpointOptions::parse(settings)?.sysctls,
+            is_hairpin: !spec::ports::published(&record.config, &record.host_config)?.is_empty(),
         };
-        self.filter.set(endpoints).await.map_err(Error::system("load the rules of the containers' networks"))
+        let mut interface = Interface {
+            name: interface_name(&record, &network, settings)?,
+            peer: self.links.peer_name(&run.sandbox.0, name),
+            addresses: Vec::new(),
+            link_address: link_address(&settings.mac_address)?
+                .or(link_address(&record.config.mac_address)?.filter(|_| is_primary)),
+        };
+        if interface.link_address.is_some() && matches!(options.uplink, Uplink::Ipvlan(..)) {
+            return Err(Error::Invalid(format!(
+                "members of the ipvlan network {name} cannot have their own MAC address"
+            )));
+        }
+
+        {
+            // One step, so that no other container gets the same addresses.
+            let objects = self.objects();
+            interface.addresses = objects.choose_addresses(&network, settings)?;
+            let endpoint =
+                Endpoint { interface: interface.clone(), has_peer: matches!(options.uplink, Uplink::Bridge { .. }) };
+            container
+                .change(|record| record.change_attachment(|it| drop(it.endpoints.insert(name.to_owned(), endpoint))));
+        }
+
+        // Processes must not get an interface that has no rules yet, or that no record would name after a crash.
+        if run.pid != 0 {
+            self.update_rules().await?;
+            self.save(container).await?;
+        }
+        self.links.plug(netns, &interface, &options).await.map_err(Error::system(format!("connect to network {name}")))
+    }
+
+    /// Brings the routes of a container, whose lock the caller holds, up to date.
+    async fn update_routes(&self, container: &Container) -> Result<()> {
+        let record = container.record();
+        let netns = record.state.run.as_ref().and_then(|run| run.netns.as_deref());
+        let (Some(attachment), Some(netns)) = (record.attachment(), netns) else { return Ok(()) };
+
+        let routes = self.objects().routes(&record);
+        let replaced = self.links.replace_routes(netns, &attachment.routes, &routes).await;
+        replaced.map_err(Error::system("change the container's routes"))?;
+        container.change(|record| record.change_attachment(|attachment| attachment.routes = routes));
+        Ok(())
+    }
+
+    /// Updates the routes of all containers in the background, after a routed interface has left a network or joined one.
+    fn update_all_routes(self: &Arc<Self>) {
+        let engine = Arc::clone(self);
+        self.spawn(async move {
+            for container in engine.containers() {
+                if let Ok(_operation) = container.lock().await {
+                    log_failure(engine.update_routes(&container).await);
+                }
+            }
+        });
+    }
+
+    /// Reserves the published ports of a container, or releases them if none of its networks publishes ports any more.
+    async fn update_ports(&self, container: &Container) -> Result<()> {
+        let record = container.record();
+        let target = self.objects().port_target(&record).unwrap_or_default();
+        if target.default_hosts == container.held().network.default_hosts {
+            return Ok(());
+        }
+
+        let set = |reservations: Vec<PortReservation>, default_hosts| {
+            let ports = reservations.iter().map(|reservation| reservation.port).collect();
+            container
+                .change(|record: &mut ContainerRecord| record.change_attachment(|attachment| attachment.ports = ports));
+            let resources = &mut container.held().network;
+            (resources.ports, resources.default_hosts) = (reservations, default_hosts);
+        };
+        set(Vec::new(), Vec::new());
+
+        let bindings = spec::ports::published(&record.config, &record.host_config)?;
+        set(ports::reserve(&self.seam, &bindings, &target).await?, target.default_hosts);
+        Ok(())
     }
 
     fn publish_membership(&self, container: &Container, action: &str) {
@@ -246,118 +329,6 @@ impl Engine {
         for network in names.iter().filter_map(|name| self.find_network(name).ok()) {
             self.publish_network(&network, action, &[("container", &container.id)]);
         }
-    }
-}
-
-impl Objects {
-    /// Whether none of a container's networks leads anywhere else.
-    pub(super) fn is_internal(&self, record: &ContainerRecord) -> bool {
-        record.networks.keys().all(|name| self.networks.get(name).is_none_or(|network| network.spec.internal))
-    }
-
-    fn endpoint(&self, record: &ContainerRecord) -> Option<ContainerEndpoint> {
-        let interface = record.interface()?;
-        let further = interface.settings.addresses.iter().map(|(address, _)| address);
-        Some(ContainerEndpoint {
-            interface: interface.name.clone(),
-            addresses: interface.addresses.iter().chain(further).copied().collect(),
-            networks: record.networks.keys().cloned().collect(),
-            is_internal: self.is_internal(record),
-            ports: interface.ports.iter().map(|port| (port.address(), port.port.number)).collect(),
-        })
-    }
-
-    /// Chooses the addresses of a container in the subnets of its networks. It keeps those that it has.
-    fn assign_addresses(&self, record: &ContainerRecord, current: &AssignedAddresses) -> Result<AssignedAddresses> {
-        let mut assigned = BTreeMap::new();
-        for (name, endpoint) in &record.networks {
-            let network = self.networks.get(name).ok_or_else(|| no_such_network(name))?;
-            check_addresses(network, endpoint)?;
-            let addresses = match current.get(name) {
-                Some(addresses) => addresses.clone(),
-                None => self.choose_addresses(network, &static_addresses(endpoint)?)?,
-            };
-            assigned.insert(name.clone(), addresses);
-        }
-        Ok(assigned)
-    }
-
-    /// Returns one address for each family in which a network has subnets.
-    fn choose_addresses(&self, network: &NetworkRecord, chosen: &[IpAddr]) -> Result<Vec<IpAddr>> {
-        let (name, subnets) = (&network.spec.name, subnets(&network.spec)?);
-        if subnets.is_empty() {
-            return Ok(Vec::new());
-        }
-
-        // Automatic addresses also avoid those that stopped containers will ask for.
-        let (mut used, mut wanted) = (BTreeSet::new(), BTreeSet::new());
-        for container in self.containers.values() {
-            container.read(|record| {
-                used.extend(
-                    record
-                        .interface()
-                        .and_then(|interface| interface.assigned.get(name))
-                        .into_iter()
-                        .flatten()
-                        .copied(),
-                );
-                wanted.extend(
-                    record
-                        .networks
-                        .get(name)
-                        .and_then(|endpoint| static_addresses(endpoint).ok())
-                        .into_iter()
-                        .flatten(),
-                );
-            });
-        }
-        let is_reserved = |address: &IpAddr| subnets.iter().any(|subnet| subnet.reserved.contains(address));
-        if let Some(taken) = chosen.iter().find(|address| used.contains(*address) || is_reserved(address)) {
-            return Err(Error::Forbidden(format!("Address already in use: {taken}")));
-        }
-
-        let mut addresses = chosen.to_vec();
-        for is_ipv4 in [true, false] {
-            let mut of_family = subnets.iter().filter(|subnet| subnet.range.address.is_ipv4() == is_ipv4).peekable();
-            if of_family.peek().is_some() && chosen.iter().all(|address| address.is_ipv4() != is_ipv4) {
-                let free =
-                    of_family.find_map(|subnet| subnet.free_address(|it| used.contains(it) || wanted.contains(it)));
-                addresses.push(free.ok_or_else(|| Error::Conflict(format!("network {name} has no free address")))?);
-            }
-        }
-        Ok(addresses)
-    }
-
-    fn interface_settings(&self, record: &ContainerRecord, assigned: &AssignedAddresses) -> Result<InterfaceSettings> {
-        let mut settings =
-            InterfaceSettings { addresses: Vec::new(), link_address: link_address(&record.config.mac_address)? };
-        for (name, endpoint) in &record.networks {
-            let ranges = self.networks.get(name).map(|network| network.ranges()).unwrap_or_default();
-            let with_subnet =
-                |address: &IpAddr| (*address, ranges.iter().copied().find(|range| range.contains(*address)));
-            settings.addresses.extend(assigned.get(name).into_iter().flatten().map(with_subnet));
-            settings.addresses.extend(link_local_addresses(endpoint)?.into_iter().map(|address| (address, None)));
-
-            match (settings.link_address, link_address(&endpoint.mac_address)?) {
-                (Some(first), Some(second)) if first != second => {
-                    return Err(Error::unsupported("several MAC addresses for a container, which has one interface"));
-                }
-                (first, second) => settings.link_address = first.or(second),
-            }
-        }
-        Ok(settings)
-    }
-}
-
-/// Refuses chosen addresses that are in no subnet of their network.
-fn check_addresses(network: &NetworkRecord, endpoint: &EndpointSettings) -> Result<()> {
-    let ranges = network.ranges();
-    match static_addresses(endpoint)?.into_iter().find(|address| !ranges.iter().any(|range| range.contains(*address))) {
-        Some(address) => Err(Error::Invalid(format!(
-            "network {} has no subnet with the address {address}: create the network with --subnet",
-            network.spec.name
-        ))),
-        None => Ok(()),
     }
 }
 

@@ -1,28 +1,25 @@
-//! The names that a container resolves: its DNS server, `/etc/hosts` and `/etc/resolv.conf`.
+//! The names that a container resolves through its DNS server.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use dns::Name;
 use dns::forwarder::{Forwarder, Scope};
 use dns::message::{DnsAnswer, Question, Record, RecordType, ResponseCode};
-use runtime_contract::SandboxId;
+use network::containers::{RESOLVER, ResolverSockets};
 
-use super::{BRIDGE, HOST};
+use super::BRIDGE;
 use crate::containers::{Container, ContainerRecord};
 use crate::engine::{Engine, short_id};
 use crate::error::{Error, Result};
-use crate::spec::networks::{dns_servers, extra_hosts, split_link};
-use crate::spec::{self, NamespaceMode};
+use crate::spec;
+use crate::spec::networks::{dns_servers, split_link};
 
-/// Address of the DNS server inside each container. Configurations of nginx name it literally.
-const SERVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11)), 53);
 /// The names of the node.
-const NODE_NAMES: [&str; 2] = ["host.docker.internal", "gateway.docker.internal"];
-/// Seconds for which answers may be remembered. It is short, because each start gives a container another address.
+pub(super) const NODE_NAMES: [&str; 2] = ["host.docker.internal", "gateway.docker.internal"];
+/// Seconds for which answers may be remembered. It is short, because a start may give a container another address.
 const TTL: u32 = 5;
-/// The entries of every `/etc/hosts`.
-const LOOPBACK_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
 
 /// The names that one container sees.
 struct ContainerScope {
@@ -65,9 +62,13 @@ impl Scope for ContainerScope {
             // Queries would be a way out of an internal network.
             _ if objects.is_internal(record) => Vec::new(),
             own if own.is_empty() => engine.config.dns_servers.clone(),
-            own => own,
+            // The queries come from the node, so they cannot use the container's loopback.
+            own => {
+                let inside = |server| record.addresses().first().copied().filter(|_| server == Ipv4Addr::LOCALHOST);
+                own.into_iter().map(|server| inside(server).unwrap_or(server)).collect()
+            }
         });
-        servers.into_iter().map(|server| SocketAddr::new(server, SERVER.port())).collect()
+        servers.into_iter().map(|server| SocketAddr::new(server, RESOLVER.port())).collect()
     }
 }
 
@@ -86,7 +87,7 @@ impl ContainerRecord {
     }
 
     /// Returns its links: the name of another container, and the alias.
-    fn links(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(super) fn links(&self) -> impl Iterator<Item = (&str, &str)> {
         let of_networks = self.networks.values().flat_map(|endpoint| endpoint.links.iter().flatten());
         self.host_config.links.iter().chain(of_networks).map(|link| split_link(link))
     }
@@ -94,24 +95,28 @@ impl ContainerRecord {
 
 impl Engine {
     /// Opens the DNS server inside the network namespace of a container.
-    pub(super) async fn serve_names(
-        self: &Arc<Self>,
-        container: &Arc<Container>,
-        sandbox: &SandboxId,
-    ) -> Result<Forwarder> {
+    pub(super) async fn serve_names(self: &Arc<Self>, container: &Arc<Container>, netns: &Path) -> Result<Forwarder> {
         let attempt = "start the container's DNS server";
-        let sockets =
-            self.network.within(&sandbox.0, || Ok((UdpSocket::bind(SERVER)?, TcpListener::bind(SERVER)?))).await;
-        let (udp, tcp) = sockets.map_err(Error::system(attempt))?;
+        let ResolverSockets { udp, tcp } = self.links.open_resolver(netns).await.map_err(Error::system(attempt))?;
 
         let scope = ContainerScope { engine: Arc::downgrade(self), container: Arc::downgrade(container) };
         Forwarder::serve(&self.seam, udp, tcp, scope).map_err(Error::system(attempt))
     }
 
+    /// Returns the addresses at which containers reach the node: the gateways of the default network.
+    pub(crate) fn host_gateways(&self) -> Vec<IpAddr> {
+        let subnets = self.find_network(BRIDGE).map(|network| network.subnets()).unwrap_or_default();
+        if subnets.is_empty() {
+            self.network.node_addresses()
+        } else {
+            subnets.iter().map(|subnet| subnet.gateway).collect()
+        }
+    }
+
     /// Returns the addresses that a name has for a container: those in the first of its networks that knows the name.
     fn resolve(&self, container: &Container, name: &str) -> Vec<IpAddr> {
         if NODE_NAMES.contains(&name) {
-            return self.network.node_addresses();
+            return self.host_gateways();
         }
         let (networks, linked) = container.read(|record| {
             let link =
@@ -127,53 +132,24 @@ impl Engine {
                 linked.as_ref() == Some(&other.name) || other.dns_names(network).iter().any(is_named)
             };
             let addresses = |other: &ContainerRecord| {
-                let interface = other.interface().filter(|_| other.networks.contains_key(network) && has_name(other));
-                interface.map(|interface| interface.addresses_in(network))
+                (other.networks.contains_key(network) && has_name(other)).then(|| other.addresses_in(network))
             };
             containers.iter().filter_map(|other| other.read(addresses)).flatten().collect::<Vec<_>>()
         });
         in_networks.find(|addresses| !addresses.is_empty()).unwrap_or_default()
     }
 
-    /// Returns the name of the member of a container's networks that a name in `in-addr.arpa` stands for.
+    /// Returns the name of the member of a container's networks that a name in `in-addr.arpa` or `ip6.arpa` stands for.
     fn reverse_name(&self, container: &Container, name: &str) -> Option<Name> {
-        let reversed: Ipv4Addr = name.strip_suffix(".in-addr.arpa")?.parse().ok()?;
-        let address = IpAddr::V4(Ipv4Addr::from_bits(reversed.to_bits().swap_bytes()));
+        let address = reversed_address(name)?;
         let networks: Vec<String> =
             container.read(|record| record.networks.keys().filter(|name| *name != BRIDGE).cloned().collect());
 
         let name = |other: &ContainerRecord| {
-            let interface = other.interface()?;
-            let mut shared = networks.iter().filter(|network| other.networks.contains_key(*network));
-            let network = shared.find(|network| interface.addresses_in(network).contains(&address))?;
+            let network = networks.iter().find(|network| other.addresses_in(network).contains(&address))?;
             Name::parse(&format!("{}.{network}", other.name)).ok()
         };
         self.containers().iter().find_map(|other| other.read(name))
-    }
-
-    /// Returns `/etc/hosts` and `/etc/resolv.conf` of a starting container.
-    pub(crate) fn name_files(&self, record: &ContainerRecord) -> Result<(String, String)> {
-        if let NamespaceMode::Container(other) = NamespaceMode::of(&record.host_config.network_mode) {
-            return self.name_files(&self.container(other)?.record());
-        }
-        // A machine without these files has no entries to pass on.
-        let of_node = |path| std::fs::read_to_string(path).unwrap_or_default();
-        let is_host = record.networks.contains_key(HOST);
-
-        let mut hosts =
-            if is_host { of_node("/etc/hosts").trim_end().to_owned() + "\n" } else { LOOPBACK_HOSTS.to_owned() };
-        let gateway = self.network.node_addresses().first().copied();
-        for (name, address) in extra_hosts(&record.host_config)? {
-            hosts.extend(address.or(gateway).map(|address| format!("{address}\t{name}\n")));
-        }
-        let (hostname, domain) = (&record.config.hostname, &record.config.domainname);
-        let names = if domain.is_empty() { hostname.clone() } else { format!("{hostname}.{domain} {hostname}") };
-        let network = record.networks.keys().next().map_or("", String::as_str);
-        let addresses = record.interface().map(|interface| interface.addresses_in(network)).unwrap_or_default();
-        hosts.extend(addresses.iter().map(|address| format!("{address}\t{names}\n")));
-
-        let servers = if record.interface().is_some() { vec![SERVER.ip()] } else { dns_servers(&record.host_config)? };
-        Ok((hosts, resolv_conf(&of_node("/etc/resolv.conf"), &servers, record)))
     }
 
     /// Returns the variables that `--link` sets on the default network.
@@ -181,7 +157,7 @@ impl Engine {
         let mut variables = Vec::new();
         for (other, alias) in record.links().filter(|_| record.networks.contains_key(BRIDGE)) {
             let other = self.container(other)?.record();
-            let address = other.interface().and_then(|interface| interface.addresses.first());
+            let address = other.addresses_in(BRIDGE).into_iter().chain(other.addresses()).next();
             let address = address
                 .ok_or_else(|| Error::Conflict(format!("Cannot link to a non running container: /{}", other.name)))?;
 
@@ -211,28 +187,11 @@ impl Engine {
     }
 }
 
-/// Writes `/etc/resolv.conf`. For each setting that the container lacks, it has that of the node's file.
-fn resolv_conf(of_node: &str, servers: &[IpAddr], record: &ContainerRecord) -> String {
-    let or_node = |keyword: &str, own: Vec<String>| {
-        let lines = of_node
-            .lines()
-            .map(str::split_whitespace)
-            .filter_map(|mut words| (words.next()? == keyword).then_some(words));
-        if own.is_empty() { lines.flatten().map(str::to_owned).collect() } else { own }
-    };
-
-    let servers = or_node("nameserver", servers.iter().map(ToString::to_string).collect());
-    let mut search = or_node("search", record.host_config.dns_search.clone());
-    search.retain(|domain| domain != ".");
-    let mut options = record.host_config.dns_options.clone();
-    // Otherwise the names of containers would be tried with each search domain first.
-    if record.interface().is_some() && options.iter().all(|option| !option.starts_with("ndots:")) {
-        options.push("ndots:0".to_owned());
+fn reversed_address(name: &str) -> Option<IpAddr> {
+    if let Some(digits) = name.strip_suffix(".ip6.arpa") {
+        let digits = Some(digits.rsplit('.').collect::<String>()).filter(|digits| digits.len() == 32)?;
+        return Some(Ipv6Addr::from_bits(u128::from_str_radix(&digits, 16).ok()?).into());
     }
-
-    let lists = [("search", search), ("options", or_node("options", options))]
-        .into_iter()
-        .filter(|(_, words)| !words.is_empty());
-    let servers = servers.iter().map(|server| format!("nameserver {server}\n"));
-    servers.chain(lists.map(|(keyword, words)| format!("{keyword} {}\n", words.join(" ")))).collect()
+    let reversed: Ipv4Addr = name.strip_suffix(".in-addr.arpa")?.parse().ok()?;
+    Some(Ipv4Addr::from_bits(reversed.to_bits().swap_bytes()).into())
 }

@@ -3,12 +3,15 @@
 //! The kernel forwards the packets. A bound socket only keeps other programs from a port, and chooses free ones.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::time::Duration;
 
 use network::contract::{PortAddress, Protocol};
-use nix::sys::socket::{Backlog, Shutdown, listen, setsockopt, shutdown, sockopt};
+use nix::sys::socket::{
+    AddressFamily, Backlog, Shutdown, SockFlag, SockType, SockaddrStorage, bind, listen, setsockopt, shutdown, socket,
+    sockopt,
+};
 use seam::Seam;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpSocket;
@@ -29,6 +32,15 @@ pub(crate) struct PublishedPort {
     pub(crate) port: Port,
 }
 
+/// The network through which the ports of a container are published.
+#[derive(Debug, Default)]
+pub(super) struct PortTarget {
+    /// The container's addresses in it.
+    pub(super) addresses: Vec<IpAddr>,
+    /// The addresses of the node for ports that name none.
+    pub(super) default_hosts: Vec<IpAddr>,
+}
+
 /// A published port that no other program can take as long as this exists.
 #[derive(Debug)]
 pub(super) struct PortReservation {
@@ -47,7 +59,16 @@ impl PortReservation {
     /// Takes a port. The kernel chooses one for port 0.
     pub(super) fn of(PublishedPort { host, port }: PublishedPort) -> io::Result<Self> {
         let (host, socket) = match port.transport {
-            Transport::Udp => UdpSocket::bind(host).and_then(|socket| Ok((socket.local_addr()?, socket.into())))?,
+            Transport::Udp => {
+                let family = if host.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
+                let socket = socket(family, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
+                if host.is_ipv6() {
+                    setsockopt(&socket, sockopt::Ipv6V6Only, &true)?;
+                }
+                bind(socket.as_raw_fd(), &SockaddrStorage::from(host))?;
+                let socket = UdpSocket::from(socket);
+                (socket.local_addr()?, socket.into())
+            }
             Transport::Tcp => {
                 let socket = if host.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
                 if host.is_ipv6() {
@@ -71,15 +92,14 @@ fn bind_despite_closed_connections(socket: &TcpSocket, address: SocketAddr) -> i
     socket.set_reuseaddr(false)
 }
 
-/// Takes the ports for a container with these addresses.
-pub(super) async fn reserve(seam: &Seam, bindings: &[Binding], addresses: &[IpAddr]) -> Result<Vec<PortReservation>> {
-    let all: IpAddr =
-        if addresses.iter().any(IpAddr::is_ipv4) { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+/// Takes the ports for a container; none if the target has no addresses of the node.
+pub(super) async fn reserve(seam: &Seam, bindings: &[Binding], target: &PortTarget) -> Result<Vec<PortReservation>> {
+    let Some((first_host, further_hosts)) = target.default_hosts.split_first() else { return Ok(Vec::new()) };
 
     let mut reservations = Vec::new();
     for binding in bindings {
-        let address = binding.address.unwrap_or(all);
-        if address == Ipv6Addr::LOCALHOST || addresses.iter().all(|own| own.is_ipv4() != address.is_ipv4()) {
+        let address = binding.address.unwrap_or(*first_host);
+        if address == Ipv6Addr::LOCALHOST || target.addresses.iter().all(|own| own.is_ipv4() != address.is_ipv4()) {
             return Err(Error::unsupported(format!(
                 "publishing a port on {address}, which cannot be routed to the container"
             )));
@@ -89,7 +109,14 @@ pub(super) async fn reserve(seam: &Seam, bindings: &[Binding], addresses: &[IpAd
             let cause = if is_in_use(&error) { "port is already allocated".into() } else { error.to_string() };
             Error::system(format!("publish {}", SocketAddr::new(address, *binding.host_ports.start())))(cause)
         })?;
+
+        // The port stays with IPv4 if another program has it for IPv6.
+        let published = reservation.port;
+        let further = further_hosts.iter().filter(|_| binding.address.is_none());
+        let further =
+            further.map(|host| PublishedPort { host: SocketAddr::new(*host, published.host.port()), ..published });
         reservations.push(reservation);
+        reservations.extend(further.filter_map(|port| PortReservation::of(port).ok()));
     }
     Ok(reservations)
 }
@@ -150,7 +177,8 @@ mod tests {
             let inherited = PortReservation::of(PublishedPort { host: SocketAddr::new(address, 0), port }).unwrap();
             let (published, number) = (inherited.port, inherited.port.host.port());
             let bindings = [Binding { address: Some(address), host_ports: number..=number, port }];
-            let reserve = async || reserve(&seam, &bindings, &[address]).await;
+            let target = PortTarget { addresses: vec![address], default_hosts: vec![address] };
+            let reserve = async || reserve(&seam, &bindings, &target).await;
 
             let error = reserve().await.unwrap_err();
             assert!(format!("{error:?}").contains("port is already allocated"), "{error:?}");

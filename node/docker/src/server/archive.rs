@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -28,7 +29,7 @@ const GO_TYPES: [(u32, u32); 6] = [
 ];
 const GO_PERMISSIONS: [(u32, u32); 3] = [(libc::S_ISUID, 1 << 23), (libc::S_ISGID, 1 << 22), (libc::S_ISVTX, 1 << 20)];
 
-pub(super) async fn download(engine: &Engine, container: &Container, request: &Request) -> Result<Response> {
+pub(super) async fn download(engine: &Arc<Engine>, container: &Container, request: &Request) -> Result<Response> {
     let (path, id) = (requested_path(request)?, container.id.clone());
     let open = engine.open_files(container).await?;
     let (open, path, status) = blocking(move || {
@@ -67,7 +68,7 @@ fn describe(name: &Path, FileStatus { stat, link_target }: &FileStatus) -> Value
     })
 }
 
-pub(super) async fn upload(engine: &Engine, container: &Container, mut request: Request) -> Result<Response> {
+pub(super) async fn upload(engine: &Arc<Engine>, container: &Container, mut request: Request) -> Result<Response> {
     let (path, id, mut archive) = (requested_path(&request)?, container.id.clone(), request.reader());
     let user = container.read(|record| record.config.user.clone());
     let user = Some(user).filter(|user| request.flag("copyUIDGID") && !user.is_empty());
@@ -107,13 +108,13 @@ fn file_error(error: io::Error, path: &Path, container: &str) -> Error {
     }
 }
 
-pub(super) async fn export(engine: &Engine, container: &Container) -> Result<Response> {
+pub(super) async fn export(engine: &Arc<Engine>, container: &Container) -> Result<Response> {
     let files = engine.open_root(container).await?;
     engine.publish(container, "export", &[]);
     Ok(response::archive(move |out| files.write_archive(Path::new("/"), Path::new(""), out)))
 }
 
-pub(super) async fn changes(engine: &Engine, container: &Container) -> Result<Response> {
+pub(super) async fn changes(engine: &Arc<Engine>, container: &Container) -> Result<Response> {
     let (_, changes) = engine.changes(container).await?;
     let number = |kind| match kind {
         ChangeKind::Modified => 0,

@@ -30,12 +30,13 @@ pub(super) fn classic(engine: &Arc<Engine>, mut request: Request) -> Result<Resp
     let build = options::parse(&request)?;
     let names = request.values("t").into_iter().filter(|name| !name.is_empty());
     let names = names.map(|name| Ok(parse_reference(name)?.to_string())).collect::<Result<Vec<String>>>()?;
-    let (client, is_quiet) = (Arc::new(ClassicClient::new(&mut request)?), request.flag("q"));
+    let (client, is_quiet) = (ClassicClient::new(&mut request)?, request.flag("q"));
+    let (session, is_classic) = (request.text("session").to_owned(), build.is_classic);
 
     let shared = Arc::clone(engine);
     Ok(response::produced(engine, JSON, move |body| async move {
         let (progress, mut events) = mpsc::channel(EVENTS_MAX);
-        let mut building = Box::pin(build_image(&shared, build, names.clone(), client, progress));
+        let mut building = Box::pin(build_image(&shared, build, names.clone(), client, &session, progress));
         let mut transcript = output::Transcript::default();
         let mut print =
             |event| transcript.format(event).filter(|_| !is_quiet).map(|text| response::line(&json!({"stream": text})));
@@ -49,7 +50,7 @@ pub(super) fn classic(engine: &Arc<Engine>, mut request: Request) -> Result<Resp
             }
         };
         let rest: Vec<_> = std::iter::from_fn(|| events.try_recv().ok()).filter_map(print).collect();
-        let last = result.map_or_else(|error| output::failure(&error), |id| success(&id, &names, is_quiet));
+        let last = result.map_or_else(|error| output::failure(&error), |id| success(&id, &names, is_quiet, is_classic));
         for line in rest.into_iter().chain(last.iter().map(response::line).collect::<Vec<_>>()) {
             body.send(line).await;
         }
@@ -62,11 +63,17 @@ async fn build_image(
     engine: &Engine,
     request: BuildRequest,
     names: Vec<String>,
-    client: Arc<dyn Client>,
+    mut client: ClassicClient,
+    session: &str,
     progress: Progress,
 ) -> std::result::Result<String, BuildError> {
-    let builds =
-        engine.builds().map_err(|error| BuildError { cause: error.into(), location: None, exit_code: None })?;
+    let failure = |cause| BuildError { cause, location: None, exit_code: None };
+    let builds = engine.builds().map_err(|error| failure(error.into()))?;
+    if !request.is_classic && !session.is_empty() {
+        client.session = Some(builds.buildkit.session_client(session).await.map_err(|error| failure(error.into()))?);
+    }
+
+    let client: Arc<dyn Client> = Arc::new(client);
     let built = builds.builder.build(request, Arc::clone(&client), progress.clone()).await?;
     let exported =
         builds.builder.export(&built, Output::Image { names: names.clone(), push: false }, client, progress).await?;
@@ -77,7 +84,7 @@ async fn build_image(
 }
 
 /// Returns the last lines of a build, in which clients look for the image's id.
-fn success(id: &str, names: &[String], is_quiet: bool) -> Vec<Value> {
+fn success(id: &str, names: &[String], is_quiet: bool, is_classic: bool) -> Vec<Value> {
     let texts = match is_quiet {
         true => vec![format!("{id}\n")],
         false => {
@@ -85,7 +92,8 @@ fn success(id: &str, names: &[String], is_quiet: bool) -> Vec<Value> {
             [format!("Successfully built {}\n", short_id(id))].into_iter().chain(tagged).collect()
         }
     };
-    [json!({"aux": {"ID": id}})].into_iter().chain(texts.into_iter().map(|text| json!({"stream": text}))).collect()
+    let image = if is_classic { json!({"aux": {"ID": id}}) } else { json!({"id": "moby.image.id", "aux": {"ID": id}}) };
+    [image].into_iter().chain(texts.into_iter().map(|text| json!({"stream": text}))).collect()
 }
 
 /// Turns the connection of `POST /grpc` or `POST /session` into one of HTTP/2.

@@ -15,7 +15,7 @@ use crate::filters::Filters;
 use crate::networks::{BRIDGE, PublishedPort};
 use crate::spec::mounts::{MountPoint, MountSource};
 use crate::spec::ports::{self, Port};
-use crate::time;
+use crate::{spec, time};
 
 const FILTERS: [&str; 15] = [
     "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "label!", "name", "network",
@@ -102,7 +102,7 @@ fn is_in_range(port: Port, range: &str) -> bool {
 }
 
 fn published(record: &ContainerRecord) -> &[PublishedPort] {
-    record.interface().map_or(&[], |interface| &interface.ports)
+    record.attachment().map_or(&[], |attachment| &attachment.ports)
 }
 
 fn health_status(record: &ContainerRecord) -> Value {
@@ -127,7 +127,7 @@ pub(super) async fn with_sizes(
 
 pub(super) fn summarize(engine: &Engine, record: &ContainerRecord) -> Value {
     let mut ports = Vec::new();
-    for port in ports::exposed(&record.config).into_iter().filter(|_| record.interface().is_some()) {
+    for port in ports::exposed(&record.config).into_iter().filter(|_| record.attachment().is_some()) {
         let private = json!({"PrivatePort": port.number, "Type": port.to_string().rsplit('/').next()});
         let hosts = published(record).iter().filter(|published| published.port == port).map(|published| published.host);
         let public: Vec<Value> =
@@ -203,7 +203,7 @@ pub(super) async fn inspect(engine: &Engine, container: &Container, request: &Re
         "Platform": if record.kind == SandboxKind::Wasm { "wasi" } else { "linux" },
         "ExecIDs": Some(execs).filter(|execs| !execs.is_empty()),
         "Config": record.config,
-        "HostConfig": record.host_config,
+        "HostConfig": host_config(&record),
         "Mounts": mounts(engine, &record),
         "NetworkSettings": network_settings(engine, &record),
     });
@@ -213,6 +213,18 @@ pub(super) async fn inspect(engine: &Engine, container: &Container, request: &Re
     Ok(response::ok(&with_sizes(engine, &record, description, request.flag("size")).await?))
 }
 
+/// Describes the `HostConfig` of a container with the defaults that apply to it.
+fn host_config(record: &ContainerRecord) -> Value {
+    let mut host = record.host_config.clone();
+    for mode in [&mut host.ipc_mode, &mut host.cgroupns_mode].into_iter().filter(|mode| mode.is_empty()) {
+        "private".clone_into(mode);
+    }
+    if host.shm_size == 0 {
+        host.shm_size = spec::DEFAULT_SHM_SIZE;
+    }
+    merged(spec::zero_values(), json!(host))
+}
+
 fn network_settings(engine: &Engine, record: &ContainerRecord) -> Value {
     let bindings = |port: Port| {
         let hosts = published(record).iter().filter(|published| published.port == port);
@@ -220,7 +232,7 @@ fn network_settings(engine: &Engine, record: &ContainerRecord) -> Value {
             hosts.map(|it| json!({"HostIp": it.host.ip(), "HostPort": it.host.port().to_string()})).collect();
         (port.to_string(), json!(Some(hosts).filter(|hosts| !hosts.is_empty())))
     };
-    let exposed = ports::exposed(&record.config).into_iter().filter(|_| record.interface().is_some());
+    let exposed = ports::exposed(&record.config).into_iter().filter(|_| record.attachment().is_some());
     let (run, networks) = (record.state.run.as_ref(), networks(engine, record));
     let mut settings = json!({
         "SandboxID": run.map_or("", |run| &run.sandbox.0),

@@ -15,9 +15,10 @@ use super::swarm::networks as overlay;
 use crate::containers::ContainerRecord;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
-use crate::model::{NetworkConnection, NetworkSpec};
-use crate::networks::NetworkRecord;
-use crate::spec::networks::subnets;
+use crate::model::{IpamPool, NetworkConnection, NetworkSpec};
+use crate::networks::{BRIDGE, NetworkRecord};
+use crate::spec::network_options::BRIDGE_NAME;
+use crate::spec::networks::Subnet;
 use crate::time;
 
 const FILTERS: [&str; 8] = ["dangling", "driver", "id", "label", "label!", "name", "scope", "type"];
@@ -76,51 +77,51 @@ fn describe(engine: &Engine, network: &NetworkRecord) -> Value {
     description["EnableIPv4"] = spec.enable_ipv4.unwrap_or(true).into();
     description["IPAM"]["Driver"] = "default".into();
 
-    // Without subnets of its own, its members have addresses of the pods' range.
-    if spec.ipam.config.is_empty() && spec.driver == "bridge" {
-        let pool = |gateway: IpAddr| {
-            Some(json!({"Subnet": range_of(&engine.config.pod_ranges, gateway)?.to_string(), "Gateway": gateway}))
-        };
-        description["IPAM"]["Config"] = engine.network.node_addresses().into_iter().filter_map(pool).collect();
+    let pools = spec.ipam.config.iter().filter(|pool| **pool != IpamPool::default()).cloned();
+    let pools = pools
+        .chain(network.allocated.iter().map(|range| IpamPool { subnet: range.to_string(), ..IpamPool::default() }));
+    let with_gateway =
+        |(pool, subnet): (IpamPool, Subnet)| json!(IpamPool { gateway: subnet.gateway.to_string(), ..pool });
+    description["IPAM"]["Config"] = pools.zip(network.subnets()).map(with_gateway).collect();
+    description["EnableIPv6"] = (spec.enable_ipv6 || network.options().has_ipv6 == Some(true)).into();
+    if spec.name == BRIDGE {
+        description["Options"][BRIDGE_NAME] = engine.uplink(network).name().into();
     }
     description
-}
-
-fn range_of(ranges: &[IpRange], address: IpAddr) -> Option<IpRange> {
-    ranges.iter().copied().find(|range| range.contains(address))
 }
 
 /// Describes a container in one of its networks. Without a network, all values are empty.
 pub(super) fn describe_endpoint(engine: &Engine, name: Option<&str>, record: &ContainerRecord) -> Value {
     let network = name.and_then(|name| engine.find_network(name).ok());
     let name = name.unwrap_or_default();
-    let interface = record.interface().filter(|_| network.is_some());
-    let own_ranges =
-        network.iter().flat_map(|network| subnets(&network.spec).unwrap_or_default()).map(|subnet| subnet.range);
-    let ranges: Vec<IpRange> = own_ranges.chain(engine.config.pod_ranges.iter().copied()).collect();
+    let addresses = record.addresses_in(name);
 
     let mut endpoint = json!(record.networks.get(name).cloned().unwrap_or_default());
     endpoint["NetworkID"] = network.as_ref().map_or("", |network| &network.id).into();
-    endpoint["EndpointID"] = if interface.is_some() { record.id.as_str() } else { "" }.into();
+    endpoint["EndpointID"] = if addresses.is_empty() { "" } else { record.id.as_str() }.into();
     endpoint["DNSNames"] = json!(Some(record.dns_names(name)).filter(|names| !names.is_empty()));
-    if let Some(interface) = interface {
-        let octets = interface.settings.link_address.unwrap_or(interface.link_address);
+    let mac = record.endpoint(name).and_then(|own| own.interface.mac()).or_else(|| Some(record.routed_in(name)?.mac()));
+    if let Some(octets) = mac.filter(|_| network.as_ref().is_some_and(|network| network.spec.driver != "ipvlan")) {
         endpoint["MacAddress"] = octets.map(|octet| format!("{octet:02x}")).join(":").into();
     }
 
-    let addresses = interface.map(|interface| interface.addresses_in(name)).unwrap_or_default();
+    // A container of an earlier release has addresses of the pods' range.
+    let subnets = network.iter().flat_map(|network| network.subnets()).map(|subnet| (subnet.range, subnet.gateway));
+    let of_pods = engine.config.pod_ranges.iter().copied().zip(engine.network.node_addresses());
+    let subnets: Vec<(IpRange, IpAddr)> = subnets.chain(of_pods).collect();
+    let has_gateway = network.as_ref().is_some_and(|network| !network.is_internal());
+
     let families = [
         (true, ["IPAddress", "IPPrefixLen", "Gateway"]),
         (false, ["GlobalIPv6Address", "GlobalIPv6PrefixLen", "IPv6Gateway"]),
     ];
     for (is_ipv4, [address_key, length_key, gateway_key]) in families {
-        let of_family = |addresses: &[IpAddr]| addresses.iter().copied().find(|address| address.is_ipv4() == is_ipv4);
         let text = |address: Option<IpAddr>| address.map(|address| address.to_string()).unwrap_or_default().into();
-        let address = of_family(&addresses);
+        let address = addresses.iter().copied().find(|address| address.is_ipv4() == is_ipv4);
+        let subnet = address.and_then(|address| subnets.iter().find(|(range, _)| range.contains(address)));
         endpoint[address_key] = text(address);
-        endpoint[length_key] =
-            address.and_then(|address| range_of(&ranges, address)).map_or(0, |range| range.prefix_length).into();
-        endpoint[gateway_key] = text(address.and(of_family(&engine.network.node_addresses())));
+        endpoint[length_key] = subnet.map_or(0, |(range, _)| range.prefix_length).into();
+        endpoint[gateway_key] = text(subnet.filter(|_| has_gateway).map(|(_, gateway)| *gateway));
     }
     endpoint
 }
@@ -143,7 +144,7 @@ pub(super) async fn remove(engine: &Engine, name: &str) -> Result<Response> {
 }
 
 /// Connects a container, or disconnects it.
-pub(super) async fn change(engine: &Engine, name: &str, connects: bool, mut request: Request) -> Result<Response> {
+pub(super) async fn change(engine: &Arc<Engine>, name: &str, connects: bool, mut request: Request) -> Result<Response> {
     let NetworkConnection { container, endpoint_config } = request.decode().await?;
     overlay::refuse_for_container(engine, name).await?;
     let (network, container) = (engine.find_network(name)?, engine.container(&container)?);

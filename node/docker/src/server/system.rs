@@ -111,7 +111,7 @@ pub(super) async fn info(engine: &Engine) -> Result<Response> {
         "CgroupVersion": if has_cgroup_v2() { "2" } else { "1" },
         "DefaultRuntime": "runc",
         "Runtimes": {"runc": {}, "io.containerd.wasmtime.v1": {}, "io.containerd.spin.v2": {}},
-        "Plugins": {"Volume": ["local"], "Network": ["bridge", "host", "null", "overlay"], "Log": ["json-file", "local"]},
+        "Plugins": {"Volume": ["local"], "Network": ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"], "Log": ["json-file", "local"]},
         "SecurityOptions": security,
         "Swarm": swarm,
         "LiveRestoreEnabled": true,

@@ -47,6 +47,9 @@ pub enum MountSource {
         is_anonymous: bool,
         /// Whether an empty volume does not get the image's files.
         no_copy: bool,
+        /// The file or directory in the volume that is mounted, if it is not the whole volume.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        subpath: Option<PathBuf>,
     },
 }
 
@@ -54,7 +57,7 @@ impl MountPoint {
     /// Returns an anonymous volume.
     pub(crate) fn anonymous(destination: PathBuf, driver: &str) -> Self {
         let spec = VolumeSpec { driver: driver.to_owned(), ..VolumeSpec::default() };
-        let source = MountSource::Volume { spec, is_anonymous: true, no_copy: false };
+        let source = MountSource::Volume { spec, is_anonymous: true, no_copy: false, subpath: None };
         Self { source, destination, read_only: false, mode: String::new() }
     }
 
@@ -62,6 +65,14 @@ impl MountPoint {
     pub(crate) fn volume(&self) -> Option<&str> {
         match &self.source {
             MountSource::Volume { spec, .. } => Some(&spec.name),
+            MountSource::Bind { .. } => None,
+        }
+    }
+
+    /// Returns the part of its volume that it shows, unless that is all.
+    pub(crate) fn subpath(&self) -> Option<&Path> {
+        match &self.source {
+            MountSource::Volume { subpath, .. } => subpath.as_deref(),
             MountSource::Bind { .. } => None,
         }
     }
@@ -133,7 +144,7 @@ fn parse_bind(text: &str, driver: &str) -> Result<MountPoint> {
     } else {
         check_name("volume", source)?;
         let spec = VolumeSpec { name: source.to_owned(), driver: driver.to_owned(), ..VolumeSpec::default() };
-        MountSource::Volume { spec, is_anonymous: false, no_copy }
+        MountSource::Volume { spec, is_anonymous: false, no_copy, subpath: None }
     };
     Ok(MountPoint { source, destination: destination(target)?, read_only, mode: mode.to_owned() })
 }
@@ -154,20 +165,29 @@ fn from_spec(mount: &MountSpec) -> Result<MountPoint> {
         }
         "volume" => {
             let options = mount.volume_options.clone().unwrap_or_default();
-            if !options.subpath.is_empty() {
-                return Err(Error::unsupported("volume-subpath (VolumeOptions.Subpath)"));
-            }
+            let subpath =
+                (!options.subpath.is_empty()).then(|| subpath(&options.subpath, &mount.source)).transpose()?;
             if !mount.source.is_empty() {
                 check_name("volume", &mount.source)?;
             }
             let driver = options.driver_config.unwrap_or_default();
             let name = mount.source.clone();
             let spec = VolumeSpec { name, driver: driver.name, driver_opts: driver.options, labels: options.labels };
-            MountSource::Volume { spec, is_anonymous: mount.source.is_empty(), no_copy: options.no_copy }
+            MountSource::Volume { spec, is_anonymous: mount.source.is_empty(), no_copy: options.no_copy, subpath }
         }
         other => return Err(Error::unsupported(format!("mounts of type {other:?}"))),
     };
     Ok(MountPoint { source, destination: destination(&mount.target)?, read_only: mount.read_only, mode: String::new() })
+}
+
+fn subpath(text: &str, volume: &str) -> Result<PathBuf> {
+    if volume.is_empty() {
+        return Err(Error::Invalid("an anonymous volume cannot have a subpath: name the volume".to_owned()));
+    }
+    match Path::new(text).components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir)) {
+        true => Ok(text.into()),
+        false => Err(Error::invalid("subpath", text, "a relative path within the volume")),
+    }
 }
 
 fn bind_source(path: &str, propagation: &str, is_created: bool, keeps_inner_writable: bool) -> Result<MountSource> {

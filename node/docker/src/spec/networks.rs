@@ -4,29 +4,35 @@ use std::net::IpAddr;
 
 use api::ip_range::IpRange;
 
+use super::network_options::{EndpointOptions, NetworkOptions};
 use super::{NAME_LENGTH_MAX, is_word};
 use crate::error::{Error, Result};
 use crate::model::{EndpointSettings, HostConfig, IpamPool, NetworkSpec};
 
-/// Prefix of the options that change how Docker builds a network. Others are only stored.
-const DRIVER_OPTIONS: &str = "com.docker.network.";
-/// The options that are true of every network here.
-const ALWAYS_TRUE: [&str; 3] = ["bridge.enable_icc", "bridge.enable_ip_masquerade", "enable_ipv4"];
 /// The address in `ExtraHosts` that stands for the node.
 const HOST_GATEWAY: &str = "host-gateway";
 
-/// A subnet that a user has given to a network.
+/// A subnet of a network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subnet {
     /// All its addresses.
     pub range: IpRange,
     /// The addresses that are assigned automatically.
     pub pool: IpRange,
-    /// Addresses that no container gets.
+    /// The address of the router.
+    pub gateway: IpAddr,
+    /// Further addresses that no container gets.
     pub reserved: Vec<IpAddr>,
 }
 
 impl Subnet {
+    /// Returns a subnet whose gateway is its first address, and whose other addresses are all assigned automatically.
+    pub(crate) fn whole(range: IpRange) -> Self {
+        let (first, last) = range.bounds();
+        let gateway = range.to_address(first.saturating_add(1));
+        Self { range, pool: range, gateway, reserved: vec![range.to_address(first), range.to_address(last)] }
+    }
+
     fn parse(pool: &IpamPool) -> Result<Self> {
         let cidr = |text: &str| {
             IpRange::parse(text).ok_or_else(|| Error::invalid("subnet", text, "a CIDR such as 10.5.0.0/16"))
@@ -40,13 +46,14 @@ impl Subnet {
         let automatic = if pool.ip_range.is_empty() { range } else { cidr(&pool.ip_range)? };
         inside(automatic.address)?;
 
-        let (first, last) = range.bounds();
-        let mut reserved = vec![range.to_address(first), range.to_address(last)];
-        reserved.extend(pool.gateway.is_empty().then(|| range.to_address(first.saturating_add(1))));
-        for text in pool.auxiliary_addresses.values().chain([&pool.gateway]).filter(|text| !text.is_empty()) {
-            reserved.push(inside(address(text)?)?);
+        let mut subnet = Self { pool: automatic, ..Self::whole(range) };
+        if !pool.gateway.is_empty() {
+            subnet.gateway = inside(address(&pool.gateway)?)?;
         }
-        Ok(Self { range, pool: automatic, reserved })
+        for text in pool.auxiliary_addresses.values().filter(|text| !text.is_empty()) {
+            subnet.reserved.push(inside(address(text)?)?);
+        }
+        Ok(subnet)
     }
 
     /// Returns the first address of the pool that is free.
@@ -54,7 +61,11 @@ impl Subnet {
         let (first, last) = self.pool.bounds();
         let addresses = (first..=last).map(|number| self.pool.to_address(number));
         let mut inside = addresses.take_while(|address| self.range.contains(*address));
-        inside.find(|address| !self.reserved.contains(address) && !is_used(address))
+        inside.find(|address| !self.is_reserved(address) && !is_used(address))
+    }
+
+    pub(crate) fn is_reserved(&self, address: &IpAddr) -> bool {
+        *address == self.gateway || self.reserved.contains(address)
     }
 }
 
@@ -79,7 +90,7 @@ pub fn check_network(network: &NetworkSpec) -> Result<()> {
         return Err(Error::invalid("network name", name, "1 to 255 characters without a slash"));
     }
     match network.driver.as_str() {
-        "" | "bridge" => {}
+        "" | "bridge" | "macvlan" | "ipvlan" => {}
         "overlay" => return Err(Error::NoSwarm),
         "host" | "null" => {
             return Err(Error::Forbidden(format!("only one instance of {:?} network is allowed", network.driver)));
@@ -98,20 +109,13 @@ pub fn check_network(network: &NetworkSpec) -> Result<()> {
     if let Some((flag, _)) = refused.into_iter().find(|(_, is_set)| *is_set) {
         return Err(Error::unsupported(format!("{flag} for networks")));
     }
-    check_options(network.options.iter())?;
+    NetworkOptions::parse(network)?;
     subnets(network).map(drop)
-}
-
-fn check_options<'a>(mut options: impl Iterator<Item = (&'a String, &'a String)>) -> Result<()> {
-    let refused = options.find(|(name, value)| {
-        name.strip_prefix(DRIVER_OPTIONS).is_some_and(|name| !(ALWAYS_TRUE.contains(&name) && *value == "true"))
-    });
-    refused.map_or(Ok(()), |(name, value)| Err(Error::unsupported(format!("the network option {name}={value}"))))
 }
 
 /// Checks the settings of a container in a network.
 pub(crate) fn check_endpoint(endpoint: &EndpointSettings) -> Result<()> {
-    check_options(endpoint.driver_opts.iter().flatten())?;
+    EndpointOptions::parse(endpoint)?;
     link_address(&endpoint.mac_address)?;
     static_addresses(endpoint)?;
     link_local_addresses(endpoint).map(drop)
@@ -123,9 +127,9 @@ pub(crate) fn static_addresses(endpoint: &EndpointSettings) -> Result<Vec<IpAddr
     texts.filter(|text| !text.is_empty()).map(|text| address(text)).collect()
 }
 
-pub(crate) fn link_local_addresses(endpoint: &EndpointSettings) -> Result<Vec<IpAddr>> {
+pub(crate) fn link_local_addresses(endpoint: &EndpointSettings) -> Result<Vec<IpRange>> {
     let parse = |text: &String| match address(text)? {
-        IpAddr::V4(address) if address.is_link_local() => Ok(address.into()),
+        IpAddr::V4(address) if address.is_link_local() => Ok(IpRange { address: address.into(), prefix_length: 16 }),
         _ => Err(Error::invalid("link-local address", text, "an address in 169.254.0.0/16")),
     };
     endpoint.ipam_config.iter().flat_map(|config| &config.link_local).map(parse).collect()

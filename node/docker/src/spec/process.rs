@@ -1,6 +1,6 @@
 //! Privileges, namespaces and environment of a container's processes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use runtime::linux::{MASKED_PATHS, READ_ONLY_PATHS, additional_paths, ulimit_resource};
@@ -14,9 +14,9 @@ use crate::error::{Error, Result};
 use crate::model::HostConfig;
 
 /// Size of `/dev/shm` unless a container names another one.
-const DEFAULT_SHM_SIZE: u64 = 64 << 20;
+pub(crate) const DEFAULT_SHM_SIZE: u64 = 64 << 20;
 
-/// The namespace that a value of `NetworkMode` or `PidMode` asks for.
+/// The namespace that a value of `NetworkMode`, `PidMode` or `IpcMode` asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NamespaceMode<'a> {
     Own,
@@ -36,13 +36,14 @@ impl<'a> NamespaceMode<'a> {
 }
 
 pub(super) fn check_namespaces(host: &HostConfig) -> Result<()> {
-    let pid_mode = if host.pid_mode.starts_with("container:") { "" } else { &host.pid_mode };
+    let [pid_mode, ipc_mode] =
+        [&host.pid_mode, &host.ipc_mode].map(|mode| if mode.starts_with("container:") { "" } else { mode });
     let modes: [(&str, &str, &[&str]); 6] = [
         ("--pid", pid_mode, &["host"]),
-        ("--ipc", &host.ipc_mode, &["private", "shareable", "host"]),
+        ("--ipc", ipc_mode, &["private", "shareable", "host"]),
         ("--uts", &host.uts_mode, &["host"]),
         ("--userns", &host.userns_mode, &["host"]),
-        ("--cgroupns", &host.cgroupns_mode, &["private"]),
+        ("--cgroupns", &host.cgroupns_mode, &["private", "host"]),
         ("--isolation", &host.isolation, &["default"]),
     ];
     let refused = modes.into_iter().find(|(_, mode, supported)| !mode.is_empty() && !supported.contains(mode));
@@ -102,7 +103,7 @@ pub(crate) fn sysctls(host: &HostConfig) -> Result<BTreeMap<String, String>> {
     for name in host.sysctls.keys() {
         let is_own = match Namespace::of(&normalize_name(name)) {
             Some(Namespace::Net) => NamespaceMode::of(&host.network_mode) != NamespaceMode::Host,
-            Some(Namespace::Ipc) => host.ipc_mode != "host",
+            Some(Namespace::Ipc) => NamespaceMode::of(&host.ipc_mode) == NamespaceMode::Own,
             None => false,
         };
         if !is_own {
@@ -116,7 +117,7 @@ pub(crate) fn sysctls(host: &HostConfig) -> Result<BTreeMap<String, String>> {
 pub(crate) fn container_options(host: &HostConfig) -> Result<ContainerOptions> {
     let mut tmpfs = mounts::tmpfs(host)?;
     let shared_memory = Path::new("/dev/shm");
-    if ![0, DEFAULT_SHM_SIZE].contains(&host.shm_size) && host.ipc_mode != "host" {
+    if ![0, DEFAULT_SHM_SIZE].contains(&host.shm_size) && NamespaceMode::of(&host.ipc_mode) == NamespaceMode::Own {
         let options = vec!["mode=1777".to_owned(), format!("size={}", host.shm_size)];
         tmpfs.insert(0, Tmpfs { path: shared_memory.to_owned(), options });
     }
@@ -159,6 +160,7 @@ pub(crate) fn container_options(host: &HostConfig) -> Result<ContainerOptions> {
             .collect::<Result<Vec<_>>>()?
             .concat(),
         single_process_oom_kill: true,
+        host_cgroup_namespace: host.cgroupns_mode == "host",
         process,
         masked_paths: additional_paths(host.masked_paths.as_deref().unwrap_or_default(), &MASKED_PATHS),
         read_only_paths: additional_paths(host.readonly_paths.as_deref().unwrap_or_default(), &READ_ONLY_PATHS),
@@ -197,6 +199,18 @@ pub(crate) fn environment(variables: &[String]) -> Result<Vec<(String, String)>>
     }
     let pairs = variables.iter().filter_map(|variable| variable.split_once('='));
     Ok(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+}
+
+/// Returns the variables whose last mention has no `=`, which removes them.
+pub(crate) fn removed_variables(variables: &[String]) -> Vec<String> {
+    let mut removed = BTreeSet::new();
+    for variable in variables {
+        match variable.split_once('=') {
+            Some((name, _)) => removed.remove(name),
+            None => removed.insert(variable.as_str()),
+        };
+    }
+    removed.into_iter().map(str::to_owned).collect()
 }
 
 /// Parses the name or number of a signal.

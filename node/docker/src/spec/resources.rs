@@ -122,7 +122,10 @@ pub(crate) fn log_limits(LogConfig { driver, config }: &LogConfig) -> Result<Opt
             "max-size" => limits.size = size(value).ok_or_else(invalid)?,
             "max-file" => limits.files = value.parse().ok().filter(|files| *files > 0).ok_or_else(invalid)?,
             // They change how Docker stores entries, and not what `docker logs` shows.
-            "tag" | "labels" | "env" | "compress" => {}
+            "tag" | "labels" | "labels-regex" | "env" | "env-regex" | "compress" => {}
+            // Entries go straight to a file, so no driver can hold a container up.
+            "mode" if matches!(value.as_str(), "" | "blocking" | "non-blocking") => {}
+            "max-buffer-size" => drop(size(value).ok_or_else(invalid)?),
             _ => return Err(Error::unsupported(format!("the log option {option} (--log-opt)"))),
         }
     }

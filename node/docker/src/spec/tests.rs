@@ -20,11 +20,11 @@ fn options_that_cannot_be_honoured_are_refused_by_name() {
     for (host_config, name) in [
         (json!({"blkioweight": 10}), "--blkio-weight"),
         (json!({"DeviceRequests": [{}]}), "--gpus"),
-        (json!({"CgroupnsMode": "host"}), "--cgroupns=host"),
-        (json!({"IpcMode": "container:a"}), "--ipc=container:a"),
+        (json!({"CgroupParent": "/limited"}), "--cgroup-parent"),
+        (json!({"IpcMode": "none"}), "--ipc=none"),
         (json!({"SecurityOpt": ["label=type:svirt"]}), "--security-opt label=type:svirt"),
         (json!({"Mounts": [{"Type": "image", "Target": "/a"}]}), "mounts of type \"image\""),
-        (json!({"LogConfig": {"Config": {"mode": "non-blocking"}}}), "the log option mode"),
+        (json!({"LogConfig": {"Config": {"syslog-address": "a"}}}), "the log option syslog-address"),
         (json!({"PortBindings": {"1/sctp": [{}]}}), "the protocol of port 1/sctp"),
     ] {
         let error = parse(&host_config).unwrap_err().to_string();
@@ -43,6 +43,9 @@ fn invalid_values_are_refused() {
         json!({"Memory": 8_000_000, "MemorySwap": 7_000_000}),
         json!({"AutoRemove": true, "RestartPolicy": {"Name": "always"}}),
         json!({"Binds": ["/a:relative"]}),
+        json!({"Mounts": [{"Type": "volume", "Source": "a", "Target": "/a", "VolumeOptions": {"Subpath": "../b"}}]}),
+        json!({"Mounts": [{"Type": "volume", "Target": "/a", "VolumeOptions": {"Subpath": "b"}}]}),
+        json!({"Sysctls": {"kernel.shmmax": "1"}, "IpcMode": "container:a"}),
         json!({"Binds": ["../up:/a"]}),
         json!({"Binds": ["/a:/b/.."]}),
         json!({"Binds": ["/a:/b"], "Tmpfs": {"/b/": ""}}),
@@ -98,7 +101,20 @@ fn networks_refuse_restrictions_that_they_would_not_enforce() {
     assert!(
         networks::check_network(&network(json!({"com.docker.network.bridge.enable_icc": "true", "own": "x"}))).is_ok()
     );
-    assert!(networks::check_network(&network(json!({"com.docker.network.bridge.enable_icc": "false"}))).is_err());
+    for (name, value) in [
+        ("bridge.gateway_mode_ipv4", "isolated"),
+        ("bridge.enable_icc", "no"),
+        ("bridge.host_binding_ipv4", "localhost"),
+        ("bridge.name", "br+"),
+        ("bridge.name", "a\" accept"),
+        ("driver.mtu", "1"),
+    ] {
+        let options = json!({format!("com.docker.network.{name}"): value});
+        assert!(networks::check_network(&network(options)).unwrap_err().to_string().contains(name), "{name}={value}");
+    }
+
+    let macvlan = json!({"Name": "a", "Driver": "macvlan", "Options": {"parent": "eth0", "com.docker.network.bridge.enable_icc": "0"}});
+    assert!(networks::check_network(&model::decode(macvlan).unwrap()).is_err());
 }
 
 #[test]

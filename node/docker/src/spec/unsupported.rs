@@ -1,11 +1,11 @@
 //! Fields of `HostConfig` that the engine cannot honour.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::error::{Error, Result};
 
 /// The fields, and their flags of `docker run`.
-const FIELDS: [(&str, &str); 20] = [
+const FIELDS: [(&str, &str); 19] = [
     ("BlkioDeviceReadBps", "--device-read-bps"),
     ("BlkioDeviceReadIOps", "--device-read-iops"),
     ("BlkioDeviceWriteBps", "--device-write-bps"),
@@ -13,7 +13,6 @@ const FIELDS: [(&str, &str); 20] = [
     ("BlkioWeight", "--blkio-weight"),
     ("BlkioWeightDevice", "--blkio-weight-device"),
     ("Cgroup", "the cgroup of another container"),
-    ("CgroupParent", "--cgroup-parent"),
     ("CpuCount", "--cpu-count"),
     ("CpuPercent", "--cpu-percent"),
     ("CpuRealtimePeriod", "--cpu-rt-period"),
@@ -27,6 +26,26 @@ const FIELDS: [(&str, &str); 20] = [
     ("OomKillDisable", "--oom-kill-disable"),
     ("StorageOpt", "--storage-opt"),
 ];
+
+/// The parent that buildx asks for on behalf of each of its builders, although its user has not.
+const BUILDX_CGROUP: &str = "/docker/buildx";
+
+/// Refuses a parent cgroup, whose limits would not apply.
+pub(super) fn check_cgroup_parent(parent: &str) -> Result<()> {
+    match parent {
+        "" | BUILDX_CGROUP => Ok(()),
+        _ => Err(Error::unsupported("--cgroup-parent (HostConfig.CgroupParent)")),
+    }
+}
+
+/// Returns the fields as Docker shows them when they are not set. Clients compare these with what they have sent.
+pub(crate) fn zero_values() -> Value {
+    json!({
+        "BlkioDeviceReadBps": [], "BlkioDeviceReadIOps": [], "BlkioDeviceWriteBps": [], "BlkioDeviceWriteIOps": [],
+        "BlkioWeight": 0, "BlkioWeightDevice": [], "Cgroup": "", "CpuCount": 0, "CpuPercent": 0, "CpuRealtimePeriod": 0,
+        "CpuRealtimeRuntime": 0, "DeviceRequests": null, "IOMaximumBandwidth": 0, "IOMaximumIOps": 0, "OomKillDisable": false,
+    })
+}
 
 /// Refuses the first such field that is set. Clients send zero values for all of them.
 pub(super) fn check(host_config: &Value) -> Result<()> {

@@ -36,6 +36,12 @@ impl EngineVolumes {
         let (engine, name) = (Arc::clone(&self.0), name.to_owned());
         blocking(move || {
             let Some(volume) = engine.find_volume(&name)? else { return Ok(None) };
+            if let Some(file_system) = volume.file_system() {
+                return Err(Error::unsupported(format!(
+                    "volumes of type {} for services, such as {name}",
+                    file_system.kind
+                )));
+            }
             let path = engine.intact_volume_source(&volume)?;
             let is_empty = is_empty(&path).map_err(Error::system(format!("read volume {name}")))?;
             Ok(Some(EngineVolume { path, is_empty }))

@@ -1,21 +1,24 @@
 //! The chains and set elements for Docker containers. Everything here is pure.
 //!
-//! Containers with the same networks form a group. A new connection looks up the group of its source, and then whether
-//! that group may reach the destination. So one network of n containers needs 2n elements, and not n².
+//! The rules know interfaces and not containers, so members of a network can use any addresses among themselves. They are
+//! written for both kinds of machines: those that filter bridged packets (`br_netfilter`), and those that do not.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use api::ip_range::IpRange;
 
-use super::ContainerEndpoint;
+use super::ContainerRules;
+use crate::contract::PortAddress;
 use crate::elements::{Element, KeyBytes, Value};
 use crate::family::Family;
 use crate::rules::CLOSED;
 
+/// Bit in the mark of packets from containers to Services and published ports.
+pub(crate) const FROM_CONTAINER: u32 = 0x0400_0000;
 /// Names of all sets and maps.
-pub(super) const SETS: [&str; 8] =
-    ["interfaces", "internal", "containers", "groups", "reachable", "hairpin", "node_ports", "address_ports"];
+pub(super) const SETS: [&str; 7] =
+    ["segments", "internal", "masqueraded", "links", "published", "node_ports", "address_ports"];
 /// Length of an interface name in the kernel's registers (`IFNAMSIZ`).
 const INTERFACE_NAME_SIZE: usize = 16;
 
@@ -24,39 +27,19 @@ pub(crate) fn table_name(instance: &str) -> String {
     format!("{instance}-docker")
 }
 
-/// The number of each group, by its networks. A group keeps its number as long as it has members.
-#[derive(Debug, Default)]
-pub(super) struct GroupNumbers {
-    numbers: BTreeMap<BTreeSet<String>, u32>,
-    last: u32,
-}
-
-impl GroupNumbers {
-    pub(super) fn update(&mut self, containers: &[ContainerEndpoint]) {
-        let current: BTreeSet<&BTreeSet<String>> = containers.iter().map(|container| &container.networks).collect();
-        self.numbers.retain(|networks, _| current.contains(networks));
-        for networks in current {
-            self.numbers.entry(networks.clone()).or_insert_with(|| {
-                self.last = self.last.wrapping_add(1);
-                self.last
-            });
-        }
-    }
-}
-
-/// Writes the commands that create the table of a family, or replace its rules. The elements of its sets stay.
-pub(super) fn render(instance: &str, family: Family, pod_ranges: &[IpRange]) -> String {
+/// Writes the transaction that replaces the table of a family. It has the elements too, so that running containers are neither
+/// exposed nor cut off for a moment.
+pub(super) fn render(instance: &str, family: Family, pod_ranges: &[IpRange], rules: &ContainerRules) -> String {
     let (ip, address) = (family.keyword(), family.address());
     let table = format!("{ip} {}", table_name(instance));
-    let mut lines = vec![format!("add table {table}")];
+    let mut lines = vec![format!("add table {table}\ndelete table {table}\nadd table {table}")];
 
     let types = [
         "ifname".to_owned(),
         "ifname".to_owned(),
-        address.to_owned(),
-        format!("{address} : classid"),
-        format!("classid . {address}"),
-        format!("{address} . {address}"),
+        "ifname".to_owned(),
+        "ifname . ifname".to_owned(),
+        format!("inet_proto . {address} . inet_service"),
         format!("inet_proto . inet_service : {address} . inet_service"),
         format!("inet_proto . {address} . inet_service : {address} . inet_service"),
     ];
@@ -64,11 +47,15 @@ pub(super) fn render(instance: &str, family: Family, pod_ranges: &[IpRange]) -> 
         let keyword = if key.contains(':') { "map" } else { "set" };
         lines.push(format!("add {keyword} {table} {set} {{ type {key}; }}"));
     }
+    for Entry { set, key, target } in entries(rules, family) {
+        let value = target.map(|target| format!(" : {} . {}", target.ip(), target.port())).unwrap_or_default();
+        lines.push(format!("add element {table} {set} {{ {}{value} }}", key.text()));
+    }
 
-    for (chain, hook, rules) in
-        filter_chains(instance, family, pod_ranges).into_iter().chain(nat_chains(instance, family))
-    {
-        lines.push(format!("add chain {table} {chain} {hook}\nflush chain {table} {chain}"));
+    let chains =
+        filter_chains(instance, family, pod_ranges).into_iter().chain(nat_chains(instance, family, pod_ranges));
+    for (chain, hook, rules) in chains {
+        lines.push(format!("add chain {table} {chain} {hook}"));
         lines.extend(rules.iter().map(|rule| format!("add rule {table} {chain} {rule}")));
     }
     lines.join("\n") + "\n"
@@ -77,40 +64,53 @@ pub(super) fn render(instance: &str, family: Family, pod_ranges: &[IpRange]) -> 
 /// A chain: its name, its hook, and its rules.
 type Chain = (&'static str, &'static str, Vec<String>);
 
-fn filter_chains(instance: &str, family: Family, pod_ranges: &[IpRange]) -> [Chain; 3] {
-    let ip = family.keyword();
+fn filter_chains(instance: &str, family: Family, pod_ranges: &[IpRange]) -> [Chain; 4] {
+    let (ip, loopback) = (family.keyword(), family.loopback());
     let established = "ct state established,related accept".to_owned();
     let spoofed = "fib saddr . iif oif missing drop";
 
+    let prerouting = vec![
+        "iifname != @segments return".to_owned(),
+        // Containers answer programs that reach them at 127.0.0.1, and must not begin connections to it.
+        format!("{ip} daddr {loopback} ct direction original drop"),
+        format!("ct status dnat ct direction original meta mark set meta mark | {FROM_CONTAINER:#x}"),
+    ];
+
     let mut from_container = vec![
-        spoofed.to_owned(),
-        format!(
-            "meta priority set {ip} saddr map @groups meta priority . {ip} daddr @reachable meta priority set 0 accept"
-        ),
-        "meta priority set 0".to_owned(),
+        "iifname . oifname @links accept".to_owned(),
         "iifname @internal drop".to_owned(),
+        "oifname @segments ct status & dnat == 0 drop".to_owned(),
+        established.clone(),
+        spoofed.to_owned(),
         // Services and published ports.
-        "ct status dnat accept".to_owned(),
+        "ct status dnat return".to_owned(),
         format!("oifname \"{instance}*\" drop"),
     ];
     from_container.extend(family.ranges(pod_ranges).iter().map(|range| format!("{ip} daddr {range} drop")));
 
     let forward = vec![
+        "iifname @segments jump from_container".to_owned(),
         established.clone(),
-        "iifname @interfaces goto from_container".to_owned(),
-        "oifname @interfaces ct status dnat accept".to_owned(),
-        "oifname @interfaces drop".to_owned(),
+        format!("oifname @segments ct status dnat meta l4proto . {ip} daddr . th dport @published accept"),
+        "oifname @segments drop".to_owned(),
     ];
-    let input = vec![established, "iifname @internal drop".to_owned(), format!("iifname @interfaces {spoofed}")];
+
+    let mut input = vec!["iifname != @segments return".to_owned(), established];
+    input.extend(
+        (family == Family::V6).then(|| "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept".to_owned()),
+    );
+    input.extend(["iifname @internal drop".to_owned(), spoofed.to_owned()]);
     [
+        ("prerouting", "{ type filter hook prerouting priority -95; }", prerouting),
         ("from_container", "", from_container),
         ("forward", "{ type filter hook forward priority -2; }", forward),
         ("input", "{ type filter hook input priority -2; }", input),
     ]
 }
 
-/// The chains come after those of Services, which keep their ports.
-fn nat_chains(instance: &str, family: Family) -> [Chain; 3] {
+/// Destinations are translated after those of Services, which keep their ports. Sources are translated before, because a
+/// Service's endpoint outside the cluster could not answer the node's address among its pods.
+fn nat_chains(instance: &str, family: Family, pod_ranges: &[IpRange]) -> [Chain; 3] {
     let (ip, loopback) = (family.keyword(), family.loopback());
     let publish = [
         format!("dnat {ip} to meta l4proto . {ip} daddr . th dport map @address_ports"),
@@ -118,85 +118,98 @@ fn nat_chains(instance: &str, family: Family) -> [Chain; 3] {
     ];
 
     // Other machines must not reach what is published only on the loopback, or what the firewall has closed.
-    let closed = [format!("{ip} daddr {loopback} return"), format!("meta mark & {CLOSED:#x} != 0 return")];
+    let closed = [
+        format!("{ip} daddr {loopback} return"),
+        format!("meta mark & {CLOSED:#x} != 0 return"),
+        "iifname @internal return".to_owned(),
+    ];
     let prerouting = closed.into_iter().chain(publish.clone()).collect();
     // IPv6 cannot route packets of the loopback to another interface.
     let unroutable = (family == Family::V6).then(|| format!("{ip} daddr {loopback} return"));
-    let postrouting = vec![
-        format!("ct status dnat {ip} saddr . {ip} daddr @hairpin masquerade"),
-        format!("{ip} saddr @containers oifname != \"{instance}*\" oifname != \"lo\" ct status & dnat == 0 masquerade"),
+
+    let mut postrouting = vec![
+        // A reply to a container could take a shorter way than through the node, and one to the loopback has none.
+        format!("oifname @segments meta mark & {FROM_CONTAINER:#x} != 0 masquerade"),
+        format!("oifname @segments ct status dnat {ip} saddr {loopback} masquerade"),
+        "oifname @segments return".to_owned(),
+        format!("oifname \"{instance}*\" return"),
     ];
+    postrouting.extend(family.ranges(pod_ranges).iter().map(|range| format!("{ip} daddr {range} return")));
+    postrouting.push("iifname @masqueraded masquerade".to_owned());
     [
         ("nat_prerouting", "{ type nat hook prerouting priority -99; }", prerouting),
         ("nat_output", "{ type nat hook output priority -99; }", unroutable.into_iter().chain(publish).collect()),
-        ("nat_postrouting", "{ type nat hook postrouting priority 101; }", postrouting),
+        ("nat_postrouting", "{ type nat hook postrouting priority 99; }", postrouting),
     ]
 }
 
-/// Returns the elements of all sets in the table of a family.
-pub(super) fn elements(containers: &[ContainerEndpoint], groups: &GroupNumbers, family: Family) -> BTreeSet<Element> {
-    let mut all = BTreeSet::new();
-    let mut add = |set, key: KeyBytes, value: Option<KeyBytes>| {
-        all.insert(Element { set, key: key.0, last_key: None, value: value.map(|value| Value::Data(value.0)) });
-    };
-    let key = KeyBytes::default;
+/// An element of a set or map, before it is written as text or bytes.
+struct Entry<'a> {
+    set: &'static str,
+    key: Key<'a>,
+    target: Option<SocketAddr>,
+}
 
-    for container in containers {
-        let mut interface = container.interface.clone().into_bytes();
-        interface.resize(INTERFACE_NAME_SIZE, 0);
-        add("interfaces", KeyBytes(interface.clone()), None);
-        if container.is_internal {
-            add("internal", KeyBytes(interface), None);
-        }
+enum Key<'a> {
+    Interfaces(Vec<&'a str>),
+    /// An unspecified address is left out.
+    Port(PortAddress),
+}
 
-        let addresses: Vec<IpAddr> =
-            container.addresses.iter().copied().filter(|it| Family::of(*it) == family).collect();
-        for &address in &addresses {
-            add("containers", key().address(address), None);
-            add("hairpin", key().address(address).address(address), None);
-            for (networks, &number) in &groups.numbers {
-                if *networks == container.networks {
-                    add("groups", key().address(address), Some(key().number(number)));
-                }
-                if !networks.is_disjoint(&container.networks) {
-                    add("reachable", key().number(number).address(address), None);
-                }
+impl Key<'_> {
+    fn text(&self) -> String {
+        match self {
+            Self::Interfaces(names) => names.iter().map(|name| format!("\"{name}\"")).collect::<Vec<_>>().join(" . "),
+            Self::Port(PortAddress { address, protocol, port }) if address.is_unspecified() => {
+                format!("{} . {port}", protocol.number())
+            }
+            Self::Port(PortAddress { address, protocol, port }) => {
+                format!("{} . {address} . {port}", protocol.number())
             }
         }
+    }
 
-        for (port, target) in container.ports.iter().filter(|(port, _)| Family::of(port.address) == family) {
-            let Some(&address) = addresses.first() else { continue };
-            let protocol = KeyBytes(vec![port.protocol.number(), 0, 0, 0]);
-            let target = Some(key().address(address).port(*target));
-            match port.address.is_unspecified() {
-                true => add("node_ports", protocol.port(port.port), target),
-                false => add("address_ports", protocol.address(port.address).port(port.port), target),
+    fn bytes(&self) -> Vec<u8> {
+        match self {
+            Self::Interfaces(names) => names
+                .iter()
+                .flat_map(|name| name.bytes().chain(std::iter::repeat(0)).take(INTERFACE_NAME_SIZE))
+                .collect(),
+            Self::Port(PortAddress { address, protocol, port }) => {
+                let key = KeyBytes(vec![protocol.number(), 0, 0, 0]);
+                if address.is_unspecified() { key } else { key.address(*address) }.port(*port).0
             }
         }
+    }
+}
+
+fn entries(rules: &ContainerRules, family: Family) -> Vec<Entry<'_>> {
+    let mut all = Vec::new();
+    for segment in &rules.segments {
+        let sets = [("segments", true), ("internal", segment.is_internal), ("masqueraded", segment.is_masqueraded)];
+        let entry = |(set, _)| Entry { set, key: Key::Interfaces(vec![&segment.interface]), target: None };
+        all.extend(sets.into_iter().filter(|(_, is_member)| *is_member).map(entry));
+    }
+    all.extend(rules.links.iter().map(|(from, to)| Entry {
+        set: "links",
+        key: Key::Interfaces(vec![from, to]),
+        target: None,
+    }));
+
+    for (port, target) in rules.ports.iter().filter(|(port, _)| Family::of(port.address) == family) {
+        let set = if port.address.is_unspecified() { "node_ports" } else { "address_ports" };
+        all.push(Entry { set, key: Key::Port(*port), target: Some(*target) });
+        let inner = PortAddress { address: target.ip(), protocol: port.protocol, port: target.port() };
+        all.push(Entry { set: "published", key: Key::Port(inner), target: None });
     }
     all
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_elements_of_a_network_grow_linearly_with_its_members() {
-        let container = |number: u8| ContainerEndpoint {
-            interface: format!("b{number}"),
-            addresses: vec![IpAddr::from([10, 0, 0, number])],
-            networks: BTreeSet::from(["bridge".to_owned()]),
-            is_internal: false,
-            ports: Vec::new(),
-        };
-        let count = |members: u8| {
-            let containers: Vec<ContainerEndpoint> = (0..members).map(container).collect();
-            let mut groups = GroupNumbers::default();
-            groups.update(&containers);
-            elements(&containers, &groups, Family::V4).len()
-        };
-
-        assert_eq!(count(200), 20 * count(10));
-    }
+/// Returns the elements of all sets in the table of a family.
+pub(super) fn elements(rules: &ContainerRules, family: Family) -> BTreeSet<Element> {
+    let element = |Entry { set, key, target }: Entry<'_>| {
+        let value = target.map(|target| Value::Data(KeyBytes::default().address(target.ip()).port(target.port()).0));
+        Element { set, key: key.bytes(), last_key: None, value }
+    };
+    entries(rules, family).into_iter().map(element).collect()
 }

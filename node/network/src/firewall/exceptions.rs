@@ -35,17 +35,46 @@ pub(super) async fn update(tables: &[Table], pods: &PodTraffic, run: &Path) -> R
         if let Some(program) = &table.iptables
             && let Some(changes) = iptables_changes(table, &pods.interfaces, &wanted(table, pods))
         {
-            record(run, program)?;
+            set_record(run, program, true)?;
             restore(program, &changes).await?;
             has_changed = true;
-        } else if table.manager() == Manager::Firewalld && !names_interfaces(table, &pods.interfaces) {
-            record(run, FIREWALL_CMD)?;
-            let added = change_trusted_zone("--add-interface", &pods.interfaces).await;
-            added.map_err(NetworkError::io("add the interfaces of pods to the zone `trusted` of firewalld"))?;
-            has_changed = true;
+        } else if table.manager() == Manager::Firewalld {
+            has_changed |= update_trusted_zone(table, pods, run).await?;
         }
     }
     Ok(has_changed)
+}
+
+/// Adds the node's interfaces to the zone `trusted`, and removes the bridges that are gone.
+async fn update_trusted_zone(table: &Table, pods: &PodTraffic, run: &Path) -> Result<bool, NetworkError> {
+    let mut has_changed = false;
+    let noted = std::fs::read_to_string(record_file(run)).unwrap_or_default();
+    for bridge in trusted_bridges(&noted).filter(|bridge| !pods.bridges.contains(*bridge)) {
+        distrust(bridge).await;
+        set_record(run, &format!("{FIREWALL_CMD} {bridge}"), false)?;
+        has_changed = true;
+    }
+
+    for pattern in pods.interface_patterns('+').filter(|pattern| !is_in_a_zone(table, pattern)) {
+        let line =
+            if pods.bridges.contains(&pattern) { format!("{FIREWALL_CMD} {pattern}") } else { FIREWALL_CMD.to_owned() };
+        set_record(run, &line, true)?;
+        let added = change_trusted_zone("--add-interface", &pattern).await;
+        added.map_err(NetworkError::io(format!("add the interfaces {pattern} to the zone `trusted` of firewalld")))?;
+        has_changed = true;
+    }
+    Ok(has_changed)
+}
+
+/// Returns the bridges that the record file names.
+fn trusted_bridges(noted: &str) -> impl Iterator<Item = &str> {
+    noted.lines().filter_map(|line| line.strip_prefix(FIREWALL_CMD)?.strip_prefix(' '))
+}
+
+async fn distrust(pattern: &str) {
+    if let Err(error) = change_trusted_zone("--remove-interface", pattern).await {
+        tracing::debug!(%error, pattern, "cannot remove interfaces from firewalld, which may have stopped");
+    }
 }
 
 /// Removes the exceptions that are left.
@@ -56,10 +85,11 @@ pub(crate) async fn remove_exceptions(run: &Path, interfaces: &str) -> Result<()
         programs => programs.map_err(NetworkError::io(format!("read {}", file.display())))?,
     };
 
-    if programs.lines().any(|program| program == FIREWALL_CMD)
-        && let Err(error) = change_trusted_zone("--remove-interface", interfaces).await
-    {
-        tracing::debug!(%error, "cannot remove the interfaces of pods from firewalld, which may have stopped");
+    if programs.lines().any(|program| program == FIREWALL_CMD) {
+        distrust(&format!("{interfaces}+")).await;
+    }
+    for bridge in trusted_bridges(&programs) {
+        distrust(bridge).await;
     }
     for table in iptables::list().map_err(NetworkError::io("list the rules of iptables"))?.iter().map(Table::parse) {
         if let Some((program, changes)) = table.iptables.as_ref().zip(iptables_changes(&table, interfaces, &[])) {
@@ -70,7 +100,8 @@ pub(crate) async fn remove_exceptions(run: &Path, interfaces: &str) -> Result<()
 }
 
 fn wanted(table: &Table, pods: &PodTraffic) -> Vec<Exceptions> {
-    let (from_pods, to_pods) = (format!("-i {}+", pods.interfaces), format!("-o {}+", pods.interfaces));
+    let [from_pods, to_pods] = ["-i", "-o"]
+        .map(|option| pods.interface_patterns('+').map(|pattern| format!("{option} {pattern}")).collect::<Vec<_>>());
     // A connection to a node port has passed the mirror if it is translated. Its pod can be on another node.
     let translated = |condition: &str| format!("{condition} -m conntrack --ctstate DNAT");
     let ranges = || pods.ranges.iter().filter(|range| table.applies_to(range.address));
@@ -79,15 +110,16 @@ fn wanted(table: &Table, pods: &PodTraffic) -> Vec<Exceptions> {
     match table.manager() {
         Manager::Ufw => {
             let prefix = if table.family == "ip6" { "ufw6" } else { "ufw" };
-            let forwarded = [from_pods.clone(), translated(&to_pods)].into_iter().chain(to_any_pod).collect();
-            let chains = [("INPUT", vec![from_pods]), ("FORWARD", forwarded), ("OUTPUT", vec![to_pods])];
+            let to_local_pods = to_pods.iter().map(|condition| translated(condition));
+            let forwarded = from_pods.iter().cloned().chain(to_local_pods).chain(to_any_pod).collect();
+            let chains = [("INPUT", from_pods), ("FORWARD", forwarded), ("OUTPUT", to_pods)];
             let after = |chain: &str| format!("{prefix}-after-{}", chain.to_lowercase());
             chains.map(|(chain, conditions)| Exceptions { chain, after: after(chain), conditions }).into()
         }
         // Docker drops what it does not know, including replies. That is no decision of the administrator.
         Manager::Docker => {
             let replies = ranges().map(|range| translated(&format!("-s {range}")));
-            let conditions = [from_pods, to_pods].into_iter().chain(to_any_pod).chain(replies).collect();
+            let conditions = from_pods.into_iter().chain(to_pods).chain(to_any_pod).chain(replies).collect();
             vec![Exceptions { chain: "FORWARD", after: "DOCKER-USER".to_owned(), conditions }]
         }
         Manager::Firewalld | Manager::Other => Vec::new(),
@@ -127,22 +159,22 @@ async fn restore(iptables: &str, changes: &str) -> Result<(), NetworkError> {
     changed.map_err(NetworkError::io(format!("change the exceptions for pods with {program}")))
 }
 
-/// Whether the node's interfaces are in a zone. One that the administrator has chosen stays.
-fn names_interfaces(table: &Table, interfaces: &str) -> bool {
-    let pattern = format!("{interfaces}*");
+/// Whether interfaces are in a zone. One that the administrator has chosen stays.
+fn is_in_a_zone(table: &Table, pattern: &str) -> bool {
+    let pattern = pattern.replace('+', "*");
     let mut statements = table.rules.values().flatten().flat_map(|rule| Statement::of_rule(rule, false));
     statements.any(|statement| matches!(statement, Statement::Condition(condition) if condition["right"] == pattern))
 }
 
-async fn change_trusted_zone(option: &str, interfaces: &str) -> io::Result<()> {
-    Ok(program::run(FIREWALL_CMD, &["--zone=trusted", &format!("{option}={interfaces}+")], "").await?)
+async fn change_trusted_zone(option: &str, pattern: &str) -> io::Result<()> {
+    Ok(program::run(FIREWALL_CMD, &["--zone=trusted", &format!("{option}={pattern}")], "").await?)
 }
 
-/// Notes a program before it adds exceptions, so that they are removed even after a crash.
-fn record(run: &Path, program: &str) -> Result<(), NetworkError> {
+/// Notes a program or a bridge before it gets exceptions, so that they are removed even after a crash.
+fn set_record(run: &Path, line: &str, is_present: bool) -> Result<(), NetworkError> {
     let file = record_file(run);
     let noted = std::fs::read_to_string(&file).unwrap_or_default();
-    let programs: Vec<&str> = noted.lines().filter(|other| *other != program).chain([program]).collect();
+    let programs: Vec<&str> = noted.lines().filter(|other| *other != line).chain(is_present.then_some(line)).collect();
     let written = std::fs::create_dir_all(run).and_then(|()| std::fs::write(&file, programs.join("\n")));
     written.map_err(NetworkError::io(format!("write {}", file.display())))
 }

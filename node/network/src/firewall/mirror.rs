@@ -103,8 +103,8 @@ impl<'a> Mirror<'a> {
         let is_syn = condition(&syn_and_ack, "==", &json!(0x02));
         let is_new = condition(&json!({"ct": {"key": "state"}}), "in", &json!("new"));
         for (name, priority, is_first) in [("syn", -310, is_syn), ("new", -110, is_new)] {
-            let own = format!("{}*", self.pods.interfaces);
-            let mut statements = vec![is_first, meta("iifname", "!=", "lo"), meta("iifname", "!=", &own)];
+            let mut statements = vec![is_first, meta("iifname", "!=", "lo")];
+            statements.extend(self.pods.interface_patterns('*').map(|own| meta("iifname", "!=", &own)));
             match family {
                 "ip" => statements.insert(0, meta("nfproto", "==", "ipv4")),
                 "ip6" => statements.insert(0, meta("nfproto", "==", "ipv6")),

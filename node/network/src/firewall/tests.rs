@@ -9,7 +9,7 @@ const UFW: &str =
     "-A INPUT -j ufw-before-input\n-A FORWARD -j ufw-user-forward\n-A ufw-before-input -j ufw-user-input\n";
 
 fn pods() -> PodTraffic {
-    PodTraffic { interfaces: "bcdfghj".to_owned(), ranges: vec![("10.64.0.0".parse().unwrap(), 16).into()] }
+    PodTraffic::new("bcdfghj".to_owned(), vec![("10.64.0.0".parse().unwrap(), 16).into()])
 }
 
 /// A node with one port and one neighbour.

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::super::allocation::fnv;
+use super::super::containers::BRIDGE_LETTER;
 use super::super::rules::RELAYED;
 use super::super::tables::render_removal;
 use super::guard::CHECKED;
@@ -219,7 +220,9 @@ impl Ruleset {
             "iifname \"{name}*\" iifname != \"{name}-vxlan\" fib saddr . iif oif missing counter name egress drop"
         );
         let checked = format!("meta mark set meta mark | {CHECKED:#x}");
-        let mut forward = vec![established.clone(), checked.clone(), spoofed];
+        // Docker containers may use any source address within their network.
+        let bridged = format!("iifname \"{name}{BRIDGE_LETTER}*\" oifname \"{name}{BRIDGE_LETTER}*\" accept");
+        let mut forward = vec![established.clone(), checked.clone(), bridged, spoofed];
         for (family, keyword) in [(4, "ip"), (6, "ip6")] {
             forward.push(format!("{keyword} saddr . {keyword} daddr @self{family} accept"));
         }

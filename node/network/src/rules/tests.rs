@@ -48,7 +48,7 @@ fn the_fixed_rules_of_a_node() {
         add rule ip br filter_output ip daddr 10.96.0.0/16 goto refuse
         add rule ip br filter_output ct state new goto check_new
         insert rule ip br filter_prerouting ip daddr 127.0.0.0/8 iifname "br*" ct direction original drop
-        insert rule ip br filter_prerouting iifname != "br*" iifname != "lo" ip daddr 10.1.0.1 tcp dport 4000 reject with tcp reset
+        insert rule ip br filter_prerouting iifname != "br*" iifname != "lo" meta mark & 0x4000000 == 0 ip daddr 10.1.0.1 tcp dport 4000 reject with tcp reset
         insert rule ip br filter_prerouting ip daddr 10.1.0.1 tcp dport 4000 meta mark set meta mark | 0x20000000"#]].assert_eq(&rules.join("\n"));
 }
 

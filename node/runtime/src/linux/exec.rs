@@ -17,7 +17,7 @@ pub fn exec(spec: &ExecSpec) -> Result<LaunchedProcess, LaunchError> {
     let prepared = PreparedProcess::new(&spec.process, spec.users.as_deref())?;
     let target = sys::pidfd_open(spec.pid).map_err(LaunchError::system("find the container's process"))?;
     spawn::spawn(CloneFlags::empty(), &spec.group.for_exec(spec.pid), Some(&target), |channel| {
-        setns(&target, CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWCGROUP)
+        setns(&target, CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWCGROUP | CloneFlags::CLONE_NEWIPC)
             .map_err(LaunchError::system("join the container's namespaces"))?;
         let terminal = match spec.process.stdio {
             Stdio::Pipes { .. } => None,

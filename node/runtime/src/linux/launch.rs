@@ -28,7 +28,12 @@ pub fn launch(spec: &LaunchSpec) -> Result<LaunchedProcess, LaunchError> {
 
     let (namespaces, join) = pid_namespace(&spec.pid_namespace)?;
     spawn::spawn(CloneFlags::CLONE_NEWNS | namespaces, &spec.group, join.as_ref(), |channel| {
-        unshare(CloneFlags::CLONE_NEWCGROUP).map_err(LaunchError::system("create a cgroup namespace"))?;
+        if !spec.options.host_cgroup_namespace {
+            unshare(CloneFlags::CLONE_NEWCGROUP).map_err(LaunchError::system("create a cgroup namespace"))?;
+        }
+        spec.shared_memory
+            .join_ipc_namespace()
+            .map_err(LaunchError::system("join the other container's IPC namespace"))?;
         let rootfs = rootfs::enter(spec, devices)?;
         let users =
             spec.users.as_deref().map(|users| process::UserNamespaceEntry { namespace: users, own_mounts: true });

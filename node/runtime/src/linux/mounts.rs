@@ -16,8 +16,8 @@ use runtime_contract::{ContainerOptions, Mount, Propagation};
 
 use super::container_root::{ContainerRoot, is_dir};
 use super::device_access::DeviceBarrier;
-use super::{LaunchError, UserNamespace, sys};
-use crate::cgroup::{Cgroup, LegacyDirectory};
+use super::{LaunchError, LaunchSpec, UserNamespace, sys};
+use crate::cgroup::LegacyDirectory;
 
 /// Attributes of file systems that hold neither programs nor devices.
 pub(super) const RESTRICTED_ATTRIBUTES: u64 = MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV | MOUNT_ATTR_NOEXEC;
@@ -77,15 +77,20 @@ pub(super) fn mount_file_system(
 }
 
 /// Mounts `/proc`, `/sys` and the container's own cgroup, where programs find their limits.
-pub(super) fn mount_kernel_file_systems(
-    root: &ContainerRoot,
-    privileged: bool,
-    group: &Cgroup,
-) -> Result<(), LaunchError> {
-    let read_only = if privileged { 0 } else { MOUNT_ATTR_RDONLY };
+pub(super) fn mount_kernel_file_systems(root: &ContainerRoot, spec: &LaunchSpec) -> Result<(), LaunchError> {
+    let group = &spec.group;
+    let read_only = if spec.process.security.privileged { 0 } else { MOUNT_ATTR_RDONLY };
     let cgroups = Path::new("/sys/fs/cgroup");
     mount_file_system(root, c"proc", &[], RESTRICTED_ATTRIBUTES, Path::new("/proc"))?;
     mount_file_system(root, c"sysfs", &[], RESTRICTED_ATTRIBUTES | read_only, Path::new("/sys"))?;
+    if group.is_unified() && spec.options.host_cgroup_namespace {
+        // A new mount in the node's cgroup namespace would change the options of the node's own.
+        let shown = clone_mount(cgroups).and_then(|copy| {
+            sys::mount_setattr(copy.as_fd(), RESTRICTED_ATTRIBUTES | read_only, true)?;
+            attach(root, &copy, cgroups)
+        });
+        return shown.map_err(LaunchError::mount("the node's cgroups", cgroups));
+    }
     if group.is_unified() {
         let options = &[(c"nsdelegate", None)];
         return mount_file_system(root, c"cgroup2", options, RESTRICTED_ATTRIBUTES | read_only, cgroups);

@@ -35,7 +35,7 @@ pub(super) fn enter(spec: &LaunchSpec, devices: DeviceBarrier) -> Result<Entered
     if let Some(users) = users {
         users.act_as_pod_root()?;
     }
-    mounts::mount_kernel_file_systems(&root, security.privileged, &spec.group)?;
+    mounts::mount_kernel_file_systems(&root, spec)?;
     let terminal = dev::populate(&root, &spec.process, users, &shared_memory, devices)?;
     spec.options.devices.iter().try_for_each(|device| dev::bind_device_at(&root, &device.host, &device.container))?;
     attach_volumes(&root, sources, &spec.options.tmpfs, devices)?;
@@ -44,6 +44,8 @@ pub(super) fn enter(spec: &LaunchSpec, devices: DeviceBarrier) -> Result<Entered
     }
     mounts::protect_requested_paths(&root, &spec.options)?;
     if security.read_only_root {
+        // Later it could not be created any more. If this fails, entering the directory reports why.
+        drop(root.make_dir(&spec.process.cwd));
         sys::mount_setattr(root.fd().as_fd(), libc::MOUNT_ATTR_RDONLY, false)
             .map_err(LaunchError::system("make the root file system read-only"))?;
     }

@@ -20,6 +20,8 @@ use crate::sys::{CloneResult, clone};
 
 /// Size of a pod's shared memory, as in containerd. Its pages count to the memory of the containers that write them.
 const SIZE: &std::ffi::CStr = c"65536k";
+/// Its path in containers and on the node.
+const PATH: &str = "/dev/shm";
 
 /// The shared memory of a pod's containers.
 #[derive(Debug)]
@@ -29,6 +31,8 @@ pub enum SharedMemory {
     Pod(OwnedFd),
     /// The node's, for pods in its IPC namespace.
     Node,
+    /// The shared memory of another container, as a pidfd of one of its processes.
+    Container(OwnedFd),
 }
 
 impl SharedMemory {
@@ -63,19 +67,41 @@ impl SharedMemory {
         }
     }
 
+    /// Opens the shared memory of the container that has a process.
+    ///
+    /// # Errors
+    /// The process has ended.
+    pub fn of_process(pid: u32) -> Result<Self, LaunchError> {
+        let process = sys::pidfd_open(pid.cast_signed());
+        process.map(Self::Container).map_err(LaunchError::system("find the container whose IPC namespace is shared"))
+    }
+
+    /// Moves the calling process into the IPC namespace of the other container, if there is one.
+    pub(super) fn join_ipc_namespace(&self) -> Result<(), Errno> {
+        match self {
+            Self::Container(process) => setns(process, CloneFlags::CLONE_NEWIPC),
+            Self::Pod(_) | Self::Node => Ok(()),
+        }
+    }
+
     /// Returns a detached mount for a container. The calling process must have its own mount namespace.
     pub(super) fn detach(&self) -> Result<OwnedFd, Errno> {
-        let Self::Pod(namespace) = self else {
-            let copy = mounts::clone_mount(Path::new("/dev/shm"))?;
-            sys::set_propagation(copy.as_fd(), Propagation::None)?;
-            return Ok(copy);
+        let (namespace, path) = match self {
+            Self::Pod(namespace) => (namespace, "/"),
+            Self::Container(process) => (process, PATH),
+            Self::Node => {
+                let copy = mounts::clone_mount(Path::new(PATH))?;
+                sys::set_propagation(copy.as_fd(), Propagation::None)?;
+                return Ok(copy);
+            }
         };
+
         // The kernel copies only mounts of the caller's namespace.
         let open = |path: &str, flags| open(path, flags | OFlag::O_CLOEXEC, Mode::empty());
         let own = open("/proc/self/ns/mnt", OFlag::O_RDONLY)?;
         let root = open("/", OFlag::O_PATH | OFlag::O_DIRECTORY)?;
         setns(namespace, CloneFlags::CLONE_NEWNS)?;
-        let copy = mounts::clone_mount(Path::new("/"));
+        let copy = mounts::clone_mount(Path::new(path));
         setns(own, CloneFlags::CLONE_NEWNS)?;
         fchdir(root)?;
         chroot(".")?;

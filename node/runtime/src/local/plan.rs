@@ -145,6 +145,10 @@ fn environment(input: &PlanInput<'_>) -> Vec<(String, String)> {
         set(name, value);
     }
     input.config.env.iter().for_each(|(name, value)| set(name, value));
+
+    if let Some(client) = &input.config.client {
+        env.retain(|(name, _)| !client.removed_env.contains(name));
+    }
     env
 }
 

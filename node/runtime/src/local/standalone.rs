@@ -23,6 +23,12 @@ impl LocalRuntime {
         &self.inner.images
     }
 
+    /// Returns the files that the containers of a sandbox have as `/etc/hosts` and `/etc/resolv.conf`.
+    pub fn name_files(&self, id: &runtime_contract::SandboxId) -> [std::path::PathBuf; 2] {
+        let pod = self.inner.layout.pod(id);
+        [pod.hosts(), pod.resolv_conf()]
+    }
+
     /// Waits until a container has ended. Returns `None` if it was removed before.
     pub async fn wait_container(&self, id: &ContainerId) -> Option<Exit> {
         let mut changes = self.inner.state().changes.subscribe();

@@ -40,9 +40,10 @@ impl ExecDefaults {
     /// Returns the process of a command.
     fn process(&self, command: Vec<String>, stdio: linux::Stdio, options: ExecOptions) -> linux::Process {
         let privileged = self.security.privileged || options.privileged;
+        let inherited = self.env.iter().filter(|(name, _)| !options.removed_env.contains(name));
         linux::Process {
             command,
-            env: [self.env.clone(), options.env].concat(),
+            env: inherited.cloned().chain(options.env).collect(),
             cwd: options.working_dir.unwrap_or_else(|| self.cwd.clone()),
             image_user: options.user.or_else(|| self.image_user.clone()),
             security: Security { privileged, ..self.security.clone() },

@@ -160,7 +160,10 @@ fn start_linux(
         (None, Some(path)) => linux::PidNamespace::Join(path.clone()),
         (None, None) => pid_namespace(shim, &plan.cgroup)?,
     };
-    let shared_memory = shared_memory(shim)?;
+    let shared_memory = match options.ipc_of {
+        Some(pid) => Arc::new(linux::SharedMemory::of_process(pid)?),
+        None => shared_memory(shim)?,
+    };
     let exec_defaults = ExecDefaults::new(&plan.env, &linux);
     let (stdio, mut streams) = if plan.tty { (linux::Stdio::Terminal, ShimStreams::default()) } else { pipes(&plan)? };
     let rootfs = linux::Rootfs {

@@ -26,12 +26,13 @@ pub(super) fn place(parent: &dyn Tree, copy: &Copy, selections: Vec<Selection>) 
     let destination = Path::new(&copy.destination);
 
     for selection in selections {
+        let add = if matches!(selection, Selection::Archive(_)) { Changes::replace } else { Changes::add };
         match selection {
-            Selection::Directory(entries) => {
+            Selection::Directory(entries) | Selection::Archive(entries) => {
                 let directory = changes.make_directories(destination)?;
                 for entry in entries {
                     let path = directory.join(&entry.info.path);
-                    changes.add(adjusted(entry).moved_to(path))?;
+                    add(&mut changes, adjusted(entry).moved_to(path))?;
                 }
             }
             Selection::File { file, .. } => {

@@ -19,13 +19,15 @@ pub(crate) enum Selection {
     File { file: Entry, unpack: bool },
     /// The content of a directory.
     Directory(Vec<Entry>),
+    /// The content of an archive, which replaces files of any type.
+    Archive(Vec<Entry>),
 }
 
 impl Selection {
     pub(crate) fn hash(&self, hasher: &mut Hasher) -> io::Result<()> {
         let (kind, entries) = match self {
             Self::File { file, unpack } => (u8::from(*unpack), std::slice::from_ref(file)),
-            Self::Directory(entries) => (2, entries.as_slice()),
+            Self::Directory(entries) | Self::Archive(entries) => (2, entries.as_slice()),
         };
         hasher.update(&[kind]);
         tree::hash_entries(hasher, entries)
@@ -39,7 +41,7 @@ impl Selection {
             {
                 let named =
                     |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", file.info.path.display()));
-                archive::read(file.open()?, pack, cancelled).map(Self::Directory).map_err(named)
+                archive::read(file.open()?, pack, cancelled).map(Self::Archive).map_err(named)
             }
             other => Ok(other),
         }

@@ -8,9 +8,8 @@ use crate::tree::tests::{listing, words};
 const CONTEXT: &str = "a.txt b.md link->src/lib src/ src/lib/ src/lib/c.txt src/main.rs";
 const STAGE: &str = "app/ file lib->/usr/lib usr/ usr/lib/";
 
-/// Returns the layer of `COPY PATTERN DESTINATION`, or its error.
-fn layer(pattern: &str, destination: &str, change: impl FnOnce(&mut Copy)) -> std::result::Result<Vec<Entry>, String> {
-    let mut copy = Copy {
+fn instruction(destination: &str) -> Copy {
+    Copy {
         from: Source::Main,
         inputs: Vec::new(),
         destination: destination.to_owned(),
@@ -19,7 +18,12 @@ fn layer(pattern: &str, destination: &str, change: impl FnOnce(&mut Copy)) -> st
         excludes: Vec::new(),
         is_linked: false,
         keeps_parents: false,
-    };
+    }
+}
+
+/// Returns the layer of `COPY PATTERN DESTINATION`, or its error.
+fn layer(pattern: &str, destination: &str, change: impl FnOnce(&mut Copy)) -> std::result::Result<Vec<Entry>, String> {
+    let mut copy = instruction(destination);
     change(&mut copy);
 
     let (context, excludes) = (listing(CONTEXT), Patterns::new(&copy.excludes).unwrap());
@@ -77,4 +81,18 @@ fn the_owner_applies_to_new_directories_and_not_to_existing_ones() {
 
     let unknown = "unable to find user nobody: it is not in the stage's /etc/passwd";
     check("a.txt", "/", |copy| copy.owner = Some("nobody".into()), unknown);
+}
+
+#[test]
+fn an_archive_replaces_files_and_directories_but_keeps_links_to_directories() {
+    let unpacked = |archives: &[&str]| {
+        let selections = archives.iter().map(|files| Selection::Archive(listing(files).into_entries())).collect();
+        let entries = place::place(&listing(STAGE), &instruction("/"), selections);
+        entries.map_or_else(|error| error.to_string(), |entries| words(&entries))
+    };
+
+    assert_eq!(unpacked(&["app file/ file/a"]), "app file/ file/a");
+    assert_eq!(unpacked(&["lib/ lib/a"]), "usr/ usr/lib/ usr/lib/a");
+    assert_eq!(unpacked(&["app/ app/a", "app->usr"]), "app->usr");
+    assert_eq!(unpacked(&["app", "app/"]), "/app is replaced twice: use an ADD for each archive");
 }

@@ -104,7 +104,7 @@ impl StepRunner<'_> {
         let found = blocking("find the files to mount", move || {
             let Some(root) = tree::follow(&*files, &source)? else { return Ok(None) };
             let below = match select::at(&*files, &source, &Patterns::default(), false)? {
-                Some(Selection::Directory(entries)) => entries,
+                Some(Selection::Directory(entries) | Selection::Archive(entries)) => entries,
                 Some(Selection::File { .. }) | None => Vec::new(),
             };
             let moved = |entry: Entry| {

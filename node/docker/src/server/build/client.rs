@@ -1,8 +1,8 @@
-//! The client of a classic build, which has sent everything with its request.
+//! The client of a classic build, which has sent its context with its request.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 use builder::contract::{Client, Filter, Transfer};
@@ -24,6 +24,8 @@ pub(super) struct ClassicClient {
     body: Mutex<UnreadBody>,
     logins: DockerConfig,
     secrets: BTreeMap<String, Vec<u8>>,
+    /// The BuildKit session through which some clients offer credentials, secrets and SSH agents.
+    pub(super) session: Option<Arc<dyn Client>>,
 }
 
 impl std::fmt::Debug for ClassicClient {
@@ -47,6 +49,7 @@ impl ClassicClient {
                 .map_err(Error::system("read the credentials"))?,
             secrets: secrets.into_iter().map(|(id, value)| Ok((id, decode_base64(&value)?))).collect::<Result<_>>()?,
             body: Mutex::new(UnreadBody(request.body.0.take())),
+            session: None,
         })
     }
 }
@@ -68,20 +71,31 @@ impl Client for ClassicClient {
         Ok(Box::new(StreamReader::new(Box::pin(chunks))))
     }
 
+    async fn read_blob(&self, _directory: &str, _digest: &str) -> io::Result<Box<dyn AsyncRead + Send + Unpin>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     async fn credentials(&self, registry: &str) -> io::Result<Option<(String, String)>> {
         let reference = format!("{registry}/any/image").parse().map_err(io::Error::other)?;
-        Ok(self.logins.credentials(&reference).map(|login| (login.username, login.password)))
+        match (self.logins.credentials(&reference), &self.session) {
+            (None, Some(session)) => session.credentials(registry).await,
+            (login, _) => Ok(login.map(|login| (login.username, login.password))),
+        }
     }
 
     async fn secret(&self, id: &str) -> io::Result<Option<Vec<u8>>> {
-        Ok(self.secrets.get(id).cloned())
+        match (self.secrets.get(id), &self.session) {
+            (None, Some(session)) => session.secret(id).await,
+            (secret, _) => Ok(secret.cloned()),
+        }
     }
 
-    async fn has_ssh_agent(&self, _id: &str) -> io::Result<bool> {
-        Ok(false)
+    async fn has_ssh_agent(&self, id: &str) -> io::Result<bool> {
+        let Some(session) = &self.session else { return Ok(false) };
+        session.has_ssh_agent(id).await
     }
 
-    async fn forward_ssh_agent(&self, _id: &str, _connection: tokio::net::UnixStream) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+    async fn forward_ssh_agent(&self, id: &str, connection: tokio::net::UnixStream) -> io::Result<()> {
+        self.session.as_ref().ok_or(io::ErrorKind::Unsupported)?.forward_ssh_agent(id, connection).await
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use builder::Process;
 use builder::contract::{BuildRequest, Context, RunSettings};
+use dockerfile::BUILDKIT_ADVICE;
 use dockerfile::plan::{Network, Platform};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -31,7 +32,7 @@ const TEXT_LIMITS: [(&str, &str); 4] = [
 pub(super) fn parse(request: &Request) -> Result<BuildRequest> {
     let refused = [
         (
-            request.text("version") == "2",
+            request.text("remote") == "client-session",
             "the BuildKit client that is built into old Docker releases: use docker buildx",
         ),
         (request.flag("squash"), "--squash"),
@@ -39,7 +40,7 @@ pub(super) fn parse(request: &Request) -> Result<BuildRequest> {
         (!json::<Vec<Value>>(request, "outputs")?.is_empty(), "outputs in the classic API: use docker buildx"),
     ];
     if let Some((_, option)) = refused.into_iter().find(|(is_set, _)| *is_set) {
-        return Err(Error::unsupported(option));
+        return Err(Error::unsupported(format!("{option}. {BUILDKIT_ADVICE}")));
     }
 
     let given = |name| Some(request.text(name).to_owned()).filter(|text| !text.is_empty());
@@ -59,7 +60,7 @@ pub(super) fn parse(request: &Request) -> Result<BuildRequest> {
         no_cache: request.flag("nocache").then(Vec::new),
         always_pull: request.flag("pull"),
         cache_from: json(request, "cachefrom")?,
-        is_classic: true,
+        is_classic: request.text("version") != "2",
         run: run_settings(request)?,
         ..BuildRequest::default()
     })
