@@ -3,7 +3,9 @@
 mod certificates;
 mod churn;
 mod containers;
+mod csi;
 mod deletion;
+mod devices;
 mod failures;
 mod isolation;
 mod lifecycle;

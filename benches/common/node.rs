@@ -114,6 +114,7 @@ pub(crate) fn container(image: &str, attempt: u32) -> ContainerConfig {
         termination_message_path: "/dev/termination-log".to_owned(),
         stop_signal: None,
         processes_of: None,
+        devices: runtime_contract::ContainerDevices::default(),
         wasm: WasmConfig::default(),
         client: None,
     }

@@ -80,6 +80,8 @@ fn pods(instance: &Instance) -> anyhow::Result<BTreeSet<String>> {
 pub(crate) fn unmount_volumes(data: &Path) -> anyhow::Result<()> {
     let is_inside_pod = |relative: &Path, _: &MountEntry| relative.components().count() > 1;
     unmount_matching(&data.join("node/pods/pods"), &is_inside_pod).context("cannot unmount the volumes of pods")?;
+    // The drivers have ended, so nothing can be mounted there again before the directory is deleted.
+    unmount_below(&data.join("node/pods/kubelet")).context("cannot unmount the CSI and NFS volumes of pods")?;
     writable_layers::unmount(&data.join("node/runtime")).context("cannot unmount the writable layers of pods")
 }
 

@@ -19,6 +19,11 @@ refused 'Read-only' docker run --rm --read-only box touch /file
 has ' /scratch tmpfs .*size=1024k' docker run --rm --read-only --tmpfs /scratch:size=1m box cat /proc/mounts
 is "77 /tmp v name" docker run --rm --ulimit nofile=77 -w /tmp -e K=v -h name box sh -c 'echo $(ulimit -n) $PWD $K $(hostname)'
 is 0 docker run --rm --device /dev/zero:/dev/nothing box sh -c 'head -c 1 /dev/nothing | od -An -tu1 | tr -d " "'
+mkdir -p /var/run/cdi && specification=$(mktemp --suffix .yaml /var/run/cdi/test-XXXXXX) kind=test-$$.bireme.dev/card
+echo "{kind: $kind, devices: [{name: a, containerEdits: {deviceNodes: [{path: /dev/card, hostPath: /dev/zero}]}}]}" >"$specification"
+found=$(docker run --rm --device "$kind=a" box stat -c %F /dev/card 2>&1 || true) && rm "$specification"
+is 'character special file' echo "$found"
+refused 'unresolvable CDI device nvidia.com/gpu=absent' docker run --rm --gpus device=absent box true
 is "" docker run --rm --init box sh -c '[ $$ != 1 ]'
 refused "fork" docker run --rm --pids-limit 3 box sh -c 'for i in 1 2 3 4; do sleep 9 & done'
 exits 137 docker run --name greedy -m 16m box dd if=/dev/zero of=/dev/null bs=64M count=1

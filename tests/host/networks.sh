@@ -30,7 +30,7 @@ mkdir -p /srv/{nfs,smb} && chmod 777 /srv/smb
 systemctl start nfs-server
 exportfs -o rw,no_root_squash,no_subtree_check 127.0.0.1:/srv/nfs
 quiet docker volume create -o type=nfs -o o=addr=guest,nfsvers=4 -o device=:/srv/nfs nfs
-printf '[global]\ninterfaces = lo\nbind interfaces only = yes\n[share]\npath = /srv/smb\nread only = no\n' >/etc/ksmbd/ksmbd.conf
+printf '[global]\ninterfaces = lo\nbind interfaces only = yes\n[share]\npath = /srv/smb\nread only = no\nforce user = root\nforce group = root\n' >/etc/ksmbd/ksmbd.conf
 quiet ksmbd.adduser --password secret user
 systemctl start ksmbd
 quiet docker volume create -o type=cifs -o o=username=user,password=secret -o device=//guest/share smb

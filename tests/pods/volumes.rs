@@ -432,3 +432,42 @@ fn host_paths_survive_the_cleanup_after_a_killed_cluster() {
     drop(cluster);
     assert_eq!(fs::read_to_string(shown.path().join("part/file")).unwrap(), "of the node");
 }
+
+#[test]
+fn a_class_can_enforce_the_size_of_its_volumes_and_backup_agents_find_them() {
+    let fixture = fixture();
+    let kubectl = fixture.kubectl("sized");
+    create(
+        &kubectl,
+        "{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: sized}, provisioner: bireme.dev/directories, \
+         allowVolumeExpansion: true, parameters: {enforceSize: 'true'}}\n---\n\
+         {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, \
+         spec: {storageClassName: sized, accessModes: [ReadWriteOnce], resources: {requests: {storage: 16Mi}}}}\n",
+    );
+    let volumes = "volumes: [{name: v, persistentVolumeClaim: {claimName: data}}, {name: scratch, emptyDir: {}}]";
+    let start = |name: &str, script: &str| {
+        let script = format!("echo {name} > /scratch/file; echo \"[$({script})]\"; trap exit TERM; sleep 600 & wait");
+        let container =
+            fixture.shell("main", &script, "{name: v, mountPath: /data}, {name: scratch, mountPath: /scratch}");
+        create(&kubectl, &pod(name, &[&container], &[volumes, "securityContext: {runAsUser: 5}"]));
+        wait::until_ok(|| Some(container_log(&kubectl, name, "main")).filter(|log| log.ends_with(']')).ok_or(name))
+    };
+    let fill = "dd if=/dev/zero of=/data/large bs=1M count=20 2>&1 | grep -c \"No space\"; rm /data/large";
+    assert_eq!(start("first", &format!("ls -A /data; {fill}; echo kept > /data/file")), "[1]");
+    assert_eq!(start("second", "cat /data/file"), "[kept]");
+
+    let pods = format!("/pods/{}/volumes/*", field(&kubectl, "pod/first", ".metadata.uid"));
+    let script = format!("cat {pods}/scratch/file {pods}/{}/file", field(&kubectl, "pvc/data", ".spec.volumeName"));
+    let agent = fixture.shell("main", &script, "{name: v, mountPath: /pods, readOnly: true}");
+    let host_path = "volumes: [{name: v, hostPath: {path: /var/lib/kubelet/pods, type: Directory}}]";
+    create(&kubectl, &pod("agent", &[&agent], &[host_path, NEVER]));
+    fixture.wait_for_success(&kubectl, "agent");
+    assert_eq!(container_log(&kubectl, "agent", "main"), "first\nkept");
+
+    kubectl.ok(&["patch", "pvc/data", "-p", &EXPAND_CLAIM.replace("3Gi", "64Mi")]);
+    wait_for_field_where(&fixture.cluster, &kubectl, "pvc/data", ".status", |status| status.contains("ResizePending"));
+    kubectl.ok(&["delete", "pods", "--all", TIMEOUT]);
+    assert_eq!(start("third", &format!("{fill}; cat /data/file")), "[0\nkept]");
+    wait_for_field(&fixture.cluster, &kubectl, "pvc/data", ".status.capacity.storage", "64Mi");
+    kubectl.ok(&["delete", "pods,pvc", "--all", TIMEOUT]);
+}

@@ -19,6 +19,7 @@ pub(crate) mod kubectl;
 pub(crate) mod ledger;
 pub(crate) mod leftovers;
 pub(crate) mod netns;
+pub(crate) mod node_plugins;
 pub(crate) mod objects;
 pub(crate) mod page;
 pub(crate) mod recorded_events;

@@ -27,6 +27,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("wasm-host", &["backends", "crypto", "spin", "wasm-types"]),
     ("wasm", &["backends", "spin", "wasm-host", "wasm-types", "file-io"]),
     ("streams", &[]),
+    ("node-plugins", &[]),
     ("dockerfile", &["api"]),
     ("xtask", &[]),
     ("tidy", &[]),
@@ -89,6 +90,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "seam",
             "runtime-contract",
             "network",
+            "node-plugins",
             "dns",
             "ingress",
             "streams",
@@ -104,7 +106,7 @@ const WRAPPED: [(&str, &[&str]); 4] = [
     ("openraft", &["store"]),
     ("redb", &["store"]),
     ("wasmtime", &["wasm", "wasm-host"]),
-    ("tonic", &["cri", "buildkit"]),
+    ("tonic", &["cri", "buildkit", "node-plugins"]),
 ];
 
 /// Cargo's metadata of the workspace, for the current platform.

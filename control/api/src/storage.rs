@@ -2,6 +2,7 @@
 
 mod claim;
 mod class;
+mod csi;
 mod directory;
 mod matching;
 mod use_record;
@@ -9,6 +10,7 @@ mod volume;
 
 pub use claim::{Claim, claims_of_pod, ephemeral_name, may_have_claims, pods_using_claim, uses_claim};
 pub use class::{DEFAULT_CLASS_ANNOTATIONS, StorageClass};
+pub use csi::{CsiDriver, CsiSource, SecretReference, sha256_hex, string_map};
 pub use directory::{
     DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, DirectoryHost, HOSTNAME_LABEL, NODE_LABEL, RECYCLED_ANNOTATION,
     VOLUMES_DIRECTORY_ANNOTATION, may_remove_directory,
@@ -18,7 +20,7 @@ pub use use_record::{
     ACCEPT_LOSS_ANNOTATION, LOSS_ACCEPTED, LOSS_REQUESTED, RECORDS_USE_ANNOTATION, USE_ANNOTATION_PREFIX, UseRecord,
     accept_loss_command, use_annotation,
 };
-pub use volume::{ClaimReference, ReclaimPolicy, Volume, VolumeSource};
+pub use volume::{ClaimReference, NfsSource, ReclaimPolicy, Volume, VolumeSource};
 
 /// Annotation of a claim that has been bound. Such a claim never gets another volume.
 pub const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
@@ -38,6 +40,14 @@ pub const CLAIM_PROTECTION: &str = "kubernetes.io/pvc-protection";
 pub const VOLUME_PROTECTION: &str = "kubernetes.io/pv-protection";
 /// Finalizer of a VolumeAttributesClass that stays while a claim or volume has the class.
 pub const ATTRIBUTES_PROTECTION: &str = "kubernetes.io/vac-protection";
+
+/// Parameter of a StorageClass with which the built-in provisioner enforces the size of its volumes.
+pub const ENFORCE_SIZE_PARAMETER: &str = "enforceSize";
+/// Mount option of a provisioned volume whose files are in a file system image of the volume's size. Nodes of earlier
+/// releases refuse the option, so they never use such a volume without its limit.
+pub const IMAGE_MOUNT_OPTION: &str = "loop";
+/// Condition of a claim whose volume has grown, while its file system has not yet.
+pub const RESIZE_PENDING: &str = "FileSystemResizePending";
 
 /// Name of the StatefulSet, the Service and the Secret of a namespace's default store for Wasm containers.
 pub const STORE_NAME: &str = "bireme-store";

@@ -35,6 +35,7 @@ mod persistent_volume;
 mod storage_migration;
 mod storage_protection;
 mod ephemeral_volume;
+mod attachment;
 mod default_store;
 mod service_account;
 mod root_certificate;

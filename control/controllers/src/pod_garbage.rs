@@ -19,7 +19,7 @@ use crate::objects::patch;
 /// Time after which a missing node will not return (`quarantineTime` of kube-controller-manager).
 const RETURN_SECONDS: i64 = 40;
 /// Taint by which an administrator confirms that the machine of a node is off (KEP-2268).
-const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+pub(crate) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };

@@ -11,7 +11,7 @@ use crate::decision::{Decision, DecodeError};
 use crate::node_lifecycle::Observations;
 use crate::replica_set::SetKind;
 use crate::{
-    admission_policy, api_registration, certificate_request, cluster_dns, cluster_role, cron_job,
+    admission_policy, api_registration, attachment, certificate_request, cluster_dns, cluster_role, cron_job,
     custom_resource_definition, daemon_set, default_store, deployment, disruption, ended_pods, endpoint_slice,
     endpoint_slice_mirroring, endpoints, ephemeral_volume, event_expiry, garbage_collector, gateway, ingress, job,
     job_expiry, load_balancer, namespace, node_ipam, node_lifecycle, persistent_volume, plugin_finalizer,
@@ -231,8 +231,14 @@ fn credential_controllers() -> [Controller; 4] {
     ]
 }
 
-fn storage_controllers(kinds: &'static [Arc<Kind>]) -> [Controller; 6] {
+fn storage_controllers(kinds: &'static [Arc<Kind>]) -> [Controller; 7] {
     [
+        Controller::new(
+            "persistentvolume-attach-detach-controller",
+            attachment::due,
+            attachment::all,
+            attachment::decide,
+        ),
         Controller::new(
             "storage-version-migrator-controller",
             storage_migration::due,

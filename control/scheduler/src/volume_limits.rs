@@ -117,5 +117,5 @@ fn volumes(view: &View, pod: &PodNeeds) -> Result<Vec<DriverVolume>, DecodeError
 /// The volume of a PersistentVolume; `None` if no CSI driver attaches it.
 fn volume_of_driver(view: &View, name: &str) -> Result<Option<DriverVolume>, DecodeError> {
     let Some(record) = view.find("", "persistentvolumes", "", name) else { return Ok(None) };
-    Ok(Volume::of(&record.decode()?).csi.map(|(driver, handle)| DriverVolume { driver, handle }))
+    Ok(Volume::of(&record.decode()?).csi.map(|source| DriverVolume { driver: source.driver, handle: source.handle }))
 }

@@ -11,7 +11,7 @@ use ingress::Activity;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use runtime_contract::privileges::Privileges;
-use runtime_contract::{Runtime, RuntimeError};
+use runtime_contract::{KeyedLocks, Runtime, RuntimeError};
 use seam::{Seam, Task};
 use tokio::sync::watch;
 
@@ -24,15 +24,19 @@ use crate::cluster_dns::NodeDns;
 use crate::config::AgentConfig;
 use crate::context::{Context, TokenCache};
 use crate::contract::PodNetworking;
+use crate::csi::CsiVolumes;
+use crate::devices::Devices;
 use crate::endpoint::{Endpoint, EndpointContext, EndpointCredentials, EndpointError, configz};
 use crate::events::{EventRecorder, NodeWarnings};
 use crate::eviction::EvictionManager;
 use crate::image_gc::ImageCollector;
 use crate::images::PullContext;
+use crate::kubelet_dir::KubeletDirectory;
 use crate::metrics::{CertificateLifetimes, PodMetrics};
 use crate::name_ownership::NameOwnership;
 use crate::node::{NodeDescription, NodeStatusManager};
 use crate::node_properties::Capacity;
+use crate::node_state::NodeState;
 use crate::object_watch::ObjectWatches;
 use crate::pods::Pods;
 use crate::policies::PolicyWatch;
@@ -48,8 +52,8 @@ use crate::volumes::pod_certificate::PodCertificates;
 use crate::volumes::provisioned::VolumeRoot;
 use crate::volumes::source_cache::VolumeSourceCache;
 use crate::{
-    ephemeral_storage, local_volumes, network_encryption, network_sysctls, node_watch, pod_logs, service_demand,
-    shutdown,
+    ephemeral_storage, local_volumes, network_encryption, network_sysctls, node_watch, plugin_registry, pod_logs,
+    service_demand, shutdown,
 };
 
 /// Starts agents.
@@ -92,6 +96,9 @@ pub enum StartError {
         #[source]
         cause: io::Error,
     },
+    /// The records of CSI volumes or devices cannot be read.
+    #[error("{0}. Restore the file, or reboot the machine and delete it")]
+    PluginState(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The capacity cannot be detected.
     #[error("detect the node's capacity: {0}")]
     Capacity(#[source] io::Error),
@@ -164,6 +171,7 @@ async fn start(
     let sandboxes = runtime.list_pod_sandboxes().await?;
     tasks.extend(context.policies.start(&seam, &client, config.node_name.clone(), &config.dir, sandboxes));
     tasks.push(local_volumes::start(&context, client.clone()));
+    tasks.push(seam.spawn("plugins", plugin_registry::run(Arc::clone(&context), Arc::clone(&pods), client.clone())));
     let activity = Activity::default();
     tasks.extend(service_demand::start(&context, &client, &activity));
     tasks.extend(crate::ingress::start(&context, &client, activity, &config.ingress));
@@ -232,6 +240,8 @@ async fn start_context(
     let (apparmor_default, apparmor_task) =
         AppArmorDefault::start(seam, client, is_supported, config.protection.app_armor_default);
     tasks.extend(apparmor_task);
+    let (kubelet_dir, csi, devices) = open_plugin_state(config)?;
+    let node_state = NodeState { volumes_in_use: csi.in_use(), devices: devices.counts(), ..NodeState::default() };
     let context = Context {
         apparmor_default,
         handlers: HandlerCache::default(),
@@ -256,9 +266,27 @@ async fn start_context(
         volume_sources: VolumeSourceCache::default(),
         object_watches: ObjectWatches::new(client.clone()),
         mirrors: Arc::default(),
-        node_state: watch::Sender::default(),
+        node_state: watch::Sender::new(node_state),
+        kubelet_dir,
+        csi,
+        nfs_mounts: KeyedLocks::default(),
+        devices,
     };
     Ok((Arc::new(context), tasks))
+}
+
+/// Reads what the node has promised to storage drivers and device plugins. If there may be any, they can register at once.
+fn open_plugin_state(config: &AgentConfig) -> Result<(KubeletDirectory, CsiVolumes, Devices), StartError> {
+    let configured = config.protection.kubelet_directory.clone();
+    let directory = KubeletDirectory::new(configured.clone().unwrap_or_else(|| config.dir.join("kubelet")));
+    if configured.is_some() || directory.exists() {
+        directory.set_up().map_err(|cause| StartError::Directory { dir: directory.join(""), cause })?;
+    }
+
+    let csi = CsiVolumes::open(&config.dir.join("csi")).map_err(|cause| StartError::PluginState(cause.into()))?;
+    let devices =
+        Devices::open(config.dir.join("devices.json")).map_err(|cause| StartError::PluginState(cause.into()))?;
+    Ok((directory, csi, devices))
 }
 
 /// Starts the watch of Nodes, and the tasks for encryption and for requests for new credentials.

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use api::storage::{Claim, Volume};
+use api::quantity::Quantity;
+use api::storage::{Claim, CsiDriver, RESIZE_PENDING, Volume};
 use async_trait::async_trait;
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::certificates::v1::{ClusterTrustBundle, PodCertificateRequest};
@@ -10,12 +11,14 @@ use k8s_openapi::api::core::v1::{
     ConfigMap, Event, Node, PersistentVolume, PersistentVolumeClaim, Pod, PodStatus, Secret, ServiceAccount,
 };
 use k8s_openapi::api::node::v1::RuntimeClass;
+use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Patch, PostParams, Preconditions};
-use seam::Timestamp;
+use seam::{Seam, Timestamp};
 use serde_json::{Value, json};
 
+use crate::api_watch::{ApiWatch, Changes};
 use crate::pod;
 use crate::pod_conditions::{RESIZE_CONDITIONS, USES_DEFAULT_STORE, default_store_requested_at, is_own};
 use crate::raw_object::{RawApi, RawObject};
@@ -102,6 +105,14 @@ pub(crate) trait Cluster: Send + Sync + std::fmt::Debug {
     async fn volume(&self, name: &str) -> Result<Option<Volume>, ClusterError>;
     /// Merges `metadata` into that of a `PersistentVolume`, unless the volume has changed since it was read.
     async fn patch_volume(&self, volume: &Volume, metadata: Value) -> Result<(), ClusterError>;
+    /// Watches one PersistentVolumeClaim.
+    fn watch_claim(&self, seam: &Seam, namespace: &str, name: &str) -> Changes<Value>;
+    /// Reports that the file system of a claim has grown. Returns false if that was known.
+    async fn finish_expansion(&self, namespace: &str, claim: &str, size: Quantity) -> Result<bool, ClusterError>;
+    /// The settings of a CSI driver.
+    async fn csi_driver(&self, name: &str) -> Result<CsiDriver, ClusterError>;
+    /// A VolumeAttachment, if it exists and is for this node.
+    async fn volume_attachment(&self, name: &str) -> Result<Option<Value>, ClusterError>;
     /// The handler of a RuntimeClass, if that exists.
     async fn runtime_handler(&self, class: &str) -> Result<Option<String>, ClusterError>;
     /// Requests a token of the pod's service account, bound to the pod.
@@ -227,6 +238,40 @@ impl Cluster for ApiServer {
         patch["metadata"]["resourceVersion"] = volume.resource_version.as_str().into();
         let sent = RawApi::all::<PersistentVolume>(&self.0).patch(&volume.name, &Patch::Merge(patch)).await;
         sent.map(drop).map_err(|cause| ClusterError::of(format!("patch persistentvolume {}", volume.name), cause))
+    }
+
+    fn watch_claim(&self, seam: &Seam, namespace: &str, name: &str) -> Changes<Value> {
+        ApiWatch::new(RawApi::namespaced::<PersistentVolumeClaim>(&self.0, namespace)).named(name).start(seam)
+    }
+
+    async fn finish_expansion(&self, namespace: &str, name: &str, size: Quantity) -> Result<bool, ClusterError> {
+        let failed =
+            |cause| ClusterError::of(format!("report the size of persistentvolumeclaim {namespace}/{name}"), cause);
+        let claims = RawApi::namespaced::<PersistentVolumeClaim>(&self.0, namespace);
+        let Some(stored) = claims.get::<Value>(name).await.map_err(failed)? else { return Ok(false) };
+        let mut claim = Claim::of(&stored);
+        if claim.capacity >= Some(size) && !claim.awaits_node_expansion() {
+            return Ok(false);
+        }
+
+        claim.conditions.retain(|condition| condition["type"] != RESIZE_PENDING && condition["type"] != "Resizing");
+        let status = json!({"capacity": {"storage": size.to_string()}, "conditions": claim.conditions, "allocatedResourceStatuses": null});
+        let patch = json!({"metadata": {"resourceVersion": stored["metadata"]["resourceVersion"]}, "status": status});
+        claims.patch_status(name, &Patch::Merge(patch)).await.map(|_| true).map_err(failed)
+    }
+
+    async fn csi_driver(&self, name: &str) -> Result<CsiDriver, ClusterError> {
+        let object = RawApi::all::<CSIDriver>(&self.0).get::<Value>(name).await;
+        let object = object.map_err(|cause| ClusterError::of(format!("get csidriver {name}"), cause))?;
+        Ok(CsiDriver::of(&object.unwrap_or_default()))
+    }
+
+    async fn volume_attachment(&self, name: &str) -> Result<Option<Value>, ClusterError> {
+        match RawApi::all::<VolumeAttachment>(&self.0).get::<Value>(name).await {
+            // Nothing relates a missing object to this node.
+            Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
+            object => object.map_err(|cause| ClusterError::of(format!("get volumeattachment {name}"), cause)),
+        }
     }
 
     async fn runtime_handler(&self, class: &str) -> Result<Option<String>, ClusterError> {

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
-use runtime_contract::Runtime;
 use runtime_contract::privileges::Privileges;
+use runtime_contract::{KeyedLocks, Runtime};
 use seam::{Seam, Timestamp};
 use tokio::sync::watch;
 
@@ -17,8 +17,11 @@ use crate::apparmor_default::AppArmorDefault;
 use crate::cluster::{Cluster, ClusterError, Token};
 use crate::container_records::ContainerRecords;
 use crate::contract::PodNetworking;
+use crate::csi::CsiVolumes;
+use crate::devices::Devices;
 use crate::events::EventRecorder;
 use crate::images::PullContext;
+use crate::kubelet_dir::KubeletDirectory;
 use crate::metrics::PodMetrics;
 use crate::node_state::NodeState;
 use crate::object_watch::ObjectWatches;
@@ -62,6 +65,11 @@ pub(crate) struct Context {
     pub probes: Arc<ProbeMetrics>,
     pub volume_root: VolumeRoot,
     pub volume_sources: VolumeSourceCache,
+    pub kubelet_dir: KubeletDirectory,
+    pub csi: CsiVolumes,
+    /// Locks of the mount points of NFS volumes.
+    pub nfs_mounts: KeyedLocks<PathBuf>,
+    pub devices: Devices,
     pub object_watches: ObjectWatches,
     pub mirrors: Arc<MirrorPods>,
     /// The node's state, for all who report or obey it.

@@ -333,6 +333,27 @@ pub(crate) struct FakeCluster {
 
 #[async_trait]
 impl Cluster for FakeCluster {
+    fn watch_claim(&self, _: &seam::Seam, _: &str, _: &str) -> crate::api_watch::Changes<serde_json::Value> {
+        Box::pin(futures::stream::pending())
+    }
+
+    async fn finish_expansion(
+        &self,
+        _: &str,
+        _: &str,
+        _: api::quantity::Quantity,
+    ) -> std::result::Result<bool, ClusterError> {
+        Ok(false)
+    }
+
+    async fn csi_driver(&self, _: &str) -> std::result::Result<api::storage::CsiDriver, ClusterError> {
+        Ok(api::storage::CsiDriver::default())
+    }
+
+    async fn volume_attachment(&self, _: &str) -> std::result::Result<Option<serde_json::Value>, ClusterError> {
+        Ok(None)
+    }
+
     async fn trust_bundles(&self, _: &str) -> std::result::Result<Vec<serde_json::Value>, ClusterError> {
         Ok(Vec::new())
     }

@@ -67,6 +67,10 @@ mod required_file;
 mod images;
 mod apparmor_default;
 mod volumes;
+mod kubelet_dir;
+mod plugin_registry;
+mod csi;
+mod devices;
 mod object_watch;
 mod probes;
 

@@ -28,7 +28,7 @@ use crate::dense;
 use crate::ephemeral_storage;
 use crate::extended_resources;
 use crate::node_properties::Capacity;
-use crate::node_state::{NetworkState, NodeState, Pressure};
+use crate::node_state::{DeviceCount, NetworkState, NodeState, Pressure};
 use crate::raw_object::RawApi;
 use crate::static_pods::MirrorPods;
 use crate::time::to_api_time;
@@ -137,8 +137,14 @@ impl NodeDescription {
         now: Timestamp,
     ) -> NodeStatus {
         let previous_conditions = stored.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-        let with_extended =
-            |capacity: &Capacity| extended_resources::with_extended(resource_quantities(capacity), stored);
+        let with_extended = |capacity: &Capacity, count: fn(&DeviceCount) -> usize| {
+            let mut resources = extended_resources::with_extended(resource_quantities(capacity), stored);
+            let devices = snapshot.state.devices.iter();
+            resources.extend(devices.map(|(name, devices)| (name.clone(), Quantity(count(devices).to_string()))));
+            resources
+        };
+        let in_use = &snapshot.state.volumes_in_use;
+        let lists_volumes = !in_use.is_empty() || stored.is_some_and(|status| status.volumes_in_use.is_some());
         let config = &self.config;
         let root = config.privileges == Privileges::Root;
         let internal = config.addresses.iter().map(|ip| ("InternalIP", ip.to_string()));
@@ -152,8 +158,12 @@ impl NodeDescription {
         images.truncate(IMAGES_MAX);
         NodeStatus {
             addresses: Some(own.chain(external).collect()),
-            capacity: Some(with_extended(&self.capacity)),
-            allocatable: Some(with_extended(&capacity::allocatable(&self.capacity, &self.config.protection))),
+            capacity: Some(with_extended(&self.capacity, |devices| devices.capacity)),
+            allocatable: Some(with_extended(
+                &capacity::allocatable(&self.capacity, &self.config.protection),
+                |devices| devices.healthy,
+            )),
+            volumes_in_use: lists_volumes.then(|| in_use.iter().cloned().collect()),
             conditions: Some(node_conditions(snapshot, previous_conditions, now)),
             daemon_endpoints: Some(NodeDaemonEndpoints {
                 kubelet_endpoint: Some(DaemonEndpoint { port: i32::from(self.port) }),
@@ -363,8 +373,9 @@ impl NodeStatusManager {
 
     async fn current_status(&self, node: &Node) -> NodeStatus {
         let stored = node.status.as_ref();
-        self.context.allocations.set_extended_capacity(extended_resources::extended_capacity(stored));
-        self.description.status(self.runtime.features(), &self.snapshot().await, stored, self.seam.now())
+        let status = self.description.status(self.runtime.features(), &self.snapshot().await, stored, self.seam.now());
+        self.context.allocations.set_extended_capacity(extended_resources::extended_capacity(Some(&status)));
+        status
     }
 
     async fn snapshot(&self) -> NodeSnapshot {
@@ -465,6 +476,8 @@ fn is_same_status(previous: Option<&NodeStatus>, now: &NodeStatus) -> bool {
     };
     previous.images.as_deref().unwrap_or_default() == now.images.as_deref().unwrap_or_default()
         && previous.addresses == now.addresses
+        && previous.volumes_in_use.as_deref().unwrap_or_default() == now.volumes_in_use.as_deref().unwrap_or_default()
+        && extended_resources::extended_capacity(Some(previous)) == extended_resources::extended_capacity(Some(now))
         && now.conditions.iter().flatten().all(is_stored)
         && extended_resources::is_same_allocatable(previous, now)
 }

@@ -1,6 +1,6 @@
 //! The state that a node reports about itself, and by which it admits pods.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::protection::Signal;
 
@@ -86,6 +86,19 @@ pub(crate) struct NodeState {
     pub shutting_down: bool,
     /// State of the pod network.
     pub network: NetworkState,
+    /// Unique names of the CSI volumes that must not be detached.
+    pub volumes_in_use: BTreeSet<String>,
+    /// Devices of plugins, by resource.
+    pub devices: BTreeMap<String, DeviceCount>,
+}
+
+/// The number of a resource's devices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct DeviceCount {
+    /// All devices.
+    pub capacity: usize,
+    /// Those that new pods can get.
+    pub healthy: usize,
 }
 
 /// Whether the pod network is set up as the cluster requires.

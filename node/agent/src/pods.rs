@@ -73,7 +73,7 @@ impl Pods {
             adopted.entry(SandboxId(uid.into())).or_default();
         }
         // An agent that died while it removed a pod may have left only its directory.
-        for uid in pod_directories(&context.dir.join("pods")) {
+        for uid in [pod_directories(&context.dir.join("pods")), context.csi.pods(), context.devices.pods()].concat() {
             adopted.entry(SandboxId(uid.into())).or_default();
         }
         for container in context.runtime.list_containers().await? {
@@ -249,7 +249,7 @@ impl Pods {
         }
         let orphans = std::mem::take(&mut *self.adopted.lock().unwrap_or_else(PoisonError::into_inner));
         for (id, _) in orphans {
-            drop(self.context.seam.spawn("orphan", remove_orphan(Arc::clone(&self.context), id)));
+            drop(self.context.seam.spawn("orphan", keep_removing_orphan(Arc::clone(&self.context), id)));
         }
     }
 
@@ -354,8 +354,15 @@ impl Pods {
             Ok(sandboxes) => sandboxes,
             Err(error) => return tracing::error!(%error, "cannot list sandboxes; leaving the pods"),
         };
-        let removals = sandboxes.into_iter().map(|sandbox| remove_orphan(Arc::clone(&self.context), sandbox.config.id));
-        futures::future::join_all(removals).await;
+        // CSI drivers are pods, and they must outlive the users of their volumes.
+        let users = self.context.csi.pods();
+        let ids = sandboxes.into_iter().map(|sandbox| sandbox.config.id);
+        let (first, others): (Vec<_>, Vec<_>) = ids.partition(|id| users.iter().any(|uid| *uid == *id.0));
+        let remove = |ids: Vec<SandboxId>| {
+            futures::future::join_all(ids.into_iter().map(|id| remove_orphan(Arc::clone(&self.context), id)))
+        };
+        drop(self.context.seam.timeout(crate::shutdown::UNMOUNT_WAIT, remove(first)).await);
+        remove(others).await;
     }
 }
 
@@ -376,6 +383,18 @@ fn pod_directories(pods: &std::path::Path) -> Vec<String> {
     }
 }
 
+/// Removes the remains of a pod, and waits for the drivers of its volumes, which start only after a reboot's other pods.
+async fn keep_removing_orphan(context: Arc<Context>, id: SandboxId) {
+    /// Wait before the next attempt.
+    const RETRY: std::time::Duration = std::time::Duration::from_secs(10);
+
+    remove_orphan(Arc::clone(&context), id.clone()).await;
+    while context.csi.pods().iter().any(|uid| *uid == *id.0) {
+        context.seam.sleep(RETRY).await;
+        remove_orphan(Arc::clone(&context), id.clone()).await;
+    }
+}
+
 /// Removes the remains of a pod that no source names.
 async fn remove_orphan(context: Arc<Context>, id: SandboxId) {
     let attempt = async {
@@ -383,6 +402,7 @@ async fn remove_orphan(context: Arc<Context>, id: SandboxId) {
         context.runtime.remove_pod_sandbox(&id).await.map_err(|error| error.to_string())?;
         context.network.detach(&id.0).await.map_err(|error| error.to_string())?;
         context.policies.release(&id.0);
+        crate::steps::release_external(&context, &id.0).await.map_err(|error| error.to_string())?;
         let volumes = crate::volumes::Volumes::new(context.pod_dir(&id.0), None);
         volumes.remove_pod().map_err(|error| error.to_string())
     };

@@ -56,6 +56,7 @@ pub struct ProtectionConfig {
     shutdown_grace_period_critical_pods: Option<String>,
     shutdown_grace_period_by_pod_priority: Vec<PriorityGracePeriod>,
     resolv_conf: Option<PathBuf>,
+    kubelet_directory: Option<PathBuf>,
     enable_system_log_handler: Option<bool>,
     enable_system_log_query: Option<bool>,
     app_armor_default: Option<bool>,
@@ -86,6 +87,8 @@ pub struct Protection {
     pub(crate) images: ImageSettings,
     /// The file with the DNS servers of the machine.
     pub(crate) resolv_conf: PathBuf,
+    /// The directory that stands for `/var/lib/kubelet`, if it is not inside the node's data directory.
+    pub(crate) kubelet_directory: Option<PathBuf>,
     /// Whether the node's endpoint serves the machine's log files.
     pub(crate) serves_system_logs: bool,
     /// Whether it also answers queries for the logs of services.
@@ -107,6 +110,7 @@ impl Default for Protection {
             shutdown: shutdown::defaults(),
             images: ImageSettings::default(),
             resolv_conf: RESOLV_CONF.into(),
+            kubelet_directory: None,
             serves_system_logs: true,
             serves_log_queries: false,
             app_armor_default: None,
@@ -164,6 +168,9 @@ impl ProtectionConfig {
             optional_duration("shutdownGracePeriodCriticalPods", self.shutdown_grace_period_critical_pods.as_deref())?,
             &self.shutdown_grace_period_by_pod_priority,
         )?;
+        if self.kubelet_directory.as_ref().is_some_and(|directory| directory.is_relative()) {
+            return Err(SettingError::new("kubeletDirectory", "use an absolute path, such as /var/lib/kubelet"));
+        }
         Ok(Protection {
             reserved: Reserved::parse(&self.kube_reserved, &self.system_reserved)?,
             thresholds: self.thresholds()?,
@@ -175,6 +182,7 @@ impl ProtectionConfig {
             shutdown,
             images: self.images.parse()?,
             resolv_conf: self.resolv_conf.clone().unwrap_or_else(|| RESOLV_CONF.into()),
+            kubelet_directory: self.kubelet_directory.clone(),
             serves_system_logs: self.enable_system_log_handler.unwrap_or(true),
             serves_log_queries: self.enable_system_log_query.unwrap_or(false),
             app_armor_default: self.app_armor_default,

@@ -1,6 +1,7 @@
 //! Termination of all pods before the machine shuts down: group after group by priority, each with its own time
 //! (KEP-2712).
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,12 +9,15 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::context::Context;
 use crate::events::{EventType, NewEvent};
+use crate::kubelet_dir::{KUBELET_DIR, PLUGIN_REGISTRY};
 use crate::pod;
 use crate::pod_handle::{PodHandle, PodSignal};
 use crate::pods::Pods;
 use crate::protection::{SLACK, ShutdownGroup};
 use crate::termination::Termination;
 
+/// Time that CSI drivers get to unmount the volumes of ended pods before they are stopped themselves.
+pub(crate) const UNMOUNT_WAIT: Duration = Duration::from_secs(10);
 /// Interval of checks whether a group has ended.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -28,10 +32,29 @@ pub(crate) async fn end_all_pods(context: &Context, pods: &Pods, groups: &[Shutd
     let message = "Shutdown manager detected shutdown event".to_owned();
     context.events.record(NewEvent::for_node(&context.facts.name, EventType::Normal, "NodeShutdown", message));
     context.node_state.send_modify(|state| state.shutting_down = true);
+    let (drivers, others): (Vec<_>, Vec<_>) = pods.all().into_iter().partition(|handle| is_plugin(&handle.pod()));
+    end_groups(context, &others, groups).await;
+
+    // Volumes are unmounted by their drivers.
+    let started = context.seam.moment();
+    while !context.csi.pods().is_empty() && context.seam.moment().since(started) < UNMOUNT_WAIT {
+        context.seam.sleep(CHECK_INTERVAL).await;
+    }
+    end_groups(context, &drivers, groups).await;
+}
+
+/// Whether a pod can register a CSI driver.
+fn is_plugin(pod: &Pod) -> bool {
+    let registry = Path::new(KUBELET_DIR).join(PLUGIN_REGISTRY);
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let mut paths = volumes.filter_map(|volume| Some(Path::new(&volume.host_path.as_ref()?.path)));
+    paths.any(|path| path == registry || path == Path::new(KUBELET_DIR))
+}
+
+async fn end_groups(context: &Context, pods: &[Arc<PodHandle>], groups: &[ShutdownGroup]) {
     for (index, group) in groups.iter().enumerate() {
-        let running = pods.all().into_iter().filter(|handle| !handle.has_ended());
-        let terminating: Vec<Arc<PodHandle>> =
-            running.filter(|handle| group_of(groups, &handle.pod()) == index).collect();
+        let running = pods.iter().filter(|handle| !handle.has_ended());
+        let terminating: Vec<_> = running.filter(|handle| group_of(groups, &handle.pod()) == index).collect();
         terminating.iter().for_each(|handle| handle.send(PodSignal::Terminate(Termination::shutdown(group.grace))));
         let started = context.seam.moment();
         while terminating.iter().any(|handle| !handle.has_ended()) {

@@ -252,6 +252,7 @@ pub(crate) fn container_config(
             .unwrap_or_else(|| "/dev/termination-log".to_owned()),
         stop_signal: container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.stop_signal.clone()),
         processes_of,
+        devices: runtime_contract::ContainerDevices::default(),
         wasm: wasm::config(pod, container, node, objects)?,
         client: None,
         env,

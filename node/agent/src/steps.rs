@@ -4,6 +4,7 @@ mod certificates;
 mod container;
 mod credentials;
 mod default_store;
+mod external_volumes;
 mod hooks;
 mod image;
 mod imports;
@@ -26,6 +27,7 @@ use crate::context::Context;
 use crate::events::{EventType, NewEvent};
 use crate::pod;
 use crate::resources::Resources;
+pub(crate) use external_volumes::release_external;
 
 /// Reason and message of a failed step, as in `waiting`.
 pub(crate) type StepFailure = (String, String);

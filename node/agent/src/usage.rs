@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::node_properties::Capacity;
 
 pub(crate) use sampler::watch;
+pub(crate) use snapshot::FsStats;
 use snapshot::UsageSnapshot;
 use volume_probes::VolumeProbes;
 

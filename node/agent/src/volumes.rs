@@ -5,7 +5,9 @@
 
 pub(crate) mod backing;
 mod block_device;
+mod disk_image;
 pub(crate) mod env_files;
+pub(crate) mod external;
 pub(crate) mod host_path;
 mod huge_pages;
 pub(crate) mod identity;
@@ -14,10 +16,12 @@ pub(crate) mod metrics;
 mod mount_options;
 mod mount_points;
 mod mounts;
+mod nfs;
 pub(crate) mod ownership;
 pub(crate) mod payload;
 pub(crate) mod persistent;
 pub(crate) mod pod_certificate;
+mod programs;
 pub(crate) mod provisioned;
 mod sharing;
 pub(crate) mod source;
@@ -43,6 +47,7 @@ use runtime_contract::Mount;
 use crate::cluster::ClusterError;
 use crate::pod_logs;
 use crate::spec::mounts::MountRequest;
+use crate::volumes::external::ExternalVolume;
 use crate::volumes::identity::Loss;
 use crate::volumes::ownership::FsGroup;
 use crate::volumes::payload::Payload;
@@ -73,6 +78,15 @@ pub(crate) enum VolumeError {
         /// Cause.
         #[source]
         cause: io::Error,
+    },
+    /// A step of a CSI volume has failed.
+    #[error("MountVolume.SetUp failed for volume \"{volume}\" : {cause}")]
+    Csi {
+        /// PersistentVolume, or inline volume.
+        volume: String,
+        /// Cause.
+        #[source]
+        cause: Box<crate::csi::CsiError>,
     },
     /// A `local` volume does not exist.
     #[error("MountVolume.NewMounter initialization failed for volume \"{volume}\" : path \"{}\" does not exist", path.display())]
@@ -223,6 +237,8 @@ impl Volumes {
         match &setup.source {
             VolumeSource::HostPath { path, kind } => host_path::check(&setup.name, path, *kind),
             VolumeSource::Persistent(volume) => self.prepare_persistent(&setup.name, volume),
+            // The directory only marks the volume as prepared.
+            VolumeSource::External(_) => fs::create_dir_all(&path).map_err(failed),
             VolumeSource::Image(None) => Ok(()),
             VolumeSource::Image(Some(files)) => {
                 let mount = || mounts::unmount_and_remove(&path).and_then(|()| image::mount_image(&path, files));
@@ -334,9 +350,9 @@ impl Volumes {
     /// Returns the path of a volume on the node.
     pub(crate) fn root(&self, setup: &VolumeSetup) -> PathBuf {
         match &setup.source {
-            VolumeSource::HostPath { path, .. } | VolumeSource::Persistent(LocalPersistentVolume { path, .. }) => {
-                path.clone()
-            }
+            VolumeSource::HostPath { path, .. }
+            | VolumeSource::Persistent(LocalPersistentVolume { path, .. })
+            | VolumeSource::External(ExternalVolume { path, .. }) => path.clone(),
             VolumeSource::EmptyDir { .. } | VolumeSource::Files { .. } | VolumeSource::Image(_) => {
                 self.path(&setup.name)
             }
@@ -352,6 +368,9 @@ impl Volumes {
     ) -> Result<Mount, VolumeError> {
         let setup = setups.iter().find(|setup| setup.name == request.volume);
         let setup = setup.ok_or_else(|| VolumeError::refused(&request.volume, "the pod has no volume of this name"))?;
+        if matches!(&setup.source, VolumeSource::External(volume) if volume.is_block) {
+            return Err(VolumeError::refused(&setup.name, "it has volumeMode Block, but is specified in volumeMounts"));
+        }
         let root = self.root(setup);
         let host = if request.sub_path.is_empty() {
             root
@@ -368,6 +387,7 @@ impl Volumes {
         let read_only = match &setup.source {
             VolumeSource::Files { .. } | VolumeSource::Image(_) => true,
             VolumeSource::Persistent(volume) => request.read_only || volume.read_only || volume.backing.is_read_only(),
+            VolumeSource::External(volume) => request.read_only || volume.read_only,
             VolumeSource::HostPath { .. } | VolumeSource::EmptyDir { .. } => request.read_only,
         };
         Ok(Mount {
@@ -375,6 +395,11 @@ impl Volumes {
             propagation: request.propagation,
             ..Mount::new(host, &request.path, read_only)
         })
+    }
+
+    /// Removes the mounts of sub-paths, which keep their volumes busy.
+    pub(crate) fn remove_sub_paths(&self) -> io::Result<()> {
+        mounts::unmount_and_remove(&self.dir.join("subpaths"))
     }
 
     /// Removes all volumes and their mounts. Missing ones count as removed.

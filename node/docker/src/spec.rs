@@ -3,6 +3,7 @@
 //! An option that the engine cannot honour is refused by name, and never ignored.
 
 pub mod changes;
+mod devices;
 pub mod mounts;
 pub(crate) mod network_options;
 pub mod networks;
@@ -20,6 +21,7 @@ use serde_json::Value;
 
 use crate::error::{Error, Result};
 use crate::model::{self, Config, EndpointSettings, HostConfig, NetworkingConfig};
+pub(crate) use devices::requested_devices;
 pub(crate) use process::{
     DEFAULT_SHM_SIZE, NamespaceMode, container_options, environment, removed_variables, security, signal, sysctls,
 };
@@ -102,6 +104,7 @@ pub(crate) fn check_host_config(host: &HostConfig) -> Result<()> {
     security(host, "".as_ref())?;
     sysctls(host)?;
     container_options(host)?;
+    requested_devices(host)?;
     mounts::requested(host)?;
     ports::bindings(host)?;
     networks::check_names(host)
@@ -184,7 +187,7 @@ pub(crate) fn check_wasm(config: &Config, host: &HostConfig) -> Result<()> {
         ("--user", !config.user.is_empty()),
         ("--group-add with a name", !security.group_names.is_empty()),
         ("--security-opt seccomp or apparmor", security.apparmor.is_some() || security.seccomp != Default::default()),
-        ("--device", !options.devices.is_empty()),
+        ("--device or --gpus", !options.devices.is_empty() || !requested_devices(host)?.is_empty()),
         ("--device-cgroup-rule", !options.device_rules.is_empty()),
         ("--tmpfs or --shm-size", !options.tmpfs.is_empty()),
         ("--ulimit", !host.ulimits.is_empty()),

@@ -51,9 +51,10 @@ pub use images::{
     ArchiveStream, IMAGE_IN_USE, ImageDetails, ImageLineage, ImageRemoval, ImageService, Layer, NamedImage,
 };
 pub use limits::{Limits, QosClass};
-pub use mount::{ImageFiles, Mount, Propagation};
+pub use mount::{ImageFiles, Mount, MountRestriction, Propagation};
 pub use options::{
-    CgroupOptions, ContainerOptions, Device, DeviceKind, DeviceRule, ExecOptions, ProcessOptions, Tmpfs, Ulimit,
+    CgroupOptions, ContainerDevices, ContainerOptions, Device, DeviceKind, DeviceRule, ExecOptions, Hook,
+    ProcessOptions, Tmpfs, Ulimit,
 };
 pub use security::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, IdMapping, IdMappings, LinuxUser, Seccomp, Security};
 pub use streams::{Duplex, Session, StreamOptions, TerminalSize};
@@ -229,6 +230,9 @@ pub struct ContainerConfig {
     /// Running container of the pod whose processes this one sees (`targetContainerName`).
     #[serde(default)]
     pub processes_of: Option<ContainerId>,
+    /// Devices of the node that it may use.
+    #[serde(default, skip_serializing_if = "ContainerDevices::is_empty")]
+    pub devices: ContainerDevices,
     /// Settings of a Wasm container.
     pub wasm: WasmConfig,
     /// Data of the CRI client that created it.

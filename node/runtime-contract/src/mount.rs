@@ -19,6 +19,20 @@ pub struct Mount {
     /// Propagation of later mounts below it.
     #[serde(default)]
     pub propagation: Propagation,
+    /// Further mount options.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restrictions: Vec<MountRestriction>,
+}
+
+/// A mount option that restricts the use of files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MountRestriction {
+    /// `nosuid`.
+    NoSuid,
+    /// `nodev`.
+    NoDev,
+    /// `noexec`.
+    NoExec,
 }
 
 impl Mount {
@@ -26,7 +40,7 @@ impl Mount {
     pub fn new(host: impl Into<PathBuf>, container: impl Into<PathBuf>, read_only: bool) -> Self {
         let host = host.into();
         let container = container.into();
-        Self { host, container, read_only, recursive: false, propagation: Propagation::None }
+        Self { host, container, read_only, recursive: false, propagation: Propagation::None, restrictions: Vec::new() }
     }
 }
 

@@ -47,6 +47,39 @@ pub struct ContainerOptions {
     /// Mounts, by their paths in the container, that are not ID-mapped although the pod has a user namespace.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unmapped_mounts: Vec<PathBuf>,
+    /// Programs of the node that run once its file system is mounted, before that becomes the root.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hooks: Vec<Hook>,
+}
+
+/// An OCI `createContainer` hook.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hook {
+    /// Path of the program on the node.
+    pub path: PathBuf,
+    /// Its name and arguments.
+    pub args: Vec<String>,
+    /// Its variables, as `NAME=value`.
+    pub env: Vec<String>,
+    /// Timeout in seconds.
+    pub timeout: Option<u64>,
+}
+
+/// The devices that a container requests.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContainerDevices {
+    /// Device files.
+    pub files: Vec<Device>,
+    /// Qualified names of CDI devices, such as `nvidia.com/gpu=0`.
+    pub cdi: Vec<String>,
+}
+
+impl ContainerDevices {
+    /// Whether there are none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.files.is_empty() && self.cdi.is_empty()
+    }
 }
 
 /// Further options of a process.

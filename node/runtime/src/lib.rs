@@ -34,6 +34,7 @@ pub mod wasm_worker;
 pub mod zygote;
 pub mod wire;
 
+mod cdi;
 mod propagation;
 mod pty;
 mod process_stat;

@@ -19,6 +19,7 @@ mod dev;
 mod device_access;
 mod error;
 mod exec;
+mod hooks;
 mod identity;
 mod image_volumes;
 mod populate;

@@ -74,7 +74,7 @@ impl Model {
                 self.networks.insert(network, kind);
                 format!("network create --label model --subnet {}/24 {option} net{network}", address(network, 0))
             }
-            (0..=3, ..) if self.containers.values().all(|own| !own.contains_key(&network)) => {
+            (draw, ..) if draw < 4 && self.containers.values().all(|own| !own.contains_key(&network)) => {
                 self.networks.remove(&network);
                 format!("network rm net{network}")
             }

@@ -15,12 +15,10 @@ pub(super) enum Check {
     Rule(fn(&Field<'_>, &Field<'_>) -> Errors),
 }
 
-const CSI: &str = "nodes cannot use CSI drivers";
 const DEVICES: &str = "dynamic resource allocation is not supported yet: request extended resources instead";
 const ELECTION: &str = "coordinated leader election is not supported";
 const FILE_OWNER: &str = "nodes do not support it and will not start the pod: use fsGroup";
 const POD_GROUPS: &str = "pod groups are not supported: each pod is scheduled on its own";
-const RAW_BLOCK: &str = "nodes do not support raw block volumes and will not start the container: use volumeMounts";
 const SE_LINUX: &str = "this server does not enforce it yet";
 
 /// Maximum length of a host name in Linux.
@@ -38,8 +36,6 @@ pub(super) const TABLE: &[(&str, &str, Check)] = &[
     ("PodCertificateProjection", "user", Unsupported(FILE_OWNER)),
     ("ServiceAccountTokenProjection", "user", Unsupported(FILE_OWNER)),
     ("VolumeMount", "bindMountOptions", Unsupported("nodes do not support it and will not start the container")),
-    ("Container", "volumeDevices", Unsupported(RAW_BLOCK)),
-    ("EphemeralContainer", "volumeDevices", Unsupported(RAW_BLOCK)),
     (
         "PodSpec",
         "evictionResponders",
@@ -61,13 +57,8 @@ pub(super) const TABLE: &[(&str, &str, Check)] = &[
     ("ResourceClaim", "spec", Unsupported(DEVICES)),
     ("ResourceClaimTemplate", "spec", Unsupported(DEVICES)),
     ("ResourceSlice", "spec", Unsupported(DEVICES)),
-    ("CSIDriver", "spec", Unsupported(CSI)),
-    ("CSIDriverSpec", "preventPodSchedulingIfMissing", Unsupported(CSI)),
-    ("CSINodeSpec", "drivers", Unsupported(CSI)),
-    ("VolumeAttachment", "spec", Unsupported(CSI)),
-    ("VolumeAttributesClass", "driverName", Unsupported(CSI)),
-    ("Volume", "csi", Unsupported(CSI)),
-    ("PersistentVolumeSpec", "csi", Unsupported(CSI)),
+    ("CSIDriverSpec", "preventPodSchedulingIfMissing", Unsupported("the scheduler does not check it")),
+    ("CSIDriverSpec", "nodeAllocatableUpdatePeriodSeconds", Unsupported("nodes ask a driver only when it registers")),
     ("GRPCAction", "mode", Only(&["Plaintext"], "gRPC probes do not use TLS")),
     ("HTTPGetAction", "protocol", Only(&["HTTP1"], "probes and hooks always use HTTP/1.1")),
     ("Toleration", "operator", Only(&["Equal", "Exists"], "Lt and Gt are not supported and act like Equal")),

@@ -46,6 +46,8 @@ pub struct Claim {
     pub phase: String,
     /// `status.capacity`; `None` if it is not bound.
     pub capacity: Option<Quantity>,
+    /// `status.conditions`.
+    pub conditions: Vec<Value>,
     /// Whether it is being deleted.
     pub is_deleting: bool,
     /// Whether it has the finalizer that protects it while pods use it.
@@ -78,6 +80,7 @@ impl Claim {
             node: annotation(SELECTED_NODE).map(str::to_owned),
             phase: field("/status/phase"),
             capacity: Quantity::from_value(&object["status"]["capacity"]["storage"]).ok(),
+            conditions: items(object, "/status/conditions").to_vec(),
             is_deleting: !object["metadata"]["deletionTimestamp"].is_null(),
             is_protected: items(object, "/metadata/finalizers").iter().any(|finalizer| finalizer == CLAIM_PROTECTION),
             selector: selector.and_then(|selector| LabelSelector::from_value(selector).ok()),
@@ -97,6 +100,12 @@ impl Claim {
     #[must_use]
     pub fn path(&self) -> String {
         format!("{}/{}", self.namespace, self.name)
+    }
+
+    /// Whether its volume has grown, and a node has yet to grow the file system.
+    #[must_use]
+    pub fn awaits_node_expansion(&self) -> bool {
+        self.conditions.iter().any(|condition| condition["type"] == super::RESIZE_PENDING)
     }
 
     /// Name of its storage class; empty if it has none.

@@ -25,6 +25,8 @@ pub struct StorageClass {
     pub policy: String,
     /// `mountOptions` of its volumes.
     pub mount_options: Vec<Value>,
+    /// The parameter [`super::ENFORCE_SIZE_PARAMETER`].
+    pub enforce_size: Option<String>,
     /// Whether volumes are bound or created only once a pod that uses the claim is scheduled.
     pub waits_for_consumer: bool,
     /// Whether claims may be expanded.
@@ -43,6 +45,7 @@ impl StorageClass {
             provisioner: field("/provisioner"),
             policy: field("/reclaimPolicy"),
             mount_options: items(object, "/mountOptions").to_vec(),
+            enforce_size: object["parameters"][super::ENFORCE_SIZE_PARAMETER].as_str().map(str::to_owned),
             waits_for_consumer: object["volumeBindingMode"] == "WaitForFirstConsumer",
             allows_expansion: boolean(object, "/allowVolumeExpansion"),
             topologies: object["allowedTopologies"].clone(),

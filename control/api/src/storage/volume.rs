@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{BOUND_BY_CONTROLLER, CLASS_ANNOTATION, Claim, PROVISIONED_BY, USE_ANNOTATION_PREFIX, UseRecord};
+use super::{
+    BOUND_BY_CONTROLLER, CLASS_ANNOTATION, Claim, CsiSource, DIRECTORY_PROVISIONER, IMAGE_MOUNT_OPTION, PROVISIONED_BY,
+    USE_ANNOTATION_PREFIX, UseRecord,
+};
 use crate::json::{items, text};
 use crate::node_affinity::{self, NodeLabels};
 use crate::quantity::Quantity;
@@ -50,6 +53,17 @@ pub enum VolumeSource {
     Other,
 }
 
+/// An NFS export.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NfsSource {
+    /// Name or address of the server.
+    pub server: String,
+    /// Path on the server.
+    pub path: String,
+    /// Whether pods may only read it.
+    pub read_only: bool,
+}
+
 /// A `PersistentVolume`, parsed once.
 #[derive(Clone, Debug)]
 pub struct Volume {
@@ -81,8 +95,12 @@ pub struct Volume {
     pub uses: BTreeMap<String, UseRecord>,
     /// `metadata.resourceVersion`.
     pub resource_version: String,
-    /// CSI driver that attaches it, and its name for the volume.
-    pub csi: Option<(String, String)>,
+    /// Its source, if a CSI driver provides it.
+    pub csi: Option<CsiSource>,
+    /// Its source, if it is an NFS export.
+    pub nfs: Option<NfsSource>,
+    /// The first of its access modes, with which it is mounted.
+    pub first_mode: String,
     /// Provisioner that created it; empty if it was created by hand.
     pub provisioner: String,
     /// Whether the binder chose its claim.
@@ -137,7 +155,13 @@ impl Volume {
             fs_type: field("/spec/local/fsType"),
             uses: uses.collect(),
             resource_version: field("/metadata/resourceVersion"),
-            csi: spec["csi"]["driver"].as_str().map(|driver| (driver.to_owned(), field("/spec/csi/volumeHandle"))),
+            csi: CsiSource::of(&spec["csi"]),
+            nfs: spec["nfs"]["server"].as_str().map(|server| NfsSource {
+                server: server.to_owned(),
+                path: field("/spec/nfs/path"),
+                read_only: spec["nfs"]["readOnly"] == true,
+            }),
+            first_mode: spec["accessModes"][0].as_str().unwrap_or_default().to_owned(),
             provisioner: annotation(PROVISIONED_BY).unwrap_or_default().to_owned(),
             is_bound_by_controller: annotation(BOUND_BY_CONTROLLER).is_some(),
             is_deleting: !object["metadata"]["deletionTimestamp"].is_null(),
@@ -153,6 +177,13 @@ impl Volume {
             (&reference.namespace, &reference.name) == (&claim.namespace, &claim.name)
                 && (reference.uid.is_empty() || reference.uid == claim.uid)
         })
+    }
+
+    /// Whether the built-in provisioner keeps its files in a file system image, which enforces its size.
+    #[must_use]
+    pub fn is_size_enforced(&self) -> bool {
+        self.provisioner == DIRECTORY_PROVISIONER
+            && self.mount_options.iter().any(|option| option == IMAGE_MOUNT_OPTION)
     }
 
     /// Whether a node can access the volume.

@@ -150,7 +150,7 @@ fn size(size: api::quantity::Quantity) -> Value {
     json!({"storage": size.to_string()})
 }
 
-/// Expands a volume on request. A directory is as large as its disk, so only the numbers change.
+/// Expands a volume on request. A plain directory is as large as its disk, so only the numbers change.
 fn expand_volume(volume_record: &Record, volume: &Volume, record: &Record, claim: &Claim, decision: &mut Decision) {
     if claim.phase != "Bound" || claim.capacity.is_none_or(|capacity| capacity >= claim.size) {
         return;
@@ -161,6 +161,13 @@ fn expand_volume(volume_record: &Record, volume: &Volume, record: &Record, claim
         decision.change(event(record, false, "ExternalExpanding", message.to_owned()));
     } else if volume.size < claim.size {
         decision.change(patch(volume_record, None, json!({"spec": {"capacity": size(claim.size)}})));
+    } else if volume.is_size_enforced() {
+        if !claim.awaits_node_expansion() {
+            let message = "The file system grows when a pod starts to use the volume while no other pod does.";
+            let pending = json!({"type": api::storage::RESIZE_PENDING, "status": "True", "message": message});
+            let conditions = [claim.conditions.as_slice(), &[pending]].concat();
+            decision.change(patch(record, Some("status"), json!({"status": {"conditions": conditions}})));
+        }
     } else {
         let change = patch(record, Some("status"), json!({"status": {"capacity": size(volume.size)}}));
         let message = format!("ExpandVolume succeeded for volume {}", claim.path());

@@ -4,8 +4,9 @@ use api::change::Change;
 use api::meta::Resource;
 use api::record::Record;
 use api::storage::{
-    Claim, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, DirectoryHost, HOSTNAME_LABEL, NODE_LABEL, PROVISIONED_BY,
-    PROVISIONER_ANNOTATIONS, SELECTED_NODE, StorageClass, UseRecord, VOLUMES_DIRECTORY_ANNOTATION, use_annotation,
+    Claim, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, DirectoryHost, ENFORCE_SIZE_PARAMETER, HOSTNAME_LABEL,
+    IMAGE_MOUNT_OPTION, NODE_LABEL, PROVISIONED_BY, PROVISIONER_ANNOTATIONS, SELECTED_NODE, StorageClass, UseRecord,
+    VOLUMES_DIRECTORY_ANNOTATION, use_annotation,
 };
 use api::view::View;
 use serde_json::{Value, json};
@@ -67,6 +68,10 @@ impl ProvisionRequest<'_> {
         if claim.block || claim.has_data_source {
             let requirement = if claim.block { "be a block device" } else { "be initialized from a data source" };
             decision.change(failed(format!("a volume backed by a node directory cannot {requirement}")));
+            return Ok(());
+        }
+        if let Some(value) = class.enforce_size.as_deref().filter(|value| !matches!(*value, "true" | "false")) {
+            decision.change(failed(format!("{ENFORCE_SIZE_PARAMETER} must be \"true\" or \"false\", not {value:?}")));
             return Ok(());
         }
         let Some(host) = self.host()? else {
@@ -144,8 +149,10 @@ impl ProvisionRequest<'_> {
         if host.records_use {
             volume["metadata"]["annotations"][use_annotation(&host.node)] = UseRecord::Never.to_string().into();
         }
-        if !class.mount_options.is_empty() {
-            volume["spec"]["mountOptions"] = class.mount_options.clone().into();
+        let mut options = class.mount_options.clone();
+        options.extend((class.enforce_size.as_deref() == Some("true")).then(|| IMAGE_MOUNT_OPTION.into()));
+        if !options.is_empty() {
+            volume["spec"]["mountOptions"] = options.into();
         }
         volume
     }

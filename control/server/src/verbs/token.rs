@@ -5,6 +5,7 @@ use api::kind::Scope;
 use api::meta::Resource;
 use api::record::Record;
 use api::status::Status;
+use api::storage::{CsiDriver, claims_of_pod};
 use api::time;
 use api::view::View;
 use jiff::Timestamp;
@@ -111,6 +112,7 @@ impl Core {
             fields: "",
         };
         if tokens.any(|token| api::json::text(token, "/audience") == audience)
+            || is_requested_by_driver(&pod, request.namespace, audience, view)
             || access::check(&*self.authorizer, &permission, view).is_ok()
         {
             return Ok(());
@@ -120,6 +122,21 @@ impl Core {
             "audience {audience:?} not found in pod spec volume, {user} is not authorized to request tokens for this audience"
         ))
     }
+}
+
+/// Whether the CSI driver of one of a pod's volumes needs tokens for an audience.
+fn is_requested_by_driver(pod: &Value, namespace: &str, audience: &str, view: &View) -> bool {
+    let find = |group, plural, namespace, name: &str| view.find(group, plural, namespace, name)?.decode::<Value>().ok();
+    let claimed = claims_of_pod(pod).filter_map(|(claim, _)| {
+        let claim = find("", "persistentvolumeclaims", namespace, &claim)?;
+        find("", "persistentvolumes", "", claim["spec"]["volumeName"].as_str()?).map(|mut volume| volume["spec"].take())
+    });
+
+    let mut sources = api::json::items(pod, "/spec/volumes").iter().cloned().chain(claimed);
+    sources.any(|source| {
+        let driver = source["csi"]["driver"].as_str().and_then(|name| find("storage.k8s.io", "csidrivers", "", name));
+        driver.is_some_and(|driver| CsiDriver::of(&driver).token_requests().any(|(requested, _)| requested == audience))
+    })
 }
 
 /// Refuses a request whose metadata name another account.

@@ -49,11 +49,6 @@ fn names_file_owner(volume: &Volume) -> bool {
 /// For the first field that is not supported.
 pub(super) fn check_container(container: &Container) -> Result<(), ConfigError> {
     let refuse = |field: String, why: &str| Err(ConfigError::Reference { field, why: why.to_owned() });
-    if let Some(device) = container.volume_devices.iter().flatten().next() {
-        let why = "this node does not support raw block volumes: use volumeMounts";
-        return refuse(format!("volumeDevices of volume {}", device.name), why);
-    }
-
     let mut mounts = container.volume_mounts.iter().flatten();
     if let Some(mount) = mounts.find(|mount| mount.bind_mount_options.iter().any(|options| !options.is_empty())) {
         let why = "this node does not support bindMountOptions: remove them";
@@ -97,12 +92,8 @@ mod tests {
             check(json!({ "volumeMounts": [{ "name": "v", "bindMountOptions": [] }], "volumeDevices": [] })),
             Ok(())
         );
-        for (container, field) in [
-            (json!({ "volumeDevices": [{ "name": "v" }] }), "volumeDevices"),
-            (json!({ "volumeMounts": [{ "name": "v", "bindMountOptions": ["noexec"] }] }), "bindMountOptions"),
-        ] {
-            assert!(check(container).unwrap_err().to_string().contains(field), "{field}");
-        }
+        let restricted = json!({ "volumeMounts": [{ "name": "v", "bindMountOptions": ["noexec"] }] });
+        assert!(check(restricted).unwrap_err().to_string().contains("bindMountOptions"));
     }
 
     #[test]

@@ -6,18 +6,21 @@ use std::io;
 use k8s_openapi::api::core::v1::Container as Spec;
 use runtime_contract::{
     Container, ContainerConfig, ContainerId, ContainerState, Exit, Image, RuntimeError, SANDBOX_OUTDATED, SandboxKind,
+    Seccomp,
 };
 
 use super::default_store::WAITING;
+use super::external_volumes::block_devices;
 use super::{StepFailure, StepResult, StepRunner, blocking, step_failure};
 use crate::container_records::DurableRecords;
 use crate::events::EventType;
+use crate::kubelet_dir::KUBELET_DIR;
 use crate::observed::started_at;
 use crate::spec::references::{self, References};
 use crate::spec::{self, ContainerInputs, mounts};
 use crate::time::to_nanoseconds;
 use crate::volumes::{FAILED_MOUNT, env_files};
-use crate::{history, imports, pod};
+use crate::{devices, history, imports, pod};
 
 impl StepRunner {
     /// Creates and starts a container.
@@ -220,13 +223,15 @@ impl StepRunner {
         let requests = mounts::mount_requests(container, &env).map_err(|error| step_failure(REASON, error))?;
         let mut setups = self.volume_setups_without_files().await.map_err(|error| step_failure(REASON, error))?;
         for setup in &mut setups {
-            if requests.iter().any(|request| request.volume == setup.name) {
+            let is_device = container.volume_devices.iter().flatten().any(|device| device.name == setup.name);
+            if is_device || requests.iter().any(|request| request.volume == setup.name) {
                 Box::pin(self.open_persistent_volume(setup))
                     .await
                     .map_err(|error| step_failure(FAILED_MOUNT, error))?;
             }
         }
 
+        let block_devices = block_devices(container, &setups).map_err(|error| step_failure(REASON, error))?;
         let volumes = context.volumes(&self.pod);
         let name = container.name.clone();
         let kind = self.sandbox_kind().await;
@@ -248,6 +253,9 @@ impl StepRunner {
             ContainerInputs { pod: &self.pod, container, attempt, image, mounts, addresses, processes_of, kind };
         let config = spec::container_config(inputs, &context.facts, &objects);
         let mut config = config.map_err(|error| step_failure(REASON, error))?;
+        config.devices.files = block_devices;
+        self.add_devices(container, &mut config).await?;
+        self.find_seccomp_profile(&mut config.security.seccomp);
         config.wasm.dependencies = self.imported_images(&container.name).await?;
         if is_wasm {
             Box::pin(self.connect_backends(container, image, &mut config.wasm)).await?;
@@ -256,6 +264,29 @@ impl StepRunner {
             applied.map_err(|error| step_failure(REASON, error))?;
         }
         Ok(config)
+    }
+
+    /// Adds what device plugins have prepared for a container. Its own variables and mounts take precedence.
+    async fn add_devices(&self, container: &Spec, config: &mut ContainerConfig) -> Result<(), StepFailure> {
+        let assignments = devices::allocate(&self.context, &self.pod, container).await;
+        for assignment in assignments.map_err(|error| step_failure("CreateContainerConfigError", error))? {
+            config.env.splice(..0, assignment.env);
+            config.mounts.splice(..0, assignment.mounts);
+            config.devices.files.extend(assignment.devices.files);
+            config.devices.cdi.extend(assignment.devices.cdi);
+        }
+        Ok(())
+    }
+
+    /// Prefers a profile that a pod has installed through a `hostPath` volume of the whole kubelet directory.
+    fn find_seccomp_profile(&self, seccomp: &mut Seccomp) {
+        if let Seccomp::Localhost(path) = seccomp
+            && let Ok(installed) =
+                path.strip_prefix(KUBELET_DIR).map(|relative| self.context.kubelet_dir.join(relative))
+            && installed.exists()
+        {
+            *path = installed;
+        }
     }
 
     /// The running container that the named ephemeral container debugs.

@@ -1,8 +1,11 @@
 //! The check of a pod's PersistentVolumes, which precedes the start of every container that mounts them.
 
+use std::sync::Arc;
+
 use api::storage::{UseRecord, Volume, use_annotation};
 use serde_json::json;
 
+use super::external_volumes::list_volume;
 use super::{StepRunner, blocking};
 use crate::cluster::ClusterError;
 use crate::events::EventType;
@@ -19,7 +22,11 @@ impl StepRunner {
     /// Checks that a PersistentVolume has its data, records its use, and mounts it if necessary. Other volumes are left
     /// alone. Storage that is as recorded needs no API request.
     pub(super) async fn open_persistent_volume(&self, setup: &mut VolumeSetup) -> Result<(), VolumeError> {
-        let VolumeSource::Persistent(volume) = &mut setup.source else { return Ok(()) };
+        let volume = match &mut setup.source {
+            VolumeSource::Persistent(volume) => volume,
+            VolumeSource::External(volume) => return Box::pin(self.open_external_volume(&setup.name, volume)).await,
+            _ => return Ok(()),
+        };
         let (volumes, uid) = (self.context.volumes(&self.pod), pod::uid(&self.pod));
 
         let backing = volume.backing.clone();
@@ -37,17 +44,53 @@ impl StepRunner {
             }
         }
 
+        if !is_prepared && volume.backing.enforced_size.is_some() {
+            self.grow_volume(&volume.backing).await;
+        }
+
         let (backing, dir) = (volume.backing.clone(), volumes.mount_dir(&setup.name));
         let mounted =
             blocking(move || backing.mount(&dir).map_err(backing.failed("mount, with its mountOptions,"))).await;
         // The next attempt must see corrected options.
         volume.path = mounted.inspect_err(|_| self.context.volume_sources.remove(uid, &setup.name))?;
         if is_replacement {
-            let volume = volume.clone();
+            let (volumes, volume) = (volumes.clone(), volume.clone());
             blocking(move || volumes.prepare_replacement(&volume)).await?;
         }
         self.context.volume_sources.insert(uid, &setup.name, setup.source.clone());
-        Ok(())
+
+        let (context, uid, setup) = (Arc::clone(&self.context), uid.to_owned(), setup.clone());
+        blocking(move || {
+            list_volume(&context, &uid, &volumes, &setup, true);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Grows a volume whose size is enforced, if its claim waits for that. After a failure, the pod uses the old size.
+    async fn grow_volume(&self, backing: &Backing) {
+        let cluster = &self.context.cluster;
+        let grown = async {
+            let api_failed = |cause| VolumeError::Record { volume: backing.name.clone(), cause };
+            let Some(volume) = cluster.volume(&backing.name).await.map_err(api_failed)? else { return Ok(()) };
+            let Some(reference) = &volume.claim else { return Ok(()) };
+            let claim = cluster.claim(&reference.namespace, &reference.name).await.map_err(api_failed)?;
+            if claim.is_none_or(|claim| claim.capacity >= Some(volume.size)) {
+                return Ok(());
+            }
+
+            let current = Backing::of(&volume, &self.context.facts.name)?;
+            if blocking(move || current.grow().map_err(current.failed("grow the image in"))).await? {
+                cluster
+                    .finish_expansion(&reference.namespace, &reference.name, volume.size)
+                    .await
+                    .map_err(api_failed)?;
+            }
+            Ok::<_, VolumeError>(())
+        };
+        if let Err(error) = grown.await {
+            self.record_event(None, EventType::Warning, "FileSystemResizeFailed", error.to_string());
+        }
     }
 
     /// Opens the storage of a volume by its current record in the API, and updates that record.

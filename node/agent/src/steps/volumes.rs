@@ -6,16 +6,18 @@ use api::storage::ephemeral_name;
 use k8s_openapi::api::core::v1::{ImageVolumeSource, PodSpec, Volume};
 use seam::Moment;
 
+use super::external_volumes::{ReleaseError, list_volume, release_external};
 use super::{StepResult, StepRunner, blocking};
 use crate::cluster::ClusterError;
 use crate::events::EventType;
-use crate::pod;
 use crate::spec::{FetchedObjects, fields, references};
 use crate::volumes::backing::Backing;
+use crate::volumes::external::{ExternalVolume, Provider};
 use crate::volumes::metrics::VolumePlugin;
 use crate::volumes::persistent::LocalPersistentVolume;
 use crate::volumes::source::{self, Projection, VolumeSource};
 use crate::volumes::{FAILED_MOUNT, VolumeError, VolumeSetup, payload};
+use crate::{csi, pod};
 
 impl StepRunner {
     /// Creates the volumes, or refreshes their contents.
@@ -29,7 +31,7 @@ impl StepRunner {
                 let prepare = move |setup: &VolumeSetup| {
                     let prepared = volumes.prepare(std::slice::from_ref(setup), &stamp);
                     context.metrics.volumes.mount_ended(&uid, &setup.name, started, prepared.is_ok());
-                    prepared
+                    prepared.inspect(|()| list_volume(&context, &uid, &volumes, setup, false))
                 };
                 blocking(move || setups.iter().try_for_each(prepare)).await
             }
@@ -68,17 +70,20 @@ impl StepRunner {
                 let fields =
                     fields::FieldContext { pod: &self.pod, node: &self.context.facts, addresses: &self.addresses };
                 files = payload::payload(&volume.name, parts, *mode, &fields, &objects).inspect_err(count_failure)?;
-            } else if matches!(source, VolumeSource::Persistent(_)) {
+            } else if matches!(source, VolumeSource::Persistent(_) | VolumeSource::External(_)) {
                 // The type of a claim's volume is known only now.
                 self.count_volume(volume);
             }
 
             let mut setup = VolumeSetup { name: volume.name.clone(), source, payload: files };
             // Later checks precede each container's start, so that a lost or hung disk does not stop the refresh of tokens.
-            if matches!(setup.source, VolumeSource::Persistent(_))
+            if matches!(setup.source, VolumeSource::Persistent(_) | VolumeSource::External(_))
                 && !self.context.volumes(&self.pod).is_prepared(&setup.name)
             {
                 Box::pin(self.open_persistent_volume(&mut setup)).await.inspect_err(count_failure)?;
+            }
+            if let VolumeSource::External(ExternalVolume { provider: Provider::Csi(volume), .. }) = &setup.source {
+                csi::maintain(&self.context, &self.pod, volume);
             }
             setups.push(setup);
         }
@@ -119,7 +124,13 @@ impl StepRunner {
         self.context.certificates.forget(pod::uid(&self.pod));
         let volumes = self.context.volumes(&self.pod);
         let started = self.context.seam.moment();
-        let removed = blocking(move || if logs_too { volumes.remove_pod() } else { volumes.remove() }).await;
+        let removed = async {
+            Box::pin(release_external(&self.context, pod::uid(&self.pod))).await?;
+            Ok::<_, ReleaseError>(
+                blocking(move || if logs_too { volumes.remove_pod() } else { volumes.remove() }).await?,
+            )
+        }
+        .await;
         self.context.metrics.volumes.unmount_ended(pod::uid(&self.pod), started, removed.is_ok());
         removed.map_err(|error| format!("remove volumes: {error}"))
     }
@@ -133,24 +144,34 @@ impl StepRunner {
         if let Some(source) = self.context.volume_sources.get(uid, &volume.name) {
             return Ok(source);
         }
+        let remember = |source: VolumeSource| {
+            self.context.volume_sources.insert(uid, &volume.name, source.clone());
+            source
+        };
+
         let (claim, read_only) = match (&volume.persistent_volume_claim, &volume.ephemeral, &volume.image) {
             (Some(source), _, _) => (source.claim_name.clone(), source.read_only.unwrap_or(false)),
             (None, Some(_), _) => (ephemeral_name(pod::name(&self.pod), &volume.name), false),
             (None, None, Some(image)) => return self.image_source(volume, image).await,
-            (None, None, None) => return source::parse(volume, spec),
+            (None, None, None) => match ExternalVolume::inline(&self.context, &self.pod, volume) {
+                Some(inline) => return Ok(remember(VolumeSource::External(inline))),
+                None => return self.redirect_host_path(&volume.name, source::parse(volume, spec)?).await,
+            },
         };
         let persistent_volume = self.bound_volume(&claim).await.map_err(|why| {
             let why = format!("error processing PVC {}/{claim}: {why}", pod::namespace(&self.pod));
             VolumeError::Unprocessed { volume: volume.name.clone(), why }
         })?;
+        if let Some(external) = ExternalVolume::claimed(&self.context, &self.pod, &claim, &persistent_volume, read_only)
+        {
+            return Ok(remember(VolumeSource::External(external)));
+        }
         if persistent_volume.block {
-            let why = format!("volume {} has volumeMode Block, but is specified in volumeMounts", volume.name);
+            let why = format!("volume {} has volumeMode Block, which only csi and local volumes support", volume.name);
             return Err(VolumeError::Unprocessed { volume: volume.name.clone(), why });
         }
         let backing = Backing::of(&persistent_volume, &self.context.facts.name)?;
-        let persistent_volume = VolumeSource::Persistent(LocalPersistentVolume::new(backing, read_only));
-        self.context.volume_sources.insert(uid, &volume.name, persistent_volume.clone());
-        Ok(persistent_volume)
+        Ok(remember(VolumeSource::Persistent(LocalPersistentVolume::new(backing, read_only))))
     }
 
     /// Files of an image, which is pulled only when the volume is created.

@@ -9,10 +9,11 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::exposition::{Exposition, MetricType, to_f64};
 use super::snapshot::{FsStats, UsageSnapshot};
+use crate::context::Context;
 use crate::pod;
+use crate::volumes::external::Provider;
 use crate::volumes::persistent::Provisioning;
 use crate::volumes::source::VolumeSource;
-use crate::volumes::source_cache::VolumeSourceCache;
 
 /// A metric of a claim's file system.
 struct ClaimMetric {
@@ -60,12 +61,20 @@ pub(super) struct MountedClaim {
     pub volume: String,
     /// Name of the claim.
     pub claim: String,
-    /// Path on the node.
-    pub path: PathBuf,
+    /// Origin of its metrics.
+    pub meter: Meter,
+}
+
+/// The origin of a volume's metrics.
+pub(super) enum Meter {
+    /// The file system at this path.
+    Path(PathBuf),
+    /// The CSI driver, which has last reported these.
+    Driver(FsStats),
 }
 
 /// Returns a pod's claims, as far as their paths are known.
-pub(super) fn of(pod: &Pod, sources: &VolumeSourceCache) -> Vec<MountedClaim> {
+pub(super) fn of(pod: &Pod, context: &Context) -> Vec<MountedClaim> {
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let claims = volumes.filter_map(|volume| {
         let claim = match (&volume.persistent_volume_claim, &volume.ephemeral) {
@@ -73,9 +82,19 @@ pub(super) fn of(pod: &Pod, sources: &VolumeSourceCache) -> Vec<MountedClaim> {
             (None, Some(_)) => ephemeral_name(pod::name(pod), &volume.name),
             (None, None) => return None,
         };
-        let Some(VolumeSource::Persistent(source)) = sources.get(pod::uid(pod), &volume.name) else { return None };
-        let is_own = !matches!(source.kind, Provisioning::Host(_));
-        is_own.then(|| MountedClaim { volume: volume.name.clone(), claim, path: source.path })
+        let volumes = context.volumes(pod);
+        let meter = match context.volume_sources.get(pod::uid(pod), &volume.name)? {
+            VolumeSource::Persistent(source) if !matches!(source.kind, Provisioning::Host(_)) => {
+                Meter::Path(source.backing.mounted_path(&volumes.mount_dir(&volume.name)))
+            }
+            VolumeSource::External(source) => match source.provider {
+                Provider::Csi(csi) => Meter::Driver(context.csi.stats(&csi)?),
+                Provider::Nfs(_) if volumes.is_prepared(&volume.name) => Meter::Path(source.path),
+                Provider::Nfs(_) | Provider::Device => return None,
+            },
+            _ => return None,
+        };
+        Some(MountedClaim { volume: volume.name.clone(), claim, meter })
     });
     claims.collect()
 }

@@ -9,7 +9,7 @@ use runtime_contract::{self as contract, ContainerId, ContainerState, Sandbox, S
 use seam::{Moment, Timestamp};
 
 use super::LatestUsage;
-use super::claims::{self, MountedClaim};
+use super::claims::{self, Meter, MountedClaim};
 use super::machine;
 use super::snapshot::{
     ClaimStats, ContainerStats, DISK_INTERVAL, DiskMeasurement, Measurement, NodeStats, PodStats, UsageSnapshot,
@@ -91,17 +91,26 @@ impl Sampler<'_> {
         for pod in pods {
             let stored = snapshot.pods.get(pod::uid(pod)).and_then(|stats| stats.stored.as_ref());
             if stored.is_some_and(|stored| stored.time == self.time) {
-                due.push((pod::uid(pod), claims::of(pod, &self.context.volume_sources)));
+                due.push((pod::uid(pod), claims::of(pod, self.context)));
             }
         }
 
-        let paths: BTreeSet<_> = due.iter().flat_map(|(_, claims)| claims).map(|claim| claim.path.clone()).collect();
+        let paths: BTreeSet<_> = due
+            .iter()
+            .flat_map(|(_, claims)| claims)
+            .filter_map(|claim| match &claim.meter {
+                Meter::Path(path) => Some(path.clone()),
+                Meter::Driver(_) => None,
+            })
+            .collect();
         let disks = self.probes.measure(&self.context.seam, paths, machine::file_system).await;
 
         for (uid, claims) in due {
             let Some(stored) = snapshot.pods.get_mut(uid).and_then(|stats| stats.stored.as_mut()) else { continue };
-            let with_disk =
-                |MountedClaim { volume, claim, path }| Some(ClaimStats { volume, claim, disk: *disks.get(&path)? });
+            let with_disk = |MountedClaim { volume, claim, meter }| match meter {
+                Meter::Path(path) => Some(ClaimStats { volume, claim, disk: *disks.get(&path)? }),
+                Meter::Driver(disk) => Some(ClaimStats { volume, claim, disk }),
+            };
             stored.claims = claims.into_iter().filter_map(with_disk).collect();
         }
     }

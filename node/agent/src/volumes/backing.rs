@@ -9,6 +9,7 @@ use nix::fcntl::{Flock, FlockArg};
 
 use crate::volumes::VolumeError;
 use crate::volumes::block_device::{self, FileSystem};
+use crate::volumes::disk_image::{self, DiskImage};
 use crate::volumes::host_path::{self, HostPathKind};
 use crate::volumes::identity::{DIRECTORY_PREFIX, Loss, Storage, detect_loss, next_record};
 use crate::volumes::mount_options::MountOptions;
@@ -28,6 +29,8 @@ pub(crate) struct Backing {
     options: MountOptions,
     /// `local.fsType`, or empty.
     fs_type: String,
+    /// The size in bytes, if it is enforced by an image in the directory.
+    pub enforced_size: Option<i64>,
     /// Command that accepts the volume's loss.
     command: String,
 }
@@ -50,7 +53,7 @@ impl Backing {
             }
             VolumeSource::Local(path) => (path, Provisioning::Existing),
             VolumeSource::Other => {
-                return Err(refused("this node supports only volumes of type hostPath and local".to_owned()));
+                return Err(refused("this node supports only volumes of type csi, nfs, hostPath and local".to_owned()));
             }
         };
 
@@ -67,6 +70,7 @@ impl Backing {
             record: volume.uses.get(node).or(elsewhere).cloned().or(default),
             options: MountOptions::parse(&volume.mount_options),
             fs_type: volume.fs_type.clone(),
+            enforced_size: volume.is_size_enforced().then(|| volume.size.bytes()),
             command: command.unwrap_or_default(),
         })
     }
@@ -150,6 +154,12 @@ impl Backing {
 
     fn put_to_use(&self, found: Option<Storage>, root: &VolumeRoot) -> Result<UseRecord, VolumeError> {
         let found = found.map_or_else(|| self.create(), Ok)?;
+        let is_new = self.record.as_ref().and_then(UseRecord::current) != Some(found.identity.as_str());
+        if let Some(size) = self.enforced_size.filter(|_| is_new) {
+            DiskImage::lock(&self.path)
+                .and_then(|image| image.create(size))
+                .map_err(self.failed("create an image in"))?;
+        }
         let record = next_record(self.record.as_ref(), found);
         if self.kind == Provisioning::CreatedOnUse && self.record.as_ref() != Some(&record) {
             // A full disk must not keep a pod from the files that it would clean up.
@@ -190,6 +200,20 @@ impl Backing {
         Ok(is_elsewhere.then_some(Loss::DiskAway))
     }
 
+    /// Gives the volume's file system the enforced size. Returns false if a pod has it mounted.
+    pub(crate) fn grow(&self) -> io::Result<bool> {
+        self.enforced_size.map_or(Ok(false), |size| DiskImage::lock(&self.path)?.grow(size))
+    }
+
+    /// Returns the path that [`Backing::mount`] has returned for this `dir`, possibly to an earlier process.
+    pub(crate) fn mounted_path(&self, dir: &Path) -> PathBuf {
+        match (dir.exists(), self.enforced_size) {
+            (false, _) => self.path.clone(),
+            (true, None) => dir.join("root"),
+            (true, Some(_)) => dir.join("root").join(disk_image::DATA),
+        }
+    }
+
     /// Returns the path that containers mount. A device, or a directory with options, is first mounted inside `dir`.
     pub(crate) fn mount(&self, dir: &Path) -> io::Result<PathBuf> {
         let file_system = self.file_system()?;
@@ -201,6 +225,10 @@ impl Backing {
         fs::create_dir_all(dir)?;
         let _lock = Flock::lock(File::open(dir)?, FlockArg::LockExclusive).map_err(|(_, errno)| errno)?;
         let target = dir.join("root");
+        if self.enforced_size.is_some() {
+            DiskImage::lock(&self.path)?.mount(&self.options, &target)?;
+            return Ok(target.join(disk_image::DATA));
+        }
         match file_system {
             Some(found) if self.fs_type.is_empty() => self.options.mount_device(&self.path, found.fs_type, &target)?,
             Some(_) => self.options.mount_device(&self.path, &self.fs_type, &target)?,

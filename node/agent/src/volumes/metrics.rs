@@ -10,6 +10,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use seam::{Moment, Seam};
 
+use crate::volumes::external::{ExternalVolume, Provider};
 use crate::volumes::persistent::{LocalPersistentVolume, Provisioning};
 use crate::volumes::source::VolumeSource;
 
@@ -44,6 +45,12 @@ impl VolumePlugin {
             (Volume { host_path: Some(_), .. }, _)
             | (_, Some(VolumeSource::Persistent(LocalPersistentVolume { kind: Provisioning::Host(_), .. }))) => {
                 (HOST_PATH, false)
+            }
+            (_, Some(VolumeSource::External(ExternalVolume { provider: Provider::Csi(_), .. }))) => {
+                ("kubernetes.io/csi", false)
+            }
+            (_, Some(VolumeSource::External(ExternalVolume { provider: Provider::Nfs(_), .. }))) => {
+                ("kubernetes.io/nfs", false)
             }
             (_, Some(_)) => ("kubernetes.io/local-volume", false),
             (_, None) => return None,

@@ -62,6 +62,12 @@ impl MountOptions {
         self.flags.contains(MsFlags::MS_RDONLY)
     }
 
+    /// Returns the options as an argument of `mount -o`.
+    pub(super) fn to_text(&self) -> String {
+        let flags = FLAGS.iter().filter(|(.., flag)| self.flags.contains(*flag)).map(|(name, ..)| *name);
+        flags.chain(self.data.iter().map(String::as_str)).collect::<Vec<_>>().join(",")
+    }
+
     /// Mounts a block device at `target`, unless it is mounted there.
     pub(super) fn mount_device(&self, device: &Path, fs_type: &str, target: &Path) -> io::Result<()> {
         fs::create_dir_all(target)?;

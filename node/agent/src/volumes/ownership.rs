@@ -26,7 +26,7 @@ pub(crate) struct FsGroup {
 }
 
 /// Gives everything in a volume to the group. As in the kubelet, files that cannot be changed are logged and skipped.
-pub(super) fn set_group(path: &Path, group: FsGroup) -> io::Result<()> {
+pub(crate) fn set_group(path: &Path, group: FsGroup) -> io::Result<()> {
     let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
     let root = open(path, flags, Mode::empty())?;
     let root_metadata = metadata(&root)?;

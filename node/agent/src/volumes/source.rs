@@ -11,6 +11,7 @@ use runtime_contract::ImageFiles;
 use crate::quantity;
 use crate::spec::limits;
 use crate::volumes::VolumeError;
+use crate::volumes::external::ExternalVolume;
 use crate::volumes::host_path::HostPathKind;
 use crate::volumes::huge_pages;
 use crate::volumes::persistent::LocalPersistentVolume;
@@ -53,6 +54,8 @@ pub(crate) enum VolumeSource {
     },
     /// A PersistentVolume on this node, bound to a claim of the pod.
     Persistent(LocalPersistentVolume),
+    /// A CSI or NFS volume, or a raw block device.
+    External(ExternalVolume),
     /// Files of an image; `None` if the volume already contains them.
     Image(Option<ImageFiles>),
     /// Files from the API.

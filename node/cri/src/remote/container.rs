@@ -65,6 +65,11 @@ pub(super) fn to_cri(inputs: &ContainerInputs<'_>) -> serde_json::Result<Contain
     let config = inputs.config;
     let or_empty = |value: &Option<String>| value.clone().unwrap_or_default();
     let env = |(key, value): &(String, String)| KeyValue { key: key.clone(), value: value.clone() };
+    let device = |device: &runtime_contract::Device| crate::v1::Device {
+        container_path: device.container.to_string_lossy().into_owned(),
+        host_path: device.host.to_string_lossy().into_owned(),
+        permissions: device.access.clone(),
+    };
     let resources = limits::to_cri(&config.limits, config.oom_score_adj);
     Ok(ContainerConfig {
         metadata: Some(ContainerMetadata { name: config.name.clone(), attempt: config.attempt }),
@@ -74,6 +79,8 @@ pub(super) fn to_cri(inputs: &ContainerInputs<'_>) -> serde_json::Result<Contain
         working_dir: or_empty(&config.working_dir),
         envs: config.env.iter().map(env).collect(),
         mounts: all_mounts(inputs).iter().map(mounts::to_cri).collect(),
+        devices: config.devices.files.iter().map(device).collect(),
+        cdi_devices: config.devices.cdi.iter().map(|name| crate::v1::CdiDevice { name: name.clone() }).collect(),
         labels: metadata::container_labels(inputs.node, inputs.sandbox, &config.name),
         annotations: metadata::container_annotations(config)?,
         log_path: format!("{}/{}.log", config.name, config.attempt),

@@ -202,6 +202,7 @@ impl Engine {
             termination_message_path: String::new(),
             stop_signal: Some(config.stop_signal.clone()).filter(|signal| !signal.is_empty()),
             processes_of: None,
+            devices: spec::requested_devices(host)?,
             wasm,
             client: Some(Box::new(client)),
         })

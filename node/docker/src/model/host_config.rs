@@ -16,6 +16,7 @@ pub struct HostConfig {
     pub volume_driver: String,
     pub volumes_from: Vec<String>,
     pub devices: Vec<DeviceMapping>,
+    pub device_requests: Option<Vec<DeviceRequest>>,
     pub device_cgroup_rules: Vec<String>,
     pub shm_size: u64,
 
@@ -144,6 +145,19 @@ pub struct DeviceMapping {
     pub path_on_host: String,
     pub path_in_container: String,
     pub cgroup_permissions: String,
+}
+
+/// A request for GPUs or CDI devices.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct DeviceRequest {
+    pub driver: String,
+    /// Number of devices; -1 for all.
+    pub count: i64,
+    #[serde(rename = "DeviceIDs")]
+    pub device_ids: Option<Vec<String>>,
+    pub capabilities: Option<Vec<Vec<String>>>,
+    pub options: Option<BTreeMap<String, String>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

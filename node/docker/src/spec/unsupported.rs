@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::error::{Error, Result};
 
 /// The fields, and their flags of `docker run`.
-const FIELDS: [(&str, &str); 19] = [
+const FIELDS: [(&str, &str); 18] = [
     ("BlkioDeviceReadBps", "--device-read-bps"),
     ("BlkioDeviceReadIOps", "--device-read-iops"),
     ("BlkioDeviceWriteBps", "--device-write-bps"),
@@ -17,7 +17,6 @@ const FIELDS: [(&str, &str); 19] = [
     ("CpuPercent", "--cpu-percent"),
     ("CpuRealtimePeriod", "--cpu-rt-period"),
     ("CpuRealtimeRuntime", "--cpu-rt-runtime"),
-    ("DeviceRequests", "--gpus"),
     ("DiskQuota", "a disk quota"),
     ("IOMaximumBandwidth", "--io-maxbandwidth"),
     ("IOMaximumIOps", "--io-maxiops"),
@@ -43,7 +42,7 @@ pub(crate) fn zero_values() -> Value {
     json!({
         "BlkioDeviceReadBps": [], "BlkioDeviceReadIOps": [], "BlkioDeviceWriteBps": [], "BlkioDeviceWriteIOps": [],
         "BlkioWeight": 0, "BlkioWeightDevice": [], "Cgroup": "", "CpuCount": 0, "CpuPercent": 0, "CpuRealtimePeriod": 0,
-        "CpuRealtimeRuntime": 0, "DeviceRequests": null, "IOMaximumBandwidth": 0, "IOMaximumIOps": 0, "OomKillDisable": false,
+        "CpuRealtimeRuntime": 0, "IOMaximumBandwidth": 0, "IOMaximumIOps": 0, "OomKillDisable": false,
     })
 }
 

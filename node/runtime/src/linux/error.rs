@@ -75,6 +75,14 @@ pub enum LaunchError {
     /// The pod has its own user namespace, which lacks an id that the container needs.
     #[error("id {0} is not in the user namespace of the pod (hostUsers: false has 65536 ids)")]
     NoId(u32),
+    /// A hook of a CDI device has failed.
+    #[error("createContainer hook {}: {problem}", path.display())]
+    Hook {
+        /// Its program.
+        path: PathBuf,
+        /// The problem.
+        problem: String,
+    },
     /// The AppArmor profile cannot be used.
     #[error("AppArmor profile {profile}: {problem}")]
     AppArmor {

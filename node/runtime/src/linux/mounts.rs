@@ -146,6 +146,14 @@ impl<'a> DetachedVolume<'a> {
             if devices == DeviceBarrier::Mounts {
                 sys::mount_setattr(detached.as_fd(), MOUNT_ATTR_NODEV, true)?;
             }
+            for restriction in &mount.restrictions {
+                let attribute = match restriction {
+                    runtime_contract::MountRestriction::NoSuid => libc::MOUNT_ATTR_NOSUID,
+                    runtime_contract::MountRestriction::NoDev => MOUNT_ATTR_NODEV,
+                    runtime_contract::MountRestriction::NoExec => libc::MOUNT_ATTR_NOEXEC,
+                };
+                sys::mount_setattr(detached.as_fd(), attribute, true)?;
+            }
             if mount.read_only {
                 sys::mount_setattr(detached.as_fd(), MOUNT_ATTR_RDONLY, mount.recursive)?;
             }

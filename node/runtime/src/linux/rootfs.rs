@@ -14,7 +14,7 @@ use runtime_contract::{Mount, Tmpfs};
 use super::container_root::ContainerRoot;
 use super::device_access::DeviceBarrier;
 use super::mounts::DetachedVolume;
-use super::{LaunchError, LaunchSpec, dev, mounts, overlay, sys, tmpfs, tty};
+use super::{LaunchError, LaunchSpec, dev, hooks, mounts, overlay, sys, tmpfs, tty};
 
 /// Result of [`enter`].
 pub(super) struct EnteredRootfs {
@@ -39,6 +39,7 @@ pub(super) fn enter(spec: &LaunchSpec, devices: DeviceBarrier) -> Result<Entered
     let terminal = dev::populate(&root, &spec.process, users, &shared_memory, devices)?;
     spec.options.devices.iter().try_for_each(|device| dev::bind_device_at(&root, &device.host, &device.container))?;
     attach_volumes(&root, sources, &spec.options.tmpfs, devices)?;
+    hooks::run(&spec.options.hooks, &spec.rootfs.merged)?;
     if !security.privileged && !security.unmasked_proc {
         mounts::mask_paths(&root)?;
     }

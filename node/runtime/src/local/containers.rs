@@ -21,6 +21,7 @@ use super::state::ContainerRecord;
 use super::{
     Inner, cgroup_error, image_volumes, run_blocking, shared_workers, system_error, wasm_rootfs, writable_layers,
 };
+use crate::cdi;
 use crate::cgroup::Cgroup;
 use crate::images::{ImageContent, StoredImage};
 use crate::layout::check_path_component;
@@ -173,6 +174,7 @@ fn resolve(
 /// Creates the cgroup, directories and files of a container, and completes the plan with what it finds on disk.
 fn create_files(inner: &Inner, record: &mut ContainerRecord, group: &Cgroup) -> Result<()> {
     let pod = inner.layout.pod(&record.config.sandbox);
+    add_devices(record)?;
     if let PlannedSandbox::Linux(linux) = &record.plan.sandbox {
         check_supported(linux)?;
     }
@@ -207,6 +209,25 @@ fn create_files(inner: &Inner, record: &mut ContainerRecord, group: &Cgroup) -> 
     make().map_err(failed)?;
     runfile::write(&pod.container_file(&record.id), record)
         .map_err(|error| system_error("record the container", io::Error::other(error_chain(&error))))
+}
+
+/// Adds the devices that a container requests to its plan.
+fn add_devices(record: &mut ContainerRecord) -> Result<()> {
+    let refused = |message: String| RuntimeError::Start { reason: "CreateContainerError", message };
+    let devices = &record.config.devices;
+    let linux = match &mut record.plan.sandbox {
+        _ if devices.is_empty() => return Ok(()),
+        PlannedSandbox::Linux(linux) => linux,
+        PlannedSandbox::Wasm(_) => return Err(refused("a Wasm container cannot use devices".to_owned())),
+    };
+
+    linux.options.get_or_insert_default().devices.extend(devices.files.iter().cloned());
+    if devices.cdi.is_empty() {
+        return Ok(());
+    }
+    let edits = cdi::resolve(&cdi::DIRECTORIES.map(std::path::Path::new), &devices.cdi);
+    let applied = edits.and_then(|all| all.into_iter().try_for_each(|edits| edits.apply(linux, &mut record.plan.env)));
+    applied.map_err(|error| refused(error.to_string()))
 }
 
 /// Refuses options that the node does not support, before anything is created: a later start would fail for the same

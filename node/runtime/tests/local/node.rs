@@ -268,6 +268,7 @@ pub(crate) fn default_config(sandbox: &str, image: &str) -> ContainerConfig {
         termination_message_path: "/dev/termination-log".to_owned(),
         stop_signal: None,
         processes_of: None,
+        devices: runtime_contract::ContainerDevices::default(),
         wasm: WasmConfig::default(),
         client: None,
     }

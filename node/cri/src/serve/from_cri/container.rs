@@ -70,6 +70,7 @@ pub(in crate::serve) fn container(
         termination_message_path: String::new(),
         stop_signal: None,
         processes_of: None,
+        devices: runtime_contract::ContainerDevices::default(),
         wasm: WasmConfig {
             port: Some(ports.first().copied().unwrap_or(DEFAULT_WASM_PORT)),
             grants: Grants { listen_ports: ports.clone(), ..Grants::default() },

@@ -55,6 +55,7 @@ fn container(command: &[&str], args: &[&str]) -> ContainerConfig {
         termination_message_path: "/dev/termination-log".to_owned(),
         stop_signal: None,
         processes_of: None,
+        devices: runtime_contract::ContainerDevices::default(),
         wasm: WasmConfig::default(),
         client: None,
     }

@@ -1,0 +1,156 @@
+//! Volumes of CSI drivers: the node's side of attaching, staging and publishing them, and of the reverse steps.
+//!
+//! Each step is recorded on disk before its call, and forgotten only after the reverse call has succeeded. All steps for
+//! one volume are serialized, and none waits for another volume.
+
+mod attachment;
+mod driver;
+mod maintenance;
+mod mount;
+mod records;
+mod requests;
+mod unmount;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use api::storage::{CsiSource, sha256_hex};
+use node_plugins::{Code, Status};
+use runtime_contract::KeyedLocks;
+use runtime_contract::runfile::RunFileError;
+use tokio::sync::watch;
+use tokio_util::sync::DropGuard;
+
+use crate::cluster::ClusterError;
+use crate::kubelet_dir::{CSI_PLUGIN, volume_path};
+use crate::usage::FsStats;
+use crate::volumes::ownership::FsGroup;
+use driver::Driver;
+pub(crate) use driver::{register, unregister};
+pub(crate) use maintenance::maintain;
+pub(crate) use mount::{Purpose, mount};
+use records::VolumeRecord;
+pub(crate) use unmount::release_pod;
+
+/// Directory of the staged volumes, inside the kubelet directory.
+const STAGING_ROOT: &str = "plugins/kubernetes.io/csi";
+
+/// A step that has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CsiError {
+    #[error("driver name {0} not found in the list of registered CSI drivers: check that its pod runs on this node")]
+    NotRegistered(String),
+    #[error("{call}: rpc error: code = {:?} desc = {}", status.code(), status.message())]
+    Call {
+        call: &'static str,
+        #[source]
+        status: Status,
+    },
+    #[error("the volume is not attached to this node: {0}")]
+    NotAttached(String),
+    #[error("{0}")]
+    Refused(String),
+    #[error(transparent)]
+    Api(#[from] ClusterError),
+    #[error("{0}")]
+    Node(#[from] io::Error),
+    #[error("{0}")]
+    Record(#[from] RunFileError),
+}
+
+impl CsiError {
+    /// Whether the driver has refused a call, so that it certainly has no effect, also not later.
+    fn is_final(&self) -> bool {
+        let uncertain =
+            [Code::Cancelled, Code::DeadlineExceeded, Code::Unavailable, Code::ResourceExhausted, Code::Aborted];
+        // A status with a cause comes from the transport, not from the driver.
+        matches!(self, Self::Call { status, .. }
+            if !uncertain.contains(&status.code()) && std::error::Error::source(status).is_none())
+    }
+}
+
+/// A CSI volume as one pod uses it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CsiVolume {
+    /// Name of the PersistentVolume, or of the pod's inline volume.
+    pub name: String,
+    /// Name of the claim; `None` for an inline volume.
+    pub claim: Option<String>,
+    pub source: CsiSource,
+    pub access_mode: String,
+    pub mount_options: Vec<String>,
+    pub is_block: bool,
+    pub read_only: bool,
+    /// The pod's `fsGroup`.
+    pub group: Option<FsGroup>,
+}
+
+impl CsiVolume {
+    /// Returns the path at which it is published for a pod, relative to the kubelet directory.
+    pub(crate) fn target(&self, uid: &str) -> PathBuf {
+        if self.is_block {
+            [STAGING_ROOT, "volumeDevices/publish", &self.name, uid].iter().collect()
+        } else {
+            volume_path(uid, CSI_PLUGIN, &self.name).join("mount")
+        }
+    }
+
+    /// Returns the path at which it is staged, relative to the kubelet directory.
+    fn staging(&self) -> PathBuf {
+        if self.is_block {
+            [STAGING_ROOT, "volumeDevices/staging", &self.name].iter().collect()
+        } else {
+            [STAGING_ROOT, &self.source.driver, &sha256_hex(&[&self.source.handle]), "globalmount"].iter().collect()
+        }
+    }
+}
+
+/// A volume that the node may have used.
+#[derive(Debug, Default)]
+struct VolumeState {
+    record: VolumeRecord,
+    /// The staging and target paths for which this process has seen a call succeed, and whether each was mounted then.
+    confirmed: BTreeMap<PathBuf, bool>,
+    stats: Option<FsStats>,
+}
+
+/// The node's CSI drivers and volumes.
+#[derive(Debug, Default)]
+pub(crate) struct CsiVolumes {
+    /// Directory of the records.
+    dir: PathBuf,
+    drivers: watch::Sender<BTreeMap<String, Arc<Driver>>>,
+    /// Volumes by their unique name.
+    volumes: Mutex<BTreeMap<String, VolumeState>>,
+    locks: KeyedLocks<String>,
+    /// Handles that stop the maintenance of publications, by the uid of the pod and the target path.
+    maintained: Mutex<BTreeMap<(String, PathBuf), DropGuard>>,
+}
+
+impl CsiVolumes {
+    fn volumes(&self) -> MutexGuard<'_, BTreeMap<String, VolumeState>> {
+        self.volumes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn maintained(&self) -> MutexGuard<'_, BTreeMap<(String, PathBuf), DropGuard>> {
+        self.maintained.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the uids of the pods that may have volumes.
+    pub(crate) fn pods(&self) -> Vec<String> {
+        let volumes = self.volumes();
+        volumes.values().flat_map(|volume| volume.record.publications.values()).map(|used| used.pod.clone()).collect()
+    }
+
+    /// Returns the usage that the driver has last reported for a volume.
+    pub(crate) fn stats(&self, volume: &CsiVolume) -> Option<FsStats> {
+        self.volumes().get(&volume.source.unique_name())?.stats
+    }
+}
+
+/// Returns the file that describes the volume of a staging or target path. Some drivers and backup agents read it.
+fn description_file(path: &Path) -> PathBuf {
+    path.with_file_name("vol_data.json")
+}

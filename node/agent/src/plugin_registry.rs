@@ -1,0 +1,139 @@
+//! Finds CSI drivers and device plugins by their sockets in `plugins_registry`.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube::Client;
+use node_plugins::registration::registration_client::RegistrationClient;
+use node_plugins::registration::{InfoRequest, PluginInfo, RegistrationStatus};
+use node_plugins::{Response, Status};
+use seam::{Seam, Task};
+
+use crate::context::Context;
+use crate::kubelet_dir::PLUGIN_REGISTRY;
+use crate::pods::Pods;
+use crate::{csi, devices};
+
+/// Interval at which the directory is read.
+const SCAN_INTERVAL: Duration = Duration::from_millis(500);
+/// Timeout of the calls of a registration.
+pub(crate) const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// First and longest wait before a failed registration is tried again.
+const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
+
+/// A plugin that cannot be registered.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RegistrationError {
+    #[error("call the plugin: {}", .0.message())]
+    Call(#[from] Status),
+    #[error("record the plugin in the API: {0}")]
+    Api(#[from] Box<kube::Error>),
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// Waits for a plugin's response.
+pub(crate) async fn call<T>(
+    seam: &Seam,
+    timeout: Duration,
+    request: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, Status> {
+    let late = |_| Status::deadline_exceeded(format!("no response within {timeout:?}"));
+    Ok(seam.timeout(timeout, request).await.map_err(late)??.into_inner())
+}
+
+/// Serves and watches the kubelet directory, from the moment that something needs it.
+pub(crate) async fn run(context: Arc<Context>, pods: Arc<Pods>, client: Client) {
+    context.kubelet_dir.ready().await;
+    futures::join!(Box::pin(watch_sockets(&context, client)), Box::pin(devices::serve(&context, pods)));
+}
+
+/// Inode and change time of a socket, which tell it from an earlier one of the same name.
+type SocketIdentity = (u64, i64, i64);
+
+fn list_sockets(directory: &Path) -> BTreeMap<PathBuf, SocketIdentity> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+    let sockets = visible.filter_map(|entry| {
+        let file = entry.metadata().ok().filter(|file| file.file_type().is_socket())?;
+        Some((entry.path(), (file.ino(), file.ctime(), file.ctime_nsec())))
+    });
+    sockets.collect()
+}
+
+async fn watch_sockets(context: &Arc<Context>, client: Client) {
+    let directory = context.kubelet_dir.join(PLUGIN_REGISTRY);
+    let mut known: BTreeMap<PathBuf, (SocketIdentity, Task)> = BTreeMap::new();
+    loop {
+        let found = list_sockets(&directory);
+        let outdated: Vec<_> =
+            known.extract_if(.., |socket, (identity, _)| found.get(socket) != Some(identity)).collect();
+        for (socket, (_, task)) in outdated {
+            task.abort();
+            task.ended().await;
+            csi::unregister(context, &client, &socket, found.contains_key(&socket)).await;
+        }
+
+        for (socket, identity) in found {
+            known.entry(socket).or_insert_with_key(|socket| {
+                let registration = keep_registering(Arc::clone(context), client.clone(), socket.clone());
+                (identity, context.seam.spawn("plugin registration", registration))
+            });
+        }
+        devices::expire_resources(context).await;
+        context.seam.sleep(SCAN_INTERVAL).await;
+    }
+}
+
+async fn keep_registering(context: Arc<Context>, client: Client, socket: PathBuf) {
+    let (mut wait, longest_wait) = RETRY;
+    while let Err(error) = register(&context, &client, &socket).await {
+        tracing::warn!(%error, socket = %socket.display(), "cannot register a plugin; retrying");
+        context.seam.sleep(wait).await;
+        wait = longest_wait.min(wait * 2);
+    }
+}
+
+async fn register(context: &Arc<Context>, client: &Client, socket: &Path) -> Result<(), RegistrationError> {
+    let mut plugin = RegistrationClient::new(node_plugins::connect(socket));
+    let info = call(&context.seam, REGISTRATION_TIMEOUT, plugin.get_info(InfoRequest {})).await?;
+
+    let outcome = accept(context, client, socket, info).await;
+    // A registrar exits when it hears of a failure, which an outage of the API does not justify.
+    if !matches!(outcome, Err(RegistrationError::Api(_))) {
+        let error = outcome.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        let status = RegistrationStatus { plugin_registered: outcome.is_ok(), error };
+        call(&context.seam, REGISTRATION_TIMEOUT, plugin.notify_registration_status(status)).await?;
+    }
+    outcome
+}
+
+async fn accept(
+    context: &Arc<Context>,
+    client: &Client,
+    socket: &Path,
+    info: PluginInfo,
+) -> Result<(), RegistrationError> {
+    let endpoint = match info.endpoint.trim_start_matches("unix://") {
+        "" => socket.to_owned(),
+        path => context.kubelet_dir.translate(Path::new(path)).unwrap_or_else(|| path.into()),
+    };
+    let supports = |wanted: fn(&str) -> bool| info.supported_versions.iter().any(|version| wanted(version));
+
+    match info.r#type.as_str() {
+        "CSIPlugin" if supports(|version| version.trim_start_matches('v').starts_with("1.")) => {
+            csi::register(context, client, info.name, socket, endpoint).await
+        }
+        "DevicePlugin" if supports(|version| version == devices::API_VERSION) => {
+            Ok(devices::register(context, info.name, endpoint)?)
+        }
+        other => Err(RegistrationError::Refused(format!(
+            "this node supports CSI 1 and device plugins of {}, but not {other} {:?}",
+            devices::API_VERSION,
+            info.supported_versions
+        ))),
+    }
+}

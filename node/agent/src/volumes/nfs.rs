@@ -1,0 +1,69 @@
+//! `nfs` volumes. As in the kubelet, the machine's `mount.nfs` negotiates the version and understands the options.
+
+use std::io;
+use std::net::Ipv6Addr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::storage::NfsSource;
+
+use super::programs;
+use crate::context::Context;
+use crate::kubelet_dir::create_directories;
+use crate::steps::blocking;
+
+/// Timeout of a mount.
+const TIMEOUT: Duration = Duration::from_mins(1);
+const PACKAGE: &str = "nfs-common (Debian, Ubuntu) or nfs-utils";
+
+/// The mount of an export for one pod.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct NfsMount {
+    pub source: NfsSource,
+    pub options: Vec<String>,
+    /// Mount point, relative to the kubelet directory.
+    pub target: PathBuf,
+}
+
+impl NfsMount {
+    /// Mounts the export, unless it is mounted. The server is not asked in that case, so it may be down.
+    pub(crate) async fn mount(&self, context: &Arc<Context>) -> io::Result<()> {
+        // The containers of a pod start concurrently.
+        let _mounting = context.nfs_mounts.lock(&self.target).await;
+        if self.is_mounted(context).await? {
+            return Ok(());
+        }
+
+        programs::command("mount.nfs", PACKAGE)?;
+        let mut command = programs::command("mount", "util-linux")?;
+        let target = context.kubelet_dir.join(&self.target);
+        command.args(["-t", "nfs", "-o", &self.options(), "--source", &self.export(), "--target"]).arg(&target);
+        blocking(move || create_directories(&target)).await?;
+
+        let mut command = tokio::process::Command::from(command);
+        let output = context.seam.timeout(TIMEOUT, command.kill_on_drop(true).output()).await;
+        let late =
+            |_| io::Error::new(io::ErrorKind::TimedOut, format!("the server has not responded within {TIMEOUT:?}"));
+        programs::check("mount".as_ref(), &output.map_err(late)??)?;
+        if self.is_mounted(context).await? { Ok(()) } else { Err(io::Error::other("mount has not mounted anything")) }
+    }
+
+    async fn is_mounted(&self, context: &Arc<Context>) -> io::Result<bool> {
+        let (context, target) = (Arc::clone(context), self.target.clone());
+        blocking(move || context.kubelet_dir.is_mounted(&target)).await
+    }
+
+    /// Returns `SERVER:PATH`.
+    pub(crate) fn export(&self) -> String {
+        let NfsSource { server, path, .. } = &self.source;
+        if server.parse::<Ipv6Addr>().is_ok() { format!("[{server}]:{path}") } else { format!("{server}:{path}") }
+    }
+
+    /// The node repeats failed mounts itself. A helper that continued in the background would mount after the pod's end.
+    fn options(&self) -> String {
+        let requested = self.options.iter().flat_map(|list| list.split(',')).map(str::trim);
+        let kept = requested.filter(|option| !option.is_empty() && *option != "bg" && !option.starts_with("retry="));
+        kept.chain(["retry=0"]).chain(self.source.read_only.then_some("ro")).collect::<Vec<_>>().join(",")
+    }
+}
