@@ -163,11 +163,12 @@ fn a_volume_is_attached_staged_once_published_for_each_pod_expanded_and_released
 
     // The driver's resizer has grown the disk.
     kubectl.ok(&["patch", "pv/data", "-p", "{\"spec\": {\"capacity\": {\"storage\": \"2Gi\"}}}"]);
-    let pending =
-        json!({"status": {"conditions": [{"type": "FileSystemResizePending", "status": "True"}]}}).to_string();
+    let conditions = json!([{"type": "FileSystemResizePending", "status": "True"}]);
+    let status = json!({"conditions": conditions, "allocatedResourceStatuses": {"storage": "NodeResizePending"}});
+    let pending = json!({"status": status}).to_string();
     kubectl.ok(&["patch", "pvc/data", "--subresource=status", "-p", &pending]);
     storage.wait_for("pvc/data", ".status.capacity.storage", "2Gi");
-    assert!(!field(kubectl, "pvc/data", ".status").contains("FileSystemResizePending"));
+    assert!(!field(kubectl, "pvc/data", ".status").contains("ResizePending"));
 
     let guest = format!(
         "{{name: main, image: '{}', args: [x, cat=/data/starts], volumeMounts: [{{name: v, mountPath: /data}}]}}",

@@ -131,9 +131,8 @@ fn refuse_pod_status(node: &str, object: &Value, old: &Value) -> Option<String> 
 fn refuse_claim_status(node: &str, object: &Value, old: &Value) -> Option<String> {
     let [new, old] = [object, old].map(|claim| {
         let mut rest = claim.clone();
-        for (part, fields) in
-            [("status", ["capacity", "conditions"]), ("metadata", ["resourceVersion", "managedFields"])]
-        {
+        let status = ["capacity", "conditions", "allocatedResources", "allocatedResourceStatuses"];
+        for (part, fields) in [("status", &status[..]), ("metadata", &["resourceVersion", "managedFields"])] {
             let part = rest.get_mut(part).and_then(Value::as_object_mut);
             part.into_iter().for_each(|part| part.retain(|name, _| !fields.contains(&name.as_str())));
         }
