@@ -269,12 +269,11 @@ impl<'a> ResourceRequest<'a> {
         if body.is_empty() {
             return DeleteOptions::of(self.query, None);
         }
-        let (body, _) = body::decode_object(
-            DecodeTarget::of("", "v1", "DeleteOptions"),
-            self.headers,
-            body,
-            FieldValidation::Ignore,
-        )?;
+        // Typed clients of custom resources send the options in their own group, which the schema does not know.
+        let (group, version) = (&*self.target.kind.group, &*self.target.kind.version);
+        let core = DecodeTarget::of("", "v1", "DeleteOptions");
+        let decode = |target| body::decode_object(target, self.headers, body, FieldValidation::Ignore);
+        let (body, _) = decode(core).or_else(|error| decode(DecodeTarget { group, version, ..core }).or(Err(error)))?;
         DeleteOptions::of(self.query, Some(&body))
     }
 

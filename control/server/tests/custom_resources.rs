@@ -129,6 +129,21 @@ async fn objects_keep_being_served_after_the_storage_version_changes() {
 }
 
 #[tokio::test]
+async fn delete_options_may_be_in_the_group_of_the_resource() {
+    let cluster = start(&ships()).await;
+    ok(cluster.admin.post(SHIPS, &ship(SHIPS, "argo", &json!({}))).await);
+    let delete = async |mut options: Value| {
+        options["apiVersion"] = "example.com/v1".into();
+        options["kind"] = "DeleteOptions".into();
+        let headers = [("content-type", "application/json")];
+        cluster.admin.request(Method::DELETE, &format!("{SHIPS}/argo"), &headers, options.to_string()).await.0
+    };
+    assert_eq!(delete(json!({"preconditions": {"uid": "another"}})).await, 409);
+    assert_eq!(delete(json!({})).await, 200);
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn watches_end_when_the_definition_changes_or_is_deleted() {
     let cluster = start(&ships()).await;
     let admin = &cluster.admin;
