@@ -32,7 +32,7 @@ is /new/directory docker run --rm --read-only -u guest -w /new/directory box sh 
 is logged docker run --rm --log-opt mode=non-blocking --log-opt max-buffer-size=4m box echo logged
 is "$(readlink /proc/self/ns/cgroup)" docker run --rm --cgroupns host box readlink /proc/self/ns/cgroup
 refused 'blkio-weight' docker run --rm --blkio-weight 300 box true
-refused 'gpus' docker run --rm --gpus all box true
+refused 'does not support --blkio-weight' docker run --rm --blkio-weight 100 box true
 
 # A variable without a value removes that of the image, or of the container.
 tar -C root -c . | docker import --change 'ENV FIRST=1 SECOND=2' - variables

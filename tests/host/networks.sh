@@ -38,7 +38,7 @@ for kind in nfs smb; do
     eventually '^seed$' docker run --rm -v $kind:/seeded box sh -c 'echo written > /seeded/new; cat /seeded/file'
     is written cat /srv/$kind/new
 done
-exits 1 findmnt --types nfs4,cifs
+exits 1 grep -E ' (nfs4|cifs) ' /proc/mounts
 quiet docker volume create -o type=cifs -o o=username=user,password=wrong -o device=//guest/share denied
 refused 'cannot mount //guest/share as volume denied: Permission denied' docker run --rm -v denied:/data box true
 quiet docker volume rm nfs smb denied

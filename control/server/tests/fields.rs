@@ -19,6 +19,12 @@ const NOT_CONSUMED: &[&str] = &[
     "LeaseSpec",
     "Endpoint.deprecatedTopology",
     "NodeSpec.providerID",
+    // Read by the sidecars of CSI drivers.
+    "CSIPersistentVolumeSource.controllerExpandSecretRef",
+    "CSIPersistentVolumeSource.controllerPublishSecretRef",
+    "VolumeAttachmentSource.inlineVolumeSpec",
+    // Only of use with `seLinuxOptions`, which cause a warning.
+    "CSIDriverSpec.seLinuxMount",
     // Interpreted by the rules of their kind.
     "CustomResourceDefinitionSpec",
     "JobSpec.manualSelector",

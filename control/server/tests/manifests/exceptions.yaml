@@ -22,9 +22,3 @@
     - {op: replace, path: /warnings/9, value: 'spec.volumeClaimTemplates[0].spec.resources.limits[storage]: fractional byte value "2500m" is invalid, must be an integer'}
     - {op: replace, path: /changed/8, value: 'spec.volumeClaimTemplates[0].spec.resources.requests[storage]: fractional byte value "1500m" is invalid, must be an integer'}
     - {op: replace, path: /changed/9, value: 'spec.volumeClaimTemplates[0].spec.resources.limits[storage]: fractional byte value "2500m" is invalid, must be an integer'}
-- why: unsupported fields carry a warning
-  manifests:
-    pod-old-volumes:
-    - {op: add, path: /warnings/0, value: "spec.volumes[22].csi is stored, but nodes cannot use CSI drivers"}
-    csi-driver:
-    - {op: add, path: /warnings/0, value: "spec is stored, but nodes cannot use CSI drivers"}

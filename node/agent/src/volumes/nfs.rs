@@ -35,18 +35,22 @@ impl NfsMount {
             return Ok(());
         }
 
-        programs::command("mount.nfs", PACKAGE)?;
-        let mut command = programs::command("mount", "util-linux")?;
+        if self.source.server.starts_with('-') {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "the server's name is invalid"));
+        }
+
+        // If `mount` started the helper, that would outlive a timeout.
+        let mut command = programs::command("mount.nfs", PACKAGE)?;
         let target = context.kubelet_dir.join(&self.target);
-        command.args(["-t", "nfs", "-o", &self.options(), "--source", &self.export(), "--target"]).arg(&target);
+        command.arg(self.export()).arg(&target).args(["-o", &self.options()]);
         blocking(move || create_directories(&target)).await?;
 
         let mut command = tokio::process::Command::from(command);
         let output = context.seam.timeout(TIMEOUT, command.kill_on_drop(true).output()).await;
         let late =
             |_| io::Error::new(io::ErrorKind::TimedOut, format!("the server has not responded within {TIMEOUT:?}"));
-        programs::check("mount".as_ref(), &output.map_err(late)??)?;
-        if self.is_mounted(context).await? { Ok(()) } else { Err(io::Error::other("mount has not mounted anything")) }
+        programs::check("mount.nfs".as_ref(), &output.map_err(late)??)?;
+        if self.is_mounted(context).await? { Ok(()) } else { Err(io::Error::other("nothing was mounted")) }
     }
 
     async fn is_mounted(&self, context: &Arc<Context>) -> io::Result<bool> {

@@ -19,7 +19,7 @@ fn zero_values_of_unsupported_fields_are_accepted() {
 fn options_that_cannot_be_honoured_are_refused_by_name() {
     for (host_config, name) in [
         (json!({"blkioweight": 10}), "--blkio-weight"),
-        (json!({"DeviceRequests": [{"Driver": "other"}]}), "DeviceRequests"),
+        (json!({"DeviceRequests": [{"Driver": "other"}]}), "the device driver"),
         (json!({"CgroupParent": "/limited"}), "--cgroup-parent"),
         (json!({"IpcMode": "none"}), "--ipc=none"),
         (json!({"SecurityOpt": ["label=type:svirt"]}), "--security-opt label=type:svirt"),
