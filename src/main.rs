@@ -39,6 +39,7 @@ fn run() -> anyhow::Result<ExitCode> {
         Some(roles::launch::SERVER) => return run_with_log(roles::server::run).map(success),
         Some(roles::launch::NODE) => return run_with_log(roles::node::run).map(success),
         Some(roles::launch::JANITOR) => return roles::janitor::run().map(success),
+        Some(roles::launch::VOLUME_BACKUP) => return roles::backup::volume_schedule::run().map(success),
         Some(roles::cni::ROLE) => return roles::cni::run(),
         _ => {}
     }
@@ -68,6 +69,7 @@ fn run() -> anyhow::Result<ExitCode> {
         Command::User(user) => {
             run_client_command(&user.target(), privileges, async |client| commands::user::run(client, &user).await)
         }
+        Command::Backup(backup) if backup.volumes => commands::backup::save_with_volumes(&backup, privileges),
         Command::Backup(backup) => single_threaded_runtime()?.block_on(commands::backup::save(&backup, privileges)),
         Command::Restore(restore) => commands::backup::restore(&restore, privileges),
         Command::Recover(recover) => commands::recover::run(&recover, privileges),
@@ -115,12 +117,19 @@ fn run_plugin(plugin: &Plugin, privileges: Privileges) -> anyhow::Result<ExitCod
     replayed.map(success)
 }
 
-/// Runs a command about PersistentVolumes.
+/// Runs a command about volumes.
 fn run_volume(command: &VolumeCommand, privileges: Privileges) -> anyhow::Result<()> {
-    let VolumeCommand::AcceptLoss(options) = command;
-    run_in_context(&options.target, &options.context, privileges, async |client| {
-        cli::volume::accept_loss(client, options).await
-    })
+    match command {
+        VolumeCommand::Backups(options) => commands::volume::list_backups(options),
+        VolumeCommand::Restore(options) => commands::volume::restore(options, privileges),
+        VolumeCommand::Move(options) => commands::volume::move_volumes(options, privileges),
+        VolumeCommand::Cancel(options) => commands::volume::cancel(options, privileges),
+        VolumeCommand::AcceptLoss(options) => {
+            run_in_context(&options.target, &options.context, privileges, async |client| {
+                cli::volume::accept_loss(client, options).await
+            })
+        }
+    }
 }
 
 /// Returns the exit code of a command that has none of its own.

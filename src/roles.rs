@@ -72,6 +72,7 @@ pub(crate) mod registry_login;
 pub(crate) mod wasm_compiler;
 pub(crate) mod cri;
 pub(crate) mod docker;
+mod docker_volumes;
 pub(crate) mod remote_runtime;
 pub(crate) mod cni;
 

@@ -4,7 +4,7 @@ mod artifacts;
 mod backends;
 mod compiled_code;
 mod composition;
-mod default_store;
+pub(crate) mod default_store;
 mod files;
 mod grants;
 mod http;

@@ -2,6 +2,6 @@
 
 mod autoscaling;
 mod controllers;
-mod postgres_application;
+pub(crate) mod postgres_application;
 mod running_pods;
 pub(crate) mod scheduling;

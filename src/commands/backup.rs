@@ -1,4 +1,4 @@
-//! `backup` and `restore`: writes every object of a cluster to a file, and creates a new cluster from it.
+//! `backup` and `restore`: write a cluster to a file or a repository, and create a new cluster from it.
 
 mod cluster_settings;
 
@@ -6,13 +6,20 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
-use cli::arguments::{Backup, Restore, Target};
+use backup_repository::Repository;
+use cli::arguments::{Backup, KubeContext, Restore, Target};
 use cli::progress::Progress;
 use runtime_contract::privileges::Privileges;
 use seam::Seam;
 use store::StoreConfig;
+use tempfile::NamedTempFile;
 
+use super::volume;
+use crate::roles::backup::cluster::background_runtime;
 use crate::roles::backup::encryption::Passphrase;
+use crate::roles::backup::inventory::{CLUSTER_FILE, check_pattern};
+use crate::roles::backup::location::RepositoryLocation;
+use crate::roles::backup::volumes::VolumeBackup;
 use crate::roles::backup::{self, BackupFile, describe};
 use crate::roles::instance::Instance;
 use crate::roles::private_files::private_dir;
@@ -21,6 +28,8 @@ use crate::roles::up::hand_over;
 
 /// Writes a backup. The file appears only when it is complete.
 pub(crate) async fn save(options: &Backup, privileges: Privileges) -> anyhow::Result<()> {
+    let is_bucket = RepositoryLocation::is_repository(&options.file) && !options.file.is_dir();
+    anyhow::ensure!(!is_bucket, "only a backup with --volumes can be written to a bucket");
     check_destination(&options.file, &[options.passphrase_file.as_deref(), options.kubeconfig.as_deref()])?;
     let passphrase = options.passphrase_file.as_deref().map(Passphrase::read).transpose()?;
     let local = settings::default_data_dir(privileges).ok().map(|dir| dir.join("kubeconfig"));
@@ -31,6 +40,55 @@ pub(crate) async fn save(options: &Backup, privileges: Privileges) -> anyhow::Re
     let keys = if passphrase.is_some() { ", with keys and settings" } else { "" };
     Progress::new().print_line(&format!("{}: {}{keys}", options.file.display(), describe(&manifest)));
     Ok(())
+}
+
+/// Adds a backup with volumes to a repository.
+pub(crate) fn save_with_volumes(options: &Backup, privileges: Privileges) -> anyhow::Result<()> {
+    options.exclude.iter().try_for_each(|pattern| check_pattern(pattern)).context("--exclude")?;
+    let backup = VolumeBackup {
+        location: RepositoryLocation::parse(&options.file)?,
+        passphrase_file: options.passphrase_file.clone().context("--volumes needs --passphrase-file")?,
+        excluded: options.exclude.clone(),
+        retention: options.keep,
+    };
+
+    let target = Target { kubeconfig: options.kubeconfig.clone(), namespace: None };
+    let progress = Progress::new();
+    progress.print_line(&backup.run(&volume::connect(&target, &KubeContext::default(), privileges)?, &progress)?);
+    Ok(())
+}
+
+/// Copies the control plane's part of a backup out of a repository. The file is encrypted with the same passphrase.
+pub(super) fn extract_cluster_file(
+    repository: &mut Repository,
+    backup: &backup_repository::Backup,
+) -> anyhow::Result<NamedTempFile> {
+    let mut file = NamedTempFile::new().context("cannot create a temporary file")?;
+    repository.read_file(backup, CLUSTER_FILE, &mut file)?;
+    Ok(file)
+}
+
+/// If the backup to restore is in a repository, extracts its file. Also returns the command that restores its volumes.
+fn extract_from_repository(
+    options: &Restore,
+    passphrase: Option<&Passphrase>,
+) -> anyhow::Result<Option<(NamedTempFile, String)>> {
+    let location = options.file.display();
+    if !RepositoryLocation::is_repository(&options.file) {
+        anyhow::ensure!(options.backup.is_none(), "--backup chooses from a repository, and {location} is not one");
+        return Ok(None);
+    }
+    let (passphrase, passphrase_file) = passphrase.zip(options.passphrase_file.as_deref()).with_context(|| {
+        format!("{location} is not a backup file: to restore from a repository, pass --passphrase-file")
+    })?;
+
+    let runtime = background_runtime()?;
+    let mut repository = volume::open_repository(&options.file, passphrase, runtime.handle())?;
+    let backup = volume::find_backups(&repository, options.backup.as_deref())?.remove(0);
+    let choice = options.backup.as_ref().map(|id| format!(" --backup {id}")).unwrap_or_default();
+    let command =
+        format!("bireme volume restore {location} --passphrase-file {} -A{choice}", passphrase_file.display());
+    Ok(Some((extract_cluster_file(&mut repository, &backup)?, command)))
 }
 
 /// Refuses to replace a device or pipe with a backup, or a file that is among the command's inputs.
@@ -52,7 +110,9 @@ pub(super) fn check_destination(file: &Path, inputs: &[Option<&Path>]) -> anyhow
 pub(crate) fn restore(options: &Restore, privileges: Privileges) -> anyhow::Result<()> {
     let data = options.data_dir.clone().map_or_else(|| settings::default_data_dir(privileges), Ok)?;
     let passphrase = options.passphrase_file.as_deref().map(Passphrase::read).transpose()?;
-    let open = || BackupFile::open(&options.file, passphrase.as_ref());
+    let extracted = extract_from_repository(options, passphrase.as_ref())?;
+    let path = extracted.as_ref().map_or(options.file.as_path(), |(file, _)| file.path());
+    let open = || BackupFile::open(path, passphrase.as_ref());
     let file = open()?;
     let mut instance = Instance::open(&data, privileges)?;
     let _lock = instance.lock()?;
@@ -70,5 +130,8 @@ pub(crate) fn restore(options: &Restore, privileges: Privileges) -> anyhow::Resu
     progress.print_line(&format!("restored {}; start the cluster:", describe(&manifest)));
     progress.print_line(&format!("  bireme up --data-dir {}", data.display()));
     notes.iter().for_each(|note| progress.print_line(note));
+    if let Some((_, command)) = &extracted {
+        progress.print_line(&format!("then delete the nodes that are gone, and restore the volumes:\n  {command}"));
+    }
     Ok(())
 }

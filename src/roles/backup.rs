@@ -1,15 +1,20 @@
 //! Backup files, as `bireme backup` and the schedule of `up` download them from the API server.
 //!
 //! A file holds either the objects alone, in the format of [`store::backup`], or a [full backup](server::full_backup)
-//! inside the [`encryption`] of a passphrase.
+//! inside the [`encryption`] of a passphrase. A backup with [`volumes`] puts such a file into a repository, beside them.
 
+pub(crate) mod cluster;
 pub(crate) mod encryption;
 mod in_memory;
+pub(crate) mod inventory;
+pub(crate) mod location;
 pub(crate) mod metrics;
 mod retention;
 mod s3;
 pub(crate) mod schedule;
 pub(crate) mod settings;
+pub(crate) mod volume_schedule;
+pub(crate) mod volumes;
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Write};

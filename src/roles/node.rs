@@ -163,9 +163,9 @@ async fn start(launch: &NodeLaunch) -> anyhow::Result<(agent::RunningAgent, Serv
         Some((networking, _)) => Arc::clone(networking) as _,
         None => Arc::new(HostNetwork::new(launch.addresses.clone())),
     };
-    let agent =
-        Agent::start(agent_config(launch, image_dir)?, Arc::clone(&runtime), Arc::clone(&networking), Seam::real())
-            .await;
+    let config = agent_config(launch, image_dir)?;
+    let docker_volumes = config.docker_volumes.clone();
+    let agent = Agent::start(config, Arc::clone(&runtime), Arc::clone(&networking), Seam::real()).await;
     let agent = agent.context("cannot start the node agent")?;
     let mut host_tasks = JoinSet::new();
     if let Some((networking, firewall)) = root_network {
@@ -184,6 +184,9 @@ async fn start(launch: &NodeLaunch) -> anyhow::Result<(agent::RunningAgent, Serv
         (Some(_), None) => anyhow::bail!("docker: the engine needs root and the node's own runtime"),
         (None, _) => None,
     };
+    if let Some((handle, engine)) = docker_volumes.zip(docker.as_ref()) {
+        handle.connect(super::docker_volumes::EngineVolumeStore(engine.volumes()));
+    }
     Ok((agent, Servers { _registry: registry, _cri: cri, docker, _host_tasks: host_tasks }))
 }
 
@@ -197,6 +200,7 @@ fn agent_config(launch: &NodeLaunch, image_dir: PathBuf) -> anyhow::Result<Agent
         kubeconfig: launch.identity.kubeconfig.clone(),
         dir: launch.instance.node_dir().join("pods"),
         volume_dir: launch.instance.node_dir().join("volumes"),
+        docker_volumes: launch.docker.as_ref().map(|_| agent::DockerVolumes::default()),
         listen: SocketAddr::new(address, agent::KUBELET_PORT),
         serving_cert_pem: launch.identity.serving_certificate.clone(),
         serving_key_pem: launch.identity.serving_key.clone(),

@@ -2,6 +2,8 @@
 
 mod bucket;
 mod rebuild;
+mod single_node;
+mod volumes;
 
 use std::fs;
 use std::process::{Command, Output};

@@ -22,6 +22,11 @@ pub(crate) const OPEN_FILES: u32 = 1024;
 /// A configuration file in the cluster's folder.
 const SETTINGS: &str = "up.yaml";
 
+fn write_settings(folder: &Path, settings: &str) {
+    let head = "apiVersion: bireme.dev/v1alpha1\nkind: UpConfiguration\n";
+    fs::write(folder.join(SETTINGS), format!("{head}{settings}")).unwrap();
+}
+
 /// Lifetime of the cluster's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StateLifetime {
@@ -61,10 +66,12 @@ impl Cluster {
 
     /// Starts a durable cluster with a configuration file, whose settings may name paths in the cluster's folder.
     pub(crate) fn configured(settings: impl FnOnce(&Path) -> String) -> Self {
-        Self::start_prepared(StateLifetime::Durable, None, |folder| {
-            let head = "apiVersion: bireme.dev/v1alpha1\nkind: UpConfiguration\n";
-            fs::write(folder.join(SETTINGS), format!("{head}{}", settings(folder))).unwrap();
-        })
+        Self::start_prepared(StateLifetime::Durable, None, |folder| write_settings(folder, &settings(folder)))
+    }
+
+    /// Replaces the configuration file for the next start.
+    pub(crate) fn configure(&self, settings: &str) {
+        write_settings(self.folder(), settings);
     }
 
     fn start_with(lifetime: StateLifetime, user: Option<u32>) -> Self {

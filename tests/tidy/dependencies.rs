@@ -18,6 +18,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("crypto", &[]),
     ("file-io", &[]),
     ("base2histogram", &[]),
+    ("dirs", &[]),
     ("registry-client", &["file-io", "crypto"]),
     ("api-client", &["streams", "api-wire", "crypto", "registry-client"]),
     ("cli", &["api", "api-client", "api-kinds", "api-wire"]),
@@ -28,6 +29,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("wasm", &["backends", "spin", "wasm-host", "wasm-types", "file-io"]),
     ("streams", &[]),
     ("node-plugins", &[]),
+    ("volume-transfer", &[]),
+    ("backup-repository", &["file-io", "volume-transfer"]),
     ("dockerfile", &["api"]),
     ("xtask", &[]),
     ("tidy", &[]),
@@ -94,6 +97,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "dns",
             "ingress",
             "streams",
+            "volume-transfer",
             "file-io",
         ],
     ),
@@ -102,7 +106,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
 const PURE: [&str; 6] = ["api", "api-wire", "api-kinds", "scheduler", "controllers", "dockerfile"];
 const SIDE_EFFECTS: [&str; 6] = ["tokio", "hyper", "redb", "openraft", "rand", "socket2"];
 /// External packages, by the start of their names, with the only packages of the workspace that may use them.
-const WRAPPED: [(&str, &[&str]); 4] = [
+const WRAPPED: [(&str, &[&str]); 5] = [
+    ("rustic", &["backup-repository"]),
     ("openraft", &["store"]),
     ("redb", &["store"]),
     ("wasmtime", &["wasm", "wasm-host"]),

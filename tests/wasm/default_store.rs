@@ -14,12 +14,12 @@ use crate::support::unused_port::unused_port;
 use crate::support::wait::{self, LIMIT};
 use crate::support::{http, kernel, repository};
 
-const IMAGE: &str = "storage-http:test";
-pub(super) const STORE: &str = "pod/bireme-store-0";
-pub(super) const PORT: u16 = 8080;
+pub(crate) const IMAGE: &str = "storage-http:test";
+pub(crate) const STORE: &str = "pod/bireme-store-0";
+pub(crate) const PORT: u16 = 8080;
 
 /// Metadata and specification of a pod that may use the default store, and meets the standard `restricted`.
-pub(super) fn pod_template(name: &str, image: &str, port: u16, fields: &str) -> String {
+pub(crate) fn pod_template(name: &str, image: &str, port: u16, fields: &str) -> String {
     format!(
         "metadata: {{name: {name}, labels: {{app: {name}}}, annotations: \
            {{wasm.bireme.dev/key-value.app: default, wasm.bireme.dev/blobs.app: files}}}}, \
@@ -29,12 +29,12 @@ pub(super) fn pod_template(name: &str, image: &str, port: u16, fields: &str) -> 
     )
 }
 
-pub(super) fn pod(name: &str, image: &str, port: u16, fields: &str) -> String {
+pub(crate) fn pod(name: &str, image: &str, port: u16, fields: &str) -> String {
     format!("{{apiVersion: v1, kind: Pod, {}}}", pod_template(name, image, port, fields))
 }
 
 /// The Deployment `web`, whose replicas run on different nodes. `revision` changes its template.
-fn deployment(replicas: usize, revision: u32) -> String {
+pub(crate) fn deployment(replicas: usize, revision: u32) -> String {
     let fields = format!(
         "terminationGracePeriodSeconds: {revision}, affinity: {{podAntiAffinity: \
          {{requiredDuringSchedulingIgnoredDuringExecution: \
@@ -48,7 +48,7 @@ fn deployment(replicas: usize, revision: u32) -> String {
 }
 
 #[track_caller]
-pub(super) fn wait_for(kubectl: &Kubectl, object: &str, path: &str, condition: impl Fn(&str) -> bool) -> String {
+pub(crate) fn wait_for(kubectl: &Kubectl, object: &str, path: &str, condition: impl Fn(&str) -> bool) -> String {
     kubectl.wait_for_field(object, path, LIMIT, condition).unwrap_or_else(|last| {
         panic!("{object}: {path} is still {last:?}\n{}", kubectl.run(&["describe", "pods,statefulsets"]))
     })
@@ -56,7 +56,7 @@ pub(super) fn wait_for(kubectl: &Kubectl, object: &str, path: &str, condition: i
 
 /// Waits for the replicas of `web`, and returns their addresses.
 #[track_caller]
-fn replicas(kubectl: &Kubectl, count: usize) -> Vec<String> {
+pub(crate) fn replicas(kubectl: &Kubectl, count: usize) -> Vec<String> {
     wait_for(kubectl, "deployment/web", ".status.readyReplicas", |ready| ready == count.to_string());
     let addresses = kubectl.ok(&["get", "pods", "-l", "app=web", "-o", "jsonpath={.items[*].status.podIP}"]);
     addresses.split(' ').map(str::to_owned).collect()
@@ -74,7 +74,7 @@ fn outcome(response: &str) -> String {
 }
 
 /// A client of the guest in the network of a node.
-pub(super) struct Client(pub(super) Netns, pub(super) u16);
+pub(crate) struct Client(pub(crate) Netns, pub(crate) u16);
 
 impl Client {
     fn get(&self, address: &str, path: &str) -> String {
@@ -83,7 +83,7 @@ impl Client {
 
     /// Waits until reading the counter gives an error that contains `part`.
     #[track_caller]
-    pub(super) fn expect_error(&self, address: &str, part: &str) {
+    pub(crate) fn expect_error(&self, address: &str, part: &str) {
         let read = || self.get(address, "/kv/get/default/count");
         assert!(wait::poll(LIMIT, || read().contains(part).then_some(())).is_some(), "{}", read());
     }
@@ -97,7 +97,7 @@ impl Client {
     }
 
     #[track_caller]
-    pub(super) fn increment(&self, address: &str) -> String {
+    pub(crate) fn increment(&self, address: &str) -> String {
         self.counter(address);
         self.get(address, "/kv/increment/default/count")
     }
@@ -113,7 +113,7 @@ fn kill_store(kubectl: &Kubectl) {
 }
 
 #[test]
-fn replicas_on_two_nodes_share_a_durable_store_that_others_cannot_see() {
+pub(crate) fn replicas_on_two_nodes_share_a_durable_store_that_others_cannot_see() {
     let mut testbed = Testbed::with_nodes(1);
     let mut node = Node::new(&testbed.add_machine().1);
     let member = &testbed.control_plane.members[0];

@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use registry_client::{BlobStore, Digest};
 use serde_json::json;
 
 use crate::support::fixture::{Fixture, fixture};
@@ -12,8 +13,8 @@ use crate::support::tarball::{Entry, image_above};
 use crate::support::wait::LIMIT;
 use crate::support::{BIREME, repository, tool, wait};
 
-/// Gives the node an image of Debian's PostgreSQL that behaves like Docker's.
-fn provide_postgresql(fixture: &Fixture) {
+/// Builds an image of Debian's PostgreSQL that behaves like Docker's.
+pub(crate) fn postgresql_image(blobs: &BlobStore) -> Digest {
     let server = tool("postgresql/files.tar");
     let names = Command::new("tar").arg("--list").arg("--file").arg(&server).output().unwrap().stdout;
     let names = String::from_utf8(names).unwrap();
@@ -37,8 +38,12 @@ fn provide_postgresql(fixture: &Fixture) {
         "StopSignal": "SIGINT",
     });
     let files: Vec<Entry> = links.into_iter().chain(files).collect();
-    let digest = image_above(&fixture.images.blobs, fs::read(server).unwrap(), &files, &process);
-    let reference = fixture.images.publish("postgres", &digest);
+    image_above(blobs, fs::read(server).unwrap(), &files, &process)
+}
+
+/// Gives the node that image as `postgres:test`.
+fn provide_postgresql(fixture: &Fixture) {
+    let reference = fixture.images.publish("postgres", &postgresql_image(&fixture.images.blobs));
     for arguments in [vec!["pull", &reference], vec!["tag", &reference, "postgres:test"]] {
         let mut image = Command::new(BIREME);
         image.arg("image").args(arguments).arg("--kubeconfig").arg(fixture.cluster.kubeconfig());

@@ -20,6 +20,9 @@ pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<()> {
             .context("cannot install SeaweedFS, which needs micromamba in the PATH")?;
     }
 
+    crate::docker::fetch_clients(workspace).context("cannot fetch Docker's clients")?;
+    crate::tools::fetch_restic(workspace)?;
+
     let binary = debug_build::binary(workspace)?;
     let programs = debug_build::compile(workspace, Scope::Tests("backends"))?.tests;
     let unit_tests = programs.iter().find(|program| program.is_unit).context("the crate backends has no unit tests")?;

@@ -11,6 +11,8 @@ use crate::{packages, postgresql, process, redis, report};
 
 /// Linters for the workflows and for shell scripts.
 const LINTERS: [&str; 2] = ["actionlint=1.7.12", "shellcheck=0.11.0"];
+/// It checks and restores the repositories that Bireme writes.
+const RESTIC: &str = "restic=0.18.1";
 
 /// A program in a Python package of `kubectl.txt`.
 struct PackagedProgram {
@@ -103,8 +105,18 @@ pub(crate) fn fetch(workspace: &Workspace) -> anyhow::Result<()> {
         crate::conda::install(&tools.join("linters"), &LINTERS)
             .context("cannot fetch the linters, which needs micromamba")?;
     }
+    fetch_restic(workspace)?;
     if !tools.join(postgresql::FILES).is_file() {
         postgresql::fetch(&tools).context("cannot fetch PostgreSQL")?;
+    }
+    Ok(())
+}
+
+/// Installs restic, unless it is there.
+pub(crate) fn fetch_restic(workspace: &Workspace) -> anyhow::Result<()> {
+    let prefix = workspace.tools().join("restic");
+    if !prefix.join("bin/restic").is_file() {
+        crate::conda::install(&prefix, &[RESTIC]).context("cannot fetch restic, which needs micromamba")?;
     }
     Ok(())
 }

@@ -4,8 +4,9 @@ use std::io;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{Method, StatusCode};
+use http::{Method, Request, StatusCode};
 use http_body_util::BodyExt;
+use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use streams::client::{UpgradeRequest, open_session};
@@ -19,6 +20,20 @@ use crate::{Client, CommandError, Result, empty_request};
 const ERRORS_MAX: u64 = 4096;
 
 impl Client {
+    /// Sends a request that changes the protocol, and returns its connection.
+    ///
+    /// # Errors
+    /// When the server refuses the request, or the connection breaks.
+    pub async fn upgrade(&self, request: Request<Bytes>) -> Result<TokioIo<Upgraded>> {
+        let response = self.forward(request).await?;
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            let (code, body) = (response.status().as_u16(), response.into_body().collect().await?.to_bytes());
+            let text = |_| serde_json::json!({"message": String::from_utf8_lossy(&body)});
+            return Err(CommandError::from_status(code, &serde_json::from_slice(&body).unwrap_or_else(text)));
+        }
+        Ok(TokioIo::new(hyper::upgrade::on(response).await.map_err(broken)?))
+    }
+
     /// Runs a command in a container of a pod in the client's namespace. Returns its exit code and standard error.
     ///
     /// # Errors
@@ -37,14 +52,8 @@ impl Client {
         Box::pin(async move {
             let mut request = empty_request(Method::POST, &path, "*/*")?.map(Bytes::from);
             request.headers_mut().extend(UpgradeRequest::Session.headers());
-            let response = self.forward(request).await?;
-            if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-                let (code, body) = (response.status().as_u16(), response.into_body().collect().await?.to_bytes());
-                let text = |_| serde_json::json!({"message": String::from_utf8_lossy(&body)});
-                return Err(CommandError::from_status(code, &serde_json::from_slice(&body).unwrap_or_else(text)));
-            }
+            let connection = self.upgrade(request).await?;
 
-            let connection = TokioIo::new(hyper::upgrade::on(response).await.map_err(broken)?);
             let options = StreamOptions { stdin: true, stdout: true, stderr: true, tty: false };
             let session = Box::pin(open_session(connection, options)).await.map_err(broken)?;
             transfer(session, input.into(), output.into()).await

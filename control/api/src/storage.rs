@@ -5,6 +5,7 @@ mod class;
 mod csi;
 mod directory;
 mod matching;
+mod transfer;
 mod use_record;
 mod volume;
 
@@ -16,6 +17,10 @@ pub use directory::{
     VOLUMES_DIRECTORY_ANNOTATION, may_remove_directory,
 };
 pub use matching::{claim_fields, matching_volumes, may_take, volume_fields};
+pub use transfer::{
+    CLAIMS_AND_DOCKER, CLAIMS_ONLY, Location, OBSOLETE_COPY_ANNOTATION, RESTORED_FROM_ANNOTATION, TRANSFER_ANNOTATION,
+    TRANSFERS_VOLUMES_ANNOTATION, Transfer, TransferKind, host_affinity, move_command,
+};
 pub use use_record::{
     ACCEPT_LOSS_ANNOTATION, LOSS_ACCEPTED, LOSS_REQUESTED, RECORDS_USE_ANNOTATION, USE_ANNOTATION_PREFIX, UseRecord,
     accept_loss_command, use_annotation,

@@ -23,6 +23,7 @@ mod recover;
 mod resources;
 mod token;
 mod user;
+mod backup;
 mod volume;
 mod wasm;
 mod wasm_store;
@@ -30,6 +31,7 @@ mod why;
 #[cfg(test)]
 mod reference;
 
+pub use backup::{Backup, Restore};
 pub use build::BuildImage;
 pub use certs::{Certs, CertsCommand, Rotate};
 pub use ci::Ci;
@@ -42,7 +44,7 @@ pub use resources::{
 };
 pub use token::{RmToken, Token, TokenCommand, Tokens};
 pub use user::{AddUser, RemoveUser, User, UserCommand, Users};
-pub use volume::{AcceptLoss, VolumeCommand};
+pub use volume::{AcceptLoss, CancelTransfer, ListBackups, MoveVolume, RestoreVolumes, VolumeCommand};
 pub use wasm::{Inspect, KeptArtifacts, Push, Run, ShowGrants, Volume, Wasm, WasmCommand};
 pub use wasm_build::{Build, GuestKind, Language, New};
 pub use wasm_store::{ItemCommand, StoreCommand, WasmStore};
@@ -93,7 +95,7 @@ pub enum Command {
     Token(Token),
     /// Grant, list and revoke user access to the cluster
     User(User),
-    /// Back up all objects of a running cluster to a file
+    /// Back up a running cluster, with or without its volumes
     Backup(Backup),
     /// Restore a backup into a new data directory
     ///
@@ -101,7 +103,7 @@ pub enum Command {
     Restore(Restore),
     /// Back up or reset a stopped control-plane node, after quorum is lost
     Recover(Recover),
-    /// Recover from the loss of a PersistentVolume
+    /// Restore and move volumes, and recover from their loss
     #[command(subcommand)]
     Volume(VolumeCommand),
     /// Check whether the cluster on this machine can be upgraded to this release
@@ -356,35 +358,6 @@ pub struct Down {
     #[arg(long, value_name = "INSTANCE", num_args = 0..=1, require_equals = true)]
     #[allow(clippy::option_option, reason = "clap's type of an option with an optional value")]
     pub leftovers: Option<Option<String>>,
-}
-
-/// Options of `backup`.
-#[derive(Clone, Debug, Args)]
-pub struct Backup {
-    /// File to write. It contains Secrets in plain text unless you use a passphrase or encryption at rest
-    pub file: PathBuf,
-    /// Include the cluster's keys and settings, and encrypt the backup with the passphrase in this file
-    #[arg(long, value_name = "FILE")]
-    pub passphrase_file: Option<PathBuf>,
-    /// Path to the kubeconfig [default: `$KUBECONFIG`, then the local cluster's kubeconfig, then `~/.kube/config`]
-    #[arg(long, value_name = "FILE")]
-    pub kubeconfig: Option<PathBuf>,
-}
-
-/// Options of `restore`.
-#[derive(Clone, Debug, Args)]
-pub struct Restore {
-    /// Backup file created by `bireme backup`
-    pub file: PathBuf,
-    /// File with the passphrase of a backup that includes keys
-    #[arg(long, value_name = "FILE")]
-    pub passphrase_file: Option<PathBuf>,
-    /// Key file for encryption at rest; if it does not exist, it is created from a backup that includes keys
-    #[arg(long, value_name = "FILE", env = "BIREME_KEY_FILE")]
-    pub key_file: Option<PathBuf>,
-    /// Data directory for the restored cluster [default: `/var/lib/bireme`; without root, `~/.local/share/bireme`]
-    #[arg(long, value_name = "DIR", env = "BIREME_DATA_DIR")]
-    pub data_dir: Option<PathBuf>,
 }
 
 /// Options of `doctor`.

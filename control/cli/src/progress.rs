@@ -129,6 +129,12 @@ impl Step {
     }
 }
 
+/// Formats a number of bytes for people, such as `1.50 GiB`.
+#[must_use]
+pub fn format_bytes(bytes: u64) -> String {
+    indicatif::HumanBytes(bytes).to_string()
+}
+
 fn write_line(line: &str) {
     // If standard error is closed, the command continues.
     writeln!(std::io::stderr().lock(), "{line}").unwrap_or_default();

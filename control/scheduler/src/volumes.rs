@@ -10,7 +10,7 @@ use api::storage::{
     self, BOUND_BY_CONTROLLER, Claim, DIRECTORY_PROVISIONER, NODE_LABEL, SELECTED_NODE, StorageClass, Volume,
 };
 use api::view::View;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::needs::PodNeeds;
@@ -52,8 +52,8 @@ pub(crate) struct PodClaims<'v> {
     bound: Vec<Volume>,
     /// A claim is bound to a volume that doesn't exist any more.
     has_lost_volume: bool,
-    /// Advice for a provisioned volume whose node has been deleted.
-    deleted_node: Option<String>,
+    /// Advice for provisioned volumes whose node has been deleted or cordoned.
+    advice: Vec<String>,
     /// Claims that get a volume once the node is chosen.
     unbound: Vec<UnboundClaim<'v>>,
     /// Placed pods that use a claim which only one pod may use, with their nodes.
@@ -80,13 +80,25 @@ enum VolumeBinding<'a, 'v> {
     Provision,
 }
 
-/// Says what to do if the node of a provisioned volume has been deleted.
-fn deleted_node_advice(view: &View, volume: &Volume, claim: &Claim) -> Option<String> {
-    let node = volume.labels[NODE_LABEL].as_str().filter(|_| volume.provisioner == DIRECTORY_PROVISIONER)?;
-    view.find("", "nodes", "", node).is_none().then(|| {
+/// Says what to do if the node of a provisioned volume has been deleted or cordoned.
+fn node_advice(view: &View, volume: &Volume, claim: &Claim) -> Result<Option<String>, DecodeError> {
+    let node = volume.labels[NODE_LABEL].as_str().filter(|_| volume.provisioner == DIRECTORY_PROVISIONER);
+    let Some(node) = node else { return Ok(None) };
+
+    let Some(record) = view.find("", "nodes", "", node) else {
         let command = storage::accept_loss_command(&claim.namespace, &claim.name);
-        format!("node(s) lack the volume of the deleted node {node} (join it again, or start empty with `{command}`)")
-    })
+        return Ok(Some(format!(
+            "node(s) lack the volume of the deleted node {node} (join it again, run `bireme volume restore`, or start \
+             empty with `{command}`)"
+        )));
+    };
+
+    let is_cordoned =
+        record.body.contains("\"unschedulable\"") && record.decode::<Value>()?["spec"]["unschedulable"] == true;
+    Ok(is_cordoned.then(|| {
+        let command = storage::move_command(&claim.namespace, &claim.name);
+        format!("node(s) lack the volume of the cordoned node {node} (move it with `{command}`)")
+    }))
 }
 
 impl<'v> PodClaims<'v> {
@@ -109,7 +121,10 @@ impl<'v> PodClaims<'v> {
             match view.find("", "persistentvolumes", "", &claim.volume) {
                 Some(volume) => {
                     let volume = Volume::of(&volume.decode()?);
-                    self.deleted_node = self.deleted_node.take().or_else(|| deleted_node_advice(view, &volume, &claim));
+                    if let Some(transfer) = &volume.transfer {
+                        return Err(ClaimError::Claim(transfer.explanation(&claim.namespace, &claim.name)));
+                    }
+                    self.advice.extend(node_advice(view, &volume, &claim)?);
                     self.bound.push(volume);
                 }
                 None => self.has_lost_volume = true,
@@ -142,7 +157,7 @@ impl<'v> PodClaims<'v> {
         let mut refusals = Vec::new();
         if self.bound.iter().any(|volume| !volume.is_accessible_from(&*node.record)) {
             refusals.push(Refusal::lasting("node(s) didn't match PersistentVolume's node affinity"));
-            refusals.extend(self.deleted_node.clone().map(Refusal::lasting));
+            refusals.extend(self.advice.iter().cloned().map(Refusal::lasting));
         }
         refusals.extend(self.bindings(node).err().map(Refusal::lasting));
         if self.has_lost_volume {

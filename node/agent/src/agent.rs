@@ -47,6 +47,7 @@ use crate::service_watch::client_ports::ClientHostPorts;
 use crate::spec::NodeFacts;
 use crate::static_pods::StaticPodManager;
 use crate::steps::runtime_class::HandlerCache;
+use crate::transfers::{self, Transfers};
 use crate::usage::{self, LatestUsage};
 use crate::volumes::pod_certificate::PodCertificates;
 use crate::volumes::provisioned::VolumeRoot;
@@ -141,6 +142,7 @@ async fn start(
     let members = failover.clone().watch_members(context.services.clone());
     tasks.push(seam.spawn("members of the control plane", members));
     runtime.limit_all_pods(capacity::total_pod_limits(&capacity, &config.protection)).await?;
+    tasks.extend(transfers::recover(&context).await);
     let runtime_events = runtime.events();
     let pods = Arc::new(Pods::new(Arc::clone(&context)).await?);
     let (renewal, ownership) = start_node_watch(&context, &pods, &client, &config, &mut tasks);
@@ -243,6 +245,7 @@ async fn start_context(
     let (kubelet_dir, csi, devices) = open_plugin_state(config)?;
     let node_state = NodeState { volumes_in_use: csi.in_use(), devices: devices.counts(), ..NodeState::default() };
     let context = Context {
+        transfers: Transfers::new(config.docker_volumes.clone()),
         apparmor_default,
         handlers: HandlerCache::default(),
         allocations: AllocationManager::new(config.dir.join("pods"), &facts.allocatable),
@@ -445,6 +448,7 @@ impl RunningAgent {
     /// Stops the agent. Pods keep running if `leave_pods` is set; otherwise they are removed first.
     pub async fn shutdown(self, leave_pods: bool) {
         self.tasks.iter().for_each(Task::abort);
+        self.context.transfers.freezer.close(&self.context).await;
         if leave_pods { self.pods.stop() } else { self.pods.remove_all().await }
     }
 }

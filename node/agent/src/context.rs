@@ -34,6 +34,7 @@ use crate::spec::references::References;
 use crate::spec::{FetchedObjects, NodeFacts};
 use crate::static_pods::MirrorPods;
 use crate::steps::runtime_class::HandlerCache;
+use crate::transfers::Transfers;
 use crate::volumes::ownership::FsGroup;
 use crate::volumes::pod_certificate::PodCertificates;
 use crate::volumes::provisioned::VolumeRoot;
@@ -65,6 +66,7 @@ pub(crate) struct Context {
     pub probes: Arc<ProbeMetrics>,
     pub volume_root: VolumeRoot,
     pub volume_sources: VolumeSourceCache,
+    pub transfers: Transfers,
     pub kubelet_dir: KubeletDirectory,
     pub csi: CsiVolumes,
     /// Locks of the mount points of NFS volumes.

@@ -1,4 +1,4 @@
-//! The node's HTTPS endpoint: logs, sessions, ports and images for the API server, and metrics also for those who
+//! The node's HTTPS endpoint: logs, sessions, ports, images and volumes for the API server, and metrics also for those who
 //! collect them.
 
 mod access;
@@ -13,6 +13,7 @@ mod log_query;
 mod logs;
 mod ports;
 mod sessions;
+mod transfers;
 mod wasm_accesses;
 
 use std::io;
@@ -21,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::middleware::from_fn_with_state;
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Extension, Router};
 use http::StatusCode;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -129,6 +130,7 @@ impl Endpoint {
             .route("/configz", get(configz::configuration))
             .route("/logs/", get(system_logs::folder))
             .route("/logs/{*path}", get(system_logs::entry))
+            .route(volume_transfer::PATH, post(transfers::connect))
             .merge(images::routes())
             .route_layer(from_fn_with_state(access, check_access))
             .with_state(state);

@@ -89,6 +89,7 @@ mod service_demand;
 mod ingress;
 mod static_pods;
 mod local_volumes;
+mod transfers;
 
 mod usage;
 mod metrics;
@@ -123,3 +124,4 @@ pub use spec::wasm_config_from_labels;
 pub use static_pods::StaticPods;
 pub use sysctls::{NotNamespaced, SAFE_SYSCTLS, UnsafeSysctls};
 pub use trace::{TraceCheck, TracePort, TraceState, TraceTarget, TracedKind, TracedObjects, trace, trace_pod_port};
+pub use transfers::{DockerContainer, DockerVolumeStore, DockerVolumes};

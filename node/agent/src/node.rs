@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::ip_range::IpRange;
+use api::storage::{CLAIMS_AND_DOCKER, CLAIMS_ONLY, TRANSFERS_VOLUMES_ANNOTATION};
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::{
     ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeFeatures,
@@ -104,7 +105,9 @@ impl NodeDescription {
         let volumes = (api::storage::VOLUMES_DIRECTORY_ANNOTATION, self.config.volume_dir.display().to_string());
         let records_use = (api::storage::RECORDS_USE_ANNOTATION, "true".to_owned());
         let owner = self.config.machine_id.clone().map(|id| (api::node_owner::ANNOTATION, id));
-        owner.into_iter().chain([volumes, records_use]).map(|(name, value)| (name.to_owned(), value)).collect()
+        let kinds = if self.config.docker_volumes.is_some() { CLAIMS_AND_DOCKER } else { CLAIMS_ONLY };
+        let own = [volumes, records_use, (TRANSFERS_VOLUMES_ANNOTATION, kinds.to_owned())];
+        owner.into_iter().chain(own).map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
     /// The Node object to register. `pod_ranges` are those that the node already uses.

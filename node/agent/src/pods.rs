@@ -92,6 +92,11 @@ impl Pods {
         drop(self.listed.subscribe().wait_for(|listed| *listed).await);
     }
 
+    /// Everything that the pods share.
+    pub(crate) fn context(&self) -> &Context {
+        &self.context
+    }
+
     /// Clock and tasks.
     pub(crate) fn seam(&self) -> &Seam {
         &self.context.seam

@@ -126,6 +126,12 @@ pub(crate) async fn watch(
             Ok(call) => attempt::probe(&runner, &container.id, &call, limit).await,
             Err(why) => ProbeResult::Unknown(why),
         };
+        if result.is_healthy() != Some(true)
+            && runner.context.transfers.freezer.was_frozen_since(&container.id, started)
+        {
+            seam.sleep(period).await;
+            continue;
+        }
         let duration = seam.moment().since(started);
         runner.context.probes.count(&handle.pod(), &spec.name, purpose, &result, duration);
         if let Some((reason, message)) = result.event(purpose) {

@@ -15,7 +15,7 @@ mod image;
 pub(crate) mod metrics;
 mod mount_options;
 mod mount_points;
-mod mounts;
+pub(crate) mod mounts;
 mod nfs;
 pub(crate) mod ownership;
 pub(crate) mod payload;

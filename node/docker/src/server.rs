@@ -60,6 +60,12 @@ pub struct Listeners {
 pub struct Server(Arc<Engine>);
 
 impl Server {
+    /// Returns the access to the engine's volumes.
+    #[must_use]
+    pub fn volumes(&self) -> crate::EngineVolumes {
+        crate::EngineVolumes(Arc::clone(&self.0))
+    }
+
     /// Stops all containers, because the machine shuts down.
     pub fn stop_containers(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(self.0.stop_all())

@@ -56,10 +56,20 @@ impl Collection {
         self.0.join(STAGING).join(name)
     }
 
+    /// Returns the path of a temporary directory, which the next start deletes.
+    pub(crate) fn scratch(&self, id: &str) -> PathBuf {
+        self.0.join(TRASH).join(format!(".{id}"))
+    }
+
+    /// Lists the names of all objects, even if their records are damaged.
+    pub(crate) fn names(&self) -> Result<Vec<String>> {
+        Ok(names_in(&self.0)?.into_iter().filter(|name| !name.starts_with('.')).collect())
+    }
+
     /// Reads all records. Each that cannot be read adds a warning, and its directory stays as it is.
     pub(crate) fn load<T: DeserializeOwned>(&self, warnings: &mut Vec<String>) -> Result<Vec<T>> {
         let mut records = Vec::new();
-        for name in names_in(&self.0)?.iter().filter(|name| !name.starts_with('.')) {
+        for name in &self.names()? {
             let directory = self.directory(name);
             match read(&directory) {
                 Ok(record) => records.push(record),

@@ -1,6 +1,7 @@
 //! Volumes: directories of the engine that outlive containers.
 
 pub(crate) mod mounted;
+pub(crate) mod restore;
 pub(crate) mod shared;
 
 use std::fs;

@@ -551,6 +551,11 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
         Ok(self.list_containers().await?.into_iter().filter(|container| container.sandbox == *id).collect())
     }
 
+    /// Freezes all processes of a container, or resumes them. A dense pod shares its process with others.
+    async fn set_paused(&self, _id: &ContainerId, _is_paused: bool) -> Result<()> {
+        Err(RuntimeError::Unsupported("freeze containers".to_owned()))
+    }
+
     /// Lists all containers with their configurations.
     async fn inspect_containers(&self) -> Result<Vec<ContainerDetails>> {
         Err(RuntimeError::Unsupported("inspect containers".to_owned()))

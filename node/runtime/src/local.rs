@@ -12,6 +12,7 @@ mod shim_client;
 mod containers;
 mod dense;
 mod exec;
+mod freeze;
 mod image_volumes;
 mod port_forward;
 mod pipes;
@@ -315,6 +316,10 @@ impl Runtime for LocalRuntime {
 
     async fn inspect_containers(&self) -> Result<Vec<ContainerDetails>> {
         Ok(self.inner.state().inspect_containers())
+    }
+
+    async fn set_paused(&self, id: &ContainerId, is_paused: bool) -> Result<()> {
+        freeze::set_paused(self, id, is_paused).await
     }
 
     fn supports_default_apparmor(&self) -> bool {

@@ -53,6 +53,13 @@ impl Passphrase {
         Ok(passphrase)
     }
 
+    /// Returns the passphrase as the password of a repository.
+    pub(crate) fn text(&self) -> anyhow::Result<&str> {
+        std::str::from_utf8(&self.0).ok().context(
+            "backups with volumes need a passphrase that is text: generate one with `head -c 32 /dev/urandom | base64`",
+        )
+    }
+
     /// Removes what editors and shells add to a text: a byte order mark, UTF-16, CRLF and surrounding white space.
     /// Content that is not text is used as it is.
     fn parse(bytes: &[u8]) -> Self {

@@ -9,6 +9,7 @@ use anyhow::Context;
 use cli::Client;
 use nix::fcntl::{FcntlArg, SealFlag, fcntl};
 use nix::sys::memfd::{MFdFlags, memfd_create};
+use store::backup::Manifest;
 
 use super::encryption::Passphrase;
 
@@ -16,26 +17,32 @@ use super::encryption::Passphrase;
 const SIZE_MAX_GIB: u64 = 2;
 
 /// A verified backup in an anonymous file.
-pub(super) struct InMemoryBackup(File);
+pub(super) struct InMemoryBackup {
+    file: File,
+    pub(super) manifest: Manifest,
+}
 
 impl InMemoryBackup {
     /// Downloads a backup, which is a full one if there is a passphrase.
     pub(super) async fn download(client: &Client, passphrase: Option<&Passphrase>) -> anyhow::Result<Self> {
         let failed = || format!("cannot take a backup in memory, where it is limited to {SIZE_MAX_GIB} GiB");
-        let mut backup = Self(create_limited_file().with_context(failed)?);
-        let path = backup.path();
+        let mut file = create_limited_file().with_context(failed)?;
+        let path = path_of(&file);
 
-        super::write(client, &mut backup.0, &path, passphrase).await.with_context(failed)?;
-        backup.0.stream_position().and_then(|length| backup.0.set_len(length)).with_context(failed)?;
+        super::write(client, &mut file, &path, passphrase).await.with_context(failed)?;
+        file.stream_position().and_then(|length| file.set_len(length)).with_context(failed)?;
 
-        super::verify_download(&path, passphrase)?;
-        Ok(backup)
+        Ok(Self { file, manifest: super::verify_download(&path, passphrase)? })
     }
 
     /// Returns a path at which this process can open the backup until it is dropped.
     pub(super) fn path(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+        path_of(&self.file)
     }
+}
+
+fn path_of(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
 /// Creates a file of the maximum size that cannot grow. Only the parts that are written take memory.

@@ -1,19 +1,21 @@
-//! A bucket of S3-compatible storage, which gets copies of scheduled backups.
+//! A bucket of S3-compatible storage, which gets copies of scheduled backups, or holds a repository.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
 use backends::blobs::s3::protocol::{CONTENT_MD5, HASH_CHUNK_SIZE, RetryPolicy, content_md5, in_amazon_namespace};
 use crypto::tls::{ServerVerifier, TrustRoots, system_certificates};
+use hyper::body::Bytes;
 use registry_client::ProxySettings;
 use reqwest::{Proxy, RequestBuilder, Response, StatusCode, Url};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rusty_s3::actions::ListObjectsV2;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// Timeout of a request without a body.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -24,6 +26,10 @@ const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
 /// Maximum number of pages of a listing, and maximum size of a response in bytes.
 const PAGES_MAX: usize = 100;
 const RESPONSE_MAX: usize = 8 << 20;
+/// Maximum size in bytes of a file of a repository, which is also the limit of its format.
+const OBJECT_MAX: usize = u32::MAX as usize;
+/// Timeout of a download. It allows for a pack of 100 MiB at the minimum rate.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(35);
 /// Retries of one request. After them, the schedule tries again later.
 const RETRIES: RetryPolicy = RetryPolicy {
     delays: &[Duration::from_millis(200), Duration::from_secs(1), Duration::from_secs(5)],
@@ -31,9 +37,9 @@ const RETRIES: RetryPolicy = RetryPolicy {
 };
 
 /// Section `backup.s3` of the configuration file.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(super) struct S3Settings {
+pub(crate) struct S3Settings {
     endpoint: String,
     bucket: String,
     #[serde(default = "default_region")]
@@ -53,6 +59,30 @@ fn default_region() -> String {
 }
 
 impl S3Settings {
+    /// Parses `[SCHEME://]HOST/BUCKET[/PREFIX]`. Like restic, it takes the region and credentials from the environment.
+    pub(super) fn from_url(url: &str) -> anyhow::Result<Self> {
+        let (scheme, rest) = url.split_once("://").unwrap_or(("https", url));
+        let mut parts = rest.trim_end_matches('/').splitn(3, '/');
+        let (host, bucket) = (parts.next().unwrap_or_default(), parts.next());
+        let bucket = bucket.filter(|_| !host.is_empty()).context("expected s3:https://HOST/BUCKET[/PREFIX]")?;
+
+        let region = ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter().find_map(|name| std::env::var(name).ok());
+        Ok(Self {
+            endpoint: format!("{scheme}://{host}"),
+            bucket: bucket.to_owned(),
+            region: region.filter(|region| !region.is_empty()).unwrap_or_else(default_region),
+            prefix: parts.next().map(|prefix| format!("{prefix}/")).unwrap_or_default(),
+            virtual_hosted_style: false,
+            credentials_file: None,
+            ca_file: None,
+        })
+    }
+
+    /// Returns the settings for the objects in a directory below the prefix.
+    pub(super) fn directory(&self, name: &str) -> Self {
+        Self { prefix: format!("{}{name}/", self.prefix), ..self.clone() }
+    }
+
     /// Validates the section, and makes its paths absolute.
     pub(super) fn resolve(&self) -> anyhow::Result<Self> {
         self.bucket()?;
@@ -81,8 +111,9 @@ impl S3Settings {
 
     fn credentials(&self) -> anyhow::Result<Credentials> {
         let Some(path) = &self.credentials_file else {
-            return Credentials::from_env()
-                .context("no credentials: set credentialsFile, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
+            return Credentials::from_env().context(
+                "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or credentialsFile in a schedule",
+            );
         };
         let text = std::fs::read_to_string(path);
         let text = text.with_context(|| format!("credentialsFile: cannot read {}", path.display()))?;
@@ -175,6 +206,11 @@ impl S3Client {
 
     /// Returns the names that begin with `start`.
     pub(super) async fn list(&self, start: &str) -> anyhow::Result<Vec<String>> {
+        Ok(self.list_with_sizes(start).await?.into_iter().map(|(name, _)| name).collect())
+    }
+
+    /// Returns the names that begin with `start`, each with the size of its object.
+    pub(super) async fn list_with_sizes(&self, start: &str) -> anyhow::Result<Vec<(String, u64)>> {
         let failed = || format!("cannot list {}", self.url(""));
         let mut names = Vec::new();
         let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
@@ -185,8 +221,12 @@ impl S3Client {
             let body = successful_body(response).await.with_context(failed)?;
             let body = in_amazon_namespace("ListBucketResult", &body);
             let page = ListObjectsV2::parse_response(&body).with_context(failed)?;
-            let keys = page.contents.iter().filter_map(|object| object.key.strip_prefix(&self.prefix));
-            names.extend(keys.map(str::to_owned));
+            let objects = page.contents.iter();
+            names.extend(
+                objects.filter_map(|it| {
+                    Some((it.key.strip_prefix(&self.prefix)?.to_owned(), it.size.unwrap_or_default()))
+                }),
+            );
             match page.next_continuation_token {
                 Some(token) => action.with_continuation_token(token),
                 None => return Ok(names),
@@ -198,18 +238,60 @@ impl S3Client {
     /// Uploads a file. S3 creates the object only when it has received all of it.
     pub(super) async fn upload(&self, name: &str, upload: &Upload) -> anyhow::Result<()> {
         let Upload { path, length, checksum } = upload;
+        let body = || {
+            let file = std::fs::File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
+            Ok(tokio::fs::File::from_std(file).into())
+        };
+        self.put(name, *length, checksum, body).await
+    }
+
+    /// Uploads an object from memory.
+    pub(super) async fn upload_bytes(&self, name: &str, content: &Bytes) -> anyhow::Result<()> {
+        self.put(name, content.len() as u64, &content_md5(&content[..]).await?, || Ok(content.clone().into())).await
+    }
+
+    async fn put(
+        &self,
+        name: &str,
+        length: u64,
+        checksum: &str,
+        body: impl Fn() -> anyhow::Result<reqwest::Body>,
+    ) -> anyhow::Result<()> {
         let key = format!("{}{name}", self.prefix);
         let mut action = self.bucket.put_object(Some(&self.credentials), &key);
-        action.headers_mut().insert(CONTENT_MD5, checksum.as_str());
+        action.headers_mut().insert(CONTENT_MD5, checksum);
 
         let request = || {
-            let file = std::fs::File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
-            let request = self.http.put(action.sign(SIGNATURE_LIFETIME)).body(tokio::fs::File::from_std(file));
-            let request = request.header(http::header::CONTENT_LENGTH, *length).header(CONTENT_MD5, checksum);
+            let request = self.http.put(action.sign(SIGNATURE_LIFETIME)).body(body()?);
+            let request = request.header(http::header::CONTENT_LENGTH, length).header(CONTENT_MD5, checksum);
             Ok(request.timeout(REQUEST_TIMEOUT + Duration::from_secs(length / UPLOAD_RATE_MIN)))
         };
         let failed = || format!("cannot upload {}", self.url(name));
         successful_body(send(request).await.with_context(failed)?).await.map(drop).with_context(failed)
+    }
+
+    /// Downloads an object, or the part of it that lies in a range.
+    pub(super) async fn download(&self, name: &str, range: Option<Range<u64>>) -> anyhow::Result<Bytes> {
+        let key = format!("{}{name}", self.prefix);
+        let action = self.bucket.get_object(Some(&self.credentials), &key);
+        let header = range.as_ref().map(|range| format!("bytes={}-{}", range.start, range.end.saturating_sub(1)));
+        let request = || {
+            let request = self.http.get(action.sign(SIGNATURE_LIFETIME)).timeout(DOWNLOAD_TIMEOUT);
+            Ok(header.iter().fold(request, |request, value| request.header(http::header::RANGE, value)))
+        };
+
+        let download = async {
+            let response = send(request).await?;
+            let is_whole = response.status() == StatusCode::OK;
+            let content = Bytes::from(read_body(response, OBJECT_MAX).await?);
+
+            // A server may ignore the range, as some do if it covers the whole object.
+            let position = |offset: u64| usize::try_from(offset).map_or(content.len(), |it| it.min(content.len()));
+            let part =
+                range.filter(|_| is_whole).map(|range| content.slice(position(range.start)..position(range.end)));
+            anyhow::Ok(part.unwrap_or(content))
+        };
+        download.await.with_context(|| format!("cannot download {}", self.url(name)))
     }
 
     /// Deletes an object if it exists.
@@ -239,16 +321,21 @@ async fn send(request: impl Fn() -> anyhow::Result<RequestBuilder>) -> anyhow::R
     }
 }
 
-/// Returns the body of a response that is a success.
-async fn successful_body(mut response: Response) -> anyhow::Result<String> {
-    let mut body = Vec::new();
+/// Returns the text of a response that is a success.
+async fn successful_body(response: Response) -> anyhow::Result<String> {
+    Ok(String::from_utf8_lossy(&read_body(response, RESPONSE_MAX).await?).into_owned())
+}
+
+/// Returns the body of a response that is a success, up to a limit in bytes.
+async fn read_body(mut response: Response, limit: usize) -> anyhow::Result<Vec<u8>> {
+    let (status, mut body) = (response.status(), Vec::new());
+    let limit = if status.is_success() { limit } else { RESPONSE_MAX };
     while let Some(chunk) = response.chunk().await.map_err(reqwest::Error::without_url)? {
         body.extend_from_slice(&chunk);
-        anyhow::ensure!(body.len() <= RESPONSE_MAX, "the response is larger than {RESPONSE_MAX} bytes");
+        anyhow::ensure!(body.len() <= limit, "the response is larger than {limit} bytes");
     }
 
-    let body = String::from_utf8_lossy(&body).into_owned();
-    anyhow::ensure!(response.status().is_success(), "status {}{}", response.status(), describe_error(&body));
+    anyhow::ensure!(status.is_success(), "status {status}{}", describe_error(&String::from_utf8_lossy(&body)));
     Ok(body)
 }
 
@@ -268,6 +355,16 @@ mod tests {
                     # aws_access_key_id = b\r\naws_access_key_id = c\r\nAWS_SECRET_ACCESS_KEY=d=\r\n";
         assert_eq!(parse_credentials(text), Some(Credentials::new("c", "d=")));
         assert_eq!(parse_credentials("[other]\naws_access_key_id = a\naws_secret_access_key = b\n"), None);
+    }
+
+    #[test]
+    fn a_url_has_the_syntax_of_restic() {
+        let parse =
+            |url| S3Settings::from_url(url).map(|it| format!("{} {} {}", it.endpoint, it.bucket, it.prefix)).ok();
+
+        assert_eq!(parse("http://localhost:9000/b/p/q/").unwrap(), "http://localhost:9000 b p/q/");
+        assert_eq!(parse("s3.example.com/b").unwrap(), "https://s3.example.com b ");
+        assert_eq!((parse("//bucket/prefix"), parse("https://s3.example.com/")), (None, None));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! The parent does this as a client of its own server. The server therefore needs no access to the directory or the
 //! passphrase, and a compromised server cannot read or delete earlier backups.
 //!
-//! The directory and the bucket each have a thread, so that one that fails or hangs does not stop the other.
+//! The directory, the bucket and the volumes each have a thread, so that one that fails or hangs does not stop the others.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
@@ -26,12 +26,17 @@ use super::metrics::{self, BackupStatus};
 use super::retention::{BackupNames, time_until_due};
 use super::s3::{S3Client, S3Settings, Upload};
 use super::settings::BackupSchedule;
-use super::{IDLE_TIMEOUT, PARTIAL};
+use super::volumes::VolumeBackup;
+use super::{IDLE_TIMEOUT, PARTIAL, volume_schedule};
 use crate::roles::instance::Instance;
 use crate::roles::process_setup::single_threaded_runtime;
 
 /// Delay after a failure, unless the interval is shorter.
 const RETRY_DELAY: Duration = Duration::from_mins(5);
+/// The same for volumes. It is longer, because each attempt freezes the containers of all other volumes again.
+const VOLUMES_RETRY_DELAY: Duration = Duration::from_hours(1);
+/// Time after the start at which the first backup of volumes is due at the earliest, so that the nodes are back.
+const VOLUMES_START_DELAY: Duration = Duration::from_mins(1);
 /// Time for which the bucket waits for an overdue backup of the directory.
 const DIRECTORY_TIMEOUT: Duration = Duration::from_mins(5);
 /// Longest sleep between two looks at the clock: clocks are adjusted, and machines are suspended.
@@ -39,6 +44,7 @@ const SLEEP_MAX: Duration = Duration::from_mins(1);
 /// Values of the metrics' label `destination`.
 const DIRECTORY: &str = "directory";
 const S3: &str = "s3";
+const VOLUMES: &str = "volumes";
 
 /// Takes the backups of one server.
 pub(crate) struct BackupRunner {
@@ -64,7 +70,41 @@ impl BackupRunner {
         });
 
         let bucket = schedule.s3.clone().map(|settings| Arc::clone(&runner).spawn_for_bucket(settings)).transpose()?;
+        if let Some(backup) = schedule.volume_backup(&instance.id) {
+            Arc::clone(&runner).spawn_for_volumes(backup, instance.data.join(volume_schedule::STATE_FILE))?;
+        }
         runner.spawn_for_directory(bucket)
+    }
+
+    fn spawn_for_volumes(self: Arc<Self>, backup: VolumeBackup, state_file: PathBuf) -> anyhow::Result<()> {
+        let run = move || {
+            let newest = volume_schedule::last_success(&state_file, &backup).filter(|time| *time <= Seam::real().now());
+            self.record_newest(VOLUMES, newest.unwrap_or_default());
+            self.record(VOLUMES, Ok(()));
+
+            let interval = self.schedule.interval;
+            let mut delay = newest.map_or(Duration::ZERO, |it| self.due_in(it)).max(VOLUMES_START_DELAY.min(interval));
+            loop {
+                sleep(delay);
+                let newest = self.record(VOLUMES, self.save_volumes(&backup, &state_file));
+                delay = newest.map_or(VOLUMES_RETRY_DELAY.min(interval), |newest| self.due_in(newest));
+            }
+        };
+        thread::Builder::new()
+            .name("backups-volumes".into())
+            .spawn(run)
+            .context("cannot start the backups of volumes")?;
+        Ok(())
+    }
+
+    /// Takes a backup with volumes, and returns the time of its start.
+    fn save_volumes(&self, backup: &VolumeBackup, state_file: &Path) -> anyhow::Result<Timestamp> {
+        let started = Seam::real().now();
+        single_threaded_runtime()?.block_on(self.connect())?;
+        self.progress.print_line(&volume_schedule::run_in_child(backup, &self.kubeconfig)?);
+
+        self.record_newest(VOLUMES, started);
+        volume_schedule::record_success(state_file, backup, started).map(|()| started)
     }
 
     fn spawn_for_directory(self: Arc<Self>, bucket: Option<Thread>) -> anyhow::Result<()> {

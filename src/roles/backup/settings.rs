@@ -8,7 +8,10 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
 use super::encryption::Passphrase;
+use super::inventory::check_pattern;
+use super::location::RepositoryLocation;
 use super::s3::S3Settings;
+use super::volumes::VolumeBackup;
 
 /// Default directory, in the data directory. It is outside `server`, which some repairs delete.
 const DIRECTORY: &str = "backups";
@@ -27,6 +30,10 @@ pub(crate) struct BackupSettings {
     directory: Option<PathBuf>,
     passphrase_file: Option<PathBuf>,
     s3: Option<S3Settings>,
+    #[serde(default)]
+    volumes: bool,
+    #[serde(default)]
+    exclude_volumes: Vec<String>,
 }
 
 /// A validated schedule. Its paths are absolute.
@@ -40,6 +47,25 @@ pub(crate) struct BackupSchedule {
     pub(super) passphrase_file: Option<PathBuf>,
     /// Storage that gets a copy of each backup.
     pub(super) s3: Option<S3Settings>,
+    /// If volumes are backed up too, the patterns of those that are left out.
+    excluded_volumes: Option<Vec<String>>,
+}
+
+impl BackupSchedule {
+    /// Returns the settings of the backups with volumes, if there are any. Each instance has its own repository.
+    pub(super) fn volume_backup(&self, instance: &str) -> Option<VolumeBackup> {
+        let name = format!("bireme-{instance}");
+        let location = match &self.s3 {
+            Some(bucket) => RepositoryLocation::Bucket(bucket.directory(&name)),
+            None => RepositoryLocation::Directory(self.directory.join(name)),
+        };
+        Some(VolumeBackup {
+            location,
+            passphrase_file: self.passphrase_file.clone()?,
+            excluded: self.excluded_volumes.clone()?,
+            retention: NonZeroUsize::new(self.retention),
+        })
+    }
 }
 
 impl BackupSettings {
@@ -52,7 +78,15 @@ impl BackupSettings {
                 .with_context(|| format!("interval: {text:?} is not a duration of at least 1s: use one such as 12h"))
         });
         let interval = interval.transpose()?.unwrap_or(INTERVAL);
-        self.passphrase_file.as_deref().map(Passphrase::read).transpose().context("passphraseFile")?;
+        let passphrase = self.passphrase_file.as_deref().map(Passphrase::read).transpose().context("passphraseFile")?;
+        if self.volumes {
+            passphrase
+                .context("volumes: set passphraseFile, because they are encrypted")?
+                .text()
+                .context("passphraseFile")?;
+        }
+        anyhow::ensure!(self.volumes || self.exclude_volumes.is_empty(), "excludeVolumes: set volumes to true");
+        self.exclude_volumes.iter().try_for_each(|pattern| check_pattern(pattern)).context("excludeVolumes")?;
 
         let directory = self.directory.clone().unwrap_or_else(|| data_dir.join(DIRECTORY));
         Ok(BackupSchedule {
@@ -61,6 +95,7 @@ impl BackupSettings {
             directory: std::path::absolute(directory).context("directory")?,
             passphrase_file: self.passphrase_file.as_deref().map(std::path::absolute).transpose()?,
             s3: self.s3.as_ref().map(S3Settings::resolve).transpose().context("s3")?,
+            excluded_volumes: self.volumes.then(|| self.exclude_volumes.clone()),
         })
     }
 }
@@ -93,6 +128,8 @@ mod tests {
             ("interval: 0s", "interval: \"0s\" is not a duration of at least 1s"),
             ("interval: 1d", "use one such as 12h"),
             ("retention: 0", "nonzero"),
+            ("volumes: true", "volumes: set passphraseFile"),
+            ("excludeVolumes: [pvc/a/b]", "excludeVolumes: set volumes to true"),
             ("passphraseFile: missing", "passphraseFile: cannot read missing"),
             ("s3: {endpoint: 'localhost:9000', bucket: a}", "s3: endpoint: expected a URL"),
         ] {

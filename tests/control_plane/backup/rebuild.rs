@@ -19,12 +19,12 @@ use crate::support::wait::{self, LIMIT};
 const KEY: &str = "b2xkIG9sZCBvbGQgb2xkIG9sZCBvbGQgb2xkIG9sZCE=\n";
 const NEW_ADDRESS: &str = "10.0.0.3:6443";
 
-/// The commands of a section of `docs/backup.md`, with the paths and addresses of the test.
+/// The commands of a section of the manual, with the paths and addresses of the test.
 pub(super) struct Runbook(VecDeque<String>);
 
 impl Runbook {
-    pub(super) fn read(heading: &str, replacements: &[(&str, &str)]) -> Self {
-        let page = fs::read_to_string(repository("docs/backup.md")).unwrap();
+    pub(super) fn read(page: &str, heading: &str, replacements: &[(&str, &str)]) -> Self {
+        let page = fs::read_to_string(repository(&format!("docs/{page}.md"))).unwrap();
         let section = page.split("\n#").find(|section| section.trim_start_matches(['#', ' ']).starts_with(heading));
         let blocks = section.unwrap().split("```sh").skip(1).map(|block| block.split("```").next().unwrap());
         let lines = blocks.flat_map(str::lines).map(str::trim).filter(|line| !line.is_empty());
@@ -41,6 +41,11 @@ impl Runbook {
         let command = self.0.pop_front().unwrap();
         let rest = command.strip_prefix(start).unwrap_or_else(|| panic!("{command:?} does not start with {start:?}"));
         rest.split_whitespace().map(str::to_owned).collect()
+    }
+
+    #[track_caller]
+    pub(super) fn assert_finished(&self) {
+        assert!(self.0.is_empty(), "not run: {:?}", self.0);
     }
 }
 
@@ -99,7 +104,7 @@ fn a_cluster_is_rebuilt_on_a_new_machine_as_the_runbook_says() {
         ("/var/lib/bireme", &*data),
         ("192.0.2.9:6443", NEW_ADDRESS),
     ];
-    let mut runbook = Runbook::read("Rebuild on new machines", &replacements);
+    let mut runbook = Runbook::read("backup", "Rebuild on new machines", &replacements);
     check_output(&old.bireme(&words(&runbook.arguments("bireme"))), true, "with keys and settings");
 
     // The control plane is lost with its key file. A node that restarts meanwhile says why it is not ready.
@@ -122,7 +127,7 @@ fn a_cluster_is_rebuilt_on_a_new_machine_as_the_runbook_says() {
     worker.start(&words(&runbook.arguments("bireme node")));
     kubectl.ok(&words(&runbook.arguments("kubectl")));
     assert!(kubectl.ok(&words(&runbook.arguments("kubectl"))).contains("worker"));
-    assert!(runbook.0.is_empty(), "not run: {:?}", runbook.0);
+    runbook.assert_finished();
     assert_eq!(field(&kubectl, "secret/kept", ".data.word"), "c2VzYW1l");
     assert_eq!(field(&kubectl, "service/kubernetes", ".spec.clusterIP"), "172.21.0.1");
     let reaches_node =

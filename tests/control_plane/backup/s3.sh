@@ -1,5 +1,5 @@
 #!/bin/bash
-# Tests scheduled backups against SeaweedFS, a real S3 server: `cargo xtask test-s3` installs it and runs this script.
+# Tests backups against SeaweedFS, a real S3 server: `cargo xtask test-s3` installs it and runs this script.
 # Usage: s3.sh BIREME WEED [COMMAND...]. The command is another test of the same server, with S3_ENDPOINT and S3_CA_FILE.
 # Everything runs on loopback in a network namespace of its own, which needs root.
 set -eu
@@ -7,14 +7,14 @@ set -eu
 ip link set lo up
 unset HTTP_PROXY HTTPS_PROXY ALL_PROXY http_proxy https_proxy all_proxy
 bireme=$(realpath "$1") weed=$(realpath "$2") manual=$(realpath "$(dirname "$0")/../../../docs/backup.md")
-directory=$PWD work=$(mktemp -d)
+tools=${weed%/seaweedfs/*} directory=$PWD work=$(mktemp -d)
 cd "$work"
 
 clean_up() {
     [ $? = 0 ] || tail -n 20 ./*.log
     kill -KILL $(jobs -p) 2>/dev/null || true
     wait 2>/dev/null
-    for data in data restored; do [ ! -d $data ] || "$bireme" down --data-dir $data 2>/dev/null; done
+    for data in data restored volumes rebuilt; do [ ! -d $data ] || "$bireme" down --data-dir $data 2>/dev/null; done
     rm -rf "$work"
 }
 trap clean_up EXIT
@@ -90,6 +90,31 @@ server=$!
 wait_until 'grep "backup s3://" restored.log'
 kill $server
 wait $server
+
+# A backup with volumes makes a repository in the bucket, which restic accepts and which restores the cluster.
+export AWS_ACCESS_KEY_ID=key AWS_SECRET_ACCESS_KEY=secret SSL_CERT_FILE=$work/ca.crt KUBECONFIG=$work/volumes/kubeconfig
+export DOCKER_HOST=unix://$work/docker.sock
+repository=s3:$endpoint/backups/some/volumes
+printf 'apiVersion: bireme.dev/v1alpha1\nkind: UpConfiguration\ndocker: {socket: %s}\n' "$work/docker.sock" > docker.yaml
+"$bireme" up --listen 127.0.0.1:6443 --node-name node --data-dir volumes --config docker.yaml 2>volumes.log &
+server=$!
+wait_until 'grep "ready in" volumes.log'
+"$tools/docker-clients/bin/docker" volume create files
+files=volumes/node/docker/volumes/files/_data
+for round in 1 2; do
+    head -c 5000000 /dev/urandom | split --bytes 3000000 - $files/part-
+    "$bireme" backup "$repository" --volumes --passphrase-file passphrase --keep 1
+done
+"$tools/restic/bin/restic" --repo "$repository" --password-file passphrase --no-cache check --read-data
+cp -a $files expected
+rm $files/*
+"$bireme" volume restore "$repository" -A --passphrase-file passphrase
+diff -r expected $files
+kill $server
+wait $server
+"$bireme" restore "$repository" --passphrase-file passphrase --data-dir rebuilt
+cmp volumes/server/pki/server-ca.key rebuilt/server/pki/server-ca.key
+unset SSL_CERT_FILE
 echo 'S3 backups work'
 
 # Last, because a new server delays writes for longer than a client may wait.

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::{
-    BOUND_BY_CONTROLLER, CLASS_ANNOTATION, Claim, CsiSource, DIRECTORY_PROVISIONER, IMAGE_MOUNT_OPTION, PROVISIONED_BY,
-    USE_ANNOTATION_PREFIX, UseRecord,
+    BOUND_BY_CONTROLLER, CLASS_ANNOTATION, Claim, CsiSource, DIRECTORY_PROVISIONER, IMAGE_MOUNT_OPTION, Location,
+    PROVISIONED_BY, Transfer, USE_ANNOTATION_PREFIX, UseRecord,
 };
 use crate::json::{items, text};
 use crate::node_affinity::{self, NodeLabels};
@@ -93,6 +93,10 @@ pub struct Volume {
     pub fs_type: String,
     /// Records of its use, by node.
     pub uses: BTreeMap<String, UseRecord>,
+    /// The move or restore that is in progress.
+    pub transfer: Option<Transfer>,
+    /// A directory that a move or restore has left to be deleted.
+    pub obsolete_copy: Option<Location>,
     /// `metadata.resourceVersion`.
     pub resource_version: String,
     /// Its source, if a CSI driver provides it.
@@ -154,6 +158,8 @@ impl Volume {
             mount_options: options.chain(annotation(MOUNT_OPTIONS_ANNOTATION)).map(str::to_owned).collect(),
             fs_type: field("/spec/local/fsType"),
             uses: uses.collect(),
+            transfer: Transfer::of(object),
+            obsolete_copy: Location::of_obsolete_copy(object),
             resource_version: field("/metadata/resourceVersion"),
             csi: CsiSource::of(&spec["csi"]),
             nfs: spec["nfs"]["server"].as_str().map(|server| NfsSource {

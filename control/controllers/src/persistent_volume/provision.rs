@@ -4,9 +4,9 @@ use api::change::Change;
 use api::meta::Resource;
 use api::record::Record;
 use api::storage::{
-    Claim, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, DirectoryHost, ENFORCE_SIZE_PARAMETER, HOSTNAME_LABEL,
-    IMAGE_MOUNT_OPTION, NODE_LABEL, PROVISIONED_BY, PROVISIONER_ANNOTATIONS, SELECTED_NODE, StorageClass, UseRecord,
-    VOLUMES_DIRECTORY_ANNOTATION, use_annotation,
+    Claim, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, DirectoryHost, ENFORCE_SIZE_PARAMETER, IMAGE_MOUNT_OPTION,
+    NODE_LABEL, PROVISIONED_BY, PROVISIONER_ANNOTATIONS, SELECTED_NODE, StorageClass, UseRecord,
+    VOLUMES_DIRECTORY_ANNOTATION, host_affinity, use_annotation,
 };
 use api::view::View;
 use serde_json::{Value, json};
@@ -128,7 +128,6 @@ impl ProvisionRequest<'_> {
 
     fn volume(&self, name: &str, host: &DirectoryHost) -> Value {
         let Self { record, claim, class, .. } = self;
-        let affinity = json!({"key": HOSTNAME_LABEL, "operator": "In", "values": [host.hostname]});
         let mut volume = json!({
             "metadata": {
                 "name": name, "labels": {NODE_LABEL: host.node}, "annotations": {PROVISIONED_BY: DIRECTORY_PROVISIONER},
@@ -139,7 +138,7 @@ impl ProvisionRequest<'_> {
                 "capacity": {"storage": claim.size.to_string()},
                 "claimRef": claim.reference(record.revision),
                 "local": {"path": format!("{}/{name}", host.root.trim_end_matches('/'))},
-                "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [affinity]}]}},
+                "nodeAffinity": host_affinity(&host.hostname),
                 "persistentVolumeReclaimPolicy": class.policy,
                 "storageClassName": class.name,
             },

@@ -55,6 +55,7 @@ impl Node {
         let cluster = Arc::new(FakeCluster::default());
         let (events, _task) = EventRecorder::start(&seam, Arc::clone(&cluster) as _, "n".to_owned());
         let context = Arc::new(Context {
+            transfers: crate::transfers::Transfers::default(),
             facts: NodeFacts {
                 name: "n".to_owned(),
                 addresses: vec!["192.0.2.1".parse().unwrap()],

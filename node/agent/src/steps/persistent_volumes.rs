@@ -99,7 +99,7 @@ impl StepRunner {
         for _ in 0..RECORD_ATTEMPTS_MAX {
             let volume = self.context.cluster.volume(name).await.map_err(failed)?;
             let volume = volume.ok_or_else(|| VolumeError::refused(name, "the PersistentVolume has been deleted"))?;
-            let mut backing = Backing::of(&volume, &self.context.facts.name)?;
+            let mut backing = Backing::for_pod(&volume, &self.context.facts.name)?;
             // A pod that an earlier release started has used its volume without a record.
             backing.record.take_if(|record| is_used_by_pod && *record == UseRecord::Never);
 

@@ -170,7 +170,7 @@ impl StepRunner {
             let why = format!("volume {} has volumeMode Block, which only csi and local volumes support", volume.name);
             return Err(VolumeError::Unprocessed { volume: volume.name.clone(), why });
         }
-        let backing = Backing::of(&persistent_volume, &self.context.facts.name)?;
+        let backing = Backing::for_pod(&persistent_volume, &self.context.facts.name)?;
         Ok(remember(VolumeSource::Persistent(LocalPersistentVolume::new(backing, read_only))))
     }
 

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use api::storage::{DIRECTORY_PROVISIONER, UseRecord, Volume, VolumeSource, accept_loss_command};
+use api::storage::{DIRECTORY_PROVISIONER, IMAGE_MOUNT_OPTION, UseRecord, Volume, VolumeSource, accept_loss_command};
 use nix::fcntl::{Flock, FlockArg};
 
 use crate::volumes::VolumeError;
@@ -75,6 +75,22 @@ impl Backing {
         })
     }
 
+    /// The storage of a volume that a pod is about to use.
+    ///
+    /// # Errors
+    /// As for [`Backing::of`], and while the volume is being moved or restored.
+    pub(crate) fn for_pod(volume: &Volume, node: &str) -> Result<Self, VolumeError> {
+        if let Some((transfer, claim)) = volume.transfer.as_ref().zip(volume.claim.as_ref()) {
+            return Err(VolumeError::refused(&volume.name, transfer.explanation(&claim.namespace, &claim.name)));
+        }
+        Self::of(volume, node)
+    }
+
+    /// The same volume in a directory that does not exist yet.
+    pub(crate) fn unused_at(self, path: PathBuf) -> Self {
+        Self { path, record: Some(UseRecord::Never), ..self }
+    }
+
     /// Whether the mount options forbid all writes.
     pub(crate) fn is_read_only(&self) -> bool {
         self.options.is_read_only()
@@ -104,7 +120,7 @@ impl Backing {
     }
 
     /// Returns the storage at the path, and the reason why it must not be used or created.
-    fn examine(&self, root: &VolumeRoot) -> Result<(Option<Storage>, Option<Loss>), VolumeError> {
+    pub(crate) fn examine(&self, root: &VolumeRoot) -> Result<(Option<Storage>, Option<Loss>), VolumeError> {
         let found = self.inspect().map_err(self.failed("inspect"))?;
         let loss = detect_loss(self.record.as_ref(), found.as_ref());
         if self.kind != Provisioning::CreatedOnUse || found.as_ref().is_some_and(|found| found.has_data) {
@@ -152,7 +168,8 @@ impl Backing {
         }
     }
 
-    fn put_to_use(&self, found: Option<Storage>, root: &VolumeRoot) -> Result<UseRecord, VolumeError> {
+    /// Creates the storage if none was found, without any check, and returns its record.
+    pub(crate) fn put_to_use(&self, found: Option<Storage>, root: &VolumeRoot) -> Result<UseRecord, VolumeError> {
         let found = found.map_or_else(|| self.create(), Ok)?;
         let is_new = self.record.as_ref().and_then(UseRecord::current) != Some(found.identity.as_str());
         if let Some(size) = self.enforced_size.filter(|_| is_new) {
@@ -212,6 +229,13 @@ impl Backing {
             (true, None) => dir.join("root"),
             (true, Some(_)) => dir.join("root").join(disk_image::DATA),
         }
+    }
+
+    /// Returns the directory with the files of a provisioned volume, ignoring its mount options. An image is first mounted
+    /// inside `dir`.
+    pub(crate) fn mount_files(&self, dir: &Path) -> io::Result<PathBuf> {
+        let options = self.enforced_size.map(|_| IMAGE_MOUNT_OPTION.to_owned());
+        Self { options: MountOptions::parse(options.as_slice()), ..self.clone() }.mount(dir)
     }
 
     /// Returns the path that containers mount. A device, or a directory with options, is first mounted inside `dir`.

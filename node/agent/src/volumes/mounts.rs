@@ -60,7 +60,7 @@ pub(super) fn bind(source: &Path, target: &Path, propagation: Propagation) -> ni
 }
 
 /// Removes a path in a pod's directory together with its mounts, but not the files in those.
-pub(super) fn unmount_and_remove(path: &Path) -> io::Result<()> {
+pub(crate) fn unmount_and_remove(path: &Path) -> io::Result<()> {
     mount_table::unmount_below(path)?;
     remove_tree(path)
 }

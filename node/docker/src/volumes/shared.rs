@@ -17,7 +17,7 @@ pub struct EngineVolume {
     pub is_empty: bool,
 }
 
-/// The orchestrator's access to the volumes of the engine.
+/// Access to the volumes of the engine, for the orchestrator and for backups.
 #[derive(Debug)]
 pub struct EngineVolumes(pub(crate) Arc<Engine>);
 

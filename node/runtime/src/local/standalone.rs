@@ -82,19 +82,6 @@ impl LocalRuntime {
         self.control(id, "resize the terminal of", Request::Resize { container: id.clone(), columns, rows }).await
     }
 
-    /// Freezes all processes of a container, or resumes them.
-    ///
-    /// # Errors
-    /// The kernel refuses.
-    pub async fn set_paused(&self, id: &ContainerId, is_paused: bool) -> Result<()> {
-        let change = move |group: &Cgroup| match is_paused {
-            // Otherwise some processes would stay frozen in a container that is not paused.
-            true => group.freeze().or_else(|error| group.thaw().and(Err(error))),
-            false => group.thaw(),
-        };
-        self.with_cgroup(id, "freeze or resume the container", change).await
-    }
-
     /// Lists the processes of a container.
     ///
     /// # Errors
@@ -115,7 +102,7 @@ impl LocalRuntime {
         self.with_cgroup(id, "set the container's limits", move |group| group.set_options(&options, memory)).await
     }
 
-    async fn with_cgroup<T: Send + 'static>(
+    pub(super) async fn with_cgroup<T: Send + 'static>(
         &self,
         id: &ContainerId,
         attempt: &'static str,

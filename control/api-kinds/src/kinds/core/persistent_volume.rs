@@ -6,6 +6,7 @@ use api::field_error::FieldError;
 use api::kind::{Column, Flags, Kind, Scope, Strategy, Subresource};
 use api::meta::Timestamp;
 use api::storage::volume_fields;
+use api::storage::{DIRECTORY_PROVISIONER, PROVISIONED_BY, Transfer};
 use api::{json, name};
 use serde_json::{Map, Value, json};
 
@@ -112,14 +113,15 @@ impl Strategy for PersistentVolume {
         {
             driver.remove(expand);
         }
-        if before != after {
+        let is_transfer = completes_transfer(object, old);
+        if before != after && !is_transfer {
             let detail = "spec.persistentvolumesource is immutable after creation";
             let difference = storage::difference(&before, &after);
             errors.push(spec.at("persistentvolumesource").forbidden(format!("{detail}\n{difference}")));
         }
         errors.extend(storage::validate_volume_mode_kept(object, old));
         let affinity = spec.at("nodeAffinity");
-        if !old["spec"]["nodeAffinity"].is_null() {
+        if !old["spec"]["nodeAffinity"].is_null() && !is_transfer {
             errors.extend(affinity.unchanged(&old["spec"]["nodeAffinity"]));
         }
         let class = spec.at("volumeAttributesClassName");
@@ -207,6 +209,14 @@ fn validate_node_affinity(affinity: &Field<'_>) -> Errors {
         return pod_spec::validate_node_selector(&required);
     }
     vec![required.required("must specify required node constraints")]
+}
+
+/// Whether an update points a provisioned volume at the directory of its transfer. Unlike in Kubernetes, its path and node
+/// affinity can then change, so that a move takes effect in one write.
+fn completes_transfer(object: &Value, old: &Value) -> bool {
+    let is_provisioned = old["metadata"]["annotations"][PROVISIONED_BY] == DIRECTORY_PROVISIONER;
+    let transfer = Transfer::of(old).filter(|_| is_provisioned && old["spec"]["local"].is_object());
+    transfer.is_some_and(|transfer| object["spec"]["local"]["path"] == *transfer.to.path)
 }
 
 #[cfg(test)]
@@ -383,6 +393,24 @@ mod tests {
                 spec.cinder.secretRef.namespace: Required value"#]],
             ),
         ]);
+    }
+
+    #[test]
+    fn only_a_transfer_changes_the_directory_and_node_of_a_provisioned_volume() {
+        let volume = |annotations: Value, node: &str, path: &str| {
+            let spec = json!({"local": {"path": path}, "nodeAffinity": api::storage::host_affinity(node)});
+            json!({"metadata": {"annotations": annotations}, "spec": spec})
+        };
+        let transfer = json!({"kind": "move", "to": {"node": "b", "path": "/new"}}).to_string();
+        let errors = |provisioner: &str, transfer: Option<&str>, path: &str| {
+            let annotations = json!({PROVISIONED_BY: provisioner, api::storage::TRANSFER_ANNOTATION: transfer});
+            PersistentVolume.validate_update(&volume(json!({}), "b", path), &volume(annotations, "a", "/old")).len()
+        };
+
+        assert_eq!(errors(DIRECTORY_PROVISIONER, Some(&transfer), "/new"), 0);
+        assert_eq!(errors(DIRECTORY_PROVISIONER, Some(&transfer), "/other"), 2);
+        assert_eq!(errors(DIRECTORY_PROVISIONER, None, "/new"), 2);
+        assert_eq!(errors("example.com/other", Some(&transfer), "/new"), 2);
     }
 
     #[test]

@@ -1,0 +1,241 @@
+//! Adds a backup to a repository.
+
+use std::collections::HashSet;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use rustic_core::repofile::{Node, SnapshotFile};
+use rustic_core::{BackupOptions, Id, LsOptions, ParentOptions, RusticResult, StringList};
+use volume_transfer::{Entry, Kind, Session, Time};
+
+use crate::repository::{self, BACKUP_TAG, CLUSTER, CLUSTER_TAG, Indexed, MISSED_TAG, PARTIAL_TAG};
+use crate::source::{Entries, Stream, with_readers};
+use crate::{ProgressCallback, Repository, RepositoryError, Result, node};
+
+/// Number of hexadecimal digits in the ID of a backup.
+const ID_LENGTH: usize = 8;
+
+/// The state of a volume that is copied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pass {
+    /// The volume is in use. Volatile files are left out, and the result only saves work for the next pass.
+    Live,
+    /// The volume has been captured.
+    Captured,
+}
+
+/// A volume on its way into a backup.
+#[derive(Debug)]
+pub struct VolumeCopy {
+    name: String,
+    /// Its position among the open volumes of the session.
+    position: usize,
+    /// The result of the latest pass, or else the volume in the newest backup.
+    parent: Option<SnapshotFile>,
+    /// The snapshots of all passes.
+    partial: Vec<SnapshotFile>,
+}
+
+impl VolumeCopy {
+    /// The size of the volume's files, and the number of bytes by which the repository has grown.
+    #[must_use]
+    pub fn sizes(&self) -> (u64, u64) {
+        let summaries = || self.partial.iter().filter_map(|snapshot| snapshot.summary.as_ref());
+        (
+            summaries().next_back().map_or(0, |last| last.total_bytes_processed),
+            summaries().map(|it| it.data_added_packed).sum(),
+        )
+    }
+}
+
+/// A backup that is being written. It becomes visible with [`BackupWriter::commit`].
+#[derive(Debug)]
+pub struct BackupWriter<'a> {
+    repository: &'a mut Repository,
+    id: String,
+    started: Timestamp,
+}
+
+impl Repository {
+    /// Starts a backup.
+    pub fn begin_backup(&mut self) -> BackupWriter<'_> {
+        BackupWriter {
+            repository: self,
+            id: Id::random().to_hex().as_str()[..ID_LENGTH].to_owned(),
+            started: Timestamp::now(),
+        }
+    }
+}
+
+impl BackupWriter<'_> {
+    /// Starts the copy of a volume. Its name is a relative path.
+    #[must_use]
+    pub fn begin_volume(&self, name: &str, position: usize) -> VolumeCopy {
+        let is_earlier = |it: &&SnapshotFile| repository::name(it) == name && repository::tag(it, BACKUP_TAG).is_some();
+        let parent =
+            self.repository.snapshots.iter().filter(is_earlier).max_by_key(|snapshot| snapshot.time.timestamp());
+        VolumeCopy { name: name.to_owned(), position, parent: parent.cloned(), partial: Vec::new() }
+    }
+
+    /// Stores a listing, and fetches the files that have changed since the last pass or backup.
+    ///
+    /// # Errors
+    /// If any file cannot be fetched or stored. The session is then unusable.
+    pub fn copy(
+        &mut self,
+        volume: &mut VolumeCopy,
+        session: &Session,
+        listing: Vec<Entry>,
+        pass: Pass,
+        progress: ProgressCallback,
+    ) -> Result<()> {
+        // The index must include what an earlier pass has added.
+        if volume.partial.last().and_then(|last| last.summary.as_ref()).is_some_and(|sum| sum.data_added > 0) {
+            self.repository.forget_index();
+        }
+        let index = self.repository.indexed()?;
+        let stored = volume.parent.as_ref().map(|parent| stored_files(&index, parent, &volume.name, &listing));
+        let stored = self.repository.check("read the previous backup", stored.transpose())?.unwrap_or_default();
+
+        let is_included = |entry: &Entry| pass == Pass::Captured || !entry.is_volatile;
+        let is_requested = |position, entry: &Entry| entry.kind == Kind::File && !stored.contains(&position);
+        let requested = (0..).zip(&listing).filter(|(position, it)| is_included(it) && is_requested(*position, it));
+        let (positions, sizes): (Vec<u32>, Vec<u64>) =
+            requested.map(|(position, entry)| (position, entry.size)).unzip();
+        session.request_files(volume.position, positions)?;
+
+        let entries = (0..).zip(listing).filter(|(_, entry)| is_included(entry));
+        let entries: Vec<_> = entries.map(|(position, entry)| (is_requested(position, &entry), entry)).collect();
+        let expected = Totals::of(entries.iter().map(|(_, entry)| entry), pass);
+        let stream = Arc::new(Stream::new(session.clone(), pass == Pass::Captured, progress, sizes.iter().sum()));
+
+        let entries = with_readers(entries, Arc::clone(&stream));
+        let archived = self.archive(&volume.name, entries, volume.parent.as_ref(), expected);
+        stream.take_error()?;
+        volume.partial.push(volume.parent.insert(archived?).clone());
+        Ok(())
+    }
+
+    /// Adds the result of a volume's last pass to the backup.
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn finish_volume(&mut self, volume: &VolumeCopy) -> Result<()> {
+        self.publish(&volume.name, &volume.partial, &[])
+    }
+
+    /// Stores the cluster's own files, each with its name and size, and makes the backup visible. Returns its ID.
+    ///
+    /// # Errors
+    /// If a file cannot be read, or the storage fails.
+    pub fn commit(
+        mut self,
+        cluster: &str,
+        missed: usize,
+        mut files: Vec<(&str, u64, Box<dyn Read + Send>)>,
+    ) -> Result<String> {
+        let modified = Time { seconds: self.started.as_second(), nanoseconds: 0 };
+        let entry =
+            |name: &str, kind, mode, size| Entry { path: name.into(), kind, mode, size, modified, ..Entry::default() };
+        files.sort_by_key(|(name, ..)| *name);
+        let files =
+            files.into_iter().map(|(name, size, content)| (entry(name, Kind::File, 0o600, size), Some(content)));
+        let entries: Vec<_> = [(entry("", Kind::Directory, 0o700, 0), None)].into_iter().chain(files).collect();
+
+        let expected = Totals::of(entries.iter().map(|(entry, _)| entry), Pass::Captured);
+        let snapshot = self.archive(CLUSTER, entries.into_iter(), None, expected)?;
+        self.publish(CLUSTER, &[snapshot], &[format!("{CLUSTER_TAG}{cluster}"), format!("{MISSED_TAG}{missed}")])?;
+
+        // This backup may need data that the other process has marked for deletion. Pruning again brings it back.
+        if self.repository.was_pruned()? {
+            self.repository.prune()?;
+        }
+        self.repository.reload()?;
+        Ok(self.id)
+    }
+
+    /// Writes a partial snapshot, and checks that it has every entry: the library leaves out files that it cannot store.
+    fn archive<R: Read + Send + 'static>(
+        &mut self,
+        name: &str,
+        entries: impl Iterator<Item = (Entry, Option<R>)> + Send + 'static,
+        parent: Option<&SnapshotFile>,
+        expected: Totals,
+    ) -> Result<SnapshotFile> {
+        let parents: Vec<String> = parent.map(|parent| parent.id.to_hex().as_str().to_owned()).into_iter().collect();
+        // In this version of the library, the flag has the opposite effect of its name. Without the inode, a file could
+        // pass for another one with the same size and times, after their directories were exchanged.
+        let parent = ParentOptions::default().force(parents.is_empty()).parents(parents).ignore_inode(true);
+        let options = BackupOptions::default().no_scan(true).parent_opts(parent);
+
+        let snapshot = SnapshotFile {
+            time: self.started.to_zoned(TimeZone::UTC),
+            hostname: "bireme".to_owned(),
+            tags: tags([PARTIAL_TAG.to_owned()]),
+            ..SnapshotFile::default()
+        };
+        let root = PathBuf::from(format!("/{name}"));
+        let source = Entries::new(root.clone(), entries, Timestamp::now());
+        let snapshot = self.repository.indexed()?.archive(&options, &source, snapshot, &[root]);
+        let snapshot = self.repository.check("store the files", snapshot)?;
+
+        let is_complete = snapshot.summary.as_ref().is_some_and(|summary| {
+            summary.total_files_processed == expected.files
+                && expected.bytes.is_none_or(|bytes| bytes == summary.total_bytes_processed)
+        });
+        if is_complete { Ok(snapshot) } else { Err(RepositoryError::Incomplete(name.to_owned())) }
+    }
+
+    /// Replaces partial snapshots with a copy of the last one that belongs to the backup.
+    fn publish(&self, name: &str, partial: &[SnapshotFile], extra_tags: &[String]) -> Result<()> {
+        let last = partial.last().ok_or_else(|| RepositoryError::Incomplete(name.to_owned()))?;
+        let tags = tags(extra_tags.iter().cloned().chain([format!("{BACKUP_TAG}{}", self.id)]));
+        let snapshot = SnapshotFile { tags, parent: None, parents: Vec::new(), ..last.clone() };
+
+        let (open, ids) = (&self.repository.open, partial.iter().map(|snapshot| snapshot.id).collect::<Vec<_>>());
+        let saved = open.save_snapshots(vec![snapshot]).and_then(|()| open.delete_snapshots(&ids));
+        self.repository.check("save the snapshot", saved)
+    }
+}
+
+fn tags(tags: impl IntoIterator<Item = String>) -> StringList {
+    let mut list = StringList::default();
+    tags.into_iter().for_each(|tag| list.add(tag));
+    list
+}
+
+/// What a snapshot must contain.
+#[derive(Clone, Copy)]
+struct Totals {
+    /// Number of entries that are not directories.
+    files: u64,
+    /// Their size. In a live pass, files can shrink before they are read.
+    bytes: Option<u64>,
+}
+
+impl Totals {
+    fn of<'a>(entries: impl Iterator<Item = &'a Entry> + Clone, pass: Pass) -> Self {
+        let files = entries.clone().filter(|entry| entry.kind != Kind::Directory).count() as u64;
+        Self { files, bytes: (pass == Pass::Captured).then(|| entries.map(|entry| entry.size).sum()) }
+    }
+}
+
+/// Returns the positions of the listed files whose content the library will take from the parent snapshot.
+fn stored_files(index: &Indexed, parent: &SnapshotFile, name: &str, listing: &[Entry]) -> RusticResult<HashSet<u32>> {
+    let has_content = |node: &Node| node.content.iter().flatten().all(|blob| index.get_index_entry(blob).is_ok());
+    let mut listed = (0..).zip(listing).peekable();
+    let mut stored = HashSet::new();
+
+    // Both are in the order in which paths compare: depth first, and by name.
+    for item in index.ls(&index.node_from_path(parent.tree, Path::new(name))?, &LsOptions::default())? {
+        let (path, node) = item?;
+        while listed.next_if(|(_, entry)| entry.path() < path.as_path()).is_some() {}
+        let same = listed.next_if(|(_, entry)| entry.path() == path);
+        let same = same.filter(|(_, entry)| node::matches_parent(entry, &node) && has_content(&node));
+        stored.extend(same.map(|(position, _)| position));
+    }
+    Ok(stored)
+}

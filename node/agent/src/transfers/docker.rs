@@ -1,0 +1,71 @@
+//! The agent's view of the volumes of the Docker API.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use async_trait::async_trait;
+use runtime_contract::ContainerId;
+use volume_transfer::DockerVolume;
+
+use super::{Result, SessionError};
+use crate::context::Context;
+
+/// A running container of the Docker API.
+#[derive(Clone, Debug)]
+pub struct DockerContainer {
+    /// Its ID in the runtime.
+    pub id: ContainerId,
+    /// Its name.
+    pub name: String,
+    /// Its labels.
+    pub labels: BTreeMap<String, String>,
+    /// Names of its volumes.
+    pub volumes: Vec<String>,
+    /// Whether a user has paused it.
+    pub is_paused: bool,
+}
+
+/// The engine that keeps Docker volumes. Its errors are messages for users.
+#[async_trait]
+pub trait DockerVolumeStore: Debug + Send + Sync {
+    /// Lists all volumes, including damaged ones.
+    async fn list(&self) -> io::Result<Vec<DockerVolume>>;
+
+    /// Returns the directory with the files of a volume; `None` if there is no such volume.
+    async fn directory(&self, name: &str) -> io::Result<Option<PathBuf>>;
+
+    /// Lists the running containers.
+    fn containers(&self) -> Vec<DockerContainer>;
+
+    /// Creates a directory for the new files of a volume, if [`DockerVolumeStore::install`] would accept them now.
+    async fn stage(&self, name: &str, overwrite: bool) -> io::Result<PathBuf>;
+
+    /// Creates a volume if necessary, and exchanges its directory with the staged one.
+    async fn install(&self, volume: &DockerVolume, staged: &Path, overwrite: bool) -> io::Result<()>;
+}
+
+/// A handle to the engine, which starts after the agent.
+#[derive(Clone, Debug, Default)]
+pub struct DockerVolumes(Arc<OnceLock<Box<dyn DockerVolumeStore>>>);
+
+impl DockerVolumes {
+    /// Provides the engine. Only the first call has an effect.
+    pub fn connect(&self, store: impl DockerVolumeStore + 'static) {
+        self.0.get_or_init(|| Box::new(store));
+    }
+}
+
+/// Returns the engine of a node.
+pub(super) fn store(context: &Context) -> Result<&dyn DockerVolumeStore> {
+    let refused = |why: &str| SessionError::Refused(format!("node {} {why}", context.facts.name));
+    let handle = context.transfers.docker.as_ref().ok_or_else(|| refused("does not serve the Docker API"))?;
+    handle.0.get().map(|store| &**store).ok_or_else(|| refused("is still starting: try again"))
+}
+
+/// Lists the running containers of the engine, if there is one.
+pub(super) fn containers(context: &Context) -> Vec<DockerContainer> {
+    store(context).map(DockerVolumeStore::containers).unwrap_or_default()
+}

@@ -1,0 +1,210 @@
+//! Transfers between directories, over a pair of sockets.
+
+use std::fs::{self, File};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::thread;
+
+use tempfile::TempDir;
+
+use super::*;
+
+/// A time at which every file of a test is settled.
+const LATER: Time = Time { seconds: i64::MAX, nanoseconds: 0 };
+
+fn pair() -> (Connection, Connection) {
+    let (left, right) = UnixStream::pair().unwrap();
+    (Connection::new(left).unwrap(), Connection::new(right).unwrap())
+}
+
+struct Volume {
+    parent: TempDir,
+    path: PathBuf,
+}
+
+impl Volume {
+    fn new() -> Self {
+        let parent = tempfile::tempdir().unwrap();
+        let path = parent.path().join("volume");
+        fs::create_dir(&path).unwrap();
+        Self { parent, path }
+    }
+
+    fn write(&self, name: &str, content: &str) {
+        let path = self.path.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+
+    fn scanned(&self, now: Time) -> Source {
+        let mut source = Source::open(&self.path, self.parent.path()).unwrap();
+        source.scan(now).unwrap();
+        source
+    }
+}
+
+/// Returns the current listing of a source, with the content of each file and whether it was intact.
+fn read_all(source: &mut Source) -> Vec<(Entry, Vec<u8>, bool)> {
+    let (client, mut node) = pair();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            while let Ok(request) = node.receive() {
+                match request {
+                    Request::Read(_, files) => source.send_files(&files, &mut node).unwrap(),
+                    _ => source.send_listing(&mut node).unwrap(),
+                }
+            }
+        });
+
+        let session = Session::new(client);
+        let read = |(position, entry): (u32, Entry)| {
+            let mut content = Vec::new();
+            if entry.kind != Kind::File {
+                return (entry, content, true);
+            }
+            session.request_files(0, vec![position]).unwrap();
+            loop {
+                match session.next_chunk().unwrap() {
+                    Chunk::Data(data) => content.extend(data),
+                    Chunk::End { is_intact } => return (entry, content, is_intact),
+                }
+            }
+        };
+        (0..).zip(session.list(0).unwrap()).map(read).collect()
+    })
+}
+
+fn files(source: &mut Source) -> Vec<String> {
+    let describe = |(entry, content, is_intact): (Entry, Vec<u8>, bool)| {
+        let state = if entry.is_volatile { " volatile" } else { "" };
+        let damage = if is_intact { "" } else { " misread" };
+        format!("{}={}{state}{damage}", entry.path().display(), String::from_utf8(content).unwrap())
+    };
+    read_all(source).into_iter().filter(|(entry, ..)| entry.kind == Kind::File).map(describe).collect()
+}
+
+fn receive_items(items: Vec<Item>, directory: &Path) -> Result<()> {
+    let (mut client, mut node) = pair();
+    thread::spawn(move || items.iter().try_for_each(|item| client.send(item)));
+    receive(&mut node, directory)
+}
+
+fn capture(source: &mut Source) -> bool {
+    let capture = source.capture(Writers::Stopped, &AtomicBool::new(false)).unwrap();
+    source.adopt(capture)
+}
+
+#[test]
+fn a_copy_has_the_content_and_metadata_of_the_original() {
+    let (from, to) = (Volume::new(), Volume::new());
+    from.write("a/b/file", "content");
+    from.write("a.txt", "");
+    fs::set_permissions(from.path.join("a/b/file"), fs::Permissions::from_mode(0o4750)).unwrap();
+    fs::set_permissions(from.path.join("a"), fs::Permissions::from_mode(0o2711)).unwrap();
+    fs::hard_link(from.path.join("a/b/file"), from.path.join("link")).unwrap();
+    symlink("/etc", from.path.join("outside")).unwrap();
+    rustix::fs::mkfifoat(rustix::fs::CWD, from.path.join("pipe"), rustix::fs::Mode::RUSR).unwrap();
+    rustix::fs::setxattr(from.path.join("a"), "user.note", b"\0\xff", rustix::fs::XattrFlags::empty()).unwrap();
+    let sparse = File::create(from.path.join("sparse")).unwrap();
+    sparse.write_all_at(b"middle", 3 << 20).and_then(|()| sparse.set_len(8 << 20)).unwrap();
+
+    // All files are volatile, so they pass through the spool.
+    let mut source = from.scanned(Time::default());
+    capture(&mut source);
+    let original = read_all(&mut source);
+    let items = original.iter().flat_map(|(entry, content, _)| {
+        let data = content.chunks(CHUNK_SIZE).map(|data| Item::Data(data.to_vec().into()));
+        [Item::Entry(entry.clone())].into_iter().chain(data)
+    });
+    receive_items(items.chain([Item::End]).collect(), &to.path).unwrap();
+
+    let comparable = |(entry, content, is_intact): (Entry, Vec<u8>, bool)| {
+        (Entry { inode: 0, changed: Time::default(), is_volatile: false, ..entry }, content, is_intact)
+    };
+    let copy = read_all(&mut to.scanned(LATER));
+    assert_eq!(copy.len(), 9);
+    assert!(copy.into_iter().map(comparable).eq(original.into_iter().map(comparable)));
+    assert_eq!(fs::read(to.path.join("sparse")).unwrap(), fs::read(from.path.join("sparse")).unwrap());
+    assert!(fs::metadata(to.path.join("sparse")).unwrap().blocks() < 1000);
+}
+
+#[test]
+fn a_capture_keeps_changed_files_as_they_were_at_that_moment() {
+    let volume = Volume::new();
+    ["kept", "changed", "deleted"].into_iter().for_each(|name| volume.write(name, "1"));
+    let mut source = volume.scanned(LATER);
+
+    volume.write("changed", "22");
+    volume.write("new", "22");
+    fs::remove_file(volume.path.join("deleted")).unwrap();
+    assert!(capture(&mut source));
+    volume.write("changed", "333");
+    fs::remove_file(volume.path.join("new")).unwrap();
+
+    assert_eq!(files(&mut source), ["changed=22 volatile", "kept=1", "new=22 volatile"]);
+}
+
+#[test]
+fn only_a_recently_written_file_is_copied_from_an_idle_volume() {
+    let volume = Volume::new();
+    volume.write("file", "1");
+    assert!(!capture(&mut volume.scanned(LATER)));
+
+    let seconds = fs::metadata(volume.path.join("file")).unwrap().ctime() + 1;
+    let mut source = volume.scanned(Time { seconds, nanoseconds: 0 });
+    assert!(capture(&mut source));
+    assert_eq!(files(&mut source), ["file=1 volatile"]);
+}
+
+#[test]
+fn a_directory_that_becomes_a_link_is_not_followed_and_its_files_are_read_again() {
+    let (volume, other) = (Volume::new(), Volume::new());
+    volume.write("dir/file", "own");
+    other.write("file", "foreign");
+    let mut source = volume.scanned(LATER);
+
+    let (dir, away) = (volume.path.join("dir"), volume.path.join("away"));
+    fs::rename(&dir, &away).and_then(|()| symlink(&other.path, &dir)).unwrap();
+    assert_eq!(files(&mut source), ["dir/file= misread"]);
+
+    // The file's own timestamps do not show that it was away.
+    fs::remove_file(&dir).and_then(|()| fs::rename(&away, &dir)).unwrap();
+    capture(&mut source);
+    assert_eq!(files(&mut source), ["dir/file=own volatile"]);
+}
+
+#[test]
+fn a_deleted_volume_is_not_an_empty_one() {
+    let volume = Volume::new();
+    let mut source = volume.scanned(LATER);
+    fs::remove_dir(&volume.path).unwrap();
+
+    assert!(source.scan(LATER).is_err());
+}
+
+#[test]
+fn entries_that_leave_the_volume_or_end_early_are_refused() {
+    let entry = |path: &str, kind| Item::Entry(Entry { path: path.into(), kind, mode: 0o755, ..Entry::default() });
+    let root = || entry("", Kind::Directory);
+    let short = Item::Entry(Entry { path: "short".into(), kind: Kind::File, size: 2, ..Entry::default() });
+
+    let cases = [
+        vec![root(), entry("../escaped", Kind::File), Item::End],
+        vec![root(), entry("..", Kind::Directory), entry("../escaped", Kind::File), Item::End],
+        vec![root(), entry("/escaped", Kind::File), Item::End],
+        vec![root(), entry("link", Kind::Symlink("..".into())), entry("link/escaped", Kind::File), Item::End],
+        vec![root(), entry("link", Kind::Symlink("../escaped".into())), entry("link", Kind::File), Item::End],
+        vec![root(), root(), Item::End],
+        vec![entry("file", Kind::File), Item::End],
+        vec![Item::End],
+        vec![root(), short, Item::Data("1".into()), Item::End],
+        vec![root(), entry("file", Kind::File)],
+    ];
+    for items in cases {
+        let volume = Volume::new();
+        assert!(receive_items(items.clone(), &volume.path).is_err(), "{items:?}");
+        assert_eq!(fs::read_dir(volume.parent.path()).unwrap().count(), 1, "{items:?}");
+    }
+}

@@ -1,0 +1,108 @@
+//! Creates the PVC and the PersistentVolume of a restored volume, where the cluster lacks them.
+
+use api::json::text;
+use api::storage::{
+    BIND_COMPLETED, BOUND_BY_CONTROLLER, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, NODE_LABEL, PROVISIONED_BY,
+    SELECTED_NODE, STORE_CLAIM, STORE_NAME, STORE_VOLUME_ANNOTATION, TRANSFER_ANNOTATION, TransferKind, Volume,
+    host_affinity, use_annotation,
+};
+use http::Method;
+use serde_json::{Value, json};
+
+use super::transfer::{ClaimVolume, claims_path, new_transfer, volume_path};
+use crate::roles::backup::cluster::{Cluster, StorageNode};
+
+/// The record of use of a volume whose files have not arrived. It makes the volume count as lost rather than as new.
+const AWAITING_FILES: &str = "awaiting-restore";
+
+/// Returns the volume of a saved PVC. A new one is on `node`, and no pod can start with it before it is restored.
+pub(super) fn ensure<'a>(
+    cluster: &'a Cluster,
+    saved_claim: &'a Value,
+    saved_volume: &Value,
+    node: &StorageNode,
+) -> anyhow::Result<ClaimVolume<'a>> {
+    let (namespace, name) = (text(saved_claim, "/metadata/namespace"), text(saved_claim, "/metadata/name"));
+    let path = format!("{}/{name}", claims_path(namespace));
+    let claim = cluster.find(&path)?;
+    let is_deleting = claim.as_ref().is_some_and(|claim| !claim["metadata"]["deletionTimestamp"].is_null());
+    anyhow::ensure!(!is_deleting, "the PVC is being deleted: delete the pods that use it, and try again");
+
+    if cluster.find(&format!("/api/v1/namespaces/{namespace}"))?.is_none() {
+        let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
+        cluster.send(Method::POST, "/api/v1/namespaces", &object)?;
+    }
+
+    let named = claim.as_ref().map(|claim| text(claim, "/spec/volumeName")).filter(|volume| !volume.is_empty());
+    let volume = match named {
+        Some(volume) => volume.to_owned(),
+        None => {
+            reserved_volume(cluster, namespace, name)?.unwrap_or_else(|| format!("pvc-{}", seam::Seam::real().uuid()))
+        }
+    };
+    if cluster.find(&volume_path(&volume))?.is_none() {
+        let object = new_volume(&volume, saved_volume, claim.as_ref().unwrap_or(saved_claim), node);
+        cluster.send(Method::POST, "/api/v1/persistentvolumes", &object)?;
+    }
+
+    if claim.is_none() {
+        let mut object = unbound_claim(saved_claim);
+        object["spec"]["volumeName"] = json!(volume);
+        cluster.send(Method::POST, &claims_path(namespace), &object)?;
+    } else if named.is_none() {
+        cluster.send(Method::PATCH, &path, &json!({"spec": {"volumeName": volume}}))?;
+    }
+    ClaimVolume::find(cluster, namespace, name)
+}
+
+/// Finds the volume that an interrupted restore has created for a PVC.
+fn reserved_volume(cluster: &Cluster, namespace: &str, name: &str) -> anyhow::Result<Option<String>> {
+    let is_reserved = |volume: &Volume| {
+        let claim = volume.claim.as_ref().map(|claim| (&*claim.namespace, &*claim.name, &*claim.uid));
+        volume.transfer.is_some() && !volume.is_deleting && claim == Some((namespace, name, ""))
+    };
+    Ok(cluster.list("/api/v1/persistentvolumes")?.iter().map(Volume::of).find(is_reserved).map(|volume| volume.name))
+}
+
+fn new_volume(name: &str, saved: &Value, claim: &Value, node: &StorageNode) -> Value {
+    let mut spec = saved["spec"].clone();
+    spec["claimRef"] = json!({"namespace": claim["metadata"]["namespace"], "name": claim["metadata"]["name"]});
+    spec["local"] = json!({"path": format!("{}/{name}", node.root)});
+    spec["nodeAffinity"] = host_affinity(&node.hostname);
+
+    // A PVC that was created again may ask for something else than the saved one.
+    for field in ["accessModes", "storageClassName"] {
+        spec[field] = claim["spec"][field].clone();
+    }
+    if api::storage::Claim::of(claim).size > Volume::of(saved).size {
+        spec["capacity"]["storage"] = claim["spec"]["resources"]["requests"]["storage"].clone();
+    }
+
+    let annotations = json!({
+        PROVISIONED_BY: DIRECTORY_PROVISIONER,
+        use_annotation(&node.name): AWAITING_FILES,
+        TRANSFER_ANNOTATION: json!(new_transfer(TransferKind::Restore, node, name)).to_string(),
+    });
+    let metadata = json!({"name": name, "labels": {NODE_LABEL: node.name}, "annotations": annotations, "finalizers": [DIRECTORY_FINALIZER]});
+    json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec})
+}
+
+/// Returns a saved PVC as a new object, without the traces of its binding.
+pub(super) fn unbound_claim(saved: &Value) -> Value {
+    let mut claim = super::objects::as_new(saved);
+    (claim["apiVersion"], claim["kind"]) = (json!("v1"), json!("PersistentVolumeClaim"));
+    if let Some(annotations) = claim["metadata"]["annotations"].as_object_mut() {
+        annotations.retain(|name, _| ![BIND_COMPLETED, BOUND_BY_CONTROLLER, SELECTED_NODE].contains(&name.as_str()));
+    }
+    claim
+}
+
+/// Lets a default store start on its restored volume, which may have another name than the lost one.
+pub(super) fn update_default_store(volume: &ClaimVolume<'_>) -> anyhow::Result<()> {
+    let path = format!("/api/v1/namespaces/{}/secrets/{STORE_NAME}", volume.namespace);
+    if volume.claim == STORE_CLAIM && volume.cluster.find(&path)?.is_some() {
+        let patch = json!({"metadata": {"annotations": {STORE_VOLUME_ANNOTATION: volume.name}}});
+        volume.cluster.send(Method::PATCH, &path, &patch)?;
+    }
+    Ok(())
+}

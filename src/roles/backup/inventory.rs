@@ -1,0 +1,246 @@
+//! The volumes of a backup: which ones it takes, and the file `volumes.json` that describes them for a restore.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Context;
+use api::json::{items, text};
+use api::storage::{DIRECTORY_PROVISIONER, NODE_LABEL, UseRecord, Volume, claims_of_pod};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use volume_transfer::{DockerVolume, VolumeId};
+
+/// Names of the files beside the volumes: the inventory, and the full backup of the control plane.
+pub(crate) const INVENTORY_FILE: &str = "volumes.json";
+pub(crate) const CLUSTER_FILE: &str = "cluster.bak";
+/// Version of the inventory.
+const VERSION: u32 = 1;
+/// Annotation of a PVC, or label of a Docker volume, that leaves it out if it is `true`.
+const EXCLUDE: &str = "backup.bireme.dev/exclude";
+
+/// The result for one volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Outcome {
+    /// Its files are in the backup.
+    Saved,
+    /// No pod has used it, so it has no files.
+    Unused,
+    /// It is not in the backup, for this reason.
+    Missed(String),
+}
+
+/// What a restore needs to create a volume again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Definition {
+    /// A PVC and its PersistentVolume.
+    Claim { claim: Value, volume: Value },
+    /// A Docker volume.
+    Docker { name: String, labels: BTreeMap<String, String> },
+}
+
+/// A volume of a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SavedVolume {
+    /// `pvc/NAMESPACE/NAME` or `docker/NODE/NAME`. `docker/NODE/*` stands for the volumes of a node that did not answer.
+    pub(crate) name: String,
+    pub(crate) node: String,
+    pub(crate) definition: Definition,
+    pub(crate) outcome: Outcome,
+}
+
+impl SavedVolume {
+    pub(super) fn docker(node: &str, volume: DockerVolume, outcome: Outcome) -> Self {
+        let name = format!("docker/{node}/{}", volume.name);
+        Self {
+            name,
+            node: node.to_owned(),
+            definition: Definition::Docker { name: volume.name, labels: volume.labels },
+            outcome,
+        }
+    }
+
+    /// Returns its name on its node.
+    pub(super) fn id(&self) -> VolumeId {
+        match &self.definition {
+            Definition::Claim { volume, .. } => VolumeId::Persistent(text(volume, "/metadata/name").to_owned()),
+            Definition::Docker { name, .. } => VolumeId::Docker(name.clone()),
+        }
+    }
+}
+
+/// Returns the name of a PVC in backups.
+pub(crate) fn claim_name(namespace: &str, name: &str) -> String {
+    format!("pvc/{namespace}/{name}")
+}
+
+/// Whether a name equals a pattern, or starts with the part before its final `*`.
+pub(crate) fn matches(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
+}
+
+/// Refuses a pattern that can match no volume.
+pub(crate) fn check_pattern(pattern: &str) -> anyhow::Result<()> {
+    let prefix = pattern.strip_suffix('*');
+    let has_kind = pattern.starts_with("pvc/") || pattern.starts_with("docker/");
+    let has_name = prefix.is_some() || pattern.split('/').count() == 3;
+    anyhow::ensure!(
+        has_kind && has_name && !prefix.unwrap_or(pattern).contains('*'),
+        "{pattern:?} is not pvc/NAMESPACE/NAME or docker/NODE/NAME, or the start of one followed by *"
+    );
+    Ok(())
+}
+
+pub(super) fn encode(volumes: &[SavedVolume]) -> Vec<u8> {
+    serde_json::json!({"version": VERSION, "volumes": volumes}).to_string().into_bytes()
+}
+
+pub(crate) fn decode(file: &[u8]) -> anyhow::Result<Vec<SavedVolume>> {
+    let mut file: Value = serde_json::from_slice(file).context("invalid list of volumes")?;
+    let version = &file["version"];
+    anyhow::ensure!(
+        *version == VERSION,
+        "the list of volumes has version {version}, and this release reads {VERSION}: use the release that created it"
+    );
+    serde_json::from_value(file["volumes"].take()).context("invalid list of volumes")
+}
+
+/// The decision on which volumes a backup takes.
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    /// Each volume with the pods or containers that use it.
+    pub(super) volumes: Vec<(SavedVolume, BTreeSet<String>)>,
+    /// Volumes that are left out, each with the reason.
+    pub(super) skipped: Vec<(String, &'static str)>,
+}
+
+impl Plan {
+    /// Adds the bound PVCs.
+    pub(super) fn add_claims(&mut self, claims: &[Value], volumes: &[Value], pods: &[Value], excluded: &[String]) {
+        let volumes: BTreeMap<&str, &Value> = volumes.iter().map(|it| (text(it, "/metadata/name"), it)).collect();
+        let mut users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for pod in pods {
+            for (claim, _) in claims_of_pod(pod) {
+                let name = claim_name(text(pod, "/metadata/namespace"), &claim);
+                users.entry(name).or_default().insert(text(pod, "/metadata/uid").to_owned());
+            }
+        }
+
+        for claim in claims {
+            let name = claim_name(text(claim, "/metadata/namespace"), text(claim, "/metadata/name"));
+            let Some(object) = volumes.get(text(claim, "/spec/volumeName")).copied() else { continue };
+            let volume = Volume::of(object);
+            // Any user can name a volume in a PVC, and must not get its data through a restore.
+            if volume.claim.as_ref().is_none_or(|bound| bound.uid != text(claim, "/metadata/uid")) {
+                continue;
+            }
+
+            match reason_to_skip(&name, claim, &volume, excluded) {
+                Some(reason) => self.skipped.push((name, reason)),
+                None => {
+                    let is_unused = !volume.uses.is_empty() && volume.uses.values().all(|it| *it == UseRecord::Never);
+                    let users = users.remove(&name).unwrap_or_default();
+                    let saved = SavedVolume {
+                        name,
+                        node: volume.labels[NODE_LABEL].as_str().unwrap_or_default().to_owned(),
+                        definition: Definition::Claim { claim: claim.clone(), volume: object.clone() },
+                        outcome: if is_unused { Outcome::Unused } else { Outcome::Saved },
+                    };
+                    self.volumes.push((saved, users));
+                }
+            }
+        }
+
+        let is_retained = |volume: &Volume| volume.provisioner == DIRECTORY_PROVISIONER && volume.phase == "Released";
+        let retained =
+            volumes.values().map(|object| Volume::of(object)).filter(|it| is_retained(it) && !it.is_deleting);
+        self.skipped.extend(retained.map(|volume| (format!("pv/{}", volume.name), "it has no PVC")));
+    }
+
+    /// Adds the Docker volumes of a node.
+    pub(super) fn add_docker_volumes(&mut self, node: &str, volumes: Vec<DockerVolume>, excluded: &[String]) {
+        for volume in volumes {
+            let (is_external, users) = (volume.is_external, volume.containers.iter().cloned().collect());
+            let has_label = volume.labels.get(EXCLUDE).is_some_and(|value| value == "true");
+            let saved = SavedVolume::docker(node, volume, Outcome::Saved);
+
+            if has_label || excluded.iter().any(|pattern| matches(pattern, &saved.name)) {
+                self.skipped.push((saved.name, "it is excluded"));
+            } else if is_external {
+                self.skipped.push((saved.name, "its driver options put it outside the engine's directory"));
+            } else {
+                self.volumes.push((saved, users));
+            }
+        }
+    }
+
+    /// Returns the volumes in groups that are captured together, such as the data and the log of one database.
+    pub(super) fn into_groups(self) -> Vec<Vec<SavedVolume>> {
+        let mut groups: Vec<(Vec<SavedVolume>, BTreeSet<String>)> = Vec::new();
+        for (volume, mut users) in self.volumes {
+            let mut members = Vec::new();
+            let is_related = |(others, theirs): &mut (Vec<SavedVolume>, BTreeSet<String>)| {
+                others.iter().any(|other| other.node == volume.node) && !theirs.is_disjoint(&users)
+            };
+            for (others, theirs) in groups.extract_if(.., is_related).collect::<Vec<_>>() {
+                members.extend(others);
+                users.extend(theirs);
+            }
+            members.push(volume);
+            groups.push((members, users));
+        }
+        groups.into_iter().map(|(members, _)| members).collect()
+    }
+}
+
+fn reason_to_skip(name: &str, claim: &Value, volume: &Volume, excluded: &[String]) -> Option<&'static str> {
+    if claim["metadata"]["annotations"][EXCLUDE] == "true" || excluded.iter().any(|pattern| matches(pattern, name)) {
+        Some("it is excluded")
+    } else if volume.provisioner != DIRECTORY_PROVISIONER {
+        Some("it is not a local-path volume")
+    } else {
+        let is_ephemeral = items(claim, "/metadata/ownerReferences").iter().any(|owner| owner["kind"] == "Pod");
+        is_ephemeral.then_some("it ends with its pod")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::storage::PROVISIONED_BY;
+    use serde_json::json;
+
+    use super::*;
+
+    fn claim(name: &str, volume: &str) -> Value {
+        json!({"metadata": {"namespace": "shop", "name": name, "uid": name}, "spec": {"volumeName": volume}})
+    }
+
+    fn volume(name: &str, provisioner: &str) -> Value {
+        let metadata = json!({"name": name, "labels": {NODE_LABEL: "a"}, "annotations": {PROVISIONED_BY: provisioner}});
+        json!({"metadata": metadata, "spec": {"claimRef": {"uid": name}}})
+    }
+
+    fn pod(uid: &str, claims: [&str; 2]) -> Value {
+        let volumes = claims.map(|claim| json!({"persistentVolumeClaim": {"claimName": claim}}));
+        json!({"metadata": {"namespace": "shop", "uid": uid}, "spec": {"volumes": volumes}})
+    }
+
+    #[test]
+    fn volumes_that_share_pods_are_captured_together_and_others_are_named() {
+        let names = ["data", "alone", "log", "shared", "cache"];
+        let mut claims: Vec<Value> = names.iter().map(|name| claim(name, name)).collect();
+        let mut volumes: Vec<Value> = names.iter().map(|name| volume(name, DIRECTORY_PROVISIONER)).collect();
+        claims.extend([claim("disk", "disk"), claim("thief", "data"), claim("pending", "")]);
+        volumes.push(volume("disk", "csi.example.com"));
+        let pods = [pod("1", ["data", "shared"]), pod("2", ["log", "shared"])];
+
+        let mut plan = Plan::default();
+        plan.add_claims(&claims, &volumes, &pods, &["pvc/shop/ca*".to_owned()]);
+
+        let skipped = [("pvc/shop/cache", "it is excluded"), ("pvc/shop/disk", "it is not a local-path volume")];
+        assert_eq!(plan.skipped, skipped.map(|(name, reason)| (name.to_owned(), reason)));
+        let names = |group: Vec<SavedVolume>| group.into_iter().map(|it| it.name).collect::<Vec<_>>().join(" ");
+        let groups: Vec<String> = plan.into_groups().into_iter().map(names).collect();
+        assert_eq!(groups, ["pvc/shop/alone", "pvc/shop/data pvc/shop/log pvc/shop/shared"]);
+    }
+}

@@ -1,0 +1,49 @@
+//! Gives the agent the access to Docker volumes that it needs for backups and restores.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use agent::{DockerContainer, DockerVolumeStore};
+use async_trait::async_trait;
+use docker::{EngineVolumes, VolumeSummary, VolumeUser};
+use volume_transfer::DockerVolume;
+
+/// The volumes of this node's engine.
+#[derive(Debug)]
+pub(crate) struct EngineVolumeStore(pub(crate) EngineVolumes);
+
+#[async_trait]
+impl DockerVolumeStore for EngineVolumeStore {
+    async fn list(&self) -> io::Result<Vec<DockerVolume>> {
+        let convert = |VolumeSummary { name, labels, is_external, containers }| DockerVolume {
+            name,
+            labels,
+            is_external,
+            containers,
+        };
+        Ok(self.0.list().await.map_err(io::Error::other)?.into_iter().map(convert).collect())
+    }
+
+    async fn directory(&self, name: &str) -> io::Result<Option<PathBuf>> {
+        Ok(self.0.find(name).await.map_err(io::Error::other)?.map(|volume| volume.path))
+    }
+
+    fn containers(&self) -> Vec<DockerContainer> {
+        let convert = |VolumeUser { id, name, labels, volumes, is_paused }| DockerContainer {
+            id,
+            name,
+            labels,
+            volumes,
+            is_paused,
+        };
+        self.0.running_containers().into_iter().map(convert).collect()
+    }
+
+    async fn stage(&self, name: &str, overwrite: bool) -> io::Result<PathBuf> {
+        self.0.stage_restore(name, overwrite).await.map_err(io::Error::other)
+    }
+
+    async fn install(&self, volume: &DockerVolume, staged: &Path, overwrite: bool) -> io::Result<()> {
+        self.0.finish_restore(&volume.name, volume.labels.clone(), staged, overwrite).await.map_err(io::Error::other)
+    }
+}

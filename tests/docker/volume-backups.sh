@@ -1,0 +1,169 @@
+# Steps of the tests in `control_plane/backup/single_node.rs`: backups and restores of volumes on one node.
+k() { "$KUBECTL" --request-timeout 3m "$@"; }
+back_up() { bireme backup repository --volumes --passphrase-file passphrase "$@"; }
+restore() { bireme volume restore repository --passphrase-file passphrase "$@"; }
+backups() { bireme volume backups repository --passphrase-file passphrase "$@"; }
+restic() { "$RESTIC" --repo repository --password-file passphrase --no-cache "$@"; }
+directory_of() { k get pv "$(k get pvc "$@" -o 'jsonpath={.spec.volumeName}')" -o 'jsonpath={.spec.local.path}'; }
+mountpoint_of() { docker volume inspect --format '{{.Mountpoint}}' "$1"; }
+# Prints everything that a copy of a directory must preserve.
+describe() {
+    (cd "$1" && find . ! -type s ! -type d -printf '%p %y %m %U:%G %n %s %T@ %l\n' -o -type d -printf '%p %m %U:%G %T@\n' | sort &&
+        find . -type f -print0 | sort -z | xargs -0 md5sum) | od -c
+}
+
+prepare() {
+    import_box
+    printf '\357\273\277correct horse battery\r\n' > passphrase
+}
+
+# claim NAME [SPEC]
+claim() {
+    k apply -f - <<END
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: $1},
+ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 32Mi}}, ${2:-}}}
+END
+}
+
+# workload NAME ANNOTATIONS COMMAND CLAIM...: a StatefulSet that has each PVC at /CLAIM.
+workload() {
+    local claim mounts='' volumes=''
+    for claim in "${@:4}"; do
+        mounts+="{name: $claim, mountPath: /$claim},"
+        volumes+="{name: $claim, persistentVolumeClaim: {claimName: $claim}},"
+    done
+    k apply -f - <<END
+{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: $1}, spec: {selector: {matchLabels: {app: $1}}, template: {
+  metadata: {labels: {app: $1}, annotations: {$2}},
+  spec: {terminationGracePeriodSeconds: 0, volumes: [$volumes],
+    containers: [{name: main, image: box, imagePullPolicy: Never, command: [sh, -c, '$3'], volumeMounts: [$mounts]}]}}}}
+END
+    eventually started k exec "$1-0" -- echo started
+}
+
+restore_claims() {
+    k create namespace shop
+    k config set-context --current --namespace shop
+    k apply -f - <<END
+{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: sized}, provisioner: bireme.dev/directories,
+ parameters: {enforceSize: "true"}}
+END
+    claim data
+    claim sized 'storageClassName: sized'
+    claim unused 'storageClassName: sized'
+    claim cache
+    k annotate pvc cache backup.bireme.dev/exclude=true
+    k create secret generic door --from-literal key=open
+    k create service clusterip web --tcp 80
+    workload app '' 'sleep 9999' data sized cache
+    k exec app-0 -- sh -ec 'echo sized > /sized/file; cd /data; mkdir -p a/b empty; echo one > a/b/file; ln a/b/file link
+        ln -s /etc outside; mkfifo pipe; chown 405:100 a/b; chmod 4750 link; chmod 3770 a; truncate -s 64M sparse
+        echo odd > "$(printf "odd\"\n\377")"; head -c 3000000 /dev/urandom > random'
+    describe "$(directory_of data)" > expected
+
+    back_up 2> log
+    has '^skipping pvc/shop/cache: it is excluded' cat log
+    has 'backup [0-9a-f]{8} in repository: 3 volumes and [0-9]+ objects' cat log
+    first=$(backups | awk 'NR == 2 { print $1 }')
+    has 'pvc/shop/unused .* never used' backups --backup "$first"
+    refused 'passphrase does not open' bireme volume backups repository --passphrase-file /etc/passwd
+
+    # The real restic agrees.
+    has 'no errors were found' restic check --read-data
+    restic restore latest --path /pvc/shop/data --tag "bireme-backup=$first" --target by-restic
+    is "$(cat expected)" describe by-restic/pvc/shop/data
+
+    # Data is replaced only on request, and the old directory is deleted.
+    k exec app-0 -- sh -c 'echo two > /data/link; echo later > /data/later'
+    uid=$(k get pod app-0 -o 'jsonpath={.metadata.uid}') old=$(directory_of data)
+    refused 'pvc/shop/data: the volume has data: pass --overwrite' restore data
+    is "$uid" k get pod app-0 -o 'jsonpath={.metadata.uid}'
+    refused 'no backup has pvc/shop/other' restore other
+    restore data --overwrite
+    eventually '^one$' k exec app-0 -- cat /data/link
+    is "$(cat expected)" describe "$(directory_of data)"
+    [ ! -e "$old" ]
+    [ "$(du -k "$(directory_of data)/sparse" | cut -f1)" -lt 1000 ]
+
+    # A lost volume fails the backup by name, and comes back from the backup before.
+    rm -r "$(directory_of data)"
+    refused 'pvc/shop/data: PersistentVolume .* is lost' back_up --keep 1
+    has "from backup $first" restore data
+    eventually '^one$' k exec app-0 -- cat /data/link
+
+    k delete namespace shop --timeout 3m
+    restore --all --objects --backup "$first"
+    is b3Blbg== k get secret door -o 'jsonpath={.data.key}'
+    k get service web
+    # An excluded volume is not replaced by an empty one unless the user says so.
+    is Pending k get pvc cache -o 'jsonpath={.status.phase}'
+    k delete pvc cache
+    claim cache
+    eventually '^sized$' k exec app-0 -- cat /sized/file
+    is "$(cat expected)" describe "$(directory_of data)"
+    refused 'No space left' k exec app-0 -- dd if=/dev/zero of=/sized/large bs=1M count=40
+
+    k exec app-0 -- rm /sized/large
+    back_up --keep 1
+    [ "$(backups | wc -l)" = 2 ]
+    has 'no errors were found' restic check
+}
+
+restore_docker_volumes() {
+    docker volume create --label team=shop files
+    docker volume create --opt type=tmpfs --opt device=tmpfs memory
+    docker volume create large
+    docker run --detach --name paused --volume files:/files box sleep 9999
+    docker pause paused
+    docker run --detach --name hooked --volume files:/files --label 'backup.bireme.dev/before=echo dumped > /files/dump' \
+        --label 'backup.bireme.dev/after=["rm", "/files/dump"]' box sleep 9999
+
+    back_up --exclude 'docker/node/la*' 2> log
+    has 'docker/node/files: .* frozen for' cat log
+    has 'skipping docker/node/large' cat log
+    has 'skipping docker/node/memory' cat log
+    is '' docker exec hooked ls /files
+    is paused field paused .State.Status
+
+    refused 'container (hooked|paused) uses the volume' restore docker/node/files
+    docker rm --force hooked paused
+    docker volume rm files
+    restore docker/node/files
+    is dumped docker run --rm --volume files:/files box cat /files/dump
+    is shop docker volume inspect --format '{{.Labels.team}}' files
+
+    echo newer > "$(mountpoint_of files)/dump"
+    refused 'docker/node/files: the volume has data' restore docker/node/files
+    restore docker/node/files --overwrite
+    is dumped cat "$(mountpoint_of files)/dump"
+
+    docker run --detach --name failing --volume files:/files --label 'backup.bireme.dev/before=echo no dump; exit 3' \
+        --label 'backup.bireme.dev/after=touch /files/after' box sleep 9999
+    refused 'docker/node/files: the backup hook .* of container failing failed: exit code 3: "no dump"' back_up
+    [ -e "$(mountpoint_of files)/after" ]
+    docker rm --force failing
+    docker volume rm files large memory
+}
+
+# A writer appends each number to a file in one volume, and then to a file in another one.
+capture_one_moment() {
+    claim first
+    claim second
+    head -c 8000000 /dev/urandom > filler
+    workload writer '' 'i=0; while :; do i=$((i + 1)); echo $i >> /first/z; echo $i >> /second/a; usleep 200; done' first second
+    cp filler "$(directory_of first)"
+    eventually . k exec writer-0 -- cat /second/a
+    before=$(wc -l < "$(directory_of second)/a")
+
+    has 'pvc/default/first, pvc/default/second: .* frozen for' back_up
+    ahead=$(restic dump latest --path /pvc/default/first /pvc/default/first/z | wc -l)
+    behind=$(restic dump latest --path /pvc/default/second /pvc/default/second/a | wc -l)
+    [ "$behind" -ge "$before" ] && [ $((ahead - behind)) -ge 0 ] && [ $((ahead - behind)) -le 1 ] || fail "$before $ahead $behind"
+
+    # A freeze that reaches its limit fails the volume, and the pod continues.
+    k annotate pod writer-0 backup.bireme.dev/freeze=1ns
+    seq 3000 | (cd "$(directory_of first)" && xargs touch)
+    eventually 'not copied within 1ns: allow a longer freeze .* on pod default/writer-0' sh -c '! "$@"' sh \
+        bireme backup repository --volumes --passphrase-file passphrase
+    is running k exec writer-0 -- echo running
+}
