@@ -16,6 +16,7 @@ pub(crate) use scheduler_plugins::load as load_scheduler_plugins;
 use std::time::Duration;
 
 use api::json::{items, text};
+use api::storage::STORE_NAME;
 use api_client::json_request;
 use cli::arguments::{Logs, Target, Why};
 use cli::{Client, CommandError, output, workload};
@@ -77,7 +78,7 @@ pub(crate) async fn run(client: &Client, options: &Why, privileges: Privileges) 
     let spec = &object["spec"];
     let has_pods = (spec["selector"].is_object() && (spec["template"].is_object() || spec["replicas"].is_number()))
         || matches!(text(&object, "/kind"), "CronJob" | "PodDisruptionBudget");
-    let report = match text(&object, "/kind") {
+    let mut report = match text(&object, "/kind") {
         "Pod" => explain_pod(client, &object, options, privileges).await?,
         "Service" => traffic::explain_service(client, &object, options, privileges).await?,
         kind if is_route || kind == "Ingress" => traffic::explain_route(client, &object, options, privileges).await?,
@@ -85,10 +86,32 @@ pub(crate) async fn run(client: &Client, options: &Why, privileges: Privileges) 
         _ => explain_status(client, &object).await?,
     };
 
+    if object["metadata"]["namespace"].is_string() && !text(&object, "/metadata/name").starts_with(STORE_NAME) {
+        Box::pin(append_default_store(&mut report, client, options, privileges)).await?;
+    }
+
     if options.output.is_some() {
         return Ok(output::line(&format!("{:#}", report.json))?);
     }
     Ok(report.lines.iter().try_for_each(|line| output::line(line))?)
+}
+
+/// Explains the namespace's default store if it has no node. Its users stay ready meanwhile, but their requests fail.
+async fn append_default_store(
+    report: &mut Report,
+    client: &Client,
+    options: &Why,
+    privileges: Privileges,
+) -> Result<(), CommandError> {
+    let store = look_up(client, &format!("/api/v1/namespaces/{}/pods/{STORE_NAME}-0", client.namespace)).await?;
+    let Some(store) = store.filter(|pod| pod.is_object() && text(pod, "/spec/nodeName").is_empty()) else {
+        return Ok(());
+    };
+
+    let mut explanation = explain_pod(client, &store, options, privileges).await?;
+    explanation.lines.insert(0, "The default store of this namespace is not running:".to_owned());
+    report.append("defaultStore", vec![explanation]);
+    Ok(())
 }
 
 async fn explain_pod(

@@ -16,10 +16,12 @@ use serde_json::{Value, json};
 use crate::support::cluster::Cluster;
 use crate::support::images::Images;
 use crate::support::kubectl::Kubectl;
+use crate::support::netns::Netns;
 use crate::support::node_plugins::{PluginServer, kubelet_dir};
 use crate::support::objects::{TIMEOUT, field, pod, wait_for_field, wait_for_field_where};
 use crate::support::recorded_events::wait_for_event;
 use crate::support::wait::{self, LIMIT};
+use crate::wasm::default_store::{self, Client, PORT};
 use driver::{Driver, NAME};
 
 /// A cluster with the driver.
@@ -237,4 +239,18 @@ fn inline_volumes_get_tokens_again_and_again_and_block_volumes_become_devices() 
     assert!(!driver.calls.take(&handle).contains("tage"), "an inline volume is not staged");
     assert_eq!(kubectl.ok(&["get", "volumeattachments", "-o", "name"]).trim(), "");
     storage.assert_released();
+}
+
+#[test]
+fn the_default_store_keeps_its_data_on_a_csi_volume() {
+    let storage = Storage::start("attachRequired: false, fsGroupPolicy: File");
+    storage.create_volume(api::storage::STORE_CLAIM, json!({}));
+    storage.kubectl.create(&default_store::pod("web", &storage.images.guest("storage-http"), PORT, ""));
+    storage.wait_for("pod/web", ".status.phase", "Running");
+
+    let client = Client(Netns::of_pod(&storage.kubectl, "web"), PORT);
+    assert_eq!(client.increment("127.0.0.1"), "1");
+    storage.delete(default_store::STORE);
+    assert_eq!(client.increment("127.0.0.1"), "2");
+    assert!(storage.driver.volume(api::storage::STORE_CLAIM).join("pod.web").is_dir());
 }

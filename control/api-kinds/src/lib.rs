@@ -13,6 +13,7 @@ mod node_labels;
 pub mod pod_security;
 pub mod pod_spec;
 mod resource_name;
+pub use resource_name::is_extended as is_extended_resource;
 pub mod service_spec;
 mod signer;
 mod volume;

@@ -39,8 +39,9 @@ pub(crate) fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
 }
 
-/// Whether it is an extended resource, such as a device.
-fn is_extended(name: &str) -> bool {
+/// Whether it is the valid name of an extended resource, such as a device.
+#[must_use]
+pub fn is_extended(name: &str) -> bool {
     !is_native(name) && !name.starts_with("requests.") && name::qualified(&format!("requests.{name}")).is_empty()
 }
 

@@ -18,14 +18,6 @@ fn extended_entries(list: Option<&ResourceList>) -> impl Iterator<Item = (&Strin
     list.into_iter().flatten().filter(move |(name, _)| is_extended(name))
 }
 
-/// Whether a device plugin may offer a resource of this name.
-pub(crate) fn is_valid_name(name: &str) -> bool {
-    name.contains('/')
-        && !name.contains("kubernetes.io/")
-        && !name.starts_with("requests.")
-        && api::name::qualified(&format!("requests.{name}")).is_empty()
-}
-
 /// The node's own resources, and the extended ones in the capacity of its stored status.
 pub(crate) fn with_extended(own: ResourceList, stored: Option<&NodeStatus>) -> ResourceList {
     let extended = extended_entries(stored.and_then(|status| status.capacity.as_ref()));

@@ -9,13 +9,16 @@ use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt};
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use nix::mount::{MsFlags, mount};
 use runtime_contract::mount_table;
 use tokio::sync::watch;
 
 pub(crate) use pod_volumes::{CSI_PLUGIN, EMPTY_DIR_PLUGIN, LOCAL_PLUGIN, NFS_PLUGIN, volume_path};
+
+use crate::context::Context;
+use crate::steps::blocking;
 
 /// The path that manifests and plugins use.
 pub(crate) const KUBELET_DIR: &str = "/var/lib/kubelet";
@@ -117,10 +120,16 @@ impl KubeletDirectory {
 
     /// Whether something is mounted at a path inside the directory. The mounted file system is not accessed, so its
     /// server may be down.
-    pub(crate) fn is_mounted(&self, relative: &Path) -> io::Result<bool> {
+    fn is_mounted(&self, relative: &Path) -> io::Result<bool> {
         let path = fs::canonicalize(&self.root)?.join(relative);
         Ok(mount_table::read()?.iter().any(|entry| entry.point == path))
     }
+}
+
+/// Whether something is mounted at a path inside the directory.
+pub(crate) async fn is_mounted(context: &Arc<Context>, path: &Path) -> io::Result<bool> {
+    let (context, path) = (Arc::clone(context), path.to_owned());
+    blocking(move || context.kubelet_dir.is_mounted(&path)).await
 }
 
 /// Returns a path inside the directory as the containers of plugins see it.

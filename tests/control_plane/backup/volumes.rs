@@ -39,6 +39,13 @@ fn import_images(member: &Member, postgresql: &Path, database_node: &str) {
     member.import_image(&repository("samples/fixtures/storage-http.wasm"), &["--name", default_store::IMAGE]);
 }
 
+/// Waits until `bireme why` prints a text.
+#[track_caller]
+fn wait_for_explanation(member: &Member, arguments: &[&str], part: &str) {
+    let explain = || String::from_utf8(member.bireme(&[&["why"], arguments].concat()).stdout).unwrap();
+    assert!(wait::poll(LIMIT, || explain().contains(part).then_some(())).is_some(), "{}", explain());
+}
+
 fn query(shop: &Kubectl, sql: &str) -> String {
     let arguments = ["exec", "db-0", "--", "psql", "-U", "postgres", "-Atc", sql];
     wait::until_ok(|| Some(shop.run(&arguments)).filter(|it| it.code == Some(0)).ok_or(sql)).stdout.trim().to_owned()
@@ -116,7 +123,16 @@ fn a_database_and_a_default_store_survive_the_loss_of_every_machine() {
         let address = shop.ok(&["get", "pods", "-l", "app=web", "-o", "jsonpath={.items[*].status.podIP}"]);
         Some(address).filter(|address| !address.is_empty()).ok_or("the pod has no address")
     });
-    assert!(Client(testbed.netns(2), PORT).increment(&web).parse::<u32>().unwrap() > counter);
+    let client = Client(testbed.netns(2), PORT);
+    let restored: u32 = client.increment(&web).parse().unwrap();
+    assert!(restored > counter);
+
+    // A drain leaves the store without a node, and the application's explanation has the remedy.
+    shop.ok(&["cordon", "new1"]);
+    shop.ok(&["delete", default_store::STORE, TIMEOUT]);
+    wait_for_explanation(&first, &["deployment/web", "-n", "shop"], "bireme volume move data-bireme-store-0 -n shop");
+    check_output(&first.bireme(&["volume", "move", "data-bireme-store-0", "-n", "shop", "--to", "new2"]), true, "");
+    assert_eq!(client.increment(&web), (restored + 1).to_string());
 }
 
 /// Follows the runbook on two new machines.
@@ -176,10 +192,7 @@ fn a_volume_leaves_a_drained_node_however_often_its_move_is_killed() {
     kubectl.ok(&["uncordon", "node0"]);
     kubectl.ok(&["drain", "node1", TIMEOUT]);
     let command = "bireme volume move data-app-0 -n default --to NODE";
-    let why = |part: &str| {
-        let explain = || String::from_utf8(member.bireme(&["why", "statefulset/app"]).stdout).unwrap();
-        assert!(wait::poll(LIMIT, || explain().contains(part).then_some(())).is_some(), "{}", explain());
-    };
+    let why = |part: &str| wait_for_explanation(member, &["statefulset/app"], part);
     why(command);
 
     let kill_move_when = |to: &str, condition: &dyn Fn() -> bool| {

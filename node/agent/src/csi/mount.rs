@@ -15,6 +15,7 @@ use super::driver::{Driver, call};
 use super::records::{Publication, update};
 use super::{CsiError, CsiVolume, attachment, description_file, requests};
 use crate::context::Context;
+use crate::kubelet_dir::is_mounted;
 use crate::kubelet_dir::{create_directories, plugin_path};
 use crate::pod;
 use crate::steps::blocking;
@@ -74,11 +75,6 @@ pub(crate) async fn mount(
     let mounter = Mounter { context, pod, volume, name, target, driver, settings, publish_context };
     let staging = mounter.stage().await?;
     mounter.publish(staging.as_deref(), purpose).await
-}
-
-pub(super) async fn is_mounted(context: &Arc<Context>, path: &Path) -> io::Result<bool> {
-    let (context, path) = (Arc::clone(context), path.to_owned());
-    blocking(move || context.kubelet_dir.is_mounted(&path)).await
 }
 
 /// Whether a call for a path has succeeded in this process, and its mount is still there. A directory proves nothing:

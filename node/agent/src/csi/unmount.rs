@@ -8,10 +8,10 @@ use node_plugins::Code;
 use node_plugins::csi::{Done, NodeUnpublishVolumeRequest, NodeUnstageVolumeRequest};
 
 use super::driver::{Driver, call};
-use super::mount::is_mounted;
 use super::records::update;
 use super::{CsiError, description_file};
 use crate::context::Context;
+use crate::kubelet_dir::is_mounted;
 use crate::kubelet_dir::{plugin_path, remove_mount_point};
 use crate::steps::blocking;
 

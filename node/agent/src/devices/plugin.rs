@@ -49,7 +49,7 @@ impl Registration for Registrar {
 /// If the name is not that of an extended resource.
 pub(crate) fn register(context: &Arc<Context>, resource: String, endpoint: PathBuf) -> Result<(), Status> {
     // An invalid name would make the API refuse every status of the Node.
-    if !crate::extended_resources::is_valid_name(&resource) {
+    if !api_kinds::is_extended_resource(&resource) {
         return Err(Status::invalid_argument(format!(
             "the resource name {resource:?} is invalid: use VENDOR.DOMAIN/NAME"
         )));

@@ -11,6 +11,7 @@ use api::storage::NfsSource;
 use super::programs;
 use crate::context::Context;
 use crate::kubelet_dir::create_directories;
+use crate::kubelet_dir::is_mounted;
 use crate::steps::blocking;
 
 /// Timeout of a mount.
@@ -31,7 +32,7 @@ impl NfsMount {
     pub(crate) async fn mount(&self, context: &Arc<Context>) -> io::Result<()> {
         // The containers of a pod start concurrently.
         let _mounting = context.nfs_mounts.lock(&self.target).await;
-        if self.is_mounted(context).await? {
+        if is_mounted(context, &self.target).await? {
             return Ok(());
         }
 
@@ -50,12 +51,7 @@ impl NfsMount {
         let late =
             |_| io::Error::new(io::ErrorKind::TimedOut, format!("the server has not responded within {TIMEOUT:?}"));
         programs::check("mount.nfs".as_ref(), &output.map_err(late)??)?;
-        if self.is_mounted(context).await? { Ok(()) } else { Err(io::Error::other("nothing was mounted")) }
-    }
-
-    async fn is_mounted(&self, context: &Arc<Context>) -> io::Result<bool> {
-        let (context, target) = (Arc::clone(context), self.target.clone());
-        blocking(move || context.kubelet_dir.is_mounted(&target)).await
+        if is_mounted(context, &self.target).await? { Ok(()) } else { Err(io::Error::other("nothing was mounted")) }
     }
 
     /// Returns `SERVER:PATH`.

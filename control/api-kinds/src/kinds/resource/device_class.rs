@@ -2,14 +2,15 @@
 
 use api::field::{Errors, Field};
 use api::field_error::FieldError;
+use api::json;
 use api::kind::{Column, Flags, Generation, Kind, Scope, Strategy};
 use api::meta::Timestamp;
-use api::{json, name};
 use serde_json::{Value, json};
 
 use super::device_selection::{validate_config, validate_selectors};
 use super::{GROUP, no_effect_warning};
 use crate::kinds::{AGE, NAME, base, cells};
+use crate::resource_name::is_extended;
 
 const COLUMNS: &[Column] = &[NAME, AGE];
 const PLURAL: &str = "deviceclasses";
@@ -50,12 +51,6 @@ impl Strategy for DeviceClass {
     fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {
         vec![cells::name(object), cells::age(object, now)]
     }
-}
-
-/// Whether the text is a valid name of an extended resource.
-fn is_extended(text: &str) -> bool {
-    let native = !text.contains('/') || text.contains("kubernetes.io/");
-    !native && !text.starts_with("requests.") && name::qualified(&format!("requests.{text}")).is_empty()
 }
 
 #[cfg(test)]
