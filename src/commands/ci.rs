@@ -60,7 +60,10 @@ async fn run_with_cluster(options: &Ci, privileges: Privileges) -> anyhow::Resul
     let progress = Progress::new();
     let inputs = Inputs::read(options, &account, &progress).await?;
     let docker = options.docker || !options.builds.is_empty();
-    let mut settings = resolve(&Up { docker, ..Up::ephemeral(options.config.clone(), options.nodes) }, privileges)?;
+    let mut settings = resolve(
+        &Up { docker, rootless: options.rootless.clone(), ..Up::ephemeral(options.config.clone(), options.nodes) },
+        privileges,
+    )?;
     let mut access = ClusterAccess::prepare(&account, &mut settings)?;
 
     let mut report = Report::default();

@@ -1,16 +1,19 @@
 //! `demo`: shows what Bireme does in one command, with real parts only. It starts an ephemeral cluster, publishes two
 //! sample images in a registry on loopback, applies the manifests over HTTPS as any client does, and shows the result.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use api_client::json_request;
 use cli::Client;
-use cli::arguments::{Demo, Get, Logs, Target, Up};
+use cli::arguments::{Demo, Get, Logs, Rootless, Target, Up};
 use cli::progress::Progress;
 use futures::AsyncReadExt;
+use http::Method;
 use registry_client::image_builder::{ImageFile, WasmComponent, linux_image, wasm_artifact};
 use registry_client::manifest::ProcessConfig;
 use registry_client::serve::{Registry, RegistryConfig, Rights};
@@ -40,12 +43,17 @@ const LOG_MAX: u64 = 1 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) async fn run(demo: &Demo, privileges: Privileges) -> anyhow::Result<()> {
-    anyhow::ensure!(privileges == Privileges::Root, "the demo runs Linux containers and needs root: run it with sudo");
+    // A rootless node reaches the registry only if its port is known at the start.
+    let is_rootless = privileges != Privileges::Root;
+    let registry_port = if is_rootless { TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port() } else { 0 };
+    let rootless =
+        Rootless { rootless: is_rootless, allow_host_port: NonZeroU16::new(registry_port).into_iter().collect() };
+
     let progress = Progress::new();
     let mut interrupt = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::interrupt())?;
-    let cluster = Cluster::start(&resolve(&Up::ephemeral(None, 1), privileges)?, &progress).await?;
+    let cluster = Cluster::start(&resolve(&Up { rootless, ..Up::ephemeral(None, 1) }, privileges)?, &progress).await?;
     let outcome = tokio::select! {
-        outcome = show(demo, &cluster, &progress) => outcome,
+        outcome = show(demo, &cluster, registry_port, &progress) => outcome,
         _ = interrupt.recv() => Err(anyhow::anyhow!("interrupted")),
     };
     if outcome.is_err() {
@@ -57,12 +65,12 @@ pub(crate) async fn run(demo: &Demo, privileges: Privileges) -> anyhow::Result<(
     outcome
 }
 
-async fn show(demo: &Demo, cluster: &Cluster, progress: &Progress) -> anyhow::Result<()> {
+async fn show(demo: &Demo, cluster: &Cluster, registry_port: u16, progress: &Progress) -> anyhow::Result<()> {
     let target = Target { kubeconfig: Some(cluster.kubeconfig.clone()), namespace: None };
     let client = cli::connect(&target, None).await?;
 
     let step = progress.step("pushing two images to a local registry");
-    let registry = publish(demo, &cluster.instance.data.join("registry")).await?;
+    let registry = publish(demo, &cluster.instance.data.join("registry"), registry_port).await?;
     step.done(&registry.address().to_string());
 
     let step = progress.step("applying the sample manifests");
@@ -78,7 +86,7 @@ async fn show(demo: &Demo, cluster: &Cluster, progress: &Progress) -> anyhow::Re
 
     let step = progress.step("sending a request to the Service");
     let nonce = nonce()?;
-    let response = call_service(&client, &nonce).await?;
+    let response = call_service(service_address(&client, cluster.instance.privileges).await?, &nonce).await?;
     step.done("");
     cli::output::line(response.trim_end())?;
     anyhow::ensure!(response.contains(&nonce), "the response does not contain the nonce {nonce}");
@@ -95,7 +103,7 @@ async fn show(demo: &Demo, cluster: &Cluster, progress: &Progress) -> anyhow::Re
 }
 
 /// Builds both images from their programs, and serves them.
-async fn publish(demo: &Demo, dir: &Path) -> anyhow::Result<Registry> {
+async fn publish(demo: &Demo, dir: &Path, port: u16) -> anyhow::Result<Registry> {
     let read = |path: &Option<PathBuf>, own: &[u8]| match path {
         Some(path) => std::fs::read(path).with_context(|| format!("cannot read {}", path.display())),
         None => Ok(own.to_vec()),
@@ -106,7 +114,7 @@ async fn publish(demo: &Demo, dir: &Path) -> anyhow::Result<Registry> {
     let store = RepositoryStore::open(&dir.join("shelf"), Arc::clone(&blobs))?;
     store.publish("hello-backend", "1", &backend(&blobs, program)?)?;
     store.publish("hello-frontend", "1", &frontend(&blobs, &read(&demo.frontend, FRONTEND)?)?)?;
-    let listen = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+    let listen = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port);
     Registry::start(RegistryConfig::plain(listen, Rights::Pull), Arc::new(store))
         .await
         .context("cannot start the registry")
@@ -163,15 +171,25 @@ async fn json(client: &Client, path: &str) -> anyhow::Result<Value> {
     Ok(client.json(api_client::empty_request(http::Method::GET, path, "application/json")?).await?)
 }
 
+/// Returns the Service's cluster IP. That of a rootless cluster is out of reach, so its Service gets a node port.
+async fn service_address(client: &Client, privileges: Privileges) -> anyhow::Result<SocketAddr> {
+    const PATH: &str = "/api/v1/namespaces/default/services/hello";
+    if privileges == Privileges::Root {
+        let address = json(client, PATH).await?["spec"]["clusterIP"].as_str().and_then(|address| address.parse().ok());
+        return Ok(SocketAddr::new(address.context("the Service has no cluster IP")?, 80));
+    }
+
+    let patch = serde_json::json!({"spec": {"type": "NodePort"}});
+    let service = client.json(json_request(Method::PATCH, PATH, "application/merge-patch+json", &patch)?).await?;
+    let port = service["spec"]["ports"][0]["nodePort"].as_u64().and_then(|port| u16::try_from(port).ok());
+    Ok((Ipv4Addr::LOCALHOST, port.context("the Service has no node port")?).into())
+}
+
 /// Sends a request to the Service's cluster address, and retries until the rules for it are in the kernel.
-async fn call_service(client: &Client, nonce: &str) -> anyhow::Result<String> {
-    let service = json(client, "/api/v1/namespaces/default/services/hello").await?;
-    let address =
-        service.pointer("/spec/clusterIP").and_then(Value::as_str).context("the Service has no cluster IP")?;
-    let address: IpAddr = address.parse().context("the Service has no cluster IP")?;
+async fn call_service(address: SocketAddr, nonce: &str) -> anyhow::Result<String> {
     let started = Instant::now();
     loop {
-        match fetch(SocketAddr::new(address, 80), &format!("/?nonce={nonce}")).await {
+        match fetch(address, &format!("/?nonce={nonce}")).await {
             Ok(response) => return Ok(response),
             Err(error) if started.elapsed() > TIMEOUT => return Err(error.context("the Service does not respond")),
             Err(_) => tokio::time::sleep(POLL_INTERVAL).await,

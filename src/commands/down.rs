@@ -17,11 +17,11 @@ pub(crate) fn run(options: &Down, privileges: Privileges) -> anyhow::Result<()> 
     let data = options.data_dir.clone().map_or_else(|| default_data_dir(privileges), Ok)?;
     match &options.leftovers {
         Some(instance) => remove_leftovers(&data, instance.as_deref(), privileges),
-        None => end_pods(&data, privileges),
+        None => end_pods(&data, options.delete_data, privileges),
     }
 }
 
-fn end_pods(data: &Path, privileges: Privileges) -> anyhow::Result<()> {
+fn end_pods(data: &Path, deletes_data: bool, privileges: Privileges) -> anyhow::Result<()> {
     anyhow::ensure!(instance::file(data).exists(), "{} is not the data directory of a cluster", data.display());
     let instance = Instance::open(data, privileges)?;
     let _lock = instance.lock()?;
@@ -30,6 +30,13 @@ fn end_pods(data: &Path, privileges: Privileges) -> anyhow::Result<()> {
     let step = progress.step("stopping pods");
     crate::roles::janitor::clean(&instance)?;
     step.done("");
+
+    if deletes_data {
+        let step = progress.step(&format!("deleting {}", instance.data.display()));
+        instance.release().context("cannot release the address slot")?;
+        crate::roles::janitor::remove_data(&instance)?;
+        step.done("");
+    }
     Ok(())
 }
 

@@ -74,6 +74,9 @@ impl Child {
     ) -> anyhow::Result<(Self, R)> {
         let mut command = Command::new(OWN_BINARY);
         command.env_remove(super::systemd::NOTIFY_SOCKET);
+        if role == super::launch::NODE && !nix::unistd::geteuid().is_root() {
+            command.env("PATH", super::rootless::search_path());
+        }
         let relay = log.attach(&mut command).with_context(|| format!("cannot open the log {}", log.display()))?;
         command.arg(role).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
         if let User::Id(id) = user {

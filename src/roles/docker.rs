@@ -90,7 +90,10 @@ impl DockerSettings {
     /// Validates the settings before anything starts, and makes paths absolute for a process with another working
     /// directory.
     pub(crate) fn resolve(mut self, privileges: Privileges) -> anyhow::Result<Self> {
-        anyhow::ensure!(privileges == Privileges::Root, "Docker clients start containers as root: run Bireme as root");
+        anyhow::ensure!(
+            privileges.has_namespaces(),
+            "Docker clients start containers as root: run Bireme as root, or with --rootless"
+        );
 
         let files = self.tcp.iter_mut().flat_map(|tcp| [&mut tcp.certificate, &mut tcp.key, &mut tcp.client_ca]);
         for path in files.chain(&mut self.socket) {

@@ -73,9 +73,6 @@ impl Firewall {
         network: &Network,
         machine: Option<Exposure>,
     ) -> Result<Self, NetworkError> {
-        for (user, ports) in machine.iter().flat_map(|machine| &machine.ports) {
-            network.expose(*user, ports.iter().copied());
-        }
         let (changes, exposure) = (network.monitor().firewall_changes(), network.exposure());
 
         let pods = pod_traffic(instance);

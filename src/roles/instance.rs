@@ -130,9 +130,11 @@ impl Instance {
                 // Stored objects have addresses of the known slot, so it stays even if another directory has its claim.
                 (known_slot.unwrap_or(claimed), Some(claims))
             }
-            Privileges::None => (0, None),
+            Privileges::Rootless | Privileges::None => (0, None),
         };
         let joined = known.as_ref().and_then(|instance| instance.joined.clone());
+        // Commands without `--rootless` work on a rootless cluster too, and only `up` converts a cluster to that mode.
+        let privileges = known.as_ref().map_or(privileges, |instance| instance.privileges);
         let instance = Self { version: VERSION, id, slot, privileges, joined, data };
         if known.is_none() {
             instance.write()?;
@@ -144,7 +146,7 @@ impl Instance {
     pub(crate) fn remember(&self) -> anyhow::Result<()> {
         match self.privileges {
             Privileges::Root => records::save(&self.data, self.slot),
-            Privileges::None => Ok(()),
+            Privileges::Rootless | Privileges::None => Ok(()),
         }
     }
 
@@ -156,6 +158,12 @@ impl Instance {
         let file = self.data.join(FILE);
         let write = || Disk::real().write_durably(&file, &serde_json::to_vec(self)?);
         write().with_context(|| format!("cannot write {}", file.display()))
+    }
+
+    /// Turns a cluster that ran only Wasm containers into a rootless one. None of its pods may be running.
+    pub(crate) fn make_rootless(&mut self) -> anyhow::Result<()> {
+        self.privileges = Privileges::Rootless;
+        self.write()
     }
 
     /// Saves the ranges of the cluster, if they differ from those of the slot.
@@ -171,15 +179,15 @@ impl Instance {
     fn check_privileges(&self, privileges: Privileges, data: &Path) -> anyhow::Result<()> {
         let data = data.display();
         match (self.privileges, privileges) {
-            (Privileges::Root, Privileges::None) => {
+            (Privileges::Root, Privileges::Rootless | Privileges::None) => {
                 anyhow::bail!(
                     "the cluster in {data} belongs to root: run this command as root, or choose another --data-dir"
                 )
             }
-            (Privileges::None, Privileges::Root) => anyhow::bail!(
+            (Privileges::Rootless | Privileges::None, Privileges::Root) => anyhow::bail!(
                 "the cluster in {data} was created without root: run this command as the user who created it, or choose another --data-dir"
             ),
-            (Privileges::Root, Privileges::Root) | (Privileges::None, Privileges::None) => Ok(()),
+            _ => Ok(()),
         }
     }
 
@@ -255,7 +263,7 @@ impl Instance {
     pub(crate) fn run_dir(&self) -> PathBuf {
         match self.privileges {
             Privileges::Root => Path::new(RUN).join(&self.id),
-            Privileges::None => self.data.join("run"),
+            Privileges::Rootless | Privileges::None => self.data.join("run"),
         }
     }
 
@@ -283,7 +291,7 @@ impl Instance {
 
     /// Releases the slot. Nothing of the cluster may be left on the machine.
     pub(crate) fn release(&self) -> io::Result<()> {
-        if self.privileges == Privileges::None {
+        if self.privileges != Privileges::Root {
             return Ok(());
         }
         let file = claims().join(self.slot.to_string());
@@ -316,7 +324,7 @@ fn needs_slot(data: &Path) -> bool {
     has_cluster(data) || data.join("node/pods").exists()
 }
 
-fn boot_id() -> Option<String> {
+pub(crate) fn boot_id() -> Option<String> {
     fs::read_to_string(BOOT_ID).ok().map(|id| id.trim().to_owned())
 }
 

@@ -33,8 +33,16 @@ pub(crate) fn run() -> anyhow::Result<()> {
     clean(&instance)?;
     // A data directory that stays keeps its slot, because its Nodes and Services have addresses of it.
     instance.release().context("cannot release the address slot")?;
-    writable_layers::unmount(&instance.data).context("cannot unmount the writable layers of containers")?;
     launch.sockets.iter().try_for_each(|socket| cri::serve::remove_stale(socket))?;
+    remove_data(&instance)
+}
+
+/// Deletes the data directory of a cluster whose pods are gone.
+pub(crate) fn remove_data(instance: &Instance) -> anyhow::Result<()> {
+    if instance.privileges == Privileges::Rootless {
+        return super::rootless::remove_files(vec![instance.data.clone()]);
+    }
+    writable_layers::unmount(&instance.data).context("cannot unmount the writable layers of containers")?;
     remove(&instance.data)
 }
 
@@ -53,6 +61,9 @@ fn detach_from_parent() -> anyhow::Result<()> {
 /// Stops every process of the cluster's pods, and removes what they hold: cgroups, mounts, interfaces, rules, run
 /// files.
 pub(crate) fn clean(instance: &Instance) -> anyhow::Result<()> {
+    if instance.privileges == Privileges::Rootless {
+        return super::rootless::stop(instance);
+    }
     let pods = pods(instance)?;
     // If another runtime fails to stop pods, their processes are killed with their cgroup. The error is returned at the
     // end.

@@ -25,6 +25,7 @@ use super::remote_runtime::RemoteRuntimeSettings;
 pub(crate) const SERVER: &str = allocator::SERVER_ROLE;
 pub(crate) const NODE: &str = "node-role";
 pub(crate) const JANITOR: &str = "janitor-role";
+pub(crate) const ROOTLESS: &str = "rootless-role";
 pub(crate) const VOLUME_BACKUP: &str = "volume-backup-role";
 
 /// File in the node's directory with new [`NodeCredentials`], which the node reads and removes on `SIGUSR1`. They are not sent
@@ -52,6 +53,8 @@ pub(crate) struct ServerLaunch {
     pub(crate) config_text: Option<String>,
     pub(crate) has_backup_schedule: bool,
     pub(crate) check_wasm_imports: bool,
+    /// The address of a rootless node, whose endpoint is on the loopback interface.
+    pub(crate) forwarded_node: Option<IpAddr>,
     #[serde(default)]
     pub(crate) deny_service_external_ips: bool,
     pub(crate) registries: ClientConfig,
@@ -87,6 +90,7 @@ pub(crate) struct NodeLaunch {
     pub(crate) default_ulimits: Vec<runtime_contract::Ulimit>,
     /// Network namespace of the node; that of this process by default.
     pub(crate) network_namespace: Option<PathBuf>,
+    pub(crate) rootless: Option<super::rootless::RootlessLaunch>,
     pub(crate) identity: NodeCredentials,
     pub(crate) instance: Instance,
     pub(crate) ephemeral: bool,

@@ -11,7 +11,6 @@ use api::ip_range::IpRange;
 use api_client::json_request;
 use cli::arguments::Target;
 use http::Method;
-use runtime_contract::privileges::Privileges;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -128,7 +127,7 @@ pub(crate) fn apply(settings: &Settings, instance: &mut Instance) -> anyhow::Res
         return Ok(());
     }
     // Without root, the kernel never sees the ranges.
-    if instance.privileges == Privileges::Root {
+    if instance.privileges.has_namespaces() {
         check_unused(ranges, &machine_addresses()?)?;
     }
     instance.set_ranges(ranges.clone())

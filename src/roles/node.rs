@@ -29,6 +29,7 @@ use super::launch::{NEW_CREDENTIALS, NodeLaunch, Report};
 use super::node_config::{cluster_dns, runtime_config};
 use super::pod_network::Networking;
 use super::remote_runtime::{self, RemoteRuntimeSettings};
+use super::rootless::HostPorts;
 use super::{parent_pipe, process_setup, ruleset_repair};
 
 /// Version of the kubelet: the served level of the Kubernetes API, and the version of Bireme.
@@ -55,13 +56,14 @@ pub(crate) fn run() -> anyhow::Result<()> {
         // Before other threads start, because each has its own.
         network::local_nodes::enter(namespace).context("cannot enter the network of the node")?;
     }
+    let host = launch.rootless.as_ref().map(HostPorts::enter).transpose()?;
     let async_runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the async runtime")?;
     let outcome = async_runtime.block_on(async {
         // The handler is installed first, because the signal kills a process without one.
         let mut power = signal(SignalKind::from_raw(Signal::SIGPWR as i32)).context("cannot watch for SIGPWR")?;
         let mut renewed = signal(SignalKind::user_defined1()).context("cannot watch for SIGUSR1")?;
-        let (running, servers) = match start(&launch).await {
+        let (running, servers) = match start(&launch, host).await {
             Ok(started) => started,
             Err(error) => return parent_pipe::write(&Report::<()>::from(Err(error))).map_err(Into::into),
         };
@@ -141,12 +143,17 @@ struct Servers {
     _registry: Option<Registry>,
     _cri: Option<cri::serve::Server>,
     docker: Option<docker::Server>,
-    /// The tasks that follow the machine's firewall.
+    /// The tasks that follow the machine's firewall, or forward its ports.
     _host_tasks: JoinSet<()>,
 }
 
 /// Starts the runtime, the agent and the optional servers.
-async fn start(launch: &NodeLaunch) -> anyhow::Result<(agent::RunningAgent, Servers)> {
+async fn start(launch: &NodeLaunch, host: Option<HostPorts>) -> anyhow::Result<(agent::RunningAgent, Servers)> {
+    let mut host_tasks = JoinSet::new();
+    let endpoint_port = match host.as_ref().zip(launch.rootless.as_ref()) {
+        Some((host, rootless)) => host.open(rootless, &mut host_tasks).await?,
+        None => agent::KUBELET_PORT,
+    };
     let containers = async {
         match &launch.runtime {
             Some(settings) => Containers::start_remote(settings, launch).await,
@@ -163,12 +170,14 @@ async fn start(launch: &NodeLaunch) -> anyhow::Result<(agent::RunningAgent, Serv
         Some((networking, _)) => Arc::clone(networking) as _,
         None => Arc::new(HostNetwork::new(launch.addresses.clone())),
     };
-    let config = agent_config(launch, image_dir)?;
+    let config = agent_config(launch, image_dir, endpoint_port)?;
     let docker_volumes = config.docker_volumes.clone();
     let agent = Agent::start(config, Arc::clone(&runtime), Arc::clone(&networking), Seam::real()).await;
     let agent = agent.context("cannot start the node agent")?;
-    let mut host_tasks = JoinSet::new();
-    if let Some((networking, firewall)) = root_network {
+    if let Some((host, network)) = host.zip(network.as_ref()) {
+        host_tasks.spawn(host.publish(network.exposure(), agent.warnings()));
+    }
+    if let Some((networking, Some(firewall))) = root_network {
         networking.network.expose(PortUser::NodeEndpoint, [tcp_port(agent.endpoint())]);
         host_tasks.spawn(ruleset_repair::run(networking, firewall.rules(), launch.instance.clone(), agent.warnings()));
         host_tasks.spawn(firewall.follow(agent.warnings()));
@@ -190,7 +199,7 @@ async fn start(launch: &NodeLaunch) -> anyhow::Result<(agent::RunningAgent, Serv
     Ok((agent, Servers { _registry: registry, _cri: cri, docker, _host_tasks: host_tasks }))
 }
 
-fn agent_config(launch: &NodeLaunch, image_dir: PathBuf) -> anyhow::Result<AgentConfig> {
+fn agent_config(launch: &NodeLaunch, image_dir: PathBuf, endpoint_port: u16) -> anyhow::Result<AgentConfig> {
     let address = *launch.addresses.first().context("the node has no address")?;
     Ok(AgentConfig {
         privileges: launch.instance.privileges,
@@ -201,7 +210,7 @@ fn agent_config(launch: &NodeLaunch, image_dir: PathBuf) -> anyhow::Result<Agent
         dir: launch.instance.node_dir().join("pods"),
         volume_dir: launch.instance.node_dir().join("volumes"),
         docker_volumes: launch.docker.as_ref().map(|_| agent::DockerVolumes::default()),
-        listen: SocketAddr::new(address, agent::KUBELET_PORT),
+        listen: SocketAddr::new(address, endpoint_port),
         serving_cert_pem: launch.identity.serving_certificate.clone(),
         serving_key_pem: launch.identity.serving_key.clone(),
         client_ca_pem: launch.identity.client_authority.clone(),
@@ -260,13 +269,21 @@ impl Containers {
 }
 
 /// Opens the pod network of a node with root, and adapts the machine's firewall to it before any Service is loaded.
-async fn root_network(launch: &NodeLaunch) -> anyhow::Result<Option<(Arc<Networking>, Firewall)>> {
+async fn root_network(launch: &NodeLaunch) -> anyhow::Result<Option<(Arc<Networking>, Option<Firewall>)>> {
     if launch.instance.privileges == Privileges::None {
         return Ok(None);
     }
     let networking =
         Networking::open(&launch.instance, launch.pod_mtu).await.context("cannot set up the pod network")?;
-    let firewall = Firewall::open(&launch.instance, &networking.network, launch.exposure.clone()).await?;
+    for (user, ports) in launch.exposure.iter().flat_map(|machine| &machine.ports) {
+        networking.network.expose(*user, ports.iter().copied());
+    }
+
+    // The machine's firewall does not see the namespace of a rootless node.
+    let firewall = match launch.rootless {
+        Some(_) => None,
+        None => Some(Firewall::open(&launch.instance, &networking.network, launch.exposure.clone()).await?),
+    };
     Ok(Some((Arc::new(networking), firewall)))
 }
 

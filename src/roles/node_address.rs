@@ -186,7 +186,7 @@ pub(super) fn advertised(listen: SocketAddr, machine: &[IpAddr]) -> Vec<IpAddr> 
 
 /// Returns the MTU of the pods of a node with these addresses; `None` without root or without a network.
 pub(super) async fn pod_mtu(settings: &Settings, addresses: &[IpAddr], has_ipv6: bool) -> anyhow::Result<Option<u32>> {
-    if settings.privileges == Privileges::None {
+    if settings.privileges != Privileges::Root {
         return Ok(None);
     }
     if let Some(mtu) = settings.host.pod_mtu {

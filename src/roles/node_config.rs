@@ -7,7 +7,6 @@ use anyhow::Context;
 use network::NetworkConfig;
 use runtime::config::LocalConfig;
 use runtime::protocol::Versions;
-use runtime_contract::privileges::Privileges;
 
 use super::addresses::nth_address;
 use super::instance::Instance;
@@ -53,5 +52,5 @@ pub(crate) fn network_config(instance: &Instance) -> NetworkConfig {
 /// Returns the cluster's DNS Service; `None` without root, because pods then cannot reach Services.
 pub(crate) fn cluster_dns(instance: &Instance) -> Option<ClusterDns> {
     let servers = instance.ranges().services.into_iter().map(|range| nth_address(range, DNS_ADDRESS)).collect();
-    (instance.privileges == Privileges::Root).then(|| ClusterDns { servers, domain: CLUSTER_DOMAIN.to_owned() })
+    (instance.privileges.has_namespaces()).then(|| ClusterDns { servers, domain: CLUSTER_DOMAIN.to_owned() })
 }

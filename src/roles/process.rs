@@ -31,11 +31,29 @@ impl Process {
         (!is_zombie).then_some(Self { pid, started })
     }
 
+    pub(crate) fn id(&self) -> i32 {
+        self.pid
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        Self::of(self.pid).as_ref() == Some(self)
+    }
+
+    /// Kills processes, and waits until they have exited.
+    pub(crate) fn kill_all<'a>(processes: impl IntoIterator<Item = &'a Self>) -> anyhow::Result<()> {
+        let running: Vec<&Self> = processes.into_iter().filter(|process| process.is_running()).collect();
+        for process in &running {
+            // It may just have exited. Otherwise the wait fails.
+            kill(Pid::from_raw(process.pid), Signal::SIGKILL).unwrap_or_default();
+        }
+        running.into_iter().try_for_each(Self::wait)
+    }
+
     /// Waits until the process has exited, and kills it if it takes too long.
     pub(crate) fn wait(&self) -> anyhow::Result<()> {
         let waiting_since = Instant::now();
         let mut killed = false;
-        while Self::of(self.pid).as_ref() == Some(self) {
+        while self.is_running() {
             if waiting_since.elapsed() > EXIT_TIMEOUT && !killed {
                 kill(Pid::from_raw(self.pid), Signal::SIGKILL).context("cannot kill a process that does not exit")?;
                 killed = true;

@@ -113,6 +113,7 @@ async fn start(launch: &ServerLaunch) -> anyhow::Result<Running> {
         tls_sans: launch.tls_sans.clone(),
         service_cidrs: ranges.services.clone(),
         pod_cidrs: ranges.pods.clone(),
+        forwarded_node: launch.forwarded_node,
         deny_service_external_ips: launch.deny_service_external_ips,
         network: serde_json::to_value(&ranges)?,
         backup_settings: prepare_backups(launch, &seam)?,

@@ -192,6 +192,8 @@ pub(crate) struct Settings {
     /// Cluster to join, instead of creating one.
     pub(crate) join_target: Option<JoinTarget>,
     pub(crate) parts: Parts,
+    /// Ports of the host's loopback interface that a rootless node may reach.
+    pub(crate) allowed_host_ports: Vec<u16>,
 }
 
 /// Roles that run on this machine.
@@ -248,6 +250,7 @@ pub(crate) fn resolve_node(flags: &Node, privileges: Privileges) -> anyhow::Resu
 pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Settings> {
     let file = flags.config.as_deref().map(read).transpose()?;
     let file = file.as_ref();
+    let privileges = mode(flags, privileges)?;
     check_flags(flags, file, privileges)?;
     let join_target = join_target(&flags.join);
     let data_dir = match flags.data_dir.clone().or_else(|| file?.data_dir.clone()) {
@@ -270,6 +273,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
     let compile_limits = file.map(|file| file.wasm_compiler.resolve()).transpose();
     Ok(Settings {
         privileges,
+        allowed_host_ports: flags.rootless.allow_host_port.iter().map(|port| port.get()).collect(),
         backup: backup_schedule(file, &data_dir)?,
         config_text: file.map(|file| file.text.clone()),
         data_dir,
@@ -358,6 +362,19 @@ fn check_code_sharing(file: Option<&ConfigFile>) -> anyhow::Result<()> {
         sharing.repository,
     );
     Ok(())
+}
+
+/// Returns the privileges of the node that a user with these privileges starts.
+fn mode(flags: &Up, privileges: Privileges) -> anyhow::Result<Privileges> {
+    if !flags.rootless.rootless {
+        return Ok(privileges);
+    }
+    anyhow::ensure!(privileges != Privileges::Root, "--rootless is for ordinary users: run this command without sudo");
+    anyhow::ensure!(
+        flags.join.join.is_empty() && flags.address.node_ip.is_empty() && flags.address.node_interface.is_none(),
+        "--rootless cannot be combined with --join, --node-ip or --node-interface: other machines cannot reach its pods",
+    );
+    Ok(Privileges::Rootless)
 }
 
 /// Refuses flags that exclude each other.

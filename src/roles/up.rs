@@ -30,7 +30,7 @@ use super::logging::{ChildLog, LogSettings};
 use super::network_settings::NetworkEncryption;
 use super::private_files::{private_dir, write_private};
 use super::settings::{Parts, Settings, validate_node_name};
-use super::{ephemeral_dir, firewall, local_nodes, machine_id, node_address, oom_score};
+use super::{ephemeral_dir, firewall, local_nodes, machine_id, node_address, oom_score, rootless};
 
 /// User and group of the server: outside the ranges that distributions and systemd use for people and services.
 const SERVER_USER: u32 = 60_999;
@@ -45,8 +45,9 @@ const NODE_SLACK: Duration = Duration::from_secs(20);
 /// Message for users without root.
 const WITHOUT_ROOT: [&str; 2] = [
     "without root: only Wasm containers run, on the host network. Linux containers, pod and Service IPs,",
-    "  NetworkPolicies and CPU limits require running bireme as root.",
+    "  NetworkPolicies and CPU limits require running bireme as root, or with --rootless.",
 ];
+const WITHOUT_CGROUPS: &str = "systemd has delegated no cgroups, so CPU and memory limits are not enforced";
 
 /// The processes of a cluster on this machine: a server, a node, or both.
 #[derive(Debug)]
@@ -84,15 +85,19 @@ impl Cluster {
         }
         node_address::check(&settings.host.address_source)?;
         start_checks::check_not_replacing(settings)?;
+        if settings.privileges == Privileges::Rootless {
+            rootless::check_prerequisites()?;
+        }
 
         if settings.ephemeral {
             ephemeral_dir::create(&settings.data_dir)?;
         }
 
         // Children of a killed parent outlive it for a moment, and still use the directory after its lock is free.
-        let instance = Instance::open(&settings.data_dir, settings.privileges)?;
+        let mut instance = Instance::open(&settings.data_dir, settings.privileges)?;
         let lock = instance.lock()?;
         instance.wait_for_earlier()?;
+        apply_mode(&mut instance, settings.privileges)?;
         if !settings.ephemeral {
             if settings.parts != Parts::Server {
                 start_checks::check_slot_unused(&instance)?;
@@ -218,7 +223,11 @@ impl Cluster {
         progress: &Progress,
     ) -> anyhow::Result<()> {
         let local_node = settings.local_node.as_ref();
-        let addresses = node_address::resolve(settings, self.identity.as_ref().map(Identity::server)).await?;
+        let namespaces = self.open_namespaces(progress)?;
+        let addresses = match namespaces {
+            Some(_) => vec![rootless::NODE_ADDRESS.into()],
+            None => node_address::resolve(settings, self.identity.as_ref().map(Identity::server)).await?,
+        };
         let pod_mtu = node_address::pod_mtu(settings, &addresses, self.instance.ranges().has_ipv6()).await?;
         let launch = NodeLaunch {
             exposure: local_node
@@ -232,6 +241,11 @@ impl Cluster {
             addresses,
             pod_mtu,
             network_namespace: local_node.and_then(|node| node.namespace.clone()),
+            rootless: namespaces.as_ref().zip(self.listen).map(|(namespaces, api)| rootless::RootlessLaunch {
+                holder: namespaces.holder(),
+                api,
+                allowed_ports: settings.allowed_host_ports.clone(),
+            }),
             identity: credentials,
             instance: self.instance.clone(),
             ephemeral: settings.ephemeral,
@@ -252,14 +266,30 @@ impl Cluster {
             runtime: settings.runtime.clone(),
         };
 
-        step(progress, "starting the node", self.start_node(&launch, settings.logging), |()| {
+        step(progress, "starting the node", self.start_node(&launch, namespaces.as_ref(), settings.logging), |()| {
             settings.node_name.clone()
         })
         .await?;
         if settings.privileges == Privileges::None {
             WITHOUT_ROOT.iter().for_each(|line| progress.print_line(line));
         }
+        if namespaces.is_some_and(|namespaces| !namespaces.has_cgroups()) {
+            progress.print_line(WITHOUT_CGROUPS);
+        }
         Ok(())
+    }
+
+    /// Returns the namespaces for the node, if it is rootless.
+    fn open_namespaces(&self, progress: &Progress) -> anyhow::Result<Option<rootless::Namespaces>> {
+        if self.instance.privileges != Privileges::Rootless {
+            return Ok(None);
+        }
+        let mut namespaces = rootless::Namespaces::open(&self.instance)?;
+        // A cluster also works offline.
+        if let Err(error) = namespaces.connect(&self.instance) {
+            progress.print_line(&format!("warning: until the next start, pods cannot reach other machines: {error:#}"));
+        }
+        Ok(Some(namespaces))
     }
 
     async fn janitor(instance: &Instance, settings: &Settings) -> anyhow::Result<Child> {
@@ -296,6 +326,7 @@ impl Cluster {
             has_backup_schedule: settings.backup.is_some(),
             deny_service_external_ips: settings.deny_service_external_ips,
             check_wasm_imports: settings.check_wasm_imports,
+            forwarded_node: (instance.privileges == Privileges::Rootless).then_some(rootless::NODE_ADDRESS.into()),
             registries: settings.registries.clone(),
             plugin_signatures: settings.signatures.plugins.clone(),
             authentication: settings.authentication.clone(),
@@ -309,12 +340,18 @@ impl Cluster {
         Child::start(SERVER, &launch, user, &dir, &log, on_start).await
     }
 
-    async fn start_node(&mut self, launch: &NodeLaunch, logging: LogSettings) -> anyhow::Result<()> {
+    async fn start_node(
+        &mut self,
+        launch: &NodeLaunch,
+        namespaces: Option<&rootless::Namespaces>,
+        logging: LogSettings,
+    ) -> anyhow::Result<()> {
         let dir = self.instance.node_dir();
         private_dir(&dir)?;
 
         let on_start = |node| {
-            self.instance.note_children(&self.server.iter().filter_map(Child::id).chain([node]).collect::<Vec<_>>())
+            self.instance.note_children(&self.server.iter().filter_map(Child::id).chain([node]).collect::<Vec<_>>())?;
+            namespaces.map_or(Ok(()), |namespaces| namespaces.attach(node))
         };
         let log = ChildLog::new(self.instance.data.join("node.log"), logging);
         let (node, ()) = Child::start(NODE, launch, User::Same, &dir, &log, on_start).await?;
@@ -354,6 +391,22 @@ impl Cluster {
     }
 }
 
+/// Converts a cluster that has run only Wasm containers if `--rootless` is given, and refuses the way back.
+fn apply_mode(instance: &mut Instance, requested: Privileges) -> anyhow::Result<()> {
+    match (instance.privileges, requested) {
+        (Privileges::None, Privileges::Rootless) => {
+            super::janitor::clean(instance).and_then(|()| instance.make_rootless())
+        }
+        (Privileges::Rootless, Privileges::None) => {
+            anyhow::bail!(
+                "the cluster in {} is rootless: start it with `bireme up --rootless`",
+                instance.data.display()
+            )
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Capability to mount file systems and make namespaces, by its number (capabilities(7)).
 const CAP_SYS_ADMIN: u32 = 21;
 
@@ -375,7 +428,7 @@ pub(crate) fn hand_over(instance: &Instance, path: &Path) -> anyhow::Result<User
                 .with_context(|| format!("cannot change the owner of {}", path.display()))?;
             Ok(User::Id(SERVER_USER))
         }
-        Privileges::None => Ok(User::Same),
+        Privileges::Rootless | Privileges::None => Ok(User::Same),
     }
 }
 
@@ -501,7 +554,11 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<()> {
     }
     if has_node && !settings.ephemeral {
         let dir = data.display();
-        let command = if settings.parts == Parts::Node { "node" } else { "up" };
+        let command = match (settings.parts, settings.privileges) {
+            (Parts::Node, _) => "node",
+            (_, Privileges::Rootless) => "up --rootless",
+            _ => "up",
+        };
         progress.print_line(&format!(
             "pods keep running; `bireme {command} --data-dir {dir}` resumes managing them, \
              `bireme down --data-dir {dir}` stops them"

@@ -21,7 +21,8 @@ optional_units="ufw firewalld nftables docker docker.socket containerd systemd-r
   NetworkManager-wait-online postgresql nfs-server nfs-client.target nfs-blkmap rpcbind rpcbind.socket ksmbd"
 packages="linux-image-amd64 systemd-sysv udev dbus libpam-systemd apparmor openssh-server sudo nftables iptables
   iproute2 procps kmod curl jq busybox-static ca-certificates zstd dnsmasq-base
-  ufw firewalld docker.io docker-cli systemd-resolved network-manager postgresql tcpdump nfs-kernel-server ksmbd-tools"
+  ufw firewalld docker.io docker-cli systemd-resolved network-manager postgresql tcpdump nfs-kernel-server ksmbd-tools
+  uidmap passt dbus-user-session"
 
 build() {
   local root=$dir/root suite=trixie mirror

@@ -1,4 +1,4 @@
-//! A cluster of an ordinary user: Wasm containers run, and Linux containers report that they need root.
+//! A cluster of an ordinary user. Wasm containers run, and Linux containers need `--rootless`.
 
 use crate::support;
 use crate::support::unused_port::unused_port;
@@ -72,7 +72,7 @@ fn wasm_containers_run_with_volumes_and_linux_containers_need_root() {
 
     let busybox = images.busybox();
     kubectl.create(&pod("native", &format!("  containers: [{{name: main, image: '{busybox}', args: [\"true\"]}}]\n")));
-    wait_for_status(&cluster, "native", "containerStatuses[0].state.waiting.message", "needs root");
+    wait_for_status(&cluster, "native", "containerStatuses[0].state.waiting.message", "with --rootless");
     kubectl.ok(&["delete", "pod", "native", "guest", TIMEOUT]);
     let log = cluster.stop();
     assert!(log.contains("without root: only Wasm containers run"), "{log}");
@@ -166,4 +166,25 @@ fn pods_alone_and_dense_reach_services_by_name_without_root() {
     let log = kubectl.ok(&["logs", "socket"]);
     let outcomes: Vec<&str> = log.lines().filter_map(|line| line.strip_prefix("connect: ")).collect();
     assert_eq!(outcomes, ["connected", "access-denied"], "{log}");
+}
+
+/// Runs steps of `rootless.sh`.
+fn run_rootless(steps: &[&str]) {
+    let errors = tempfile::NamedTempFile::new().unwrap();
+    let mut script = Command::new("bash");
+    script.arg(support::repository("tests/node/rootless.sh")).args(steps).env("BIREME", BIREME);
+    script.env("KUBECTL", support::kubectl::program()).env("DOCKER", support::tool("docker-clients/bin/docker"));
+    let status = script.stdout(std::process::Stdio::null()).stderr(errors.reopen().unwrap()).status().unwrap();
+
+    assert!(status.success(), "{}", std::fs::read_to_string(errors.path()).unwrap());
+}
+
+#[test]
+fn a_rootless_node_runs_pods_and_docker_containers_across_restarts_and_leaves_nothing() {
+    run_rootless(&["start_cluster", "run_pods", "run_wasm", "run_docker", "restart_and_remove"]);
+}
+
+#[test]
+fn the_demo_and_ci_work_without_root() {
+    run_rootless(&["run_temporary_clusters"]);
 }

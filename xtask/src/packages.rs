@@ -30,6 +30,15 @@ pub(crate) const IPTABLES: Requirement = Requirement {
     purpose: "the firewalls that tests place beside pods",
     is_installed: || is_program("iptables-legacy-restore"),
 };
+/// The programs of rootless mode.
+pub(crate) const ROOTLESS: [Requirement; 2] = [
+    Requirement {
+        package: "uidmap",
+        purpose: "maps user IDs in rootless mode",
+        is_installed: || is_program("newuidmap"),
+    },
+    Requirement { package: "passt", purpose: "`pasta` connects a rootless node", is_installed: || is_program("pasta") },
+];
 /// Shows the dashboard in tests.
 pub(crate) const CHROMIUM: Requirement = Requirement {
     package: "chromium",

@@ -24,7 +24,8 @@ pub(crate) fn for_tests(workspace: &Workspace) -> anyhow::Result<()> {
 pub(crate) fn packages_for_tests() -> anyhow::Result<()> {
     let programs = [NFTABLES, IPTABLES, BUSYBOX, PIP, QEMU, E2FSPROGS, CHROMIUM, SKOPEO, UMOCI, RUNC, CURL, FAKETIME];
     packages::install_missing(
-        &[&programs[..], &[OPENSSL, PROCPS], &BUILD_SOURCES, &MMDEBSTRAP, &guests::REQUIREMENTS].concat(),
+        &[&programs[..], &[OPENSSL, PROCPS], &packages::ROOTLESS, &BUILD_SOURCES, &MMDEBSTRAP, &guests::REQUIREMENTS]
+            .concat(),
     )
 }
 

@@ -7,6 +7,7 @@
 //! could not be told from a typed value, and would override the configuration file.
 
 use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
@@ -205,6 +206,9 @@ pub struct Up {
     /// Existing cluster to join as a control-plane node
     #[command(flatten)]
     pub join: Join,
+    /// Rootless mode
+    #[command(flatten)]
+    pub rootless: Rootless,
 }
 
 impl Up {
@@ -230,8 +234,20 @@ impl Default for Up {
             docker: false,
             config: None,
             join: Join::default(),
+            rootless: Rootless::default(),
         }
     }
+}
+
+/// Options of rootless mode.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Rootless {
+    /// Run Linux containers as an ordinary user, in a user namespace; ports are published on 127.0.0.1
+    #[arg(long)]
+    pub rootless: bool,
+    /// Let the rootless node and its containers reach this TCP port of the host's 127.0.0.1; can be repeated
+    #[arg(long, value_name = "PORT", requires = "rootless", value_delimiter = ',')]
+    pub allow_host_port: Vec<NonZeroU16>,
 }
 
 /// The address at which other machines reach this one.
@@ -358,6 +374,9 @@ pub struct Down {
     #[arg(long, value_name = "INSTANCE", num_args = 0..=1, require_equals = true)]
     #[allow(clippy::option_option, reason = "clap's type of an option with an optional value")]
     pub leftovers: Option<Option<String>>,
+    /// Also delete the data directory, with all objects, volumes and images, and any backups in it
+    #[arg(long, conflicts_with = "leftovers")]
+    pub delete_data: bool,
 }
 
 /// Options of `doctor`.

@@ -22,6 +22,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         tls_sans: Vec::new(),
         service_cidrs: vec![([10, 96, 0, 0].into(), 16)],
         pod_cidrs: Vec::new(),
+        forwarded_node: None,
         deny_service_external_ips: false,
         network: serde_json::Value::Null,
         backup_settings: serde_json::Value::Null,

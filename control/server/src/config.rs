@@ -33,6 +33,8 @@ pub struct ServerConfig {
     /// Ranges of pod addresses of a new cluster, of which each node gets a part; empty if pods use the addresses of
     /// their nodes.
     pub pod_cidrs: Vec<(IpAddr, u8)>,
+    /// The address of a node whose endpoint is forwarded to this machine's loopback interface, as that of a rootless one is.
+    pub forwarded_node: Option<IpAddr>,
     /// Whether new addresses in `spec.externalIPs` of Services are refused.
     pub deny_service_external_ips: bool,
     /// Network settings for new members; the server passes them on unread.

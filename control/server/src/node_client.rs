@@ -1,6 +1,7 @@
 //! An HTTPS client for node endpoints. Nodes are verified by name; the server presents its own certificate.
 
 use std::fmt::Display;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,6 +64,8 @@ impl ProxyTarget {
 pub(crate) struct NodeClient {
     /// Returns the current TLS settings.
     pub(crate) tls: Arc<dyn Fn() -> Arc<rustls::ClientConfig> + Send + Sync>,
+    /// The address of a node whose endpoint is on this machine's loopback interface.
+    pub(crate) forwarded_node: Option<IpAddr>,
     pub(crate) seam: Seam,
 }
 
@@ -78,7 +81,12 @@ impl NodeClient {
     /// # Errors
     /// 503 if the node is unknown or unreachable.
     async fn dial(&self, view: &View, node: &str) -> Result<(Stream, String), Status> {
-        let address = endpoint(view, node)?;
+        let mut address = endpoint(view, node)?;
+        if let Some(socket) =
+            address.parse::<SocketAddr>().ok().filter(|socket| Some(socket.ip()) == self.forwarded_node)
+        {
+            address = SocketAddr::from((Ipv4Addr::LOCALHOST, socket.port())).to_string();
+        }
         let connect = async {
             let stream = http_client::dial(&address).await?;
             http_client::start_tls(stream, &(self.tls)(), node).await

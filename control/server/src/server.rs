@@ -72,7 +72,7 @@ impl BoundServer {
 
 async fn serve(bound: BoundServer, store: Store) -> Result<RunningServer, StartError> {
     let BoundServer { config, seam, keyring, addresses, listener, stop: stop_guard, audit, .. } = bound;
-    let node_client = node_client(&keyring, &seam);
+    let node_client = node_client(&keyring, config.forwarded_node, &seam);
     let reachable = reachable_addresses(&config.advertise, &addresses);
     let node_url = if config.advertise.is_empty() { server_url(&addresses) } else { server_url(&reachable) };
     let ServerConfig { service_cidrs, pod_cidrs, plugins, imports, components, cluster_name, network, .. } = config;
@@ -152,9 +152,9 @@ fn spawn_background_tasks(app: &Arc<App>, reachable: Vec<SocketAddr>, stop: &Can
 }
 
 /// A client of nodes that always uses the current keys.
-fn node_client(keyring: &Keyring, seam: &Seam) -> NodeClient {
+fn node_client(keyring: &Keyring, forwarded_node: Option<std::net::IpAddr>, seam: &Seam) -> NodeClient {
     let active = keyring.subscribe();
-    NodeClient { tls: Arc::new(move || Arc::clone(&active.borrow().node_client)), seam: seam.clone() }
+    NodeClient { tls: Arc::new(move || Arc::clone(&active.borrow().node_client)), forwarded_node, seam: seam.clone() }
 }
 
 async fn bootstrap_with_retry(core: &Core, reachable: &[SocketAddr]) -> Result<(), Status> {

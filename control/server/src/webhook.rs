@@ -143,7 +143,11 @@ mod tests {
     #[tokio::test]
     async fn a_bad_configuration_is_told_from_an_unreachable_server() {
         let tls = Arc::new(remote_tls::client_config(Trust::Anyone, None).unwrap());
-        let client = WebhookClient::new(NodeClient { tls: Arc::new(move || Arc::clone(&tls)), seam: Seam::real() });
+        let client = WebhookClient::new(NodeClient {
+            tls: Arc::new(move || Arc::clone(&tls)),
+            forwarded_node: None,
+            seam: Seam::real(),
+        });
         let post = async |config: Value| {
             client.post(&View::new(), &config, Duration::from_secs(60), &json!({})).await.unwrap_err()
         };

@@ -45,6 +45,7 @@ pub fn config(dir: &std::path::Path) -> ServerConfig {
         tls_sans: Vec::new(),
         service_cidrs: vec![([10, 96, 0, 0].into(), 24)],
         pod_cidrs: Vec::new(),
+        forwarded_node: None,
         deny_service_external_ips: false,
         network: serde_json::Value::Null,
         backup_settings: serde_json::Value::Null,

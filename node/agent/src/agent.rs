@@ -230,7 +230,7 @@ async fn start_context(
     let (events, events_task) = EventRecorder::start(seam, Arc::clone(&cluster), config.node_name.clone());
     let mut tasks = services.start(seam, client, Arc::clone(&network), config.node_name.clone(), api, &events);
     tasks.push(events_task);
-    if config.privileges == Privileges::Root {
+    if config.privileges.has_namespaces() {
         let warnings = NodeWarnings::new(events.clone(), config.node_name.clone());
         let sysctls = network_sysctls::enforce(seam.clone(), Arc::clone(&network), warnings);
         tasks.push(seam.spawn("network sysctls", sysctls));

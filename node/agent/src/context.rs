@@ -102,12 +102,12 @@ impl Context {
     pub(crate) fn volumes(&self, pod: &Pod) -> Volumes {
         let security = pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
         // Without root every container runs as the node's own user, who owns the files, and no file can be given away.
-        let security = security.filter(|_| self.privileges == Privileges::Root);
+        let security = security.filter(|_| self.privileges.has_namespaces());
         let group = security.and_then(|security| {
             let only_on_mismatch = security.fs_group_change_policy.as_deref() == Some("OnRootMismatch");
             Some(FsGroup { id: u32::try_from(security.fs_group?).ok()?, only_on_mismatch })
         });
-        let user = pod.spec.as_ref().filter(|_| self.privileges == Privileges::Root).and_then(token_files::common_user);
+        let user = pod.spec.as_ref().filter(|_| self.privileges.has_namespaces()).and_then(token_files::common_user);
         Volumes::new(self.pod_dir(pod::uid(pod)), group).with_user(user)
     }
 

@@ -84,7 +84,7 @@ impl NodeDescription {
     fn labels(&self, features: RuntimeFeatures) -> BTreeMap<String, String> {
         let arch = capacity::architecture();
         let linux = match self.config.privileges {
-            Privileges::Root => "true",
+            Privileges::Root | Privileges::Rootless => "true",
             Privileges::None => "false",
         };
         let node_labels = [
@@ -149,7 +149,7 @@ impl NodeDescription {
         let in_use = &snapshot.state.volumes_in_use;
         let lists_volumes = !in_use.is_empty() || stored.is_some_and(|status| status.volumes_in_use.is_some());
         let config = &self.config;
-        let root = config.privileges == Privileges::Root;
+        let root = config.privileges.has_namespaces();
         let internal = config.addresses.iter().map(|ip| ("InternalIP", ip.to_string()));
         let own = internal.chain([("Hostname", config.node_name.clone())]);
         let own = own.map(|(type_, address)| NodeAddress { type_: type_.to_owned(), address });

@@ -18,7 +18,6 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 use k8s_openapi::api::core::v1::{Container as Spec, Pod, PodStatus};
-use runtime_contract::privileges::Privileges;
 use seam::{Seam, Task};
 
 use crate::context::Context;
@@ -179,7 +178,7 @@ impl PodWorker {
         let has_network =
             matches!(self.observed.sandbox, SandboxState::Ready | SandboxState::Lost | SandboxState::Unmanaged);
         // Without root, pods listen on the node itself.
-        if self.context.privileges == Privileges::Root {
+        if self.context.privileges.has_namespaces() {
             let addresses = if has_network { self.observed.addresses.as_slice() } else { &[] };
             self.context.services.set_host_ports(pod, addresses, &self.context.events);
         }

@@ -244,7 +244,8 @@ pub(crate) fn copy_and_hash(from: &mut dyn Read, to: &mut dyn io::Write) -> io::
 
 /// Whether an extended attribute belongs into an image. Others describe the machine, such as SELinux labels.
 pub(crate) fn is_portable(attribute: &str) -> bool {
-    attribute == "security.capability" || attribute.starts_with("user.")
+    attribute == "security.capability"
+        || attribute.starts_with("user.") && !attribute.starts_with(registry_client::overlay::USER_PREFIX)
 }
 
 pub(crate) fn nanoseconds(time: SystemTime) -> i64 {

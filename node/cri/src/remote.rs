@@ -138,7 +138,7 @@ impl Runtime for RemoteRuntime {
 
     fn features(&self) -> RuntimeFeatures {
         let RuntimeInfo { recursive_read_only, strict_groups, .. } = self.inner.info;
-        RuntimeFeatures { wasm: false, user_namespaces: false, recursive_read_only, strict_groups }
+        RuntimeFeatures { wasm: false, user_namespaces: false, recursive_read_only, strict_groups, limits: true }
     }
 
     async fn health(&self) -> std::result::Result<(), String> {

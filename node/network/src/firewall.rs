@@ -101,6 +101,8 @@ pub struct Exposure {
     pub interface: Option<(IpAddr, String)>,
     /// Ports by their purpose.
     pub ports: BTreeMap<PortUser, BTreeSet<PortAddress>>,
+    /// Ports that only this machine can reach.
+    pub loopback_ports: BTreeMap<PortUser, BTreeSet<PortAddress>>,
     /// Addresses of the other nodes.
     pub nodes: BTreeSet<IpAddr>,
     /// Ranges of their pods.

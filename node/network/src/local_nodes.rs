@@ -118,6 +118,15 @@ pub fn enter(namespace: &Path) -> io::Result<()> {
     Ok(setns(fs::File::open(namespace)?, CloneFlags::CLONE_NEWNET)?)
 }
 
+/// Brings up the loopback interface of the calling thread's namespace, and gives it the address of a node. The node then has
+/// its address even while the machine has no network.
+///
+/// # Errors
+/// When the kernel refuses.
+pub async fn configure_loopback(address: Ipv4Addr) -> Result<(), NetworkError> {
+    links::add_node_addresses(&links::connect()?, &[address.into()]).await
+}
+
 /// Removes the bridge and the namespaces, if there are any.
 pub(crate) async fn remove(config: &NetworkConfig, handle: &Handle) -> Result<(), NetworkError> {
     let (name, dir) = (name(config), dir(config));

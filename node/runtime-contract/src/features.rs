@@ -11,4 +11,6 @@ pub struct RuntimeFeatures {
     pub recursive_read_only: bool,
     /// Containers without the groups that the image defines ([`strict_groups`](super::Security::strict_groups)).
     pub strict_groups: bool,
+    /// Limits of CPU, memory and processes, which need cgroups.
+    pub limits: bool,
 }

@@ -436,7 +436,13 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
 
     /// Features that this runtime supports.
     fn features(&self) -> RuntimeFeatures {
-        RuntimeFeatures { wasm: true, user_namespaces: true, recursive_read_only: true, strict_groups: true }
+        RuntimeFeatures {
+            wasm: true,
+            user_namespaces: true,
+            recursive_read_only: true,
+            strict_groups: true,
+            limits: true,
+        }
     }
 
     /// Whether containers that name no profile should be given [`APPARMOR_DEFAULT`], where that is the default. Other

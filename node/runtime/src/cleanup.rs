@@ -4,7 +4,7 @@
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use file_io::file_tree::remove_tree;
@@ -42,7 +42,7 @@ pub fn cleanup(config: &LocalConfig) -> io::Result<CleanupReport> {
     let layout = Layout::new(config);
     let killed = match config.privileges {
         Privileges::Root => kill_node_cgroup(&layout)?,
-        Privileges::None => stop_shims(&layout)?,
+        Privileges::Rootless | Privileges::None => stop_shims(config)?,
     };
     node_cgroup(config.privileges, &layout)?.remove().map_err(io::Error::other)?;
 
@@ -82,9 +82,18 @@ fn kill_node_cgroup(layout: &Layout) -> io::Result<usize> {
     Ok(killed)
 }
 
-/// Stops every shim, and with it its workers.
-fn stop_shims(layout: &Layout) -> io::Result<usize> {
-    let pods = match std::fs::read_dir(layout.pods()) {
+/// Returns the directory with the writable layers of containers.
+#[must_use]
+pub fn writable_layers_directory(config: &LocalConfig) -> PathBuf {
+    Layout::new(config).writable_layers()
+}
+
+/// Stops every shim, and with it its containers. Returns the number of shims.
+///
+/// # Errors
+/// If a shim does not exit.
+pub fn stop_shims(config: &LocalConfig) -> io::Result<usize> {
+    let pods = match std::fs::read_dir(Layout::new(config).pods()) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         pods => pods?,
     };

@@ -18,6 +18,7 @@ pub mod layout;
 
 pub mod cgroup;
 pub mod pod_cgroups;
+mod processes;
 pub mod linux;
 
 pub mod local;

@@ -40,8 +40,8 @@ use runtime_contract::privileges::Privileges;
 use runtime_contract::{
     Container, ContainerConfig, ContainerDetails, ContainerId, ContainerState, Credentials, DiskUsage, Duplex,
     ExecOutcome, IdMappings, Image, ImageFiles, ImageLineage, Limits, LinuxUser, Mount, PodUsage, PullProgress, Result,
-    Runtime, RuntimeError, RuntimeEvent, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session, StreamOptions,
-    WasmMetrics,
+    Runtime, RuntimeError, RuntimeEvent, RuntimeFeatures, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session,
+    StreamOptions, WasmMetrics,
 };
 use tokio::sync::{mpsc, watch as signal};
 use tokio::task::JoinHandle;
@@ -101,7 +101,7 @@ impl LocalRuntime {
             let protocol = config.protocol;
             let layout = Layout::new(&config);
             restore::make_directories(&layout)?;
-            if privileges == Privileges::Root {
+            if privileges.has_namespaces() {
                 let prepared = writable_layers::prepare(&layout.writable_layers());
                 prepared.map_err(|errno| system_error("prepare the directory of writable layers", errno.into()))?;
             }
@@ -136,6 +136,9 @@ impl LocalRuntime {
                 usage_cache: tokio::sync::Mutex::default(),
                 events,
             });
+            if privileges == Privileges::Rootless && !inner.groups.is_usable() {
+                crate::processes::kill_orphans();
+            }
             restore::restore_pods(&inner).await?;
             resources::update_qos_weights(&inner).await?;
             let compile_task = tokio::spawn(Arc::clone(&inner.images).refresh_compiled_code());
@@ -320,6 +323,16 @@ impl Runtime for LocalRuntime {
 
     async fn set_paused(&self, id: &ContainerId, is_paused: bool) -> Result<()> {
         freeze::set_paused(self, id, is_paused).await
+    }
+
+    fn features(&self) -> RuntimeFeatures {
+        RuntimeFeatures {
+            wasm: true,
+            user_namespaces: self.inner.privileges != Privileges::Rootless,
+            recursive_read_only: true,
+            strict_groups: true,
+            limits: self.inner.groups.is_usable(),
+        }
     }
 
     fn supports_default_apparmor(&self) -> bool {

@@ -24,6 +24,11 @@ pub struct PodCgroups {
 }
 
 impl PodCgroups {
+    /// Whether the node has cgroups.
+    pub fn is_usable(&self) -> bool {
+        self.hierarchy.is_usable()
+    }
+
     /// Finds the hierarchy. No cgroup is created yet.
     ///
     /// # Errors

@@ -143,7 +143,7 @@ fn run(
         runfile::read(&pod.sandbox_file())?.ok_or_else(|| ShimError::Missing(pod.sandbox_file()))?;
     // If this fails, the shim still answers requests, so that the agent gets the error.
     let result = match privileges {
-        Privileges::Root => enter_namespaces(&record),
+        Privileges::Root | Privileges::Rootless => enter_namespaces(&record),
         Privileges::None => check_no_sysctls(&record.config).map(|()| None),
     };
     let (sandbox_status, users) = match result {
@@ -212,7 +212,9 @@ fn enter_namespaces(record: &SandboxRecord) -> Result<Option<Arc<linux::UserName
         // A pod has its own ports, so every process in it may use port 80 without a capability, as with other container
         // runtimes.
         attempt("allow all ports to the pod", procfs.write(UNPRIVILEGED_PORTS, "0"))?;
-        attempt("allow the pod to ping", procfs.write(PING_GROUPS, "0 2147483647"))?;
+        // Both ends of the range must be mapped.
+        let groups = if registry_client::overlay::is_in_user_namespace() { "0 65535" } else { "0 2147483647" };
+        attempt("allow the pod to ping", procfs.write(PING_GROUPS, groups))?;
         users
     } else {
         record.id_mappings().map(linux::UserNamespace::new).transpose()?

@@ -228,7 +228,7 @@ impl WorkerLaunch<'_> {
     fn program(&self, mut code: Vec<File>) -> Option<wasm::Program> {
         let Some(spin) = &self.wasm.spin else { return code.pop().map(wasm::Program::Single) };
         let files = spin.files.clone().map(|files| match self.privileges {
-            Privileges::Root => SPIN_FILES.into(),
+            Privileges::Root | Privileges::Rootless => SPIN_FILES.into(),
             Privileges::None => files,
         });
         Some(wasm::Program::Spin(Box::new(wasm::SpinProgram { application: spin.application.clone(), code, files })))
@@ -236,7 +236,7 @@ impl WorkerLaunch<'_> {
 
     fn spec(&self) -> wasm::WorkerSpec {
         let host = |number: usize, mount: &Mount| match self.privileges {
-            Privileges::Root => confine::volume(number),
+            Privileges::Root | Privileges::Rootless => confine::volume(number),
             Privileges::None => mount.host.clone(),
         };
         let preopens = match self.directories {
@@ -244,7 +244,7 @@ impl WorkerLaunch<'_> {
             None => preopens(self.wasm, host),
         };
         let mut spec = worker_spec(self.plan, self.wasm, &self.sandbox.addresses, preopens);
-        if self.wasm.own_store().is_some() && self.privileges == Privileges::Root {
+        if self.wasm.own_store().is_some() && self.privileges.has_namespaces() {
             spec.backends.default_store = Some(Location::Directory(OWN_STORE.into()));
         }
         wasm::WorkerSpec { cpu_limit_milli: spec.cpu_limit_milli.or(self.sandbox.limits.cpu_limit_milli), ..spec }

@@ -86,7 +86,8 @@ fn run() -> Result<(), ZygoteError> {
     // Detected once: the table of mounts grows with every pod, and shims inherit the result.
     let hierarchy = Hierarchy::of(privileges)?;
     hierarchy.group(&cgroup)?.add_current_process()?;
-    if privileges == Privileges::Root {
+    registry_client::overlay::detect_user_namespace();
+    if privileges.has_namespaces() {
         crate::linux::worker_root::preload();
     }
     // The engine lives as long as the process and its children.

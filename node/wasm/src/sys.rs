@@ -127,7 +127,9 @@ pub(crate) fn release_unused_memory() {
 fn release_unused_stack() {
     let Some(lowest) = STACK_LOWEST_ADDRESS.with(|lowest| *lowest) else { return };
     let stack_pointer = std::ptr::from_ref(&lowest).addr();
-    let page = 4096;
+    // `madvise` rounds the length up to whole pages, so with a wrong size it would erase frames that are in use.
+    let page = nix::unistd::sysconf(nix::unistd::SysconfVar::PAGE_SIZE).ok().flatten();
+    let Some(page) = page.and_then(|page| usize::try_from(page).ok()) else { return };
     let end = stack_pointer.saturating_sub(STACK_MARGIN) & !(page - 1);
     let start = end.saturating_sub(STACK_RANGE).max(lowest.next_multiple_of(page));
     if start < end {

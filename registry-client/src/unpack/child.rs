@@ -70,6 +70,7 @@ fn run(arguments: &[String]) -> io::Result<Option<Unpacked>> {
     let layer = std::fs::File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let length = layer.metadata()?.len();
     let lower = lower.map(|lower| LowerLayers::open(&lower)).transpose()?;
+    crate::overlay::detect_user_namespace();
     confine(Path::new(target))?;
     unpack(io::BufReader::with_capacity(1 << 17, layer), length, Path::new("/"), lower)
 }

@@ -18,16 +18,14 @@ use nix::sys::time::TimeSpec;
 use nix::unistd::{Gid, Uid, UnlinkatFlags, fchown, fchownat, linkat, symlinkat, unlinkat};
 use xattr::FileExt;
 
+use crate::overlay;
+
 use super::lower_layers::LowerLayers;
 
-/// Attribute by which overlayfs marks a directory that hides lower ones.
-pub(super) const OPAQUE: &str = "trusted.overlay.opaque";
 /// Extended attributes that an image may set: capabilities of programs (capabilities(7)), access control lists, and
 /// those without a meaning to the kernel. All others are for the node to set.
 const ALLOWED_XATTRS: [&str; 4] =
     ["security.capability", "system.posix_acl_access", "system.posix_acl_default", "user."];
-/// Exception: attributes by which overlayfs without privileges marks hidden files.
-const OVERLAY_XATTRS: &str = "user.overlay.";
 /// Bytes copied at a time.
 const BUFFER_SIZE: usize = 1 << 17;
 static ZEROS: [u8; BUFFER_SIZE] = [0; BUFFER_SIZE];
@@ -188,7 +186,7 @@ impl Tree {
                 }
                 let created = File::from(openat(&*directory, &name, DIRECTORY | OFlag::O_NOFOLLOW, Mode::empty())?);
                 if was_hidden {
-                    created.set_xattr(OPAQUE, b"y")?;
+                    created.set_xattr(overlay::opaque_attribute(), b"y")?;
                 }
                 created
             }
@@ -255,7 +253,7 @@ impl Tree {
 
     /// Hides everything that lower layers have in a directory.
     pub(super) fn hide_below(&mut self, path: &Path) -> io::Result<()> {
-        self.create_directories(path)?.set_xattr(OPAQUE, b"y")
+        self.create_directories(path)?.set_xattr(overlay::opaque_attribute(), b"y")
     }
 
     /// Sets the times of directories.
@@ -307,7 +305,7 @@ fn set_metadata(file: &File, metadata: &EntryMetadata) -> io::Result<()> {
     fchmod(file, Mode::from_bits_truncate(metadata.mode))?;
     for (name, value) in &metadata.xattrs {
         let allowed = ALLOWED_XATTRS.iter().any(|allowed| name.starts_with(allowed.as_bytes()));
-        if !allowed || name.starts_with(OVERLAY_XATTRS.as_bytes()) {
+        if !allowed || name.starts_with(overlay::USER_PREFIX.as_bytes()) {
             continue;
         }
         match file.set_xattr(OsStr::from_bytes(name), value) {

@@ -125,7 +125,7 @@ const fn missing(cost: &'static str, remedy: &'static str) -> Outcome {
 fn for_linux(facts: &Facts, found: String, outcome: Outcome) -> (String, Outcome) {
     match facts.privileges {
         Privileges::Root => (found, outcome),
-        Privileges::None => (format!("{found}; not used without root"), Outcome::Fine),
+        Privileges::Rootless | Privileges::None => (format!("{found}; not used without root"), Outcome::Fine),
     }
 }
 
@@ -145,9 +145,9 @@ fn format_number(number: Option<u64>) -> String {
 fn privileges(facts: &Facts) -> (String, Outcome) {
     match facts.privileges {
         Privileges::Root => ("root".to_owned(), Outcome::Fine),
-        Privileges::None => {
+        Privileges::Rootless | Privileges::None => {
             let cost = "only Wasm containers run, on the host network; CPU limits are not enforced, and memory limits cover only a container's linear memory and tables";
-            ("not root".to_owned(), limited(cost, "run as root: sudo bireme up"))
+            ("not root".to_owned(), limited(cost, "run as root: sudo bireme up; or without: bireme up --rootless"))
         }
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn check_not_replacing(settings: &Settings) -> anyhow::Result<()> {
 /// from another machine.
 pub(crate) fn check_slot_unused(instance: &Instance) -> anyhow::Result<()> {
     let has_network = |instance: &Instance| instance.run_dir().join("network").exists();
-    if instance.privileges == Privileges::None || instance.joined.is_some() || has_network(instance) {
+    if instance.privileges != Privileges::Root || instance.joined.is_some() || has_network(instance) {
         return Ok(());
     }
     let addresses: Vec<IpAddr> = machine_addresses()?.into_iter().map(|(address, _)| address).collect();

@@ -24,6 +24,7 @@ pub(in crate::roles) async fn server(dir: &std::path::Path) -> (RunningServer, S
         tls_sans: Vec::new(),
         service_cidrs: Vec::new(),
         pod_cidrs: Vec::new(),
+        forwarded_node: None,
         deny_service_external_ips: false,
         network: serde_json::Value::Null,
         backup_settings: serde_json::Value::Null,

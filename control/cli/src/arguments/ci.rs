@@ -51,6 +51,9 @@ pub struct Ci {
     /// Serve the Docker Engine API, and set DOCKER_HOST for the command
     #[arg(long)]
     pub docker: bool,
+    /// Rootless mode
+    #[command(flatten)]
+    pub rootless: super::Rootless,
     /// Configuration file, in the same format as for `up`
     #[arg(long, value_name = "FILE", env = "BIREME_CONFIG")]
     pub config: Option<PathBuf>,

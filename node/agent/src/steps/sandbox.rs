@@ -5,6 +5,7 @@ use std::io::Read;
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::PodSpec;
+use runtime_contract::privileges::Privileges;
 
 use super::{StepResult, StepRunner, step_failure};
 use crate::events::EventType;
@@ -103,7 +104,23 @@ impl StepRunner {
         if is_dense {
             self.record_event(None, EventType::Normal, dense::REASON, dense::limitations(&self.pod));
         }
+        self.warn_about_limits();
         Ok(addresses)
+    }
+
+    /// Tells the owner of a pod with limits if a rootless node cannot enforce them.
+    fn warn_about_limits(&self) {
+        let spec = self.spec();
+        let containers = spec.containers.iter().chain(pod::init_containers(spec)).map(|container| &container.resources);
+        let mut limits =
+            containers.chain([&spec.resources]).filter_map(|resources| resources.as_ref()?.limits.as_ref());
+
+        let is_unenforced = self.context.privileges == Privileges::Rootless && !self.context.runtime.features().limits;
+        if is_unenforced && limits.any(|limits| limits.contains_key("cpu") || limits.contains_key("memory")) {
+            let message = "CPU and memory limits are not enforced, because this rootless node has no cgroups. Start it in a \
+                           systemd login session with cgroup v2, and set Delegate=yes for user@.service (docs/rootless.md).";
+            self.record_event(None, EventType::Warning, "LimitsNotEnforced", message);
+        }
     }
 
     /// Removes what is left of a sandbox whose shim died or is outdated.

@@ -83,9 +83,13 @@ impl ContainerLinks {
     /// When the namespace is gone, or the kernel refuses.
     pub fn open_resolver<'a>(&'a self, netns: &'a Path) -> BoxFuture<'a, Result<ResolverSockets, NetworkError>> {
         Box::pin(netns::within(netns, || {
-            let address = SocketAddr::from((*RESOLVER.ip(), LISTENING_PORT));
-            let sockets = ResolverSockets { udp: UdpSocket::bind(address)?, tcp: TcpListener::bind(address)? };
-            create_table().map(|()| sockets)
+            let port = match create_table() {
+                // Recent kernels let no user namespace rewrite packets. Port 53 is then not free for the container.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => RESOLVER.port(),
+                created => created.map(|()| LISTENING_PORT)?,
+            };
+            let address = SocketAddr::from((*RESOLVER.ip(), port));
+            Ok(ResolverSockets { udp: UdpSocket::bind(address)?, tcp: TcpListener::bind(address)? })
         }))
     }
 }

@@ -81,11 +81,12 @@ impl Network {
 
     /// Replaces the ports at which a user of the network expects connections from other machines.
     pub fn expose(&self, user: PortUser, ports: impl IntoIterator<Item = PortAddress>) {
-        let ports: BTreeSet<PortAddress> = ports.into_iter().filter(|port| !port.address.is_loopback()).collect();
+        let (local, public): (BTreeSet<_>, BTreeSet<_>) =
+            ports.into_iter().partition(|port| port.address.is_loopback());
         self.exposure.send_if_modified(|exposure| {
-            let current = exposure.ports.entry(user).or_default();
-            let has_changed = *current != ports;
-            *current = ports;
+            let current = (exposure.loopback_ports.entry(user).or_default(), exposure.ports.entry(user).or_default());
+            let has_changed = (&*current.0, &*current.1) != (&local, &public);
+            (*current.0, *current.1) = (local, public);
             has_changed
         });
     }

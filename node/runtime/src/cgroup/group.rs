@@ -226,6 +226,12 @@ impl Cgroup {
         self.thaw()
     }
 
+    /// Whether it can contain processes. On a node without cgroups, it is only a name.
+    #[must_use]
+    pub fn is_usable(&self) -> bool {
+        *self.mounts != CgroupMounts::Unprivileged
+    }
+
     /// Stops all processes until [`Cgroup::thaw`]. Returns once they are stopped.
     ///
     /// # Errors

@@ -100,7 +100,10 @@ impl Hierarchy {
     pub fn of(privileges: Privileges) -> Result<Self, CgroupError> {
         match privileges {
             Privileges::Root => Self::detect(),
-            Privileges::None => Ok(Self { mounts: Arc::new(CgroupMounts::Unprivileged) }),
+            Privileges::Rootless if is_delegated() => {
+                Ok(Self { mounts: Arc::new(CgroupMounts::Unified { root: DELEGATED_ROOT.into() }) })
+            }
+            Privileges::Rootless | Privileges::None => Ok(Self { mounts: Arc::new(CgroupMounts::Unprivileged) }),
         }
     }
 
@@ -112,6 +115,12 @@ impl Hierarchy {
         let mountinfo = files::read(Path::new("/proc/self/mountinfo"))?;
         let layout = parse(&mountinfo).ok_or(CgroupError::NotMounted)?;
         Ok(Self { mounts: Arc::new(layout) })
+    }
+
+    /// Whether cgroups can be created.
+    #[must_use]
+    pub fn is_usable(&self) -> bool {
+        *self.mounts != CgroupMounts::Unprivileged
     }
 
     /// Whether this host has only cgroup v2.
@@ -132,6 +141,14 @@ impl Hierarchy {
         }
         Ok(Cgroup::new(Arc::clone(&self.mounts), name.to_owned()))
     }
+}
+
+/// Where a rootless node finds the cgroup that is delegated to it.
+const DELEGATED_ROOT: &str = "/sys/fs/cgroup";
+
+fn is_delegated() -> bool {
+    nix::unistd::access(&Path::new(DELEGATED_ROOT).join("cgroup.subtree_control"), nix::unistd::AccessFlags::W_OK)
+        .is_ok()
 }
 
 /// Parses a `mountinfo` file (proc_pid_mountinfo(5)). Of several mounts of one tree the first one is used.

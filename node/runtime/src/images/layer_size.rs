@@ -4,8 +4,10 @@
 use std::io;
 use std::path::Path;
 
-/// Name of the attribute, which ends in the version of its format.
-const ATTRIBUTE: &str = "trusted.bireme.size.v1";
+/// Returns the name of the attribute, which ends in the version of its format.
+fn attribute() -> &'static str {
+    if registry_client::overlay::is_in_user_namespace() { "user.bireme.size.v1" } else { "trusted.bireme.size.v1" }
+}
 
 /// Returns the number of entries and the bytes of regular files, as text.
 fn measure(layer: &Path) -> io::Result<String> {
@@ -28,12 +30,12 @@ fn measure(layer: &Path) -> io::Result<String> {
 
 /// Records the size of a new layer.
 pub(super) fn record(layer: &Path) -> io::Result<()> {
-    xattr::set(layer, ATTRIBUTE, measure(layer)?.as_bytes())
+    xattr::set(layer, attribute(), measure(layer)?.as_bytes())
 }
 
 /// Whether a layer no longer has its recorded size. Layers of earlier releases have none.
 pub(super) fn has_changed(layer: &Path) -> io::Result<bool> {
-    match xattr::get(layer, ATTRIBUTE)? {
+    match xattr::get(layer, attribute())? {
         Some(recorded) => Ok(recorded != measure(layer)?.as_bytes()),
         None => Ok(false),
     }

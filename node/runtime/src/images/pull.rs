@@ -50,7 +50,7 @@ pub enum ImageError {
     },
     /// The image has a root file system, and this node runs only Wasm artifacts.
     #[error(
-        "{reference}: a Linux image needs root, and this node runs without: run `bireme up` as root, or use an image \
+        "{reference}: a Linux image needs root, and this node runs without: run `bireme up` as root or with --rootless, or use an image \
          that is a Wasm artifact"
     )]
     NeedsRoot {

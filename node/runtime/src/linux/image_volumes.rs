@@ -96,5 +96,6 @@ pub(super) fn copy_metadata(from: &Path, to: &Path, metadata: &Metadata) -> io::
 
 /// Whether an extended attribute belongs to the file. Overlayfs and SELinux have theirs for its place.
 fn is_content(attribute: &OsStr) -> bool {
-    !attribute.as_encoded_bytes().starts_with(b"trusted.") && attribute != "security.selinux"
+    let has_prefix = |prefix: &str| attribute.as_encoded_bytes().starts_with(prefix.as_bytes());
+    !has_prefix("trusted.") && !has_prefix(registry_client::overlay::USER_PREFIX) && attribute != "security.selinux"
 }

@@ -28,7 +28,7 @@ pub fn launch(spec: &LaunchSpec) -> Result<LaunchedProcess, LaunchError> {
 
     let (namespaces, join) = pid_namespace(&spec.pid_namespace)?;
     spawn::spawn(CloneFlags::CLONE_NEWNS | namespaces, &spec.group, join.as_ref(), |channel| {
-        if !spec.options.host_cgroup_namespace {
+        if !spec.shares_cgroup_namespace() {
             unshare(CloneFlags::CLONE_NEWCGROUP).map_err(LaunchError::system("create a cgroup namespace"))?;
         }
         spec.shared_memory

@@ -83,7 +83,7 @@ pub(super) fn mount_kernel_file_systems(root: &ContainerRoot, spec: &LaunchSpec)
     let cgroups = Path::new("/sys/fs/cgroup");
     mount_file_system(root, c"proc", &[], RESTRICTED_ATTRIBUTES, Path::new("/proc"))?;
     mount_file_system(root, c"sysfs", &[], RESTRICTED_ATTRIBUTES | read_only, Path::new("/sys"))?;
-    if group.is_unified() && spec.options.host_cgroup_namespace {
+    if group.is_unified() && spec.shares_cgroup_namespace() {
         // A new mount in the node's cgroup namespace would change the options of the node's own.
         let shown = clone_mount(cgroups).and_then(|copy| {
             sys::mount_setattr(copy.as_fd(), RESTRICTED_ATTRIBUTES | read_only, true)?;

@@ -10,6 +10,7 @@ use nix::fcntl::{OFlag, open};
 use nix::mount::{MsFlags, mount};
 use nix::sys::stat::Mode;
 use nix::unistd::{Gid, Uid, chdir, chown};
+use registry_client::overlay::is_in_user_namespace;
 
 use super::device_access::DeviceBarrier;
 use super::{LaunchError, Rootfs, UserNamespace, sys};
@@ -75,6 +76,9 @@ fn mount_with_fsconfig(rootfs: &Rootfs, devices: DeviceBarrier) -> Result<OwnedF
     }
     set(c"upperdir", &rootfs.upper)?;
     set(c"workdir", &rootfs.work)?;
+    if is_in_user_namespace() {
+        sys::fsconfig(context.as_fd(), c"userxattr", None)?;
+    }
     let detached = sys::fsmount(context.as_fd(), devices.mount_attribute())?;
     let merged = open(&rootfs.merged, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty())?;
     sys::move_mount(detached.as_fd(), merged.as_fd())?;
@@ -102,6 +106,7 @@ fn mount_with_options(
         }
         _ => (format!("lowerdir={names}"), MsFlags::MS_RDONLY),
     };
+    let options = if is_in_user_namespace() { options + ",userxattr" } else { options };
     let flags = if devices == DeviceBarrier::Mounts { access | MsFlags::MS_NODEV } else { access };
     chdir("/proc/self/fd")?;
     mount(Some("overlay"), mount_point, Some("overlay"), flags, Some(options.as_str()))?;

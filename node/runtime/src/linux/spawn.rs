@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::fs;
 use std::io::{IoSlice, IoSliceMut};
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
@@ -137,6 +137,10 @@ fn clone_into(namespaces: CloneFlags, group: &Cgroup, join: Option<&OwnedFd>) ->
     let Some(target) = join else {
         return clone(namespaces.bits(), group).map_err(LaunchError::system("clone a process"));
     };
+    if registry_client::overlay::is_in_user_namespace() {
+        return clone_through_helper(namespaces, group, target).map_err(LaunchError::system("clone a process"));
+    }
+
     let own_namespace = fs::File::open("/proc/self/ns/pid").map_err(io_failed("open the shim's process namespace"))?;
     setns(target, CloneFlags::CLONE_NEWPID).map_err(LaunchError::system("join the container's process namespace"))?;
     let result = clone(namespaces.bits(), group);
@@ -146,6 +150,37 @@ fn clone_into(namespaces: CloneFlags, group: &Cgroup, join: Option<&OwnedFd>) ->
     setns(&own_namespace, CloneFlags::CLONE_NEWPID)
         .map_err(LaunchError::system("return to the shim's process namespace"))?;
     result.map_err(LaunchError::system("clone a process"))
+}
+
+/// Clones this process into another process namespace without joining it, because root of a user namespace could not return
+/// to the host's. A helper joins it instead, and clones a sibling.
+fn clone_through_helper(
+    namespaces: CloneFlags,
+    group: Option<BorrowedFd<'_>>,
+    target: &OwnedFd,
+) -> Result<CloneResult, Errno> {
+    let (reader, writer) = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC)?;
+    let CloneResult::Parent { pid: helper, .. } = clone(0, None)? else {
+        let joined = setns(target, CloneFlags::CLONE_NEWPID);
+        let result = match joined.and_then(|()| clone((namespaces | CloneFlags::CLONE_PARENT).bits(), group)) {
+            Ok(CloneResult::Child) => return Ok(CloneResult::Child),
+            Ok(CloneResult::Parent { pid, .. }) => pid,
+            Err(errno) => -(errno as i32),
+        };
+        // If this fails, the caller reads nothing.
+        nix::unistd::write(&writer, &result.to_ne_bytes()).ok();
+        sys::exit_now(0)
+    };
+
+    drop(writer);
+    while waitpid(Pid::from_raw(helper), None) == Err(Errno::EINTR) {}
+    let mut result = [0; 4];
+    match nix::unistd::read(&reader, &mut result).map(|_| i32::from_ne_bytes(result))? {
+        // The new process is a child of this one, so its ID cannot have been reused.
+        pid @ 1.. => Ok(CloneResult::Parent { pid, pidfd: sys::pidfd_open(pid)? }),
+        0 => Err(Errno::ECHILD),
+        error => Err(Errno::from_raw(-error)),
+    }
 }
 
 /// Receives reports until the channel is closed.

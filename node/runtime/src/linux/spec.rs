@@ -92,6 +92,13 @@ pub struct LaunchSpec {
     pub group: Cgroup,
 }
 
+impl LaunchSpec {
+    /// Whether the container stays in the node's cgroup namespace. A rootless node could not join that for `exec`.
+    pub(super) fn shares_cgroup_namespace(&self) -> bool {
+        self.options.host_cgroup_namespace && !registry_client::overlay::is_in_user_namespace()
+    }
+}
+
 /// A command to run in a running container.
 #[derive(Debug)]
 pub struct ExecSpec {

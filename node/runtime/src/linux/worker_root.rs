@@ -100,9 +100,7 @@ pub(crate) fn enter(bind_mounts: &[BindMount], namespaces: CloneFlags) -> io::Re
             |error: io::Error| io::Error::new(error.kind(), format!("mount {}: {error}", bind.source.display()));
         mounts.push((detach(&bind).map_err(with_path)?, bind.target));
     }
-    let options = [(c"hidepid", Some(c"invisible")), (c"subset", Some(c"pid"))];
-    let proc = new_file_system(c"proc", &options, MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV | MOUNT_ATTR_NOEXEC)?;
-    mounts.push((proc, "/proc".into()));
+    mounts.push(proc_mount()?);
 
     let empty =
         EMPTY_NAMESPACE.get().ok_or_else(|| io::Error::other("the zygote has no mount namespace for workers"))?;
@@ -117,6 +115,21 @@ pub(crate) fn enter(bind_mounts: &[BindMount], namespaces: CloneFlags) -> io::Re
     mount(Some("."), "/", NONE, MsFlags::MS_MOVE, NONE)?;
     chroot(".")?;
     make_root_read_only()
+}
+
+/// Returns a mount that shows the worker its own process and no other, and its path.
+fn proc_mount() -> io::Result<(OwnedFd, PathBuf)> {
+    // Only the owner of a PID namespace can create a `proc` for it.
+    if registry_client::overlay::is_in_user_namespace() {
+        let own = BindMount {
+            source: format!("/proc/{}", std::process::id()).into(),
+            target: "/proc/self".into(),
+            read_only: false,
+        };
+        return Ok((detach(&own)?, own.target));
+    }
+    let options = [(c"hidepid", Some(c"invisible")), (c"subset", Some(c"pid"))];
+    Ok((new_file_system(c"proc", &options, MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV | MOUNT_ATTR_NOEXEC)?, "/proc".into()))
 }
 
 /// Mounts a tmpfs for a new root, and makes it the current directory.

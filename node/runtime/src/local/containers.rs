@@ -146,8 +146,14 @@ fn resolve(
     };
     if image.image.kind == SandboxKind::Linux {
         if inner.privileges == Privileges::None {
-            let what = format!("run Linux image {}: that needs root; run `bireme up` as root", config.image);
+            let what = format!(
+                "run Linux image {}: that needs root; run `bireme up` as root, or with --rootless",
+                config.image
+            );
             return Err(RuntimeError::Unsupported(what));
+        }
+        if inner.privileges == Privileges::Rootless && (sandbox.config.host_pid || sandbox.config.host_ipc) {
+            return Err(RuntimeError::Unsupported("share the host's PID or IPC namespace in rootless mode".to_owned()));
         }
         let refused =
             |error| RuntimeError::Start { reason: "CreateContainerConfigError", message: error_chain(&error) };

@@ -16,11 +16,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const POLLS_MAX: usize = 1000;
 
 pub(super) async fn set_paused(runtime: &LocalRuntime, id: &ContainerId, is_paused: bool) -> Result<()> {
-    if !nix::unistd::geteuid().is_root() {
-        // Without root there are no cgroups, but each container is a single Wasm worker.
-        let Some(ContainerState::Running { pid, .. }) = runtime.container_state(id) else { return Ok(()) };
-        let stopped = set_stopped(pid, is_paused).await;
-        return stopped.map_err(|cause| system_error(format!("stop or resume process {pid}"), cause));
+    if !runtime.inner.groups.is_usable() {
+        let processes = processes_without_cgroup(runtime, id);
+        let mut result = set_stopped(&processes, is_paused).await;
+        if is_paused {
+            // A process may have forked before it got the signal.
+            let processes = processes_without_cgroup(runtime, id);
+            result = result.and(set_stopped(&processes, true).await);
+            if result.is_err() {
+                set_stopped(&processes, false).await.unwrap_or_default();
+            }
+        }
+        return result.map_err(|cause| system_error("stop or resume the container's processes", cause));
     }
 
     let change = move |group: &Cgroup| match is_paused {
@@ -31,29 +38,34 @@ pub(super) async fn set_paused(runtime: &LocalRuntime, id: &ContainerId, is_paus
     runtime.with_cgroup(id, "freeze or resume the container", change).await
 }
 
-async fn set_stopped(pid: u32, is_stopped: bool) -> io::Result<()> {
+/// Lists the processes of a container on a node that has no cgroups.
+pub(super) fn processes_without_cgroup(runtime: &LocalRuntime, id: &ContainerId) -> Vec<i32> {
+    let Some(ContainerState::Running { pid, .. }) = runtime.container_state(id) else { return Vec::new() };
     // Signalling 0 would reach the whole process group.
-    let process = i32::try_from(pid).ok().filter(|pid| *pid > 0).map(Pid::from_raw).ok_or(Errno::EINVAL)?;
-    kill(process, if is_stopped { Signal::SIGSTOP } else { Signal::SIGCONT })?;
+    i32::try_from(pid).ok().filter(|pid| *pid > 0).map(crate::processes::of_container).unwrap_or_default()
+}
+
+async fn set_stopped(processes: &[i32], is_stopped: bool) -> io::Result<()> {
+    for pid in processes {
+        match kill(Pid::from_raw(*pid), if is_stopped { Signal::SIGSTOP } else { Signal::SIGCONT }) {
+            Ok(()) | Err(Errno::ESRCH) => {}
+            Err(errno) => return Err(errno.into()),
+        }
+    }
 
     for _ in 0..POLLS_MAX {
-        if !is_stopped || has_stopped(pid)? {
+        if !is_stopped || processes.iter().all(|pid| has_stopped(*pid)) {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    kill(process, Signal::SIGCONT)?;
     Err(io::ErrorKind::TimedOut.into())
 }
 
 /// Whether all threads of a process are stopped. Each first finishes the write that it has begun.
-fn has_stopped(pid: u32) -> io::Result<bool> {
-    for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
-        // A thread that has exited has no file any more.
-        let status = fs::read_to_string(thread?.path().join("stat")).unwrap_or_default();
-        if status.rsplit_once(") ").is_some_and(|(_, fields)| !fields.starts_with(['T', 't', 'Z', 'X'])) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+fn has_stopped(pid: i32) -> bool {
+    // A thread that has exited has no file any more.
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let mut statuses = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
+    statuses.all(|status| status.rsplit_once(") ").is_none_or(|(_, fields)| fields.starts_with(['T', 't', 'Z', 'X'])))
 }

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::ops::Range;
 
+use registry_client::overlay::is_in_user_namespace;
 use runtime_contract::{IdMapping, IdMappings, Result, RuntimeError, SandboxId};
 
 use crate::linux::{ID_RANGE_SIZE, IdRange};
@@ -14,11 +16,21 @@ pub(super) const FIRST_UID: u32 = 1_900_000_000;
 /// Number of uids: more than pods fit on a node, and so many that two nodes on one machine rarely use the same one.
 pub(super) const UID_COUNT: u32 = 1 << 20;
 
+/// The uids of workers on a rootless node, which has only 65,536. systemd reserves them for dynamic users, so images do not
+/// use them.
+const ROOTLESS_UIDS: Range<u32> = 61_184..65_520;
+
+/// Returns the uids for the workers of this node.
+pub(super) fn worker_uids() -> Range<u32> {
+    if is_in_user_namespace() { ROOTLESS_UIDS } else { FIRST_UID..FIRST_UID + UID_COUNT }
+}
+
 /// Returns an unused uid: the hash of the pod's id, or the next free one. `None` if all are taken.
 pub(super) fn choose_uid(id: &SandboxId, is_taken: impl Fn(u32) -> bool) -> Option<u32> {
-    let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&id.0);
-    let start = u32::try_from(hash % u64::from(UID_COUNT)).unwrap_or(0);
-    (0..UID_COUNT).map(|step| FIRST_UID + (start + step) % UID_COUNT).find(|uid| !is_taken(*uid))
+    let Range { start: first, end } = worker_uids();
+    let (hash, count) = (BuildHasherDefault::<DefaultHasher>::default().hash_one(&id.0), end - first);
+    let start = u32::try_from(hash % u64::from(count)).unwrap_or(0);
+    (0..count).map(|step| first + (start + step) % count).find(|uid| !is_taken(*uid))
 }
 
 /// First id of the ranges: the first multiple of a range's size above the workers' uids.

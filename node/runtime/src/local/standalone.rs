@@ -87,6 +87,9 @@ impl LocalRuntime {
     /// # Errors
     /// Its cgroup cannot be read.
     pub async fn container_processes(&self, id: &ContainerId) -> Result<Vec<i32>> {
+        if !self.inner.groups.is_usable() {
+            return Ok(super::freeze::processes_without_cgroup(self, id));
+        }
         self.with_cgroup(id, "list the container's processes", Cgroup::procs).await
     }
 

@@ -160,7 +160,7 @@ impl State {
         let is_taken = |uid| self.uids.values().any(|used| *used == uid);
         let uid = id_allocation::choose_uid(id, is_taken).ok_or_else(|| RuntimeError::Start {
             reason: "FailedCreatePodSandBox",
-            message: format!("all {} uids for Wasm workers are taken on this node", id_allocation::UID_COUNT),
+            message: format!("all {} uids for Wasm workers are taken on this node", id_allocation::worker_uids().len()),
         })?;
         self.uids.insert(id.clone(), uid);
         Ok(uid)
@@ -170,6 +170,9 @@ impl State {
     pub(super) fn reserve_range(&mut self, id: &SandboxId) -> Result<IdRange> {
         if let Some(range) = self.ranges.get(id) {
             return Ok(*range);
+        }
+        if registry_client::overlay::is_in_user_namespace() {
+            return Err(RuntimeError::Unsupported("run pods with hostUsers: false in rootless mode".to_owned()));
         }
         let used: BTreeSet<IdRange> = self.ranges.values().copied().collect();
         let range = id_allocation::choose_range(id, &used).ok_or_else(|| RuntimeError::Start {

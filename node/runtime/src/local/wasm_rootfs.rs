@@ -21,7 +21,7 @@ pub(super) fn prepare(privileges: Privileges, wasm: &mut WasmPlan, imports: &[St
     let writable = writable.map(|rootfs| rootfs.writable.clone());
 
     prepare_rootfs(privileges, wasm)?;
-    if let Some(store) = wasm.own_store().filter(|_| privileges == Privileges::Root) {
+    if let Some(store) = wasm.own_store().filter(|_| privileges.has_namespaces()) {
         prepare_store(store, wasm.uid)?;
     }
 

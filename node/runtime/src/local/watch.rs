@@ -4,6 +4,7 @@ use std::io;
 use std::sync::{Arc, Weak};
 
 use jiff::Timestamp;
+use runtime_contract::privileges::Privileges;
 use runtime_contract::{ContainerId, ContainerState, Exit, LinuxUser, RuntimeEvent, SandboxId, runfile};
 
 use super::Inner;
@@ -112,6 +113,9 @@ pub(super) async fn send_event(inner: &Inner, event: RuntimeEvent) {
 
 /// Kills the remaining processes of a dead shim and records the exits of its containers. Returns the events.
 pub(super) fn handle_lost_shim(inner: &Inner, id: &SandboxId) -> Vec<RuntimeEvent> {
+    if inner.privileges == Privileges::Rootless && !inner.groups.is_usable() {
+        crate::processes::kill_orphans();
+    }
     let killed = inner.groups.possible_pod_cgroups(id).and_then(|groups| {
         let killed = groups.iter().try_for_each(Cgroup::kill_all);
         killed.map_err(|error| super::cgroup_error("kill the cgroup of a lost pod", &error))

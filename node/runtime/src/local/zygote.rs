@@ -107,7 +107,7 @@ impl Zygote {
         let (connection, zygote_end) =
             Connection::pair(REPLY_TIMEOUT).map_err(io_error("create the zygote's socket"))?;
         let binary = match self.config.privileges {
-            Privileges::Root => linux::open_read_only(&self.config.exe)?,
+            Privileges::Root | Privileges::Rootless => linux::open_read_only(&self.config.exe)?,
             // Without root no container runs native code, which could write to the binary.
             Privileges::None => std::fs::File::open(&self.config.exe)
                 .map_err(io_error(format!("open the zygote, {}", self.config.exe.display())))?

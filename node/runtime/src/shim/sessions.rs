@@ -87,7 +87,8 @@ fn log_failure(result: io::Result<bool>) {
 /// Sends a signal to the process family of a command, except to those in `signalled`; returns whether there were
 /// others.
 fn signal(group: &Cgroup, leader: Pid, signal: Signal, signalled: &mut BTreeSet<i32>) -> io::Result<bool> {
-    let pids = group.procs().map_err(io::Error::other)?;
+    let pids =
+        if group.is_usable() { group.procs().map_err(io::Error::other)? } else { crate::processes::all().collect() };
     let processes: Vec<(i32, ProcessStat)> =
         pids.into_iter().filter_map(|pid| Some((pid, ProcessStat::of(pid)?))).collect();
     let mut others = false;

@@ -46,7 +46,8 @@ pub(crate) fn clone(namespaces: c_int, group: Option<BorrowedFd<'_>>) -> Result<
     let mut args = CloneArgs {
         flags: flags(namespaces) | flags(libc::CLONE_PIDFD),
         pidfd: (&raw mut pidfd) as u64,
-        exit_signal: u64::from(libc::SIGCHLD.unsigned_abs()),
+        // A sibling inherits the caller's signal, and the kernel refuses one of its own.
+        exit_signal: if namespaces & libc::CLONE_PARENT == 0 { u64::from(libc::SIGCHLD.unsigned_abs()) } else { 0 },
         ..CloneArgs::default()
     };
     if let Some(group) = group {

@@ -62,7 +62,7 @@ pub(super) fn confine(
     // into traps.
     attempt("unblock signals", SigSet::empty().thread_set_mask())?;
     match confinement.privileges {
-        Privileges::Root => {
+        Privileges::Root | Privileges::Rootless => {
             attempt("change the root", worker_root::enter(&confinement.bind_mounts, confinement.namespaces))?;
         }
         // Without a cgroup a worker of a dead shim could not be found.
@@ -70,7 +70,7 @@ pub(super) fn confine(
     }
     attempt("close the shim's descriptors", sys::close_all_but(keep))?;
 
-    if confinement.privileges == Privileges::Root {
+    if confinement.privileges.has_namespaces() {
         if confinement.needs_page_map {
             // Only root can open the page map of a non-dumpable process. With this capability, it would show physical
             // addresses. Without a page map the worker is only slower.
@@ -78,6 +78,10 @@ pub(super) fn confine(
             wasm::open_page_map();
         }
         attempt("drop privileges", drop_privileges(confinement.uid, confinement.groups))?;
+    }
+    // A change of the user resets the signal, so this comes after it.
+    if confinement.privileges == Privileges::Rootless && !confinement.group.is_usable() {
+        attempt("tie the worker to its shim", die_with_parent(shim))?;
     }
     attempt("disable new privileges", nix::sys::prctl::set_no_new_privs())?;
     attempt("become non-dumpable", nix::sys::prctl::set_dumpable(false))?;

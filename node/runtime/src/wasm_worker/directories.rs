@@ -53,7 +53,7 @@ impl GuestDirectories {
 
 fn open_volume(privileges: Privileges, mount: &Mount) -> io::Result<OwnedFd> {
     match privileges {
-        Privileges::Root => Ok(linux::detached_mount(&mount.host, mount.read_only)?),
+        Privileges::Root | Privileges::Rootless => Ok(linux::detached_mount(&mount.host, mount.read_only)?),
         Privileges::None => Ok(File::open(&mount.host)?.into()),
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of unpacking, with valid and malicious layers.
 
-use super::super::tree::OPAQUE;
 use super::*;
+use crate::overlay::opaque_attribute;
 
 fn archive(entries: &[(&str, tar::EntryType, &str)]) -> Vec<u8> {
     let mut builder = tar::Builder::new(Vec::new());
@@ -101,7 +101,7 @@ fn whiteouts_are_converted_for_overlayfs_and_devices_are_skipped() {
     let root = dir.path().join("root");
     let mark = std::fs::symlink_metadata(root.join("d/gone")).unwrap();
     assert!(mark.file_type().is_char_device() && mark.rdev() == 0);
-    assert_eq!(xattr::get(root.join("d"), OPAQUE).unwrap().as_deref(), Some(&b"y"[..]));
+    assert_eq!(xattr::get(root.join("d"), opaque_attribute()).unwrap().as_deref(), Some(&b"y"[..]));
     assert!(!root.join("null").exists());
 }
 
@@ -122,7 +122,7 @@ fn a_directory_that_replaces_a_hidden_one_is_opaque() {
         let (dir, outcome) = check(entries);
         outcome.unwrap();
         let path = dir.path().join("root/d");
-        assert_eq!(xattr::get(&path, OPAQUE).unwrap().as_deref(), Some(&b"y"[..]), "{entries:?}");
+        assert_eq!(xattr::get(&path, opaque_attribute()).unwrap().as_deref(), Some(&b"y"[..]), "{entries:?}");
         assert!(path.join("new").exists());
     }
 }

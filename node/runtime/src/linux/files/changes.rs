@@ -17,8 +17,8 @@ use xattr::FileExt;
 use super::ContainerFiles;
 use super::archive::{ArchiveWriter, check_depth, descriptor_path, entry_names, kind, open_entry};
 
-/// Attributes of a directory in the writable layer that hides or replaces the image's directory of its name.
-const REPLACED: [&str; 2] = ["trusted.overlay.opaque", "trusted.overlay.redirect"];
+/// Attribute of a directory in the writable layer that replaces the image's directory of its name with another one.
+const REDIRECT: &str = "trusted.overlay.redirect";
 
 /// A file that differs from the image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,5 +123,7 @@ fn candidates(directories: &Directories) -> io::Result<BTreeSet<OsString>> {
 
 fn is_replaced(directory: &OwnedFd) -> io::Result<bool> {
     let directory = File::open(descriptor_path(directory))?;
-    Ok(REPLACED.iter().any(|name| directory.get_xattr(name).is_ok_and(|value| value.is_some())))
+    Ok([registry_client::overlay::opaque_attribute(), REDIRECT]
+        .iter()
+        .any(|name| directory.get_xattr(name).is_ok_and(|value| value.is_some())))
 }

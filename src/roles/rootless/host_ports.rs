@@ -1,0 +1,209 @@
+//! The node's way into its namespaces, and the ports that connect them to the host's loopback interface.
+//!
+//! Forwarded connections come from the node's own address, which NetworkPolicies always admit. The ports therefore listen
+//! only on loopback, where every client really is on this machine.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use agent::NodeWarnings;
+use anyhow::Context;
+use network::contract::Protocol;
+use network::firewall::{Exposure, PortUser};
+use nix::sched::{CloneFlags, setns};
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, JoinSet};
+
+use super::NODE_ADDRESS;
+use super::forward::Side;
+use crate::roles::launch::Report;
+use crate::roles::parent_pipe;
+use crate::roles::process_setup::single_threaded_runtime;
+
+/// Interval at which a port that is taken on the host is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const DNS_PORT: u16 = 53;
+
+/// Launch data of a rootless node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RootlessLaunch {
+    /// Process ID of the holder of the namespaces.
+    pub(crate) holder: i32,
+    /// The address on which the API server listens.
+    pub(crate) api: SocketAddr,
+    /// Ports of the host's loopback interface that the node and its pods may reach.
+    pub(crate) allowed_ports: Vec<u16>,
+}
+
+/// A port of the host's loopback interface.
+type HostPort = (Protocol, u16);
+
+/// The node's remaining access to the host's network namespace.
+#[derive(Clone, Debug)]
+pub(crate) struct HostPorts(Side);
+
+impl HostPorts {
+    /// Moves this process, which must have one thread, into the holder's namespaces. A new thread stays on the host's network.
+    pub(crate) fn enter(launch: &RootlessLaunch) -> anyhow::Result<Self> {
+        let enter = |name: &str, kind| {
+            let entered =
+                File::open(format!("/proc/{}/ns/{name}", launch.holder)).and_then(|file| Ok(setns(file, kind)?));
+            entered.with_context(|| format!("cannot enter the {name} namespace of process {}", launch.holder))
+        };
+        let directory = std::env::current_dir()?;
+        enter("user", CloneFlags::CLONE_NEWUSER)?;
+        enter("mnt", CloneFlags::CLONE_NEWNS)?;
+        std::env::set_current_dir(directory).context("cannot return to the node's directory")?;
+
+        let runtime = single_threaded_runtime()?;
+        let host = Side(runtime.handle().clone());
+        let thread = std::thread::Builder::new().name("host-network".into());
+        thread.spawn(move || runtime.block_on(std::future::pending::<()>())).context("cannot start a thread")?;
+
+        enter("net", CloneFlags::CLONE_NEWNET)?;
+        Ok(Self(host))
+    }
+
+    /// Forwards the ports that the node needs from its start. Returns the port for its endpoint.
+    pub(crate) async fn open(&self, launch: &RootlessLaunch, tasks: &mut JoinSet<()>) -> anyhow::Result<u16> {
+        network::local_nodes::configure_loopback(NODE_ADDRESS).await?;
+        let node = Side(Handle::current());
+
+        let resolv_conf = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+        for (protocol, inside, target) in outbound_ports(launch, &resolv_conf) {
+            let listener = node.listen(protocol, inside).await;
+            let listener = listener.with_context(|| format!("cannot forward {inside} to the host"))?;
+            tasks.spawn(listener.forward(self.0.clone(), target));
+        }
+
+        let endpoint = match self.0.listen(Protocol::Tcp, (Ipv4Addr::LOCALHOST, agent::KUBELET_PORT).into()).await {
+            // Another cluster on this machine has it.
+            Err(_) => self.0.listen(Protocol::Tcp, (Ipv4Addr::LOCALHOST, 0).into()).await,
+            listener => listener,
+        };
+        let endpoint = endpoint.context("cannot open a port for the node endpoint")?;
+        let port = endpoint.port()?;
+        tasks.spawn(endpoint.forward(node, (NODE_ADDRESS, port).into()));
+        Ok(port)
+    }
+
+    /// Keeps the ports of Ingresses, Services and containers open on the host, until the task is aborted.
+    pub(crate) async fn publish(self, mut exposure: watch::Receiver<Exposure>, warnings: NodeWarnings) {
+        let mut open: BTreeMap<HostPort, (SocketAddr, JoinHandle<()>)> = BTreeMap::new();
+        let mut failed = BTreeSet::new();
+        loop {
+            let wanted = inbound_ports(&exposure.borrow_and_update());
+            for (_, (_, task)) in
+                open.extract_if(.., |port, (target, _)| wanted.get(port) != Some(target)).collect::<Vec<_>>()
+            {
+                task.abort();
+                // The port may be opened again at once, for another target.
+                drop(task.await);
+            }
+            failed.retain(|port| wanted.contains_key(port));
+
+            for (port, target) in wanted {
+                if open.contains_key(&port) {
+                    continue;
+                }
+                match self.0.listen(port.0, (Ipv4Addr::LOCALHOST, port.1).into()).await {
+                    Ok(listener) => {
+                        failed.remove(&port);
+                        open.insert(port, (target, tokio::spawn(listener.forward(Side(Handle::current()), target))));
+                    }
+                    Err(error) if failed.insert(port) => warn(&warnings, port, &error),
+                    Err(_) => {}
+                }
+            }
+
+            tokio::select! {
+                Ok(()) = exposure.changed() => {}
+                () = tokio::time::sleep(RETRY_INTERVAL), if !failed.is_empty() => {}
+                else => return,
+            }
+        }
+    }
+}
+
+fn warn(warnings: &NodeWarnings, (protocol, port): HostPort, error: &io::Error) {
+    let advice = match error.kind() {
+        io::ErrorKind::PermissionDenied => {
+            format!(". Use a port above 1023, or run `sudo sysctl net.ipv4.ip_unprivileged_port_start={port}`")
+        }
+        _ => String::new(),
+    };
+    let protocol = format!("{protocol:?}").to_uppercase();
+    let message = format!("{protocol} port {port} is not reachable from the host: {error}{advice}");
+    warnings.record("HostPortUnavailable", message.clone());
+    // If the parent is gone, this process ends anyway.
+    parent_pipe::write(&Report::<()>::Warning(message)).unwrap_or_default();
+}
+
+/// Returns the listeners in the namespace that lead to the host, each with its target there.
+fn outbound_ports(launch: &RootlessLaunch, resolv_conf: &str) -> BTreeSet<(Protocol, SocketAddr, SocketAddr)> {
+    let on_loopback = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let mut ports = BTreeSet::new();
+
+    // Any other address of the host is reachable like that of another machine.
+    let api = if launch.api.ip().is_unspecified() { on_loopback(launch.api.port()) } else { launch.api };
+    ports.extend(api.ip().is_loopback().then_some((Protocol::Tcp, api, api)));
+
+    let servers =
+        resolv_conf.lines().filter_map(|line| line.strip_prefix("nameserver")?.split_whitespace().next()?.parse().ok());
+    for server in servers.filter(IpAddr::is_loopback).map(|server| SocketAddr::new(server, DNS_PORT)) {
+        ports.extend([(Protocol::Tcp, server, server), (Protocol::Udp, server, server)]);
+    }
+
+    for target in launch.allowed_ports.iter().copied().map(on_loopback) {
+        ports.extend([(Protocol::Tcp, target, target), (Protocol::Tcp, (NODE_ADDRESS, target.port()).into(), target)]);
+    }
+    ports
+}
+
+/// Returns the ports to open on the host, each with its target in the namespace.
+fn inbound_ports(exposure: &Exposure) -> BTreeMap<HostPort, SocketAddr> {
+    // The API server and the dashboard are on the host already.
+    let is_published = |user: &PortUser| {
+        matches!(
+            user,
+            PortUser::Ingress | PortUser::Service | PortUser::Container | PortUser::DockerApi | PortUser::Registry
+        )
+    };
+    let ports = exposure.ports.iter().chain(&exposure.loopback_ports).filter(|(user, _)| is_published(user));
+
+    let mut inbound = BTreeMap::new();
+    for port in ports.flat_map(|(_, ports)| ports) {
+        let address = if port.address.is_unspecified() { NODE_ADDRESS.into() } else { port.address };
+        if address == NODE_ADDRESS || address.is_loopback() {
+            inbound.entry((port.protocol, port.port)).or_insert(SocketAddr::new(address, port.port));
+        }
+    }
+    inbound
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_api_local_resolvers_and_allowed_ports_lead_to_the_host() {
+        let launch = RootlessLaunch { holder: 1, api: "0.0.0.0:6443".parse().unwrap(), allowed_ports: vec![5000] };
+        let ports =
+            outbound_ports(&launch, "nameserver 127.0.0.53 # stub\nnameserver 192.0.2.1\n# nameserver 127.0.0.9");
+
+        let lines: Vec<String> = ports.iter().map(|(protocol, from, to)| format!("{protocol:?} {from} {to}")).collect();
+        let expected = [
+            "Tcp 10.255.255.2:5000 127.0.0.1:5000",
+            "Tcp 127.0.0.1:5000 127.0.0.1:5000",
+            "Tcp 127.0.0.1:6443 127.0.0.1:6443",
+            "Tcp 127.0.0.53:53 127.0.0.53:53",
+            "Udp 127.0.0.53:53 127.0.0.53:53",
+        ];
+        assert_eq!(lines, expected);
+    }
+}

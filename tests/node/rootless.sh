@@ -1,0 +1,189 @@
+# Usage: rootless.sh STEP... Runs steps as an ordinary user who has the prerequisites of rootless mode.
+# As root, it first creates that user's view of the machine in its own mount and network namespaces.
+set -euo pipefail
+if [ "$(id -u)" = 0 ]; then
+    [ -n "${IN_NAMESPACE:-}" ] || IN_NAMESPACE=1 exec unshare --mount --net bash "$0" "$@"
+    work=$(mktemp -d) user=$((62000 + $$ % 2000))
+    trap 'rm -rf "$work"' EXIT
+    chmod 755 "$work"
+    mkdir "$work"/{bin,etc,home,tmp,view}
+    cp "$0" "$(dirname "$0")/../docker/prelude.sh" "$work/bin"
+    cp "$(dirname "$0")/../../samples/fixtures/storage-http.wasm" "$work"
+    for program in "$BIREME" "$KUBECTL" "$DOCKER"; do
+        touch "$work/bin/${program##*/}" && mount --bind "$program" "$work/bin/${program##*/}"
+    done
+    trap 'umount "$work"/bin/{bireme,kubectl,docker}; rm -rf "$work"' EXIT
+    chown $user:$user "$work"/{home,tmp}
+
+    # The machine's own files stay as they are.
+    mount -t tmpfs tmpfs "$work/etc" && mkdir "$work"/etc/{upper,work}
+    mount -t overlay overlay -o "lowerdir=/etc,upperdir=$work/etc/upper,workdir=$work/etc/work" /etc
+    trap 'umount --lazy /etc "$work"/etc "$work"/bin/{bireme,kubectl,docker}; rm -rf "$work"' EXIT
+    echo "tester:x:$user:$user::$work/home:/bin/sh" >> /etc/passwd
+    echo "tester:x:$user:" >> /etc/group
+    echo 'nameserver 127.0.0.53' > /etc/resolv.conf.new && mv /etc/resolv.conf.new /etc/resolv.conf
+    : > /etc/subuid > /etc/subgid
+    mkdir -p /dev/net
+    mount -t tmpfs -o mode=755 tmpfs /dev/net && mknod -m 600 /dev/net/tun c 10 200
+
+    # The host has a second address, which stands for other machines.
+    ip link set lo up
+    ip link add eth0 type veth peer name eth1
+    ip address add 192.0.2.10/24 dev eth0 && ip address add 192.0.2.20/32 dev lo
+    ip link set eth0 up && ip link set eth1 up && ip route add default via 192.0.2.1
+
+    as_user() {
+        setpriv --reuid $user --regid $user --clear-groups env -i -C "$work/home" HOME="$work/home" TMPDIR="$work/tmp" \
+            PATH="$work/bin:/usr/bin:/bin" PATIENCE="${PATIENCE:-}" bash "$work/bin/rootless.sh" "$@"
+    }
+    as_user lack_prerequisites
+    echo "tester:$((user * 65536 % 1000000000 + 1000000)):65536" | tee /etc/subuid > /etc/subgid
+    chmod 666 /dev/net/tun
+    as_user "$@"
+    exit
+fi
+
+. "$(dirname "$0")/prelude.sh"
+data=$HOME/.local/share/bireme
+export KUBECONFIG=$data/kubeconfig DOCKER_HOST=unix://$data/run/docker.sock DOCKER_BUILDKIT=0
+clean_up() {
+    [ $? = 0 ] || { kubectl get pods,events -o wide; tail -n 20 up.log "$data"/*.log; } >&2 || true
+    kill $(jobs -p) 2>/dev/null || true
+    wait
+    [ ! -e "$data/place.json" ] || bireme down --delete-data
+}
+trap clean_up EXIT
+
+up() {
+    rm -f up.log
+    bireme up --node-name node "$@" 2> up.log &
+    parent=$!
+    eventually 'ready in|error' cat up.log
+    has 'ready in' cat up.log
+}
+stop() { kill $parent && wait $parent; }
+own_processes() { pgrep --list-full --uid "$(id -u)" | grep -E 'pasta|bireme|-role' | grep -vE 'rootless.sh|grep|<defunct>' || true; }
+
+lack_prerequisites() {
+    refused '/etc/subuid: .* `sudo usermod --add-subuids 100000-165535 tester`' bireme up --rootless
+    refused 'sudo chmod 666 /dev/net/tun' bireme up --rootless
+    PATH=$(dirname "$0") bireme up --rootless 2> error || true
+    has 'pasta is missing: run `sudo apt-get install passt`' cat error
+}
+
+pod() {
+    kubectl apply -f - <<END
+{apiVersion: v1, kind: Pod, metadata: {name: $1, labels: {app: $1}}, spec: {terminationGracePeriodSeconds: 0, ${3:-}
+  containers: [{name: main, image: box, imagePullPolicy: Never, command: [serve, $1], ${2:-}}]}}
+END
+}
+in_pod() { kubectl exec "$1" -- "${@:2}"; }
+# fetch URL [SECONDS]: prints the response that the pod `client` gets, or `unreachable`.
+fetch() { in_pod client sh -c "timeout ${2:-30} wget -qO- $1 || echo unreachable" 2> /dev/null; }
+
+start_cluster() {
+    mkdir site && echo host > site/index.html
+    for address in 127.0.0.1:7001 127.0.0.1:7002 192.0.2.20:7003; do /bin/busybox httpd -f -p $address -h site & done
+
+    # A cluster that ran only Wasm containers keeps its objects.
+    up
+    has 'with --rootless' cat up.log
+    kubectl create configmap kept
+    stop
+    up --rootless --docker --allow-host-port 7002
+    kubectl get configmap kept
+    import_box
+}
+
+run_pods() {
+    kubectl apply -f - <<END
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+END
+    pod web 'resources: {limits: {memory: 64Mi}}, volumeMounts: [{name: data, mountPath: /data}]' \
+        'volumes: [{name: data, persistentVolumeClaim: {claimName: data}}],'
+    pod client 'securityContext: {runAsUser: 405}'
+    kubectl create service nodeport web --tcp 80 --node-port 30080
+    kubectl create ingress web --rule '/*=web:80'
+    eventually '^web$' fetch http://web.default.svc.cluster.local 3
+    eventually '^web$' get http://127.0.0.1:30080
+    eventually '^web$' get http://127.0.0.1:8080
+    has '^200$|^40[13]$' get --insecure --output /dev/null --write-out '%{http_code}' https://127.0.0.1:6443/version
+    in_pod client sh -c 'nc kubernetes.default.svc.cluster.local 443 < /dev/null'
+    grep -q 'delegated no cgroups' up.log && eventually 'LimitsNotEnforced' kubectl get events
+
+    # Containers reach other machines, but the host's loopback only where that is allowed.
+    is host fetch http://192.0.2.20:7003
+    is host fetch http://10.255.255.2:7002
+    for address in 10.255.255.1 10.255.255.2 192.0.2.10; do is unreachable fetch http://$address:7001 1; done
+    exits 7 get http://192.0.2.10:30080
+
+    kubectl apply -f - <<END
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny}, spec: {podSelector: {matchLabels: {app: web}}}}
+END
+    eventually unreachable fetch http://web.default.svc.cluster.local 1
+    kubectl delete networkpolicy deny
+
+    in_pod web sh -c 'mkdir -m 700 /data/own && echo secret > /data/own/file && chown -R 405:100 /data/own'
+    echo 'correct horse battery' > passphrase
+    has 'pvc/default/data: .* frozen' bireme backup repository --volumes --passphrase-file passphrase
+}
+
+run_wasm() {
+    bireme image import ../storage-http.wasm --name storage:test
+    kubectl run guest --image storage:test --port 8080 --annotations wasm.bireme.dev/key-value.guest=default --expose
+    eventually '^[0-9]+$' fetch http://guest.default.svc.cluster.local:8080/kv/increment/default/count 3
+}
+
+run_docker() {
+    mkdir context
+    printf 'FROM box\nRUN rm -r /seeded && mkdir /seeded && echo new > /seeded/other && chown 405 /seeded/other\n' > context/Dockerfile
+    bireme build --tag built context
+    is 'other 405' docker run --rm built sh -c 'cd /seeded && stat -c "%n %u" *'
+
+    docker run --detach --name served --publish 7080:80 --publish 127.0.0.1:7081:80 box serve docker
+    eventually '^docker$' get http://127.0.0.1:7080
+    eventually '^docker$' get http://127.0.0.1:7081
+    docker network create private && docker network connect private served
+    is docker docker run --rm --network private box wget -qO- http://served
+    has httpd docker top served
+    docker pause served && docker unpause served
+    docker rm --force served
+    eventually refused sh -c 'curl --silent http://127.0.0.1:7080 || echo refused'
+}
+
+restart_and_remove() {
+    started=$(in_pod web cat /proc/1/stat | cut -d' ' -f22)
+    kill -KILL $parent && wait $parent || true
+    refused 'is rootless: start it with `bireme up --rootless`' bireme up
+    up --rootless --docker
+    eventually "^$started\$" in_pod web cut -d' ' -f22 /proc/1/stat
+    eventually '^web$' get http://127.0.0.1:30080
+    is unreachable fetch http://10.255.255.2:7002 1
+
+    # Without cgroups too, a container does not outlive its shim.
+    container=$(pgrep --uid "$(id -u)" --oldest --full '^/bin/sh /bin/serve web')
+    kill -KILL "$(ps -o ppid= -p "$container")"
+    eventually gone sh -c "[ -e /proc/$container/cwd ] || grep -q '^State:.*[SRD] ' /proc/$container/status || echo gone"
+    eventually '^secret$' in_pod web cat /data/own/file
+
+    stop
+    bireme down
+    is '' own_processes
+    up --rootless
+    eventually '^secret$' in_pod web cat /data/own/file
+    stop
+
+    exits 1 rm -r "$data/node/volumes"
+    bireme down --delete-data
+    is '' own_processes
+    [ ! -e "$data" ]
+}
+
+run_temporary_clusters() {
+    has 'nonce' bireme demo
+    has "^$(id -u) Ready" bireme ci --rootless -- sh -c 'echo $(id -u) $(kubectl get nodes --no-headers | tr -s " " | cut -d" " -f2)'
+    is '' ls "$TMPDIR"
+    is '' own_processes
+}
+
+for step in "$@"; do $step; done
