@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use rustic_core::repofile::SnapshotFile;
+use rustic_core::repofile::{Chunker, SnapshotFile};
 use rustic_core::{
     ConfigOptions, Credentials, FileType, Id, IndexedFullStatus, KeyOptions, OpenStatus, ReadBackend,
     RepositoryBackends, RepositoryOptions, RusticResult, WriteBackend,
@@ -96,8 +96,7 @@ impl Repository {
         } else if may_create {
             // The key of an interrupted attempt would match the passphrase, but not the new configuration.
             let removed = list(FileType::Key)?.iter().try_for_each(|key| backend.remove(FileType::Key, key, false));
-            let created =
-                removed.and_then(|()| closed.init(&credentials, &KeyOptions::default(), &ConfigOptions::default()));
+            let created = removed.and_then(|()| closed.init(&credentials, &KeyOptions::default(), &new_config()));
             let created = explain(&backend, "create the repository", created)?;
             if list(FileType::Key)?.len() != 1 {
                 return Err(RepositoryError::CreatedTwice(location));
@@ -178,6 +177,12 @@ impl Repository {
             self.check("list the index", self.backend.list(FileType::Index))?.into_iter().collect();
         Ok(!self.index_files.iter().all(|file| present.contains(file)))
     }
+}
+
+/// Files are split at fixed offsets, which suits databases and logs. The library's content-defined chunker computes its
+/// tables again for each file, which would take a fifth of the time of a first backup.
+fn new_config() -> ConfigOptions {
+    ConfigOptions::default().set_chunker(Chunker::FixedSize)
 }
 
 fn unopened(backend: &Arc<Backend>) -> RusticResult<rustic_core::Repository<()>> {

@@ -72,7 +72,7 @@ impl Source {
         fs::syncfs(&self.root).map_err(failed("sync", Path::new("")))?;
 
         let settled = Time { seconds: now.seconds - SETTLING_SECONDS, ..now };
-        let mut entries = walk::list(self.root.as_fd(), &AtomicBool::new(false))?;
+        let mut entries = walk::list(self.root.as_fd(), &HashMap::new(), &AtomicBool::new(false))?;
         for entry in entries.iter_mut().filter(|entry| entry.kind == Kind::File) {
             entry.is_volatile = entry.changed >= settled || self.misread.contains(&entry.path);
         }
@@ -86,11 +86,11 @@ impl Source {
     /// [`TransferError::Changed`] if something writes to the volume unexpectedly, or if it cannot be read or copied.
     pub fn capture(&self, writers: Writers, is_cancelled: &AtomicBool) -> Result<Capture> {
         let is_trusted = |entry: &&Entry| !entry.is_volatile && !self.misread.contains(&entry.path);
-        let scanned: HashMap<&[u8], &Entry> =
+        let scanned: walk::KnownFiles<'_> =
             self.current.entries.iter().filter(is_trusted).map(|entry| (&*entry.path, entry)).collect();
 
         let mut capture = Capture::default();
-        for mut entry in walk::list(self.root.as_fd(), is_cancelled)? {
+        for mut entry in walk::list(self.root.as_fd(), &scanned, is_cancelled)? {
             entry.is_volatile =
                 entry.kind == Kind::File && !scanned.get(&*entry.path).is_some_and(|old| old.is_same_version(&entry));
             if !entry.is_volatile || self.copy(&entry, &mut capture, writers, is_cancelled)? {

@@ -40,8 +40,14 @@ impl VolumeBackup {
     pub(crate) fn run(&self, cluster: &Cluster, progress: &Progress) -> anyhow::Result<String> {
         let passphrase = Passphrase::read(&self.passphrase_file)?;
         let (storage, secret) = (self.location.storage(cluster.runtime.handle())?, passphrase.text()?);
-        let objects = cluster.runtime.block_on(InMemoryBackup::download(&cluster.client, Some(&passphrase)))?;
-        let mut repository = Repository::open_or_create(storage, secret)?;
+
+        // Both derive a key from the passphrase, which is slow by design.
+        let (objects, repository) = std::thread::scope(|scope| {
+            let opening = scope.spawn(|| Repository::open_or_create(storage, secret));
+            let objects = cluster.runtime.block_on(InMemoryBackup::download(&cluster.client, Some(&passphrase)));
+            (objects, opening.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        });
+        let (objects, mut repository) = (objects?, repository?);
 
         let nodes = cluster.nodes()?;
         let plan = self.plan(cluster, &nodes)?;
