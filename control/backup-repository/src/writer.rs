@@ -207,7 +207,7 @@ fn tags(tags: impl IntoIterator<Item = String>) -> StringList {
     list
 }
 
-/// What a snapshot must contain.
+/// The totals that a complete snapshot must reach.
 #[derive(Clone, Copy)]
 struct Totals {
     /// Number of entries that are not directories.

@@ -139,8 +139,7 @@ async fn start(
     let address = endpoint.address;
     let (context, mut tasks) =
         start_context(&config, &capacity, &seam, &client, &runtime, network, failover.configured_address()).await?;
-    let members = failover.clone().watch_members(context.services.clone());
-    tasks.push(seam.spawn("members of the control plane", members));
+    tasks.push(seam.spawn("members of the control plane", failover.clone().watch_members(context.services.clone())));
     runtime.limit_all_pods(capacity::total_pod_limits(&capacity, &config.protection)).await?;
     tasks.extend(transfers::recover(&context).await);
     let runtime_events = runtime.events();

@@ -37,7 +37,7 @@ pub enum TransferError {
     TooLarge {
         /// The limit.
         limit: usize,
-        /// What it counts.
+        /// The unit that the limit counts.
         what: &'static str,
     },
     /// The copy of the latest changes would fill the disk.

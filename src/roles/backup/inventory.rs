@@ -29,7 +29,7 @@ pub(crate) enum Outcome {
     Missed(String),
 }
 
-/// What a restore needs to create a volume again.
+/// The definition from which a restore creates a volume again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Definition {

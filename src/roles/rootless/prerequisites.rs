@@ -1,4 +1,4 @@
-//! What a machine must provide for rootless mode, and the commands that fix it.
+//! The prerequisites of rootless mode, and the commands that provide them.
 
 use std::ffi::OsString;
 use std::fs::{self, File};

@@ -45,7 +45,7 @@ pub(super) struct User {
     pub is_paused: bool,
 }
 
-/// What a backup does with a container.
+/// A container that takes part in a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Participant {
     pub id: ContainerId,

@@ -143,7 +143,7 @@ impl Hierarchy {
     }
 }
 
-/// Where a rootless node finds the cgroup that is delegated to it.
+/// The mount point of the cgroup that is delegated to a rootless node.
 const DELEGATED_ROOT: &str = "/sys/fs/cgroup";
 
 fn is_delegated() -> bool {
