@@ -1,7 +1,7 @@
 # Usage: volume-backup.sh BIREME RESTIC
 #
 # Compares a backup of a volume with restic's backup of the same directory: 2 GB in 100,000 files, half of them random and
-# half of them text. A container has the volume, so Bireme's times include its freeze. Times are medians of three rounds.
+# half of them text. A container has the volume, so Bireme's times include its freeze. Times are medians of ROUNDS (3) rounds.
 set -euo pipefail
 restic=$(realpath "$2")
 [ -n "${IN_NAMESPACE:-}" ] || IN_NAMESPACE=1 exec unshare --net bash "$0" "$@"
@@ -28,7 +28,7 @@ done
 measure() { sync; milliseconds /usr/bin/time --format %M --append --output "$1.memory" "${@:2}" >> "$1.time"; }
 back_up() { measure "$1.bireme" "$bireme" backup repository --volumes --passphrase-file passphrase; }
 
-for round in 1 2 3; do
+for _ in $(seq "${ROUNDS:-3}"); do
     rm -rf repository "$RESTIC_REPOSITORY" "$RESTIC_CACHE_DIR" restored
     "$restic" init > /dev/null
     sleep 3
