@@ -151,6 +151,7 @@ fn is_licence_file(path: &Path) -> bool {
 }
 
 /// Returns the file and a label for the standard text of each licence and exception in an SPDX expression.
+/// If the expression is only a choice of licences, those without a standard text are left out.
 fn standard_licence_files(expression: &str, directory: &Path) -> anyhow::Result<Vec<(PathBuf, String)>> {
     let mut identifiers: Vec<_> = expression.split([' ', '/', '(', ')']).collect();
     identifiers.retain(|word| !["", "AND", "OR", "WITH"].contains(word));
@@ -158,11 +159,36 @@ fn standard_licence_files(expression: &str, directory: &Path) -> anyhow::Result<
     identifiers.dedup();
     anyhow::ensure!(!identifiers.is_empty(), "it declares no licence either");
 
+    let text_of = |identifier: &str| directory.join(format!("{identifier}.txt"));
+    let is_choice = !expression.contains(" AND ") && !expression.contains(" WITH ");
+    if is_choice && identifiers.iter().any(|identifier| text_of(identifier).is_file()) {
+        identifiers.retain(|identifier| text_of(identifier).is_file());
+    }
+
     let mut files = Vec::new();
     for identifier in identifiers {
-        let file = directory.join(format!("{identifier}.txt"));
+        let file = text_of(identifier);
         anyhow::ensure!(file.is_file(), "{} has no standard text of {identifier}", directory.display());
         files.push((file, format!("standard text of {identifier}")));
     }
     Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_choice_of_licences_needs_one_standard_text_and_a_combination_needs_all() {
+        let directory = std::env::temp_dir().join(format!("bireme-licences-{}", std::process::id()));
+        fs::create_dir_all(&directory).unwrap();
+        fs::write(directory.join("MIT.txt"), "text").unwrap();
+
+        let expressions = ["MPL-2.0 OR MIT", "MPL-2.0 AND MIT", "MIT WITH Unknown-exception", "MPL-2.0 OR Zlib"];
+        let files = expressions.map(|expression| standard_licence_files(expression, &directory).ok());
+        fs::remove_dir_all(&directory).unwrap();
+
+        let only_mit = vec![(directory.join("MIT.txt"), "standard text of MIT".to_owned())];
+        assert_eq!(files, [Some(only_mit), None, None, None]);
+    }
 }
