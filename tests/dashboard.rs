@@ -1,5 +1,6 @@
 //! The dashboard in a real browser.
 
+mod findings;
 mod modules;
 mod resources;
 mod workloads;

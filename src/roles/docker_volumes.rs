@@ -1,4 +1,4 @@
-//! Gives the agent the access to Docker volumes that it needs for backups and restores.
+//! Gives the agent access to Docker volumes for backups and restores, and to the list of containers.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -37,6 +37,10 @@ impl DockerVolumeStore for EngineVolumeStore {
             is_paused,
         };
         self.0.running_containers().into_iter().map(convert).collect()
+    }
+
+    fn container_summaries(&self) -> Vec<serde_json::Value> {
+        self.0.container_summaries()
     }
 
     async fn stage(&self, name: &str, overwrite: bool) -> io::Result<PathBuf> {

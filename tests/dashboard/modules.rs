@@ -11,6 +11,7 @@ pub(super) fn check(page: &mut Page) {
     check_request_rates(page);
     check_ages(page);
     check_audit(page);
+    check_routes(page);
 }
 
 /// Evaluates an expression in which `m` is a module. An exception becomes its message.
@@ -79,6 +80,22 @@ fn check_ages(page: &mut Page) {
     let row = "{cells: ['6 (23s ago)'], receivedAt: Date.now() - 3 * 3600_000}";
     let text = format!("m.columnsOf({{}}, [{{name: 'Restarts'}}], new Map(), false)[0].text({row})");
     assert_eq!(call(page, "columns", &text), "6 (3h ago)");
+}
+
+/// A route is checked against the Services of the namespace that each backend names.
+fn check_routes(page: &mut Page) {
+    let backends = json!([
+        {"name": "gone", "port": 80}, {"name": "old", "port": 80, "weight": 0}, {"kind": "Bucket", "name": "files"},
+        {"name": "web", "namespace": "other", "port": 81},
+    ]);
+    let route =
+        json!({"metadata": {"name": "shop", "namespace": "shop"}, "spec": {"rules": [{"backendRefs": backends}]}});
+    let service = json!({"metadata": {"name": "web", "namespace": "other"}, "spec": {"ports": [{"port": 80}]}});
+
+    let objects = format!("new Map([[r.SERVICES, [{service}]], [r.ENDPOINT_SLICES, []]])");
+    let problems = format!("new m.Routing({objects}, '').problems(r.HTTP_ROUTES, {route})");
+    let found = call(page, "routing", &format!("import('/resources.js').then((r) => {problems})"));
+    assert_eq!(found, json!(["Service gone does not exist", "Service web has no port 81"]));
 }
 
 fn check_audit(page: &mut Page) {

@@ -112,6 +112,8 @@ fn review(page: &mut Page, old: &str, new: &str) {
 
 fn edit(kubectl: &Kubectl, page: &mut Page) {
     page.go("#/deployments.apps/default/web?tab=yaml");
+    page.shows("#detail .key", &["apiVersion\nkind\nmetadata"]);
+    page.wait("#detail .numbers", |numbers| numbers.starts_with("1\n2\n3\n"));
     review(page, "progressDeadlineSeconds: 600", "progressDeadlineSecnds: 77");
     page.shows("#detail output", &[r#"unknown field "spec.progressDeadlineSecnds""#]);
 

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::page_of_up;
+use super::{findings, page_of_up};
 use crate::support::cluster::Cluster;
 use crate::support::images::Images;
 use crate::support::objects::wait_for_field;
@@ -52,27 +52,33 @@ spec:
 
 #[test]
 fn the_page_shows_and_changes_what_runs() {
+    let mut cluster = crate::docker::start(|_| String::new());
     let images = Images::serve();
-    let cluster = Cluster::start();
     deploy(&cluster, &images);
+    findings::prepare(&mut cluster, &images);
     let pod = cluster.kubectl().ok(&["get", "pods", "-l", "app=web", "-o", "jsonpath={.items[0].metadata.name}"]);
     let mut dashboard = page_of_up(&cluster);
     assert!(dashboard.process.wait().unwrap().success(), "the cluster serves the page, so the command ends");
     let mut page = Page::open(&dashboard.link);
 
     page.shows(".failures", &["default/crash", "exit code 3"]);
-    page.shows(".nodes", &["node Ready", "2 of 110"]);
+    page.shows(".nodes", &["node Ready", "3 of 110"]);
+    findings::read_the_overview(&mut page);
 
     follow_links_from_the_ingress(&mut page, &pod);
     read_logs_and_use_the_terminal(&mut page);
     watch_wasm_trap(&mut page);
     scale(&mut page, &pod);
+    findings::read_merged_logs(&mut page);
+    findings::search(&mut page);
+    findings::list_containers_and_images(&cluster, &mut page);
     explain_a_crash_on_a_phone(&mut page);
+    findings::read_statuses_on_a_phone(&mut page);
 
     // By now the node has measured its usage.
     page.call(&json!(["size", 1280, 800, false]));
     page.click("Overview");
-    page.shows(".chart h3", &["CPU", "Memory", "iB"]);
+    page.shows(".chart h3", &["CPU", "Memory", "iB of ", "%)"]);
 }
 
 /// Ends on the summary of the pod.
@@ -133,6 +139,8 @@ fn watch_wasm_trap(page: &mut Page) {
 
 fn scale(page: &mut Page, pod: &str) {
     page.click("Deployments");
+    page.fill("#filter", "web");
+    page.wait(".row .name", |names| names == "web");
     page.shows(".row", &["1/1"]);
     page.press(&["j", "Enter"]);
     page.shows("#detail", &["1 of 1 ready", "http-cases", pod, "Logs"]);

@@ -154,17 +154,7 @@ async fn start(
     let static_pods =
         StaticPodManager::new(sources, Arc::clone(&pods), &config.node_name, context.events.clone()).await;
     tasks.extend(static_pods.start(&seam, Arc::new(ApiServer(client.clone()))));
-    let endpoint_context = EndpointContext {
-        pods: Arc::clone(&pods),
-        usages,
-        capacity,
-        configuration: Arc::new(configz::document(&config, &capacity, address)),
-        serves_system_logs: config.protection.serves_system_logs,
-        serves_log_queries: config.protection.serves_log_queries,
-        probes: Arc::clone(&context.probes),
-        seam: seam.clone(),
-        address: config.addresses.first().copied(),
-    };
+    let endpoint_context = endpoint_context(&config, &context, &pods, usages, capacity, address);
     let (serving, endpoint_credentials) =
         endpoint.serve(&seam, client.clone(), config.node_name.clone(), endpoint_context);
     tasks.push(serving);
@@ -197,6 +187,29 @@ async fn start(
     tasks.push(seam.spawn("node", node.run()));
     let credentials = CredentialHandles { renewal, client: client_credentials, endpoint: endpoint_credentials };
     Ok(RunningAgent { endpoint: address, ready, context, pods, groups, tasks, credentials, ownership })
+}
+
+/// Collects the state that the handlers of the endpoint share.
+fn endpoint_context(
+    config: &AgentConfig,
+    context: &Context,
+    pods: &Arc<Pods>,
+    usages: Arc<LatestUsage>,
+    capacity: Capacity,
+    address: SocketAddr,
+) -> EndpointContext {
+    EndpointContext {
+        pods: Arc::clone(pods),
+        usages,
+        capacity,
+        configuration: Arc::new(configz::document(config, &capacity, address)),
+        serves_system_logs: config.protection.serves_system_logs,
+        serves_log_queries: config.protection.serves_log_queries,
+        probes: Arc::clone(&context.probes),
+        seam: context.seam.clone(),
+        address: config.addresses.first().copied(),
+        docker: config.docker_volumes.clone(),
+    }
 }
 
 /// Creates the agent's directory, and returns the capacity of the node, which includes that of the directory's file system.

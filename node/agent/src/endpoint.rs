@@ -4,6 +4,7 @@
 mod access;
 pub(crate) mod configz;
 mod credentials;
+mod docker;
 mod reviews;
 mod system_logs;
 mod tls;
@@ -128,6 +129,7 @@ impl Endpoint {
             .route("/metrics/probes", get(metrics::probe_metrics))
             .route("/pods", get(metrics::pods))
             .route("/configz", get(configz::configuration))
+            .route("/docker/containers", get(docker::containers))
             .route("/logs/", get(system_logs::folder))
             .route("/logs/{*path}", get(system_logs::entry))
             .route(volume_transfer::PATH, post(transfers::connect))
@@ -196,6 +198,8 @@ pub(crate) struct EndpointContext {
     pub seam: Seam,
     /// The node's own address.
     pub address: Option<IpAddr>,
+    /// The engine, if the node serves the Docker API.
+    pub docker: Option<crate::DockerVolumes>,
 }
 
 impl EndpointContext {

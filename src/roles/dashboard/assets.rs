@@ -32,8 +32,10 @@ const MODULES: &[(&str, &str)] = embed![
     "loader.js",
     "log-view.js",
     "logs.js",
+    "merged-logs.js",
     "navigation.js",
     "node-cards.js",
+    "node-items.js",
     "overview.js",
     "patch.js",
     "plugin.js",
@@ -41,7 +43,9 @@ const MODULES: &[(&str, &str)] = embed![
     "related.js",
     "resources.js",
     "route.js",
+    "routing.js",
     "rows.js",
+    "search.js",
     "selector.js",
     "session.js",
     "shell.js",
@@ -51,6 +55,7 @@ const MODULES: &[(&str, &str)] = embed![
     "usage.js",
     "wasm-metrics.js",
     "wasm.js",
+    "yaml-editor.js",
 ];
 
 /// Returns the media type and the content of the file at a path.

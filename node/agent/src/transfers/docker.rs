@@ -40,6 +40,9 @@ pub trait DockerVolumeStore: Debug + Send + Sync {
     /// Lists the running containers.
     fn containers(&self) -> Vec<DockerContainer>;
 
+    /// Describes all containers for the node's endpoint, without anything that may hold a secret.
+    fn container_summaries(&self) -> Vec<serde_json::Value>;
+
     /// Creates a directory for the new files of a volume, if [`DockerVolumeStore::install`] would accept them now.
     async fn stage(&self, name: &str, overwrite: bool) -> io::Result<PathBuf>;
 
@@ -56,13 +59,18 @@ impl DockerVolumes {
     pub fn connect(&self, store: impl DockerVolumeStore + 'static) {
         self.0.get_or_init(|| Box::new(store));
     }
+
+    /// Returns the engine once it has started.
+    pub(crate) fn engine(&self) -> Option<&dyn DockerVolumeStore> {
+        self.0.get().map(|store| &**store)
+    }
 }
 
 /// Returns the engine of a node.
 pub(super) fn store(context: &Context) -> Result<&dyn DockerVolumeStore> {
     let refused = |why: &str| SessionError::Refused(format!("node {} {why}", context.facts.name));
     let handle = context.transfers.docker.as_ref().ok_or_else(|| refused("does not serve the Docker API"))?;
-    handle.0.get().map(|store| &**store).ok_or_else(|| refused("is still starting: try again"))
+    handle.engine().ok_or_else(|| refused("is still starting: try again"))
 }
 
 /// Lists the running containers of the engine, if there is one.

@@ -154,6 +154,30 @@ pub(super) fn summarize(engine: &Engine, record: &ContainerRecord) -> Value {
     })
 }
 
+impl crate::EngineVolumes {
+    /// Describes all containers, without their commands, environments, labels and mounts, which may hold secrets.
+    #[must_use]
+    pub fn container_summaries(&self) -> Vec<Value> {
+        self.0.containers().iter().map(|container| public_summary(&self.0, &container.record())).collect()
+    }
+}
+
+fn public_summary(engine: &Engine, record: &ContainerRecord) -> Value {
+    let summary = summarize(engine, record);
+    json!({
+        "Id": summary["Id"],
+        "Names": summary["Names"],
+        "Image": summary["Image"],
+        "Created": summary["Created"],
+        "Ports": summary["Ports"],
+        "State": summary["State"],
+        "Status": summary["Status"],
+        "Sandbox": record.kind,
+        "Project": summary["Labels"]["com.docker.compose.project"],
+        "StoppedByUser": record.state.is_stopped_by_user,
+    })
+}
+
 fn status(record: &ContainerRecord, now: i64) -> String {
     let state = &record.state;
     let (up, down) = (time::describe(now - state.started_at), time::describe(now - state.finished_at));

@@ -123,6 +123,9 @@ byId('menu', HTMLElement).addEventListener('click', () => document.body.classLis
 byId('create', HTMLElement).addEventListener('click', async () =>
   (await load(import('./create.js'))).openCreateDialog(),
 );
+byId('search', HTMLElement).addEventListener('click', async () =>
+  (await load(import('./search.js'))).openSearchDialog(),
+);
 
 enableSignIn();
 takeToken();

@@ -5,8 +5,6 @@ import { duration } from './format.js';
 
 /** Maximum age of a sample, in milliseconds. */
 const HISTORY_MAX = 30 * 60_000;
-/** Shortest time that a chart spans, in milliseconds. */
-const SPAN_MIN = 60_000;
 /** Longest time between two samples that a line connects, in milliseconds. */
 const GAP_MAX = 45_000;
 /** Maximum number of histories in the tab's storage. */
@@ -48,33 +46,50 @@ function svg(name, attributes, ...children) {
  * @param {Sample[]} samples
  * @param {Series[]} series
  * @param {(value: number) => string} format
+ * @param {number} capacity The top of the chart, or 0 for one that follows the values.
  */
-export function chart(title, samples, series, format) {
+export function chart(title, samples, series, format, capacity = 0) {
   const latest = samples.at(-1) ?? [Date.now()];
-  const timeSpan = Math.max(SPAN_MIN, latest[0] - (samples[0] ?? latest)[0]);
+  const timeSpan = latest[0] - (samples[0] ?? latest)[0];
   const values = samples.flatMap((sample) => series.map(({ index }) => sample[index])).filter(Number.isFinite);
-  const top = Math.max(0, ...values) * 1.25;
+  const top = capacity || Math.max(0, ...values) * 1.25;
 
   const lines = series.map(({ color, index }) => {
     const points = samples.filter((sample) => Number.isFinite(sample[index]));
     const steps = points.map((sample, at) => {
       const isConnected = at > 0 && sample[0] - points[at - 1][0] <= GAP_MAX;
-      const [x, y] = [1 - (latest[0] - sample[0]) / timeSpan, 1 - sample[index] / (top || 1)];
+      const y = 1 - Math.min(1, sample[index] / (top || 1));
+      // Until there is a history, the chart shows the current level.
+      if (timeSpan === 0) return `M0,${y * SIZE}H${SIZE}`;
+
+      const x = 1 - (latest[0] - sample[0]) / timeSpan;
       // The empty step `h0` draws a lone point as a dot.
       return `${isConnected ? 'L' : 'M'}${x * SIZE},${y * SIZE}h0`;
     });
     return svg('path', { class: color, d: steps.join('') });
   });
 
+  /** @param {number} value */
+  const describe = (value) => {
+    if (!capacity) return format(value);
+    // A measurement over a short time can exceed the capacity slightly.
+    const used = Math.min(value, capacity);
+    return `${format(used)} of ${format(capacity)} (${Math.round((100 * used) / capacity)}%)`;
+  };
   const legend = series.map(({ label, color, index }) =>
-    span(color, `${label} ${Number.isFinite(latest[index]) ? format(latest[index]) : '–'}`),
+    span(color, `${label} ${Number.isFinite(latest[index]) ? describe(latest[index]) : '–'}`),
   );
   const viewBox = `0 0 ${SIZE} ${SIZE}`;
   const drawn = card(
     [title, legend],
     element('div', { className: 'axis' }, format(top)),
     svg('svg', { viewBox, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${title} over time` }, ...lines),
-    element('div', { className: 'axis' }, span('', `${duration(timeSpan / 1000)} ago`), span('', 'now')),
+    element(
+      'div',
+      { className: 'axis' },
+      span('', timeSpan > 0 && `${duration(timeSpan / 1000)} ago`),
+      span('', 'now'),
+    ),
   );
   drawn.classList.add('chart');
   return drawn;

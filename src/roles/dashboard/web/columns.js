@@ -40,6 +40,7 @@ function serverColumn(resource, { name, type }, index) {
 
   if (name === 'Age') return ageColumn(name, ({ metadata }) => metadata.creationTimestamp);
   if (name === 'Last Seen' && resource.id === EVENTS.id) return ageColumn(name, lastSeen);
+  if (type === 'bytes') return { name, text: (row) => bytes(Number(raw(row))), rank: (row) => Number(raw(row)) };
   if (type === 'date' || AGE_HEADING.test(name)) {
     return { name, text: (row) => advance(raw(row), row), rank: (row) => parseDuration(advance(raw(row), row)) };
   }

@@ -4,10 +4,11 @@ import { WRITE_OPTIONS, parseYaml, post, warningsOf } from './api.js';
 import { actionButton, byId, element, errorNote, fill, messageOf, outcome, span, toolbar, warningNote } from './dom.js';
 import { collectionPath, discover, resourceOf } from './resources.js';
 import { currentRoute, objectLink } from './route.js';
+import { YamlEditor } from './yaml-editor.js';
 
 const dialog = byId('create-dialog', HTMLDialogElement);
-const placeholder = 'Paste one or more objects, separated by ---';
-const editor = element('textarea', { spellcheck: false, ariaLabel: 'YAML', placeholder, autofocus: true });
+const editor = new YamlEditor();
+Object.assign(editor.input, { placeholder: 'Paste one or more objects, separated by ---', autofocus: true });
 const results = element('div', { className: 'results' });
 
 /** Creates an object in its own namespace, or else in the selected one. @param {ApiObject} object */
@@ -47,7 +48,7 @@ const close = element('button', { onclick: () => dialog.close() }, 'Close');
 fill(
   dialog,
   element('h2', {}, 'Create from YAML'),
-  editor,
+  editor.element,
   results,
   toolbar(actionButton('Create objects', output, createAll), close, output),
 );

@@ -8,9 +8,11 @@ import { showEvents } from './events.js';
 import { containerStatuses, sandboxOf } from './health.js';
 import { showHttp } from './http.js';
 import { showPluginLogs, showPodLogs } from './logs.js';
+import { showMergedLogs } from './merged-logs.js';
+import { showNodeItem } from './node-items.js';
 import { DAEMON_SETS, DEPLOYMENTS, EVENTS, INGRESSES, JOBS, PLUGINS, PODS } from './resources.js';
 import { SERVICES, STATEFUL_SETS } from './resources.js';
-import { CRON_JOBS, REPLICA_SETS, objectPath } from './resources.js';
+import { CRON_JOBS, NODE_ITEMS, REPLICA_SETS, objectPath } from './resources.js';
 import { href, navigate } from './route.js';
 import { showShell } from './shell.js';
 import { showSummary } from './summary.js';
@@ -18,6 +20,8 @@ import { showWasm } from './wasm.js';
 
 /** Resources that `bireme why` explains. */
 const EXPLAINED = [PODS, DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS, JOBS, CRON_JOBS, SERVICES, INGRESSES];
+/** Resources whose pods have a merged log. */
+const WORKLOADS = [DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS, JOBS];
 
 /** @typedef {{label: string, show: (context: TabContext) => void | Promise<void>}} Tab */
 
@@ -35,6 +39,7 @@ function tabsOf({ id }, object) {
   return [
     { label: 'Summary', show: showSummary },
     isPod && { label: 'Logs', show: showPodLogs },
+    WORKLOADS.some((workload) => workload.id === id) && { label: 'Logs', show: showMergedLogs },
     id === PLUGINS.id && { label: 'Logs', show: showPluginLogs },
     hasWasm && { label: 'Wasm', show: showWasm },
     isPod && { label: 'Terminal', show: showShell },
@@ -54,6 +59,11 @@ function tabsOf({ id }, object) {
  * @param {AbortSignal} signal
  */
 export async function showObject(root, resource, route, signal) {
+  if (NODE_ITEMS.includes(resource)) {
+    showNodeItem(root, resource, route, signal);
+    return;
+  }
+
   const [name, namespace = route.namespace || 'default'] = route.object.split('/').reverse();
   const path = objectPath(resource, { name, namespace });
 

@@ -2,8 +2,9 @@
 
 import { WRITE_OPTIONS, parseYaml, request, warningsOf } from './api.js';
 import { diff } from './diff.js';
-import { actionButton, element, fill, outcome, toolbar, warningNote } from './dom.js';
+import { actionButton, fill, outcome, toolbar, warningNote } from './dom.js';
 import { createPatch } from './patch.js';
+import { YamlEditor } from './yaml-editor.js';
 
 const YAML = 'application/yaml';
 
@@ -50,18 +51,18 @@ async function submit(path, originalYaml, editedYaml, { dryRun }) {
 /** @param {TabContext} context */
 export async function showEditor({ path, panel }) {
   let original = '';
-  const editor = element('textarea', { spellcheck: false, ariaLabel: 'YAML' });
+  const editor = new YamlEditor();
   const output = outcome();
 
   // app.js asks before it closes a panel with this class.
   const isUnsaved = () => panel.classList.toggle('unsaved', editor.value !== original);
-  editor.addEventListener('input', isUnsaved);
+  editor.input.addEventListener('input', isUnsaved);
 
   const showText = async () =>
     fill(
       panel,
       toolbar(actionButton('Review changes', output, review), actionButton('Reload', output, reload), output),
-      editor,
+      editor.element,
     );
 
   /** @param {string} yaml */

@@ -109,9 +109,27 @@ export function sandboxOf(status) {
   return hasRun && status?.containerID?.startsWith('bireme://') ? 'Wasm' : '';
 }
 
+/** References of images that nodes have reported as Wasm. @type {Set<string>} */
+export const wasmImages = new Set();
+
+/**
+ * Whether a container that has not run will be Wasm, as far as its image or the annotations for it tell.
+ * @param {ApiObject} pod
+ * @param {Container} container
+ */
+const isMeantAsWasm = ({ metadata }, { name, image = '' }) =>
+  wasmImages.has(image) ||
+  Object.keys(metadata.annotations ?? {}).some((key) => key.startsWith('wasm.bireme.dev/') && key.endsWith(`.${name}`));
+
 /** Returns the sandboxes of a pod, such as `Linux + Wasm`. @param {ApiObject} pod */
-export const sandboxesOf = (pod) =>
-  [...new Set(containerStatuses(pod).map(sandboxOf))].filter(Boolean).sort().join(' + ');
+export function sandboxesOf(pod) {
+  const statuses = containerStatuses(pod);
+  const sandboxes = [...(pod.spec?.initContainers ?? []), ...(pod.spec?.containers ?? [])].map(
+    (container) =>
+      sandboxOf(statuses.find(({ name }) => name === container.name)) || (isMeantAsWasm(pod, container) ? 'Wasm' : ''),
+  );
+  return [...new Set(sandboxes)].filter(Boolean).sort().join(' + ');
+}
 
 /** Returns the time at which an event last occurred. @param {ApiObject} event */
 export const lastSeen = (event) =>

@@ -13,6 +13,7 @@ const shortcuts = (list) => ({
   0: () => navigate({ view: OVERVIEW }),
   '/': () => byId('filter', HTMLElement).focus(),
   '?': () => byId('keys', HTMLDialogElement).showModal(),
+  s: () => byId('search', HTMLElement).click(),
   c: () => byId('create', HTMLElement).click(),
   ArrowDown: () => list?.move(1),
   ArrowUp: () => list?.move(-1),

@@ -4,8 +4,9 @@ import { columnsOf, sortRows } from './columns.js';
 import { byId, element, errorNote, fill, note, oncePerFrame, update } from './dom.js';
 import { count } from './format.js';
 import { health } from './health.js';
+import { NodeRows, findWasmImages } from './node-items.js';
 import { poll } from './poll.js';
-import { COMMON, EVENTS, NODES, PODS, keyOf, titleOf } from './resources.js';
+import { COMMON, EVENTS, NODES, NODE_ITEMS, PODS, keyOf, titleOf } from './resources.js';
 import { currentRoute, navigate } from './route.js';
 import { Rows } from './rows.js';
 import { parseFilter } from './selector.js';
@@ -21,11 +22,14 @@ const AGE_INTERVAL = 1000;
 const WIDTH_SAMPLE = 100;
 /** Maximum width that a column claims, in characters. It gets more if there is room. */
 const COLUMN_WIDTH_MAX = 30;
+/** Maximum width of the Status column, in characters. */
+const STATUS_WIDTH_MAX = 36;
 /** Columns that show the health of their row. */
 const COLORED = ['Status', 'Ready', 'Type', 'Reason'];
 
 const root = byId('list', HTMLElement);
 const status = byId('status', HTMLOutputElement);
+const phone = matchMedia('(max-width: 40rem)');
 
 export class ListView {
   /** The rows that match the filter, in order. @type {Row[]} */
@@ -51,12 +55,17 @@ export class ListView {
     this.resource = resource;
     this.namespace = resource.namespaced ? namespace : '';
     this.signal = signal;
-    this.rows = new Rows(resource, namespace, signal, () => this.#invalidate());
+    const onChange = () => this.#invalidate();
+    /** @type {RowSource} */
+    this.rows = NODE_ITEMS.includes(resource)
+      ? new NodeRows(resource, signal, onChange)
+      : new Rows(resource, namespace, signal, onChange);
 
     fill(root, this.#head, this.#message, this.#body);
     root.scrollTo(0, 0);
     root.addEventListener('scroll', this.#redraw, { passive: true, signal });
     addEventListener('resize', this.#redraw, { signal });
+    phone.addEventListener('change', onChange, { signal });
     poll(signal, AGE_INTERVAL, async () => this.#redraw());
     if (resource.id === PODS.id || resource.id === NODES.id) this.#followUsage();
   }
@@ -100,6 +109,9 @@ export class ListView {
       // Without metrics, or the permission to read them, the columns stay empty.
       this.#usage = await readUsage(this.resource, this.namespace, this.signal).catch(() => new Map());
       this.#invalidate();
+      if (this.resource.id !== PODS.id) return;
+      await findWasmImages(this.rows.byKey.values(), this.signal);
+      this.#invalidate();
     });
   }
 
@@ -115,6 +127,10 @@ export class ListView {
       this.#usage,
       this.resource.namespaced && !this.namespace,
     );
+    // A phone has room for two columns, and the status matters most.
+    const statusIndex = columns.findIndex(({ name }) => name === 'Status');
+    if (phone.matches && statusIndex > 1) columns.splice(1, 0, ...columns.splice(statusIndex, 1));
+
     const matches = parseFilter(currentRoute().filter);
     const matching = [...this.rows.byKey.values()].filter((row) =>
       matches(row.object.metadata.labels ?? {}, () =>
@@ -124,13 +140,23 @@ export class ListView {
     this.#columns = columns;
     this.#shown = sortRows(matching, columns, this.#sort);
     this.#isStale = false;
+    this.#sizeColumns();
+  }
 
+  #sizeColumns() {
     const sample = this.#shown.slice(0, WIDTH_SAMPLE);
-    const widths = columns.map(({ name, text }) => {
-      const length = Math.max(name.length + 1, ...sample.map((row) => text(row).length));
-      return `minmax(${Math.min(length, COLUMN_WIDTH_MAX) + 1}ch, ${length}fr)`;
+    const sizes = this.#columns.map(({ name, text }) => {
+      // The one failure among many rows has the longest status.
+      const [rows, max] = name === 'Status' ? [this.#shown, STATUS_WIDTH_MAX] : [sample, COLUMN_WIDTH_MAX];
+      const length = rows.reduce((longest, row) => Math.max(longest, text(row).length), name.length + 1);
+      return { min: `${Math.min(length, max) + 1}ch`, length };
     });
-    root.style.setProperty('--columns', widths.join(' '));
+
+    // The name gives way, so that the status is on the screen. The rest is the padding and the gap of a row.
+    if (phone.matches && this.#columns[1]?.name === 'Status') {
+      sizes[0].min = `min(${sizes[0].min}, 100vw - ${sizes[1].min} - 1.5rem)`;
+    }
+    root.style.setProperty('--columns', sizes.map(({ min, length }) => `minmax(${min}, ${length}fr)`).join(' '));
   }
 
   #draw() {
@@ -147,9 +173,10 @@ export class ListView {
     );
     this.#drawRows(visible);
 
-    const { error, isComplete } = this.rows;
+    const { error, notice, isComplete } = this.rows;
     const isEmpty = isComplete && this.#shown.length === 0;
-    update(this.#message, error ? errorNote(error) : isEmpty && note(`No ${titleOf(this.resource)} found.`));
+    const remark = notice || (isEmpty && `No ${titleOf(this.resource)} found.`);
+    update(this.#message, error ? errorNote(error) : remark && note(remark));
     status.value = `${count(this.#shown.length, 'object')}${isComplete || error ? '' : ' …'}`;
   }
 
@@ -177,7 +204,7 @@ export class ListView {
   #cells(row) {
     // The statuses of other kinds have their own vocabulary, in which an unknown word is no failure.
     const rowHealth = health(this.rows.columns, row.cells);
-    const color = rowHealth !== 'bad' || COMMON.includes(this.resource) ? rowHealth : '';
+    const color = row.health ?? (rowHealth !== 'bad' || COMMON.includes(this.resource) ? rowHealth : '');
 
     return this.#columns.map(({ name, text }) => {
       const className = name === 'Name' ? 'name' : COLORED.includes(name) ? color : '';

@@ -1,7 +1,7 @@
 // The sidebar: the common resources, and below them all others by API group.
 
 import { byId, element, update } from './dom.js';
-import { COMMON, SECTIONS, groupOf, knownResources, titleOf } from './resources.js';
+import { COMMON, NODE_ITEMS, SECTIONS, groupOf, isOfKubernetes, knownResources, titleOf } from './resources.js';
 import { OVERVIEW, href } from './route.js';
 
 const common = byId('common-resources', HTMLElement);
@@ -20,12 +20,13 @@ const sections = (groups, currentView) =>
     resources.map((resource) => entry(resource.id, titleOf(resource), currentView)),
   ]);
 
-/** @param {Resource} resource */
-const isOfKubernetes = ({ apiVersion }) => /^[^.]*$|\.k8s\.io$/.test(groupOf(apiVersion));
-
 /** @param {string} currentView */
 export function drawNavigation(currentView) {
-  update(common, entry(OVERVIEW, 'Overview', currentView), sections(SECTIONS, currentView));
+  update(
+    common,
+    entry(OVERVIEW, 'Overview', currentView),
+    sections({ ...SECTIONS, 'On the nodes': NODE_ITEMS }, currentView),
+  );
 
   // Custom resources come first, because users look for them more often than for the rarer built-in ones.
   const rest = knownResources().filter(({ id }) => !COMMON.some((one) => one.id === id));

@@ -16,7 +16,7 @@ const HIGH_LOAD = 0.85;
 
 /** @param {number} used @param {number} capacity @param {(value: number) => string} format */
 function meter(used, capacity, format) {
-  const text = `${format(used)} of ${format(capacity)}`;
+  const text = `${format(Math.min(used, capacity || used))} of ${format(capacity)}`;
   return [text, element('meter', { max: capacity || 1, value: used, high: capacity * HIGH_LOAD, ariaLabel: text })];
 }
 

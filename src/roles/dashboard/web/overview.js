@@ -5,22 +5,34 @@ import { card, element, errorNote, fill, note, span, table, update } from './dom
 import { eventTable, newestFirst } from './events.js';
 import { conditionsOf, health, isReady, problems, sandboxesOf } from './health.js';
 import { nodeCards } from './node-cards.js';
+import { findWasmImages } from './node-items.js';
 import { live, poll } from './poll.js';
 import { DAEMON_SETS, DEPLOYMENTS, EVENTS, JOBS, NODES, PLUGINS, PODS, STATEFUL_SETS } from './resources.js';
-import { collectionPath, keyOf } from './resources.js';
+import { ENDPOINT_SLICES, GRPC_ROUTES, HTTP_ROUTES, INGRESSES, SERVICES } from './resources.js';
+import { collectionPath, keyOf, resourceOf, titleOf } from './resources.js';
 import { listLink, objectLink } from './route.js';
+import { Routing } from './routing.js';
 import { Rows } from './rows.js';
 import { usageCharts } from './usage-charts.js';
-import { USAGE_INTERVAL, readUsage, totalUsage } from './usage.js';
+import { USAGE_INTERVAL, parseUsage, readUsage, totalUsage } from './usage.js';
 
 /** Interval at which the page is drawn if something has changed, in milliseconds. */
 const DRAW_INTERVAL = 250;
 /** Interval at which everything but pods is listed again, in milliseconds. */
 const LIST_INTERVAL = 10_000;
-/** Maximum number of failing objects, and of warnings, that are shown. */
-const ENTRIES_MAX = 12;
+/** Maximum number of failing objects of each kind that are shown, so that many pods do not hide an Ingress. */
+const FAILURES_MAX = 8;
+/** Maximum number of warnings that are shown. */
+const WARNINGS_MAX = 12;
+/** Number of objects of a resource from which routing is no longer checked. */
+const ROUTING_OBJECTS_MAX = 10_000;
 /** Resources besides pods whose objects can fail. */
 const CHECKED = [NODES, PLUGINS, DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, JOBS];
+/** Resources of the Gateway API, which a cluster has only if their CRDs are installed. */
+const ROUTES = [HTTP_ROUTES, GRPC_ROUTES];
+/** Resources whose objects fail if they lead to no pod. */
+const ROUTING = [SERVICES, INGRESSES, ...ROUTES];
+const LISTED = [...CHECKED, ...ROUTING, ENDPOINT_SLICES];
 
 /** @typedef {{resource: Resource, object: ApiObject, reasons: string[]}} Failure */
 
@@ -32,35 +44,46 @@ function reasonsOf(object) {
   return [...(ready < wanted ? [`${ready} of ${wanted} pods are ready`] : []), ...problems(object)];
 }
 
-/** @param {Rows} pods @param {Map<Resource, ApiObject[]>} objects @returns {Failure[]} */
-function failures(pods, objects) {
+/** @param {Rows} pods @param {Map<Resource, ApiObject[]>} objects @param {Routing} [routing] @returns {Failure[]} */
+function failures(pods, objects, routing) {
   /** @param {Resource} resource */
   const ofResource = (resource) =>
-    (objects.get(resource) ?? []).map((object) => ({ resource, object, reasons: reasonsOf(object) }));
+    (objects.get(resource) ?? []).map((object) => ({
+      resource,
+      object,
+      reasons: ROUTING.includes(resource) ? (routing?.problems(resource, object) ?? []) : reasonsOf(object),
+    }));
   const ofPods = [...pods.byKey.values()]
     .filter(({ object }) => !isReady(object) && !object.metadata.deletionTimestamp && conditionsOf(object).length > 0)
     .map(({ object }) => ({ resource: PODS, object, reasons: problems(object) }));
 
-  // Causes come before their effects: a node or Plugin breaks pods, and pods break their workload.
-  const [nodes, plugins, ...workloads] = CHECKED.map(ofResource);
-  return [...nodes, ...plugins, ...ofPods, ...workloads.flat()].filter(({ reasons }) => reasons.length > 0);
+  // Causes come before their effects: a node or Plugin breaks pods, and pods break workloads and routing.
+  const [nodes, plugins, ...effects] = [...CHECKED, ...ROUTING].map(ofResource);
+  return [...nodes, ...plugins, ...ofPods, ...effects.flat()].filter(({ reasons }) => reasons.length > 0);
 }
 
 /** @param {Failure[]} failing */
 function failureTable(failing) {
-  const rows = failing.slice(0, ENTRIES_MAX).map(({ resource, object: { metadata }, reasons }) => [
-    [span('faint', `${resource.kind} `), objectLink(resource, metadata, keyOf(metadata))],
-    [reasons.join('; '), ' ', resource.namespaced && objectLink(resource, metadata, 'Why?', 'why')],
-  ]);
-  return [
-    table(['Object', 'Reason'], rows),
-    failing.length > ENTRIES_MAX && note(`and ${failing.length - ENTRIES_MAX} more`),
-  ];
+  const rows = [...Map.groupBy(failing, ({ resource }) => resource)].flatMap(([resource, group]) => {
+    const hasWhy = resource.namespaced && !ROUTES.includes(resource);
+    const shown = group.slice(0, FAILURES_MAX).map(({ object: { metadata }, reasons }) => [
+      [span('faint', `${resource.kind} `), objectLink(resource, metadata, keyOf(metadata))],
+      [reasons.join('; '), ' ', hasWhy && objectLink(resource, metadata, 'Why?', 'why')],
+    ]);
+    const rest = [listLink(resource.id, titleOf(resource)), span('faint', `and ${group.length - FAILURES_MAX} more`)];
+    return group.length > FAILURES_MAX ? [...shown, rest] : shown;
+  });
+  return table(['Object', 'Reason'], rows);
 }
 
 /** @param {Child} title @param {number} good @param {number} total */
 const tile = (title, good, total) =>
-  card(title, element('b', { className: good < total ? 'bad' : '' }, good), span('faint', ` of ${total} ready`));
+  card(
+    title,
+    element('b', {}, good),
+    span('faint', ` of ${total} ready`),
+    good < total && element('p', { className: 'bad' }, `${total - good} not ready`),
+  );
 
 /** @param {Rows} pods @param {Map<Resource, ApiObject[]>} objects */
 function tiles(pods, objects) {
@@ -90,6 +113,10 @@ class Overview {
   #errors = new Map();
   /** @type {Map<string, import('./usage.js').Usage>} */
   #nodeUsage = new Map();
+  /** Resolved when the first attempt to list the nodes has ended. @type {PromiseWithResolvers<void>} */
+  #nodesListed = Promise.withResolvers();
+  /** Resolved when all pods have been listed. @type {PromiseWithResolvers<void>} */
+  #podsListed = Promise.withResolvers();
   #isStale = true;
   #tiles = element('div', { className: 'tiles' });
   #failures = element('div', { className: 'live failures' });
@@ -99,24 +126,42 @@ class Overview {
   constructor(root, namespace, signal) {
     this.namespace = namespace;
     this.signal = signal;
-    this.pods = new Rows(PODS, namespace, signal, () => (this.#isStale = true));
+    /** @type {Rows} */
+    this.pods = new Rows(PODS, namespace, signal, () => {
+      this.#isStale = true;
+      if (this.pods.isComplete) this.#podsListed.resolve();
+    });
 
     const usage = live(signal, () => this.#usage(), USAGE_INTERVAL);
     const warnings = live(signal, () => this.#warnings(), LIST_INTERVAL);
     fill(root, this.#tiles, usage, this.#failures, this.#nodes, warnings);
-    CHECKED.forEach((resource) => poll(signal, LIST_INTERVAL, () => this.#list(resource)));
+    LISTED.forEach((resource) => poll(signal, LIST_INTERVAL, () => this.#list(resource)));
+    poll(signal, LIST_INTERVAL, () => this.#findWasmImages());
     poll(signal, DRAW_INTERVAL, async () => this.#draw());
   }
 
   /** @param {Resource} resource */
   async #list(resource) {
     try {
-      this.#objects.set(resource, await list(collectionPath(resource, this.namespace), {}, this.signal));
+      const limit = CHECKED.includes(resource) ? 0 : ROUTING_OBJECTS_MAX;
+      const objects = await list(collectionPath(resource, this.namespace), { limit: String(limit) }, this.signal);
+      // With a part of the list, the missing objects would be reported as failures.
+      if (objects.length === ROUTING_OBJECTS_MAX && limit > 0) {
+        throw new Error(`There are too many ${titleOf(resource)} to check their routing. Select a namespace.`);
+      }
+      this.#objects.set(resource, objects);
       this.#errors.delete(resource);
     } catch (error) {
       this.#objects.delete(resource);
       this.#errors.set(resource, error);
     }
+    if (resource === NODES) this.#nodesListed.resolve();
+    this.#isStale = true;
+  }
+
+  async #findWasmImages() {
+    await this.#podsListed.promise;
+    await findWasmImages(this.pods.byKey.values(), this.signal);
     this.#isStale = true;
   }
 
@@ -128,12 +173,16 @@ class Overview {
 
     const parts = await (this.namespace ? readUsage(PODS, this.namespace, this.signal) : nodes);
     if (parts.size === 0) return note('There are no CPU and memory metrics yet.');
-    return usageCharts(`overview/${this.namespace}`, totalUsage([...parts.values()]));
+
+    await this.#nodesListed.promise;
+    const measured = (this.#objects.get(NODES) ?? []).filter(({ metadata }) => this.#nodeUsage.has(metadata.name));
+    const capacity = totalUsage(measured.map(({ status }) => parseUsage(status?.allocatable)));
+    return usageCharts(`overview/${this.namespace}`, totalUsage([...parts.values()]), capacity);
   }
 
   async #warnings() {
     const events = await list(collectionPath(EVENTS, this.namespace), { fieldSelector: 'type=Warning' }, this.signal);
-    const recent = newestFirst(events).slice(0, ENTRIES_MAX);
+    const recent = newestFirst(events).slice(0, WARNINGS_MAX);
     return (
       recent.length > 0 && card(listLink(EVENTS.id, 'Recent warnings', { filter: 'Warning' }), eventTable(recent, true))
     );
@@ -150,10 +199,18 @@ class Overview {
 
   /** Lists the failures, and says what could not be checked. */
   #verdict() {
-    const failing = failures(this.pods, this.#objects);
-    const denied = [...this.#errors].filter(([, error]) => hasStatus(error, 403, 404)).map(([{ plural }]) => plural);
+    // A Service would appear to be broken until its endpoints and workloads are known.
+    const isListed = LISTED.every((resource) => this.#objects.has(resource) || this.#errors.has(resource));
+    const failing = failures(
+      this.pods,
+      this.#objects,
+      isListed ? new Routing(this.#objects, this.namespace) : undefined,
+    );
+    const denied = [...this.#errors]
+      .filter(([resource, error]) => hasStatus(error, 403, 404) && (!ROUTES.includes(resource) || resourceOf(resource)))
+      .map(([{ plural }]) => plural);
     const error = this.pods.error || [...this.#errors.values()].find((one) => !hasStatus(one, 403, 404));
-    const isChecked = this.pods.isComplete && this.#objects.size + denied.length === CHECKED.length;
+    const isChecked = this.pods.isComplete && isListed;
 
     return [
       Boolean(error) && errorNote(error),

@@ -4,6 +4,30 @@ import { errorNote, update } from './dom.js';
 
 /** Interval at which the detail panel is refreshed, in milliseconds. */
 export const REFRESH_INTERVAL = 2000;
+/** Maximum number of requests that `inTurns` has open at once, which leaves connections for the rest of the page. */
+const TURNS_MAX = 3;
+/** Time after which `withTimeout` aborts a request, in milliseconds. */
+const REQUEST_TIMEOUT = 15_000;
+
+/** Adds a timeout to a signal, so that a silent node cannot hold up other requests. @param {AbortSignal} signal */
+export const withTimeout = (signal) => AbortSignal.any([signal, AbortSignal.timeout(REQUEST_TIMEOUT)]);
+
+/**
+ * Runs a task for each item, a few at a time, and returns the results in the order of the items.
+ * @template Item, Result
+ * @param {Item[]} items
+ * @param {(item: Item) => Promise<Result>} task
+ */
+export async function inTurns(items, task) {
+  /** @type {Result[]} */
+  const results = [];
+  const queue = items.entries();
+  const work = async () => {
+    for (const [index, item] of queue) results[index] = await task(item);
+  };
+  await Promise.all(Array.from({ length: TURNS_MAX }, work));
+  return results;
+}
 
 /** @param {number} milliseconds @returns {Promise<void>} */
 export const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));

@@ -32,11 +32,21 @@ export const JOBS = define('batch/v1', 'jobs', 'Job');
 export const CRON_JOBS = define('batch/v1', 'cronjobs', 'CronJob');
 export const REPLICA_SETS = define('apps/v1', 'replicasets', 'ReplicaSet');
 export const INGRESSES = define('networking.k8s.io/v1', 'ingresses', 'Ingress');
+export const HTTP_ROUTES = define('gateway.networking.k8s.io/v1', 'httproutes', 'HTTPRoute');
+export const GRPC_ROUTES = define('gateway.networking.k8s.io/v1', 'grpcroutes', 'GRPCRoute');
 export const PLUGINS = define('bireme.dev/v1', 'plugins', 'Plugin', false);
 export const CLAIMS = define('v1', 'persistentvolumeclaims', 'PersistentVolumeClaim');
 export const ENDPOINT_SLICES = define('discovery.k8s.io/v1', 'endpointslices', 'EndpointSlice');
 export const POD_METRICS = define('metrics.k8s.io/v1beta1', 'pods', 'PodMetrics');
 export const NODE_METRICS = define('metrics.k8s.io/v1beta1', 'nodes', 'NodeMetrics', false);
+
+export const DOCKER_CONTAINERS = {
+  ...define('', 'docker-containers', 'Docker container', false),
+  title: 'Docker containers',
+};
+export const IMAGES = define('', 'images', 'Image', false);
+/** Lists of things that nodes report, and that are not API objects. */
+export const NODE_ITEMS = [DOCKER_CONTAINERS, IMAGES];
 
 /** The resources that the navigation always shows, by heading. */
 export const SECTIONS = {
@@ -83,13 +93,19 @@ export const knownResources = () => [...COMMON, ...discovered];
  * @param {string} id
  */
 export async function resolve(id) {
-  const find = () => knownResources().find((one) => one.id === id) ?? knownResources().find((one) => one.plural === id);
+  const find = () =>
+    [...NODE_ITEMS, ...knownResources()].find((one) => one.id === id) ??
+    knownResources().find((one) => one.plural === id);
   if (!find()) await discover();
 
   const resource = find();
   if (!resource) throw new Error(`The server has no resource type "${id}".`);
   return resource;
 }
+
+/** Whether a resource is built into Kubernetes, unlike those of the Gateway API. @param {Resource} resource */
+export const isOfKubernetes = ({ apiVersion }) =>
+  /^[^.]*$|(?<!^gateway\.networking)\.k8s\.io$/.test(groupOf(apiVersion));
 
 /** Finds the resource of a kind among the known ones. @param {{apiVersion?: string, kind?: string}} object */
 export const resourceOf = ({ apiVersion, kind }) =>
@@ -109,6 +125,8 @@ export const objectPath = (resource, { name, namespace }) =>
 export const keyOf = ({ name, namespace }) => (namespace ? `${namespace}/${name}` : name);
 
 /** Returns the plural of a kind with its capitals, such as `NetworkPolicies`. @param {Resource} resource */
-export function titleOf({ kind, plural }) {
-  return [...plural].map((letter, index) => (kind[index]?.toLowerCase() === letter ? kind[index] : letter)).join('');
+export function titleOf({ kind, plural, title }) {
+  return (
+    title ?? [...plural].map((letter, index) => (kind[index]?.toLowerCase() === letter ? kind[index] : letter)).join('')
+  );
 }

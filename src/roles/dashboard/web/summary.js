@@ -11,7 +11,7 @@ import { auditCard, pluginCharts } from './plugin.js';
 import { relatedObjects } from './related.js';
 import { NODES, NODE_METRICS, PLUGINS, PODS, POD_METRICS, objectPath } from './resources.js';
 import { usageCharts } from './usage-charts.js';
-import { USAGE_INTERVAL, usageOf } from './usage.js';
+import { USAGE_INTERVAL, parseUsage, usageOf } from './usage.js';
 
 /** The metrics resource of each resource that has one. */
 const METRICS = { [PODS.id]: POD_METRICS, [NODES.id]: NODE_METRICS };
@@ -42,7 +42,8 @@ function mainCards(resource, object) {
 /** @param {TabContext} context */
 async function usage({ resource, object, path, signal }) {
   try {
-    return usageCharts(path, usageOf(await get(objectPath(METRICS[resource.id], object.metadata), signal)));
+    const used = usageOf(await get(objectPath(METRICS[resource.id], object.metadata), signal));
+    return usageCharts(path, used, resource.id === NODES.id ? parseUsage(object.status?.allocatable) : undefined);
   } catch (error) {
     // A pod has metrics only while it runs, and not every user may read them.
     if (hasStatus(error, 403, 404)) return null;

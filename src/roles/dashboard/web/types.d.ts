@@ -14,6 +14,8 @@ interface Resource {
   kind: string;
   namespaced: boolean;
   canWatch: boolean;
+  /** The heading of its list, if that is not the plural of its kind. */
+  title?: string;
 }
 
 /** The state of the page that its URL holds. Absent parts are empty strings. */
@@ -52,6 +54,38 @@ interface Row {
   object: ApiObject;
   /** Time at which the server computed the ages in the cells, in milliseconds. */
   receivedAt: number;
+  /** The CSS class of its status, if the cells do not decide it. */
+  health?: string;
+}
+
+/** The source of the rows of a list. */
+interface RowSource {
+  byKey: Map<string, Row>;
+  columns: ColumnDefinition[];
+  error: string;
+  /** A remark on rows that are missing for another reason than an error. */
+  notice?: string;
+  isComplete: boolean;
+}
+
+/** An entry of a node's `/docker/containers`. */
+interface DockerContainer {
+  Id: string;
+  Names: string[];
+  Image: string;
+  Created: number;
+  State: string;
+  Status: string;
+  Ports: { IP?: string; PublicPort?: number; PrivatePort: number; Type: string }[];
+  Sandbox: string;
+  Project: string | null;
+  StoppedByUser: boolean;
+}
+
+/** An entry of a node's `/images`. */
+interface NodeImage {
+  reference: string;
+  image: { id: string; kind: string; size: number; user?: string; imports?: string[]; exports?: string[] };
 }
 
 /** A time in milliseconds, followed by one value for each series of a chart. */
@@ -77,6 +111,7 @@ interface ApiObject {
   eventTime?: string;
   // EndpointSlice
   endpoints?: { addresses: string[]; conditions?: { ready?: boolean }; targetRef?: ObjectReference }[];
+  ports?: { name?: string }[];
   // NodeMetrics and PodMetrics
   usage?: Strings;
   containers?: { usage: Strings }[];
@@ -135,7 +170,7 @@ interface Spec {
   // Workloads
   replicas?: number;
   selector?: LabelSelector | Strings;
-  template?: { spec?: Spec };
+  template?: { metadata?: { labels?: Strings }; spec?: Spec };
   jobTemplate?: { spec?: Spec };
   scaleTargetRef?: ObjectReference;
   // Service
@@ -148,7 +183,7 @@ interface Spec {
   rules?: {
     host?: string;
     http?: { paths: { path?: string; backend: IngressBackend }[] };
-    backendRefs?: { kind?: string; name: string; namespace?: string; port?: number }[];
+    backendRefs?: { group?: string; kind?: string; name: string; namespace?: string; port?: number; weight?: number }[];
   }[];
   // Node
   unschedulable?: boolean;

@@ -120,6 +120,7 @@ fn paths_are_authorized_as_subresources_of_the_node() {
         ("/healthz", "healthz proxy"),
         ("/configz", "configz proxy"),
         ("/images/pull", "proxy"),
+        ("/docker/containers", "proxy"),
     ] {
         assert_eq!(subresources(path), expected, "{path}");
     }
