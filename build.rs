@@ -38,6 +38,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let program = Path::new(&variable("OUT_DIR")?).join("backend");
     let mut rustc = Command::new(variable("RUSTC")?);
     rustc.args(OPTIONS).arg("--target").arg(variable("TARGET")?).arg(source).arg("-o").arg(&program);
+    // A cross build has a linker of its own, and may have a standard library of its own.
+    if let Some(linker) = std::env::var_os("RUSTC_LINKER") {
+        rustc.arg(format!("-Clinker={}", linker.display()));
+    }
+    let flags = std::env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
+    let flags: Vec<&str> = flags.split('\x1f').collect();
+    rustc.args(flags.windows(2).find(|pair| pair[0] == "--sysroot").unwrap_or_default());
     if !rustc.status()?.success() {
         // Some distributions have no static C library. Then `bireme demo --backend FILE` names a program built elsewhere.
         println!("cargo::warning=the binary has no demo: install the static C library, and build again");

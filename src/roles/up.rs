@@ -154,6 +154,9 @@ impl Cluster {
     }
 
     async fn start_parts(&mut self, settings: &Settings, progress: &Progress) -> anyhow::Result<()> {
+        // New namespaces begin with an empty run directory, in which the server's start already puts a file.
+        let namespaces = self.open_namespaces(progress)?;
+
         let identity = match settings.parts {
             Parts::All | Parts::Server => {
                 let server = self.run_server(settings);
@@ -182,7 +185,7 @@ impl Cluster {
         };
 
         match identity {
-            Some(identity) => self.run_node(settings, identity, progress).await,
+            Some(identity) => self.run_node(settings, identity, namespaces, progress).await,
             None => Ok(()),
         }
     }
@@ -220,10 +223,10 @@ impl Cluster {
         &mut self,
         settings: &Settings,
         credentials: NodeCredentials,
+        namespaces: Option<rootless::Namespaces>,
         progress: &Progress,
     ) -> anyhow::Result<()> {
         let local_node = settings.local_node.as_ref();
-        let namespaces = self.open_namespaces(progress)?;
         let addresses = match namespaces {
             Some(_) => vec![rootless::NODE_ADDRESS.into()],
             None => node_address::resolve(settings, self.identity.as_ref().map(Identity::server)).await?,

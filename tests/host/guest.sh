@@ -12,9 +12,9 @@
 #   down             shut down cleanly
 #   reset            kill the guest, and discard all changes since `build`
 #
-# Settings: VM_DIR, VM_PORT.
+# Settings: VM_DIR, VM_PORT, VM_ARCH (amd64, or arm64 with 16 kB pages), VM_TAP (a tap device for a second network).
 set -euo pipefail
-dir=$(realpath -m "${VM_DIR:-target/host/guest}") port=${VM_PORT:-2222}
+dir=$(realpath -m "${VM_DIR:-target/host/guest}") port=${VM_PORT:-2222} architecture=${VM_ARCH:-amd64}
 
 # Installed but disabled, so that a test can start the one that it needs.
 optional_units="ufw firewalld nftables docker docker.socket containerd systemd-resolved NetworkManager
@@ -23,6 +23,13 @@ packages="linux-image-amd64 systemd-sysv udev dbus libpam-systemd apparmor opens
   iproute2 procps kmod curl jq busybox-static ca-certificates zstd dnsmasq-base
   ufw firewalld docker.io docker-cli systemd-resolved network-manager postgresql tcpdump nfs-kernel-server ksmbd-tools
   uidmap passt dbus-user-session"
+emulator=(qemu-system-x86_64 -cpu Nehalem) console=ttyS0
+if [ "$architecture" = arm64 ]; then
+  # The architected algorithm of pointer authentication would take most of the emulator's time.
+  emulator=(qemu-system-aarch64 -machine virt -cpu max,pauth-impdef=on,sve=off) console=ttyAMA0 optional_units=nftables
+  packages="linux-image-arm64-16k systemd-sysv udev dbus apparmor openssh-server sudo nftables iproute2 procps kmod curl
+    busybox-static ca-certificates zstd"
+fi
 
 build() {
   local root=$dir/root suite=trixie mirror
@@ -30,7 +37,7 @@ build() {
   mkdir -p "$dir"
   rm -rf --one-file-system "$root" "$dir"/{key,key.pub,base.img,disk.img}
   # The initramfs holds only what mounts the disk, which shortens the build and every boot.
-  mmdebstrap --variant=apt --include="$(echo $packages)" --dpkgopt=force-unsafe-io \
+  mmdebstrap --architectures="$architecture" --variant=apt --include="$(echo $packages)" --dpkgopt=force-unsafe-io \
     --setup-hook='mkdir -p "$1"/etc/initramfs-tools/conf.d "$1"/usr/share/initramfs-tools/modules.d
       echo MODULES=list >"$1"/etc/initramfs-tools/conf.d/vm
       printf "%s\n" virtio_pci virtio_blk ext4 crc32c_generic >"$1"/usr/share/initramfs-tools/modules.d/vm' \
@@ -43,13 +50,13 @@ build() {
   chroot "$root" systemctl --root=/ --quiet disable $optional_units
   chroot "$root" systemctl --root=/ --quiet mask apt-daily{,-upgrade}.timer systemd-timesyncd.service
   chroot "$root" systemctl --root=/ --quiet enable systemd-networkd
-  printf '[Match]\nName=en*\n[Network]\nAddress=10.0.2.15/24\nGateway=10.0.2.2\nIPv6AcceptRA=no\n' \
+  printf '[Match]\nMACAddress=52:54:00:12:34:56\n[Network]\nAddress=10.0.2.15/24\nGateway=10.0.2.2\nIPv6AcceptRA=no\n' \
     >"$root/etc/systemd/network/vm.network"
   echo guest >"$root/etc/hostname"
   printf '127.0.0.1 localhost\n127.0.1.1 guest\n::1 localhost\n' >"$root/etc/hosts"
   echo '/dev/vda / ext4 discard 0 0' >"$root/etc/fstab"
 
-  chroot "$root" pg_dropcluster "$(ls "$root/usr/lib/postgresql")" main
+  [ ! -d "$root/usr/lib/postgresql" ] || chroot "$root" pg_dropcluster "$(ls "$root/usr/lib/postgresql")" main
 
   # Root logs in with a new key. `user` is an ordinary account with sudo.
   ssh-keygen -q -t ed25519 -N '' -C vm -f "$dir/key"
@@ -87,13 +94,14 @@ up() {
   mkdir -p "$dir/share"
   # With -icount, the guest's clock counts instructions, so that a busy machine causes no timeouts in the guest.
   # restrict=on drops all traffic except the forwarded SSH port. With -no-reboot, a reboot ends the emulator.
-  running || qemu-system-x86_64 -accel tcg,tb-size=384 -cpu Nehalem -icount shift=1 -m 3072 \
+  running || "${emulator[@]}" -accel tcg,tb-size=384 -icount shift=1 -m 3072 \
     -nodefaults -display none -no-reboot -daemonize -pidfile "$dir/pid" -serial "file:$dir/console.log" \
     -kernel "$dir/kernel" -initrd "$dir/initrd" \
-    -append "root=/dev/vda rw console=ttyS0 mitigations=off no_timer_check cryptomgr.notests quiet" \
+    -append "root=/dev/vda rw console=$console mitigations=off no_timer_check cryptomgr.notests quiet" \
     -drive "file=$dir/disk.img,format=raw,if=virtio,discard=unmap" -device virtio-rng-pci \
     -virtfs "local,path=$dir/share,mount_tag=share,security_model=none,readonly=on" \
-    -nic "user,model=virtio-net-pci,restrict=on,ipv6=off,hostfwd=tcp:127.0.0.1:$port-:22"
+    -nic "user,model=virtio-net-pci,restrict=on,ipv6=off,hostfwd=tcp:127.0.0.1:$port-:22" \
+    ${VM_TAP:+-nic "tap,model=virtio-net-pci,mac=52:54:00:00:00:02,ifname=$VM_TAP,script=no,downscript=no"}
   local deadline=$((SECONDS + 1800))
   until run true </dev/null &>/dev/null; do
     running && ((SECONDS < deadline)) || { echo "the guest did not boot; see $dir/console.log" >&2; exit 1; }

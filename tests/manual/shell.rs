@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::Write;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{chown, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 
 use crate::support::kernel::Process;
 use crate::support::wait::{self, LIMIT};
-use crate::support::{BIREME, kubectl, leftovers};
+use crate::support::{BIREME, kubectl, leftovers, rootless};
 
 /// A session with `bireme` and `kubectl` in its `PATH`. Dropping it stops everything that it started.
 #[derive(Debug)]
@@ -30,10 +30,17 @@ impl Shell {
         let home = tempfile::Builder::new().prefix("bireme-test-").tempdir().unwrap();
         let programs = home.path().join("bin");
         fs::create_dir(&programs).unwrap();
-        symlink(BIREME, programs.join("bireme")).unwrap();
-        symlink(kubectl::program(), programs.join("kubectl")).unwrap();
-
         let mut bash = Command::new("bash");
+        if let Some(user) = rootless::user() {
+            // The originals may be out of the user's reach.
+            assert!(Command::new("cp").arg(BIREME).arg(kubectl::program()).arg(&programs).status().unwrap().success());
+            chown(home.path(), Some(user), Some(user)).unwrap();
+            bash.uid(user).gid(user);
+        } else {
+            symlink(BIREME, programs.join("bireme")).unwrap();
+            symlink(kubectl::program(), programs.join("kubectl")).unwrap();
+        }
+
         bash.env_clear().env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()));
         bash.envs(["HOME", "TMPDIR", leftovers::MARK].map(|name| (name, home.path()))).envs(kubectl::GO_SETTINGS);
         let bash = bash.current_dir(home.path()).process_group(0).stdin(Stdio::piped()).spawn().unwrap();
@@ -62,7 +69,9 @@ impl Shell {
 
     /// Writes a file, relative to the session's current directory.
     pub(super) fn save(&self, name: &str, text: &str) {
-        fs::write(Path::new(&format!("/proc/{}/cwd", self.bash.id())).join(name), text).unwrap();
+        let file = Path::new(&format!("/proc/{}/cwd", self.bash.id())).join(name);
+        fs::write(&file, text).unwrap();
+        chown(file, rootless::user(), rootless::user()).unwrap();
     }
 
     /// Waits until only bash itself is running. Returns the command lines of other processes that remain.

@@ -13,8 +13,8 @@ use nix::sched::{CloneFlags, unshare};
 use super::markdown::{code_blocks, code_spans};
 use super::shell::Shell;
 use crate::support::netns::Netns;
-use crate::support::repository;
 use crate::support::wait::{self, LIMIT};
+use crate::support::{repository, rootless};
 
 const PAGE: &str = "docs/tutorial.md";
 const PROMPT: &str = "$ ";
@@ -37,6 +37,7 @@ fn every_command_of_the_tutorial_prints_what_the_page_shows() {
     unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace needs root");
     Netns::of_thread().run("ip link set lo up");
     let page = std::fs::read_to_string(repository(PAGE)).unwrap();
+    let page = if rootless::user().is_some() { for_ordinary_user(&page) } else { page };
     let blocks = code_blocks(&page);
     assert!(blocks.iter().any(|block| block.info == "console"), "{PAGE} has no commands");
 
@@ -52,6 +53,11 @@ fn every_command_of_the_tutorial_prints_what_the_page_shows() {
     }
 
     assert_eq!(shell.remaining_processes(), Vec::<String>::new(), "the tutorial leaves processes behind");
+}
+
+/// Applies the changes that the page describes for rootless mode.
+fn for_ordinary_user(page: &str) -> String {
+    page.replace("$ bireme up ", "$ bireme up --rootless ").replace("localhost", "localhost:8080")
 }
 
 /// Splits the text of a `console` block into commands.

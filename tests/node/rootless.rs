@@ -181,7 +181,14 @@ fn run_rootless(steps: &[&str]) {
 
 #[test]
 fn a_rootless_node_runs_pods_and_docker_containers_across_restarts_and_leaves_nothing() {
-    run_rootless(&["start_cluster", "run_pods", "run_wasm", "run_docker", "restart_and_remove"]);
+    run_rootless(&[
+        "start_cluster",
+        "run_pods",
+        "use_udp_and_the_dashboard",
+        "run_wasm",
+        "run_docker",
+        "restart_and_remove",
+    ]);
 }
 
 #[test]

@@ -1,43 +1,31 @@
 # Usage: rootless.sh STEP... Runs steps as an ordinary user who has the prerequisites of rootless mode.
-# As root, it first creates that user's view of the machine in its own mount and network namespaces.
+# As root, it first creates that user.
 set -euo pipefail
 if [ "$(id -u)" = 0 ]; then
-    [ -n "${IN_NAMESPACE:-}" ] || IN_NAMESPACE=1 exec unshare --mount --net bash "$0" "$@"
-    work=$(mktemp -d) user=$((62000 + $$ % 2000))
+    [ -n "${ROOTLESS_USER:-}" ] || exec bash "$(dirname "$0")/../support/rootless-machine.sh" bash "$0" "$@"
+    work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
     chmod 755 "$work"
-    mkdir "$work"/{bin,etc,home,tmp,view}
-    cp "$0" "$(dirname "$0")/../docker/prelude.sh" "$work/bin"
+    mkdir "$work"/{bin,home,tmp}
+    cp "$0" "$(dirname "$0")"/{../docker/prelude.sh,resolver.py} "$work/bin"
     cp "$(dirname "$0")/../../samples/fixtures/storage-http.wasm" "$work"
     for program in "$BIREME" "$KUBECTL" "$DOCKER"; do
         touch "$work/bin/${program##*/}" && mount --bind "$program" "$work/bin/${program##*/}"
     done
-    trap 'umount "$work"/bin/{bireme,kubectl,docker}; rm -rf "$work"' EXIT
-    chown $user:$user "$work"/{home,tmp}
-
-    # The machine's own files stay as they are.
-    mount -t tmpfs tmpfs "$work/etc" && mkdir "$work"/etc/{upper,work}
-    mount -t overlay overlay -o "lowerdir=/etc,upperdir=$work/etc/upper,workdir=$work/etc/work" /etc
-    trap 'umount --lazy /etc "$work"/etc "$work"/bin/{bireme,kubectl,docker}; rm -rf "$work"' EXIT
-    echo "tester:x:$user:$user::$work/home:/bin/sh" >> /etc/passwd
-    echo "tester:x:$user:" >> /etc/group
-    echo 'nameserver 127.0.0.53' > /etc/resolv.conf.new && mv /etc/resolv.conf.new /etc/resolv.conf
-    : > /etc/subuid > /etc/subgid
-    mkdir -p /dev/net
-    mount -t tmpfs -o mode=755 tmpfs /dev/net && mknod -m 600 /dev/net/tun c 10 200
-
-    # The host has a second address, which stands for other machines.
-    ip link set lo up
-    ip link add eth0 type veth peer name eth1
-    ip address add 192.0.2.10/24 dev eth0 && ip address add 192.0.2.20/32 dev lo
-    ip link set eth0 up && ip link set eth1 up && ip route add default via 192.0.2.1
+    trap 'umount --lazy "$work"/bin/{bireme,kubectl,docker}; rm -rf "$work"' EXIT
+    chown tester: "$work"/{home,tmp}
+    # The user runs the machine's DNS resolver.
+    echo 53 > /proc/sys/net/ipv4/ip_unprivileged_port_start
 
     as_user() {
-        setpriv --reuid $user --regid $user --clear-groups env -i -C "$work/home" HOME="$work/home" TMPDIR="$work/tmp" \
+        setpriv --reuid tester --regid tester --clear-groups env -i -C "$work/home" HOME="$work/home" TMPDIR="$work/tmp" \
             PATH="$work/bin:/usr/bin:/bin" PATIENCE="${PATIENCE:-}" bash "$work/bin/rootless.sh" "$@"
     }
+    ranges=$(cat /etc/subuid)
+    : > /etc/subuid > /etc/subgid
+    chmod 600 /dev/net/tun
     as_user lack_prerequisites
-    echo "tester:$((user * 65536 % 1000000000 + 1000000)):65536" | tee /etc/subuid > /etc/subgid
+    echo "$ranges" | tee /etc/subuid > /etc/subgid
     chmod 666 /dev/net/tun
     as_user "$@"
     exit
@@ -126,6 +114,25 @@ END
     in_pod web sh -c 'mkdir -m 700 /data/own && echo secret > /data/own/file && chown -R 405:100 /data/own'
     echo 'correct horse battery' > passphrase
     has 'pvc/default/data: .* frozen' bireme backup repository --volumes --passphrase-file passphrase
+}
+
+use_udp_and_the_dashboard() {
+    python3 "$(dirname "$0")/resolver.py" 127.0.0.53 &
+    eventually '192.0.2.99' in_pod client nslookup -type=a outside.example.
+
+    # The cluster's DNS server is the UDP service that the host calls.
+    server=$(kubectl get endpointslices -n kube-system -l kubernetes.io/service-name=kube-dns -o 'jsonpath={.items[0].endpoints[0].addresses[0]}')
+    kubectl apply -f - <<END
+{apiVersion: v1, kind: Service, metadata: {name: udp}, spec: {type: NodePort, ports: [{port: 53, protocol: UDP, nodePort: 30053}]}}
+---
+{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {name: udp, labels: {kubernetes.io/service-name: udp}},
+  addressType: IPv4, ports: [{name: '', port: 53, protocol: UDP}], endpoints: [{addresses: [$server]}]}
+END
+    address=$(kubectl get service web -o 'jsonpath={.spec.clusterIP}')
+    eventually "$address" /bin/busybox nslookup -type=a web.default.svc.cluster.local. 127.0.0.1:30053
+
+    link=$(bireme dashboard --no-open 2>&1 | grep -o 'http://[^ ]*')
+    has '<title>Bireme' get --location "$link"
 }
 
 run_wasm() {

@@ -2,7 +2,6 @@
 //! nothing of it is left on the machine.
 
 use std::fs::{self, File};
-use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -13,7 +12,7 @@ use nix::unistd::Pid;
 
 use super::kubectl::Kubectl;
 use super::wait::LIMIT;
-use super::{BIREME, first_release, leftovers, wait};
+use super::{BIREME, first_release, leftovers, rootless, wait};
 
 /// Last lines of each log that a failure shows.
 const TAIL: usize = 60;
@@ -81,17 +80,19 @@ impl Cluster {
     fn start_prepared(lifetime: StateLifetime, user: Option<u32>, prepare: impl FnOnce(&Path)) -> Self {
         assert!(nix::unistd::geteuid().is_root(), "clusters with a node need root: run the tests as root");
         let folder = tempfile::Builder::new().prefix("bireme-test-").tempdir().unwrap();
+        let user = user.or_else(rootless::user);
         let release = match lifetime {
             StateLifetime::Durable => first_release(),
             StateLifetime::Ephemeral => BIREME.into(),
         };
         let mut cluster = Self { lifetime, user, release, folder, parent: None, instance: String::new(), quiet: false };
-        if user.is_some() {
+        prepare(cluster.folder());
+        if let Some(user) = user {
             // Another process copies it: a test that forks meanwhile would hold the copy open for writing, so it could not run.
             assert!(Command::new("cp").arg(BIREME).arg(cluster.folder().join("bireme")).status().unwrap().success());
-            chown(cluster.folder(), user, user).unwrap();
+            let owner = format!("{user}:{user}");
+            assert!(Command::new("chown").args(["-R", &owner]).arg(cluster.folder()).status().unwrap().success());
         }
-        prepare(cluster.folder());
         cluster.launch();
         cluster
     }
@@ -105,6 +106,10 @@ impl Cluster {
             StateLifetime::Durable => up.arg("--data-dir").arg(self.data()),
             StateLifetime::Ephemeral => up.arg("--ephemeral"),
         };
+        if rootless::user().is_some() {
+            rootless::enter_host();
+            up.arg("--rootless");
+        }
         let settings = self.folder().join(SETTINGS);
         if settings.exists() {
             up.arg("--config").arg(settings);
@@ -120,6 +125,14 @@ impl Cluster {
         let record = fs::read(self.data().join("place.json")).unwrap();
         let record: serde_json::Value = serde_json::from_slice(&record).unwrap();
         record["instance"].as_str().unwrap().clone_into(&mut self.instance);
+        self.enter_network();
+    }
+
+    /// Moves the calling thread to the node's network, if that is not the network of the machine.
+    pub(crate) fn enter_network(&self) {
+        if rootless::user().is_some() {
+            rootless::enter_node(&self.data());
+        }
     }
 
     /// A command of the binary. An ordinary user runs the copy in the folder, because the original may be out of reach.
@@ -259,6 +272,9 @@ impl Cluster {
 
     /// Stops the cluster and its pods, and checks that nothing is left.
     fn clean(&mut self) -> Result<(), String> {
+        if rootless::user().is_some() {
+            rootless::enter_host();
+        }
         if let Some(mut parent) = self.parent.take() {
             kill(Pid::from_raw(i32::try_from(parent.id()).unwrap()), Signal::SIGINT)
                 .map_err(|error| error.to_string())?;

@@ -37,5 +37,7 @@ pub(crate) struct Fixture {
 /// Returns the shared cluster, which the first test starts.
 pub(crate) fn fixture() -> Arc<Fixture> {
     static FIXTURE: Shared<Fixture> = Shared::new();
-    FIXTURE.get(|| Fixture { cluster: Cluster::start(), images: Images::serve() })
+    let fixture = FIXTURE.get(|| Fixture { cluster: Cluster::start(), images: Images::serve() });
+    fixture.cluster.enter_network();
+    fixture
 }

@@ -23,6 +23,7 @@ pub(crate) mod node_plugins;
 pub(crate) mod objects;
 pub(crate) mod page;
 pub(crate) mod recorded_events;
+pub(crate) mod rootless;
 pub(crate) mod sample;
 pub(crate) mod tarball;
 pub(crate) mod testbed;

@@ -7,6 +7,7 @@ use nix::sched::{CloneFlags, setns};
 
 use super::kubectl::Kubectl;
 use super::objects::field;
+use super::rootless;
 
 /// A network namespace, by a file that refers to it.
 #[derive(Clone, Debug)]
@@ -17,6 +18,10 @@ impl Netns {
     #[track_caller]
     pub(crate) fn of_pod(kubectl: &Kubectl, pod: &str) -> Self {
         let uid = field(kubectl, &format!("pod/{pod}"), ".metadata.uid");
+        if rootless::user().is_some() {
+            let data = kubectl.kubeconfig.with_file_name("data");
+            return Self(format!("{}/root{}/run/network/netns/{uid}", rootless::holder(&data), data.display()).into());
+        }
         let instances = std::fs::read_dir("/run/bireme").unwrap().flatten();
         let mut pins = instances.map(|instance| instance.path().join("network/netns").join(&uid));
         Self(pins.find(|pin| pin.exists()).unwrap_or_else(|| panic!("{pod} has no network namespace")))

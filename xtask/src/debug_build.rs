@@ -11,8 +11,8 @@ use std::process::Stdio;
 
 use anyhow::Context;
 
-use crate::process;
 use crate::workspace::Workspace;
+use crate::{cross, process};
 pub(crate) use messages::Build;
 pub(crate) use scope::Scope;
 
@@ -38,6 +38,7 @@ pub(crate) fn compile(workspace: &Workspace, scope: Scope<'_>) -> anyhow::Result
 
     let format = if std::io::stderr().is_terminal() { "json-diagnostic-rendered-ansi" } else { "json" };
     cargo.args(scope.arguments(workspace)?).args(["--locked", "--message-format", format]);
+    cargo.args(cross::cargo_options(workspace)?);
     let mut child = cargo.stdout(Stdio::piped()).spawn().context("cannot start cargo")?;
     let messages = child.stdout.take().context("cargo has no standard output")?;
     let build = Build::read(BufReader::new(messages), &mut std::io::stderr());

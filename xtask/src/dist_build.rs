@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::process;
 use crate::workspace::Workspace;
+use crate::{cross, process};
 
 /// Its profile in `Cargo.toml`.
 pub(crate) const PROFILE: &str = "dist";
@@ -16,8 +16,12 @@ pub(crate) fn directory(workspace: &Workspace) -> PathBuf {
 
 /// Builds the binary, and returns its path.
 pub(crate) fn binary(workspace: &Workspace) -> anyhow::Result<PathBuf> {
-    let directory = directory(workspace);
-    process::run(&mut command(workspace, &directory))?;
+    let mut directory = directory(workspace);
+    process::run(command(workspace, &directory).args(cross::cargo_options(workspace)?))?;
+
+    if !workspace.architecture.is_host() {
+        directory.push(workspace.architecture.target());
+    }
     Ok(directory.join(PROFILE).join("bireme"))
 }
 

@@ -42,7 +42,8 @@ pub(crate) fn check_requirements(contents: &Contents) -> anyhow::Result<()> {
 /// Writes the image beside the other packages.
 pub(crate) fn write(workspace: &Workspace, contents: &Contents) -> anyhow::Result<PathBuf> {
     check_requirements(contents)?;
-    let Contents { root, version, architecture, .. } = contents;
+    let Contents { root, version, .. } = contents;
+    let architecture = contents.architecture.debian;
 
     let system = tools::small_debian(workspace)?;
     let scratch = Scratch::create(&workspace.tools())?;

@@ -2,6 +2,7 @@
 //!
 //! It has few dependencies, so that it builds in seconds on a new machine.
 
+mod architecture;
 mod workspace;
 mod process;
 mod packages;
@@ -12,6 +13,7 @@ mod docker;
 mod go;
 mod redis;
 mod guests;
+mod cross;
 mod setup;
 mod debug_build;
 mod dist_build;
@@ -28,11 +30,14 @@ mod package;
 mod release;
 mod upgrade;
 mod host;
+mod arm64;
+mod rootless;
 mod suites;
 
 use std::io::Write;
 use std::process::ExitCode;
 
+use architecture::Architecture;
 use test::Selection;
 use workspace::Workspace;
 
@@ -50,15 +55,22 @@ usage: cargo xtask <command>
                    and longer runs of the store's simulation and the fuzz targets
   test-s3          install SeaweedFS with micromamba, and test backups and blobs in S3 against it
   test-docker      run the integration tests of Docker's Python SDK against the Docker Engine API
+  test-rootless [name...]
+                   run the tests of workloads, the network and Docker, and the tutorial, as an unprivileged user
   test-sdks        install Spin's SDKs for Python and JavaScript, and run applications built with them on two nodes
   test-host [scenario...]
                    install the package in an emulated Debian with systemd, cgroup v2, AppArmor and firewalls, and test it there
-  package [binary] make a tarball, a Debian package and a container image in target/package, of a dist build or of that binary
+  test-arm64 [scenario...]
+                   build a release for arm64, and test it in an emulated machine with 16 kB pages
+  package [--target target] [binary]
+                   make a tarball, a Debian package and a container image in target/package, of a dist build or of that binary
   bench [name] [--dist] [options]
                    run a benchmark of benches/README.md on the release or the dist build; by default the headline
                    figures, where --against binary marks those that are over 10 % worse than the other binary's
   pgo              build target/pgo/bireme with profile-guided optimization, for `release`
-  release [binary] make all files of a release in target/dist: those of `package`, an RPM, SBOMs, install.sh and checksums
+  release [--target target] [binary]
+                   make all files of a release in target/dist: those of `package`, an RPM, SBOMs, install.sh and checksums;
+                   the target aarch64-unknown-linux-gnu builds for arm64 on x86_64
   test-release [binary]
                    install and run the files of a release of a debug build, or of that binary
   fuzz [target] [seconds]
@@ -89,6 +101,8 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         ["test-s3"] => s3::run(&workspace)?,
         ["test-docker"] => docker::run(&workspace)?,
         ["test-host", scenarios @ ..] => host::run(&workspace, scenarios)?,
+        ["test-arm64", scenarios @ ..] => arm64::run(&workspace, scenarios)?,
+        ["test-rootless", names @ ..] => rootless::run(&workspace, names)?,
         ["test-sdks"] => sdks::run(&workspace)?,
         ["test-release", rest @ ..] if rest.len() <= 1 => release::checks::run(&workspace, rest.first().copied())?,
         ["bench", rest @ ..] => bench::run(&workspace, rest)?,
@@ -96,8 +110,14 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         ["fuzz", seconds] if seconds.parse::<u32>().is_ok() => fuzz::run(&workspace, None, Some(seconds))?,
         ["fuzz", rest @ ..] if rest.len() <= 2 => fuzz::run(&workspace, rest.first().copied(), rest.get(1).copied())?,
         ["pgo"] => pgo::run(&workspace)?,
-        ["package", binary @ ..] if binary.len() <= 1 => package::run(&workspace, binary.first().copied())?,
-        ["release", binary @ ..] if binary.len() <= 1 => release::run(&workspace, binary.first().copied()).map(drop)?,
+        ["package", rest @ ..] => {
+            let (architecture, binary) = parse_packaging(rest)?;
+            package::run(&workspace.for_architecture(architecture), binary)?;
+        }
+        ["release", rest @ ..] => {
+            let (architecture, binary) = parse_packaging(rest)?;
+            release::run(&workspace.for_architecture(architecture), binary)?;
+        }
         ["setup"] => setup::for_tests(&workspace)?,
         ["fixtures"] => process::run(process::command("sh", &workspace.root).arg("samples/build.sh"))?,
         ["help" | "--help" | "-h"] => report(USAGE),
@@ -107,6 +127,19 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Parses `[--target target] [binary]`.
+fn parse_packaging<'a>(arguments: &[&'a str]) -> anyhow::Result<(Architecture, Option<&'a str>)> {
+    match *arguments {
+        [] => Ok((Architecture::HOST, None)),
+        [binary] if !binary.starts_with('-') => Ok((Architecture::HOST, Some(binary))),
+        ["--target", target] => Ok((Architecture::of_target(target)?, None)),
+        ["--target", target, binary] | [binary, "--target", target] => {
+            Ok((Architecture::of_target(target)?, Some(binary)))
+        }
+        _ => anyhow::bail!("expected the arguments [--target target] [binary]"),
+    }
 }
 
 /// Runs tests. Their failure prints no further error, so that the counts remain the last line.

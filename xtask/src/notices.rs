@@ -93,10 +93,11 @@ pub(crate) fn third_party_licences(workspace: &Workspace) -> anyhow::Result<Stri
     Ok(document)
 }
 
-/// Lists the binary's normal dependencies for this machine. Procedural macros run in the compiler and are not linked.
+/// Lists the binary's normal dependencies. Procedural macros run in the compiler and are not linked.
 pub(crate) fn linked_crates(workspace: &Workspace) -> anyhow::Result<Vec<Crate>> {
     let mut tree = process::cargo(&workspace.root);
     tree.args(["tree", "--locked", "--package", "bireme", "--edges", "normal,no-proc-macro"]);
+    tree.arg("--target").arg(workspace.architecture.target());
     // The last separator keeps cargo's mark for repeated crates out of the repository.
     tree.args(["--color", "never", "--prefix", "none", "--format", "{p}|{l}|{r}|"]);
     let printed = process::output(tree.stderr(std::process::Stdio::inherit())).context("`cargo tree` failed")?;
@@ -121,7 +122,9 @@ fn parse_crate(line: &str) -> Option<Crate> {
 /// Returns the directories of all dependencies. Only one field is needed, which spares xtask a JSON library.
 fn source_directories(workspace: &Workspace) -> anyhow::Result<Vec<PathBuf>> {
     let mut metadata = process::cargo(&workspace.root);
-    metadata.args(["metadata", "--locked", "--format-version", "1", "--filter-platform", "host-tuple"]);
+    metadata
+        .args(["metadata", "--locked", "--format-version", "1", "--filter-platform"])
+        .arg(workspace.architecture.target());
     let json = process::output(metadata.stderr(std::process::Stdio::inherit())).context("`cargo metadata` failed")?;
 
     let manifests = json.split(r#""manifest_path":""#).skip(1).filter_map(|rest| rest.split('"').next());

@@ -9,13 +9,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
+use crate::architecture::Architecture;
 use crate::workspace::Workspace;
-use crate::{dist_build, image, notices, packages, process, report};
+use crate::{cross, dist_build, image, notices, packages, process, report};
 pub(crate) use glibc::GlibcVersion;
 pub(crate) use origin::Origin;
 
-/// Architectures by the names of Rust and Debian.
-const ARCHITECTURES: [(&str, &str); 2] = [("x86_64", "amd64"), ("aarch64", "arm64")];
 /// Completions: the shell, and the file in which it looks for them.
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "usr/share/bash-completion/completions/bireme"),
@@ -85,8 +84,7 @@ pub(crate) struct Contents {
     pub(crate) root: PathBuf,
     pub(crate) version: String,
     pub(crate) glibc: GlibcVersion,
-    /// Name of the architecture that Debian and OCI share.
-    pub(crate) architecture: &'static str,
+    pub(crate) architecture: Architecture,
 }
 
 impl Contents {
@@ -97,13 +95,13 @@ impl Contents {
         output_directory::check_disposable(directory, given.as_deref())?;
         let binary = &given.map_or_else(|| dist_build::binary(workspace), Ok)?;
 
-        let architecture = ARCHITECTURES.iter().find(|(rust, _)| *rust == std::env::consts::ARCH);
+        cross::install_tools(workspace)?;
         let contents = Self {
             directory: directory.to_owned(),
             root: directory.join("root"),
-            version: version(binary)?,
+            version: version(workspace, binary)?,
             glibc: GlibcVersion::required_by(binary)?,
-            architecture: architecture.context("packages exist only for x86_64 and arm64")?.1,
+            architecture: workspace.architecture,
         };
 
         if directory.exists() {
@@ -115,12 +113,12 @@ impl Contents {
 
     /// Name of the tarball without its extension, and of the directory in it. `install.sh` relies on it.
     pub(crate) fn tarball_name(&self) -> String {
-        format!("bireme-{}-{}-linux", self.version, std::env::consts::ARCH)
+        format!("bireme-{}-{}-linux", self.version, self.architecture.machine)
     }
 
     /// Name of the image's archive without its extension.
     pub(crate) fn image_name(&self) -> String {
-        format!("bireme-{}-{}-image", self.version, self.architecture)
+        format!("bireme-{}-{}-image", self.version, self.architecture.debian)
     }
 
     /// The version for dpkg and RPM, which sort `1.0.0~rc.1` before `1.0.0`.
@@ -148,13 +146,13 @@ impl Contents {
         let path = self.root.join("DEBIAN/control");
         let control = fs::read_to_string(&path)?
             .replace("__VERSION__", &self.package_version())
-            .replace("__ARCHITECTURE__", self.architecture)
+            .replace("__ARCHITECTURE__", self.architecture.debian)
             .replace("__MAINTAINER__", &origin.maintainer)
             .replace("__GLIBC__", &self.glibc.to_string());
         let homepage = origin.homepage.as_ref().map(|url| format!("Homepage: {url}\n"));
         write(&path, &(control + &homepage.unwrap_or_default()))?;
 
-        let package = self.directory.join(format!("bireme_{}_{}.deb", self.version, self.architecture));
+        let package = self.directory.join(format!("bireme_{}_{}.deb", self.version, self.architecture.debian));
         let mut build = process::command("dpkg-deb", &self.directory);
         process::run(build.args(["--root-owner-group", "-Zzstd", "--build"]).arg(&self.root).arg(&package))?;
         Ok(package)
@@ -162,27 +160,30 @@ impl Contents {
 }
 
 /// The version that a binary prints.
-fn version(binary: &Path) -> anyhow::Result<String> {
-    let printed = process::output(std::process::Command::new(binary).arg("--version"));
+fn version(workspace: &Workspace, binary: &Path) -> anyhow::Result<String> {
+    let printed = process::output(cross::program(workspace, binary).arg("--version"));
     let version = printed.as_deref().and_then(|text| text.split(' ').nth(1)).map(str::to_owned);
-    version.with_context(|| format!("{} does not tell its version", binary.display()))
+    version.with_context(|| {
+        let machine = workspace.architecture.machine;
+        format!("{} does not print its version: is it Bireme for {machine}? Otherwise use --target", binary.display())
+    })
 }
 
 /// Installs everything below a folder that stands for the root directory.
 fn install(workspace: &Workspace, binary: &Path, root: &Path) -> anyhow::Result<()> {
     let program = root.join("usr/bin/bireme");
     copy(binary, &program, true)?;
-    process::run(process::command("strip", root).arg(&program))?;
+    process::run(process::command(&cross::binutil(workspace, "strip"), root).arg(&program))?;
     for (name, path, is_program) in FILES {
         copy(&workspace.root.join("packaging").join(name), &root.join(path), is_program)?;
     }
 
     for (shell, path) in COMPLETIONS {
-        let script = process::output(std::process::Command::new(binary).args(["completions", shell]));
+        let script = process::output(cross::program(workspace, binary).args(["completions", shell]));
         write(&root.join(path), &script.with_context(|| format!("there are no completions for {shell}"))?)?;
     }
     let pages = root.join("usr/share/man/man1");
-    process::run(std::process::Command::new(binary).arg("man").arg(&pages))?;
+    process::run(cross::program(workspace, binary).arg("man").arg(&pages))?;
     let mut compress = process::command("gzip", &pages);
     process::run(compress.args(["--best", "--no-name", "--recursive", "."]))?;
 

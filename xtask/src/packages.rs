@@ -84,6 +84,12 @@ pub(crate) const QEMU: Requirement = Requirement {
     purpose: "runs the tests of containers on a kernel with only cgroup v2",
     is_installed: || is_program("qemu-system-x86_64"),
 };
+/// Emulates the machine of `test-arm64`.
+pub(crate) const QEMU_ARM: Requirement = Requirement {
+    package: "qemu-system-arm",
+    purpose: "runs the tests for arm64",
+    is_installed: || is_program("qemu-system-aarch64"),
+};
 /// Runs commands in the emulated host of `test-host`.
 pub(crate) const SSH: Requirement = Requirement {
     package: "openssh-client",

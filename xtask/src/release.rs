@@ -1,4 +1,4 @@
-//! `cargo xtask release`: all files of a release for this machine's architecture, in `target/dist`.
+//! `cargo xtask release`: all files of a release for one architecture, in `target/dist`.
 
 pub(crate) mod checks;
 mod rpm;
@@ -11,7 +11,7 @@ use anyhow::Context;
 
 use crate::package::{self, Contents, Origin};
 use crate::workspace::Workspace;
-use crate::{image, notices, packages, process, report};
+use crate::{cross, image, notices, packages, process, report};
 
 /// The line of `install.sh` that a release fills with the URL of its files.
 const URL_PLACEHOLDER: &str = "\nrelease_url=''\n";
@@ -36,6 +36,8 @@ pub(crate) fn run(workspace: &Workspace, binary: Option<&str>) -> anyhow::Result
     contents.write_debian_package(workspace, &origin)?;
     image::write(workspace, &contents)?;
     sbom::write(workspace, &contents)?;
+    let mut wit = cross::program(workspace, &contents.root.join("usr/bin/bireme"));
+    process::run(wit.args(["plugin", "wit"]).arg(directory.join(format!("bireme-{}-wit.tar", contents.version))))?;
     write_installer(workspace, &directory, origin.download_url(&contents.version))?;
     fs::remove_dir_all(&contents.root).with_context(|| format!("cannot remove {}", contents.root.display()))?;
     write_checksums(&directory)?;

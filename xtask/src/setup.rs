@@ -11,7 +11,8 @@ use crate::{go, guests, tools};
 
 /// Installs the requirements of a node.
 pub(crate) fn for_demo() -> anyhow::Result<()> {
-    packages::install_missing(&[NFTABLES])
+    let rootless = if packages::is_root() { &[][..] } else { &packages::ROOTLESS };
+    packages::install_missing(&[&[NFTABLES], rootless].concat())
 }
 
 /// Installs the requirements of a node, of the tests, and of the guests that they build.

@@ -8,7 +8,7 @@ use anyhow::Context;
 use crate::debug_build::Scope;
 use crate::test::{self, Selection};
 use crate::workspace::Workspace;
-use crate::{docker, host, packages, release, report, s3, sdks, upgrade};
+use crate::{arm64, docker, host, packages, release, report, rootless, s3, sdks, upgrade};
 
 /// The ignored test that measures the host interfaces of Wasm guests.
 pub(crate) const OVERHEAD_TEST: &str = "overhead::of_host_interfaces";
@@ -20,7 +20,7 @@ struct Suite {
     run: fn(&Workspace) -> anyhow::Result<()>,
 }
 
-const SUITES: [Suite; 9] = [
+const SUITES: [Suite; 11] = [
     Suite { name: "gate", run: |workspace| test::check(workspace, &Selection::default()) },
     Suite { name: "extended", run: |workspace| test::check(workspace, &Selection::extended()) },
     Suite {
@@ -28,11 +28,13 @@ const SUITES: [Suite; 9] = [
         run: |workspace| test::check(workspace, &Selection::ignored(Scope::Workspace, OVERHEAD_TEST)),
     },
     Suite { name: "upgrade", run: upgrade::run },
+    Suite { name: "rootless", run: |workspace| rootless::run(workspace, &[]) },
     Suite { name: "docker", run: docker::run },
     Suite { name: "sdks", run: sdks::run },
     Suite { name: "s3", run: s3::run },
     Suite { name: "release", run: |workspace| release::checks::run(workspace, None) },
     Suite { name: "host", run: |workspace| host::run(workspace, &[]) },
+    Suite { name: "arm64", run: |workspace| arm64::run(workspace, &[]) },
 ];
 
 /// Prints the names of the suites.

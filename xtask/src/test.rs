@@ -25,7 +25,7 @@ use tally::Tally;
 use timings::Timings;
 
 /// The test program that drives whole clusters, and takes longer than all others together.
-const END_TO_END: &str = "e2e";
+pub(crate) const END_TO_END: &str = "e2e";
 
 /// Runs the selected tests, and prints the summary.
 pub(crate) fn run(workspace: &Workspace, selection: &Selection<'_>) -> anyhow::Result<Tally> {

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Context;
 
 use crate::workspace::Workspace;
-use crate::{packages, postgresql, process, redis, report};
+use crate::{cross, packages, postgresql, process, redis, report};
 
 /// Linters for the workflows and for shell scripts.
 const LINTERS: [&str; 2] = ["actionlint=1.7.12", "shellcheck=0.11.0"];
@@ -134,29 +134,30 @@ pub(crate) fn fetch_extended_servers(workspace: &Workspace) -> anyhow::Result<()
 
 /// The folder of a small Debian, which is installed if it is missing.
 pub(crate) fn small_debian(workspace: &Workspace) -> anyhow::Result<std::path::PathBuf> {
-    let tools = workspace.tools();
-    if !tools.join(SYSTEM).join("etc/ssl/certs/ca-certificates.crt").is_file() {
+    let suffix = if workspace.architecture.is_host() { "" } else { "-arm64" };
+    let system = workspace.tools().join(format!("{SYSTEM}{suffix}"));
+    if !system.join("etc/ssl/certs/ca-certificates.crt").is_file() {
         packages::install_missing(&packages::MMDEBSTRAP)?;
-        fs::create_dir_all(&tools).with_context(|| format!("cannot create {}", tools.display()))?;
-        fetch_system(&tools).context("cannot make a small Debian")?;
+        cross::install_tools(workspace)?;
+        fetch_system(workspace, &system).context("cannot make a small Debian")?;
     }
-    Ok(tools.join(SYSTEM))
+    Ok(system)
 }
 
 /// Installs Debian's smallest system, and what Bireme's package needs, into a folder.
-fn fetch_system(tools: &Path) -> anyhow::Result<()> {
+fn fetch_system(workspace: &Workspace, system: &Path) -> anyhow::Result<()> {
     report("installing a small Debian");
-    let scratch = Scratch::create(tools)?;
-    let mut install = process::command("mmdebstrap", tools);
+    let scratch = Scratch::create(&workspace.tools())?;
+    let mut install = cross::with_emulation(workspace, "mmdebstrap");
+    install.arg(format!("--architectures={}", workspace.architecture.debian));
     // Without this hook, the package `usrmerge` is installed, and with it all of Perl.
     install.arg("--hook-dir=/usr/share/mmdebstrap/hooks/merged-usr");
     install
         .args(["--quiet", "--variant=minbase", "--include=ca-certificates,nftables,systemd-sysv", "bookworm"])
         .arg(scratch.unpacked());
     process::run(install.stdout(std::process::Stdio::null()))?;
-    let system = tools.join(SYSTEM);
     if system.exists() {
-        fs::remove_dir_all(&system).with_context(|| format!("cannot replace {}", system.display()))?;
+        fs::remove_dir_all(system).with_context(|| format!("cannot replace {}", system.display()))?;
     }
     fs::rename(scratch.unpacked(), system).context("cannot keep it")
 }

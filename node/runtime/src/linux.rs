@@ -13,6 +13,7 @@
 //! Needs Linux 5.12: `clone3`, `openat2`, `close_range`, `mount_setattr`.
 
 mod apparmor;
+mod architecture;
 mod capability;
 mod command;
 mod dev;

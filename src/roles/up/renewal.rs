@@ -98,6 +98,7 @@ impl Cluster {
         if let Some(node) = self.node.take() {
             node.end().await?;
         }
-        self.run_node(settings, credentials, progress).await
+        let namespaces = self.open_namespaces(progress)?;
+        self.run_node(settings, credentials, namespaces, progress).await
     }
 }

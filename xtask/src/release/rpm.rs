@@ -12,7 +12,7 @@ use crate::workspace::Workspace;
 /// Builds the package from the staged files.
 pub(super) fn write(workspace: &Workspace, contents: &Contents, origin: &Origin) -> anyhow::Result<()> {
     let scratch = Scratch::create(&workspace.target)?;
-    let name = format!("bireme-{}-1.{}.rpm", contents.version, std::env::consts::ARCH);
+    let name = format!("bireme-{}-1.{}.rpm", contents.version, contents.architecture.machine);
     let macros = [
         ("_topdir", scratch.0.display().to_string()),
         ("_rpmdir", contents.directory.display().to_string()),
@@ -29,6 +29,7 @@ pub(super) fn write(workspace: &Workspace, contents: &Contents, origin: &Origin)
     for (name, value) in macros.into_iter().chain(homepage) {
         build.arg("--define").arg(format!("{name} {}", value.replace('%', "%%")));
     }
+    build.arg(format!("--target={}-linux", contents.architecture.machine));
     let database = scratch.0.join("database");
     fs::create_dir(&database).context("cannot create a database for rpmbuild")?;
     process::run(build.arg("--dbpath").arg(database).args(["--quiet", "-bb", "packaging/rpm/bireme.spec"]))

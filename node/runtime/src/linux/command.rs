@@ -1,8 +1,9 @@
 //! Finds and executes a container's command.
 
 use std::convert::Infallible;
-use std::ffi::CString;
+use std::ffi::{CString, OsStr};
 use std::fs;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -11,7 +12,7 @@ use nix::unistd::{AccessFlags, access, execve};
 
 use super::error::errno_of;
 use super::identity::ProcessIdentity;
-use super::{LaunchError, Process, Stdio};
+use super::{LaunchError, Process, Stdio, architecture};
 
 /// Search path if neither pod nor image set `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -124,8 +125,14 @@ pub(super) struct Executable {
 impl Executable {
     /// Replaces this process by the program; returns only on failure.
     pub(super) fn execute(&self) -> Result<Infallible, LaunchError> {
-        execve(&self.path, &self.arguments, &self.environment)
-            .map_err(|source| LaunchError::Exec { command: self.program.clone(), source })
+        let Err(source) = execve(&self.path, &self.arguments, &self.environment);
+
+        let command = self.program.clone();
+        let path = Path::new(OsStr::from_bytes(self.path.as_bytes()));
+        match (source == Errno::ENOEXEC).then(|| architecture::foreign(path)).flatten() {
+            Some(architecture) => Err(LaunchError::Architecture { command, architecture: architecture.to_owned() }),
+            None => Err(LaunchError::Exec { command, source }),
+        }
     }
 }
 

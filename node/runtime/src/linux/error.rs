@@ -25,6 +25,18 @@ pub enum LaunchError {
         #[serde(with = "errno")]
         source: Errno,
     },
+    /// The program is for another CPU, and the node has no emulator for it.
+    #[error(
+        "exec: {command:?}: exec format error: the program is for linux/{architecture}, but this node is linux/{host}; \
+         use an image for linux/{host}, or select a node with the label kubernetes.io/arch={architecture}",
+        host = registry_client::manifest::host_architecture()
+    )]
+    Architecture {
+        /// The requested program.
+        command: String,
+        /// Its architecture, as images name it.
+        architecture: String,
+    },
     /// The program is the node's own binary, reached through a link (CVE-2019-5736).
     #[error("exec: {0:?}: permission denied: it leads to the node's own program")]
     OwnBinary(String),

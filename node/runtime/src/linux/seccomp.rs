@@ -3,9 +3,9 @@
 //! A [`Profile`] is data: a default action and rules. Our own ([`default_profile`]) and those in files of the OCI
 //! runtime specification ([`parse`](oci::parse)) are compiled to BPF in the same way ([`Filter`]).
 
+mod compat;
 mod compile;
 mod default;
-mod i386;
 mod oci;
 mod program;
 mod table;

@@ -60,35 +60,49 @@ pub(crate) fn memory_of_the_node_is_shared_on_request() {
     fixture.check(&format!("test -f {} && echo found", file.path().display()), "found");
 }
 
-/// An i386 program is allowed what others are, and refused what they are refused.
+/// A 32-bit program is allowed what others are, and refused what they are refused.
 pub(crate) fn programs_for_32_bit_run() {
     let fixture = Fixture::new();
-    let program = fixture.image().join("bin/i386");
-    fs::write(&program, i386_program()).unwrap();
+    let program = fixture.image().join("bin/32-bit");
+    fs::write(&program, if cfg!(target_arch = "aarch64") { arm_program() } else { i386_program() }).unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     // It writes "hello", tries to create a user namespace, and returns the error number.
     let expected = Outcome { code: libc::EPERM, output: "hello\n".to_owned() };
-    assert_eq!(fixture.run(&["i386"]).unwrap(), expected);
+    assert_eq!(fixture.run(&["32-bit"]).unwrap(), expected);
 }
 
-/// Creates an ELF file of 32 bits.
 fn i386_program() -> Vec<u8> {
-    const ADDRESS: u32 = 0x0804_8000;
-    const HEADERS: u32 = 52 + 32;
     const CODE: [u8; 45] = [
         0xb8, 4, 0, 0, 0, 0xbb, 1, 0, 0, 0, 0xb9, 0x81, 0x80, 0x04, 0x08, 0xba, 6, 0, 0, 0, 0xcd, 0x80, // write
         0xb8, 0x36, 1, 0, 0, 0xbb, 0, 0, 0, 0x10, 0xcd, 0x80, // unshare(CLONE_NEWUSER)
         0xf7, 0xd8, 0x89, 0xc3, 0xb8, 1, 0, 0, 0, 0xcd, 0x80, // exit with its error number
     ];
+    elf_32_bit(3, 0, &CODE)
+}
+
+fn arm_program() -> Vec<u8> {
+    const EABI_5: u32 = 0x0500_0000;
+    const SVC: u32 = 0xef00_0000;
+    let write = [0xe3a0_0001, 0xe28f_1020, 0xe3a0_2006, 0xe3a0_7004, SVC];
+    let unshare_user = [0xe3a0_0201, 0xe300_7151, SVC];
+    let exit_with_error_number = [0xe260_0000, 0xe3a0_7001, SVC];
+    let code = [&write[..], &unshare_user, &exit_with_error_number].concat();
+    elf_32_bit(40, EABI_5, &code.into_iter().flat_map(u32::to_le_bytes).collect::<Vec<_>>())
+}
+
+/// Creates an executable in which "hello" follows the code.
+fn elf_32_bit(machine: u8, flags: u32, code: &[u8]) -> Vec<u8> {
+    const ADDRESS: u32 = 0x0804_8000;
+    const HEADERS: u32 = 52 + 32;
     const TEXT: &[u8] = b"hello\n";
-    let size = HEADERS + u32::try_from(CODE.len() + TEXT.len()).unwrap();
+    let size = HEADERS + u32::try_from(code.len() + TEXT.len()).unwrap();
     let mut file = b"\x7fELF\x01\x01\x01".to_vec();
     file.resize(16, 0);
-    // An executable for i386, version 1.
-    file.extend([2_u8, 0, 3, 0, 1, 0, 0, 0]);
-    file.extend([ADDRESS + HEADERS, 52, 0, 0].map(u32::to_le_bytes).concat());
+    // An executable, version 1.
+    file.extend([2, 0, machine, 0, 1, 0, 0, 0]);
+    file.extend([ADDRESS + HEADERS, 52, 0, flags].map(u32::to_le_bytes).concat());
     file.extend([52_u16, 32, 1, 0, 0, 0].map(u16::to_le_bytes).concat());
     // One segment: loaded from the start of the file, readable and executable.
-    file.extend([1, 0, ADDRESS, ADDRESS, size, size, 5, 0x1000].map(u32::to_le_bytes).concat());
-    [&file, &CODE[..], TEXT].concat()
+    file.extend([1, 0, ADDRESS, ADDRESS, size, size, 5, 0x4000].map(u32::to_le_bytes).concat());
+    [&file, code, TEXT].concat()
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use nix::errno::Errno;
 
-use super::{Action, Compare, Condition, Profile, Rule, i386, table};
+use super::{Action, Compare, Condition, Profile, Rule, compat, table};
 
 /// System calls that affect the whole node, are obsolete, or were often used to escape from containers.
 const ALWAYS_REFUSED: &[&str] = &[
@@ -25,6 +25,9 @@ const ALWAYS_REFUSED: &[&str] = &[
     "migrate_pages",
     "move_pages",
     "nfsservctl",
+    "pciconfig_iobase",
+    "pciconfig_read",
+    "pciconfig_write",
     "putpmsg",
     "request_key",
     "security",
@@ -124,7 +127,7 @@ pub fn default_profile(has: impl Fn(&str) -> bool) -> Profile {
         name: "RuntimeDefault".to_owned(),
         default: Action::Refuse(Errno::ENOSYS),
         rules: rules(&table::SYSCALLS, &allowed, administrator),
-        rules_32_bit: cfg!(target_arch = "x86_64").then(|| rules(&i386::system_calls(), &allowed, administrator)),
+        rules_32_bit: Some(rules(&compat::HOST.system_calls(), &allowed, administrator)),
     }
 }
 
@@ -196,15 +199,21 @@ mod tests {
         let rules = profile.rules_32_bit.unwrap();
         let action = |syscall| rules.iter().find(|rule| rule.syscall == syscall && rule.conditions.is_empty());
         let refused = Action::Refuse(Errno::EPERM);
-        // write, socketcall, both kinds of umount, vm86, stime.
-        let expected = [Action::Allow, Action::Allow, refused, refused, refused, refused];
-        assert_eq!([4, 102, 22, 52, 166, 25].map(|number| action(number).unwrap().action), expected);
+        let (allowed_calls, refused_calls) = if cfg!(target_arch = "aarch64") {
+            // write and set_tls; umount2, unshare, keyctl and pciconfig_write.
+            ([4, 0xf_0005], [52, 337, 311, 273])
+        } else {
+            // write and socketcall; both kinds of umount, vm86 and stime.
+            ([4, 102], [22, 52, 166, 25])
+        };
+        assert_eq!(allowed_calls.map(|number| action(number).unwrap().action), [Action::Allow; 2]);
+        assert_eq!(refused_calls.map(|number| action(number).unwrap().action), [refused; 4]);
     }
 
     #[test]
     fn all_listed_names_are_system_calls() {
         let listed = ALWAYS_REFUSED.iter().chain(BY_CAPABILITY.iter().flat_map(|(_, names)| names.iter()));
-        let all = [&table::SYSCALLS[..], &i386::system_calls()].concat();
+        let all = [&table::SYSCALLS[..], &compat::I386.system_calls(), &compat::ARM.system_calls()].concat();
         let unknown: Vec<_> = listed.filter(|name| !all.iter().any(|(known, _)| known == *name)).collect();
         #[cfg(target_arch = "x86_64")]
         assert!(unknown.is_empty(), "misspelt: {unknown:?}");

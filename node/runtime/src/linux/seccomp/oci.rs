@@ -8,7 +8,7 @@ use registry_client::go_json::null_or;
 use serde::Deserialize;
 
 use super::super::LaunchError;
-use super::{Action, Compare, Condition, Profile, Rule, i386, table};
+use super::{Action, Compare, Condition, Profile, Rule, compat, table};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -75,7 +75,8 @@ pub fn parse(name: &str, text: &str, has: impl Fn(&str) -> bool) -> Result<Profi
     let entries: Vec<&Entry> = file.syscalls.iter().filter(|entry| applies(entry, &has)).collect();
     let default = action(&file.default_action, file.default_errno_ret).map_err(failed)?;
     let rules = self::rules(&entries, &table::SYSCALLS).map_err(failed)?;
-    let rules_32_bit = includes_i386(&file).then(|| self::rules(&entries, &i386::system_calls()).map_err(failed));
+    let rules_32_bit =
+        includes_32_bit(&file).then(|| self::rules(&entries, &compat::HOST.system_calls()).map_err(failed));
     Ok(Profile { name: name.to_owned(), default, rules, rules_32_bit: rules_32_bit.transpose()? })
 }
 
@@ -92,11 +93,11 @@ fn rules(entries: &[&Entry], system_calls: &[(&'static str, i64)]) -> Result<Vec
     Ok(rules)
 }
 
-/// Whether a profile is for 32-bit programs on x86_64 too.
-fn includes_i386(file: &ProfileFile) -> bool {
-    let native = file.arch_map.iter().filter(|entry| entry.architecture == "SCMP_ARCH_X86_64");
+/// Whether a profile is also for the 32-bit programs of this machine.
+fn includes_32_bit(file: &ProfileFile) -> bool {
+    let native = file.arch_map.iter().filter(|entry| entry.architecture == compat::HOST.parent);
     let mut all = file.architectures.iter().chain(native.flat_map(|entry| &entry.sub_architectures));
-    cfg!(target_arch = "x86_64") && all.any(|architecture| architecture == "SCMP_ARCH_X86")
+    all.any(|architecture| architecture == compat::HOST.name)
 }
 
 fn applies(entry: &Entry, has: impl Fn(&str) -> bool) -> bool {
@@ -174,9 +175,10 @@ mod tests {
             assert_eq!(profile.unwrap().rules_32_bit.map(|rules| rules[0].syscall), expected, "{architectures}");
         };
         check("", None);
-        check(r#""architectures":["SCMP_ARCH_X86_64","SCMP_ARCH_X86"],"#, Some(4));
-        check(r#""archMap":[{"architecture":"SCMP_ARCH_X86_64","subArchitectures":["SCMP_ARCH_X86"]}],"#, Some(4));
-        check(r#""archMap":[{"architecture":"SCMP_ARCH_AARCH64","subArchitectures":["SCMP_ARCH_X86"]}],"#, None);
+        let compat::Architecture { name, parent, .. } = compat::HOST;
+        check(&format!(r#""architectures":["{parent}","{name}"],"#), Some(4));
+        check(&format!(r#""archMap":[{{"architecture":"{parent}","subArchitectures":["{name}"]}}],"#), Some(4));
+        check(&format!(r#""archMap":[{{"architecture":"SCMP_ARCH_S390X","subArchitectures":["{name}"]}}],"#), None);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompRule, sock_filter,
 };
 
-use super::{Action, Compare, Condition, Profile, Rule};
+use super::{Action, Compare, Condition, Profile, Rule, compat};
 
 /// Most instructions that the kernel accepts (`BPF_MAXINSNS`).
 const LENGTH_MAX: usize = 4096;
@@ -20,7 +20,7 @@ const LENGTH_MAX: usize = 4096;
 const NATIVE: u32 = 0xc000_003e;
 #[cfg(target_arch = "aarch64")]
 const NATIVE: u32 = 0xc000_00b7;
-const I386: u32 = 0x4000_0003;
+const COMPAT: u32 = compat::HOST.audit_number;
 
 /// Offsets in the kernel's `struct seccomp_data`.
 const SYSTEM_CALL: u32 = 0;
@@ -36,7 +36,7 @@ const RETURN: u16 = 0x06;
 /// Builds the program. It kills processes of an architecture without rules.
 pub(super) fn build(profile: &Profile) -> Result<BpfProgram, String> {
     let mut program = vec![instruction(LOAD, ARCHITECTURE)];
-    for (architecture, rules) in [(NATIVE, Some(&profile.rules)), (I386, profile.rules_32_bit.as_ref())] {
+    for (architecture, rules) in [(NATIVE, Some(&profile.rules)), (COMPAT, profile.rules_32_bit.as_ref())] {
         let Some(rules) = rules else { continue };
         program.extend(guarded(IF_EQUAL, architecture, true, part(rules, profile.default)?)?);
     }
@@ -186,7 +186,7 @@ mod tests {
     fn every_system_call_gets_the_action_of_its_rule() {
         for profile in [worker_profile(), default_profile(|_| false)] {
             let program = build(&profile).unwrap();
-            for (architecture, rules) in [(NATIVE, Some(&profile.rules)), (I386, profile.rules_32_bit.as_ref())] {
+            for (architecture, rules) in [(NATIVE, Some(&profile.rules)), (COMPAT, profile.rules_32_bit.as_ref())] {
                 let Some(rules) = rules else { continue };
                 // The last two are a call of the x32 ABI and the largest number.
                 for number in (0..1024).chain([0x4000_0001, u32::MAX]) {
@@ -230,10 +230,13 @@ mod tests {
         check(6, 8, default);
         check(6, (1 << 32) + 1, Action::Allow);
 
-        assert_eq!(run(&program, I386, 2, 0), result(Action::KillProcess).k);
+        assert_eq!(run(&program, COMPAT, 2, 0), result(Action::KillProcess).k);
         profile.rules_32_bit = Some(vec![rule(4, &[], Action::Allow)]);
         let program = build(&profile).unwrap();
-        assert_eq!([2, 4].map(|number| run(&program, I386, number, 0)), [default, Action::Allow].map(|a| result(a).k));
+        assert_eq!(
+            [2, 4].map(|number| run(&program, COMPAT, number, 0)),
+            [default, Action::Allow].map(|a| result(a).k)
+        );
         assert_eq!(run(&program, NATIVE, 2, 0), result(Action::Allow).k);
     }
 }

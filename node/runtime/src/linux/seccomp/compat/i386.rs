@@ -1,10 +1,6 @@
-//! System calls of 32-bit programs on x86_64, which have the numbers of i386.
+//! The system calls of i386.
 
-use super::table;
-
-/// Names in the order of their numbers, from 0; `-` where there is none. Later system calls have the same numbers as on
-/// every architecture.
-const NAMES: &str = "\
+pub(super) const NAMES: &str = "\
     restart_syscall exit fork read write open close waitpid creat link unlink execve chdir time mknod chmod lchown \
     break oldstat lseek getpid mount umount setuid getuid stime ptrace alarm oldfstat pause utime stty gtty access \
     nice ftime sync kill rename mkdir rmdir dup pipe times prof brk setgid getgid signal geteuid getegid acct \
@@ -47,27 +43,3 @@ const NAMES: &str = "\
     io_uring_register open_tree move_mount fsopen fsconfig fsmount fspick pidfd_open clone3 close_range openat2 \
     pidfd_getfd faccessat2 process_madvise epoll_pwait2 mount_setattr quotactl_fd landlock_create_ruleset \
     landlock_add_rule landlock_restrict_self memfd_secret process_mrelease futex_waitv set_mempolicy_home_node";
-
-/// Returns names and numbers.
-pub(super) fn system_calls() -> Vec<(&'static str, i64)> {
-    (0..)
-        .zip(NAMES.split(' '))
-        .filter(|(_, name)| *name != "-")
-        .map(|(number, name)| (name, number))
-        .chain(table::RECENT)
-        .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_have_the_numbers_of_the_kernel() {
-        let all = system_calls();
-        let number = |wanted: &str| all.iter().find(|(name, _)| *name == wanted).map(|(_, number)| *number);
-        let known = [("exit", 1), ("mount", 21), ("socketcall", 102), ("clone", 120), ("clone3", 435), ("mseal", 462)];
-        known.iter().for_each(|(name, expected)| assert_eq!(number(name), Some(*expected), "{name}"));
-        assert_eq!(all.iter().filter(|(name, _)| *name == "set_mempolicy_home_node").count(), 1);
-    }
-}
