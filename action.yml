@@ -4,7 +4,15 @@ branding: {icon: anchor, color: blue}
 
 inputs:
   run:
-    description: Bash commands to run against the cluster. Without them, Bireme is only installed.
+    description: Bash commands to run against the cluster. Without them, and without cluster or save, Bireme is only installed.
+  cluster:
+    description: >-
+      For jobs with several steps. With start, the cluster keeps running and later steps get its KUBECONFIG.
+      With stop, its report is written and it is removed.
+  from:
+    description: File of a prepared cluster to start from
+  save:
+    description: File to save the cluster to at the end
   manifests:
     description: Files, directories, kustomizations and Helm charts to deploy, one per line
   values:
@@ -39,6 +47,7 @@ runs:
   steps:
   # Inputs reach the scripts as variables, so that no shell ever reads them as code.
   - name: Install Bireme
+    if: inputs.cluster != 'stop'
     shell: bash
     run: '"$GITHUB_ACTION_PATH/packaging/action/install.sh"'
     env:
@@ -47,11 +56,14 @@ runs:
       INPUT_VERSION: ${{ inputs.version }}
       INPUT_URL: ${{ inputs.url }}
   - name: Run bireme ci
-    if: inputs.run != ''
+    if: inputs.run != '' || inputs.cluster != '' || inputs.save != ''
     shell: bash
     run: '"$GITHUB_ACTION_PATH/packaging/action/run.sh"'
     env:
       INPUT_RUN: ${{ inputs.run }}
+      INPUT_CLUSTER: ${{ inputs.cluster }}
+      INPUT_FROM: ${{ inputs.from }}
+      INPUT_SAVE: ${{ inputs.save }}
       INPUT_MANIFESTS: ${{ inputs.manifests }}
       INPUT_VALUES: ${{ inputs.values }}
       INPUT_SET: ${{ inputs.set }}

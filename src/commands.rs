@@ -18,6 +18,7 @@ pub(crate) mod dashboard;
 pub(crate) mod net;
 pub(crate) mod why;
 pub(crate) mod build;
+pub(crate) mod dev;
 pub(crate) mod wasm;
 pub(crate) mod plugin;
 pub(crate) mod image;

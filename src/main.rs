@@ -44,9 +44,14 @@ fn run() -> anyhow::Result<ExitCode> {
         Some(roles::cni::ROLE) => return roles::cni::run(),
         _ => {}
     }
-    let privileges = Privileges::detect();
-    let outcome = match Arguments::from_command_line().command {
+    run_command(Arguments::from_command_line().command, Privileges::detect())
+}
+
+/// Runs a command that a user has typed.
+fn run_command(command: Command, privileges: Privileges) -> anyhow::Result<ExitCode> {
+    let outcome = match command {
         Command::Ci(ci) => return Ok(single_threaded_runtime()?.block_on(commands::ci::run(&ci, privileges))),
+        Command::Dev(dev) => single_threaded_runtime()?.block_on(commands::dev::run(&dev, privileges)),
         Command::Upgrade(upgrade) => {
             return single_threaded_runtime()?.block_on(commands::upgrade::run(&upgrade, privileges));
         }

@@ -71,6 +71,7 @@ mod ruleset_repair;
 pub(crate) mod registry;
 pub(crate) mod registry_login;
 pub(crate) mod wasm_compiler;
+pub(crate) mod wit_packages;
 pub(crate) mod cri;
 pub(crate) mod docker;
 mod docker_volumes;

@@ -8,3 +8,4 @@ mod kubeconfig;
 mod mounted_disks;
 mod objects;
 mod up_failures;
+mod workflows;

@@ -4,6 +4,7 @@ mod admission;
 mod cases;
 mod cloud;
 mod controller;
+mod filters;
 mod policies;
 mod scheduler;
 mod signatures;

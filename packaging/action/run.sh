@@ -12,6 +12,8 @@ add() {
     done <<< "$2"
 }
 
+add --from "$INPUT_FROM"
+add --save "$INPUT_SAVE"
 add --manifests "$INPUT_MANIFESTS"
 add --values "$INPUT_VALUES"
 add --set "$INPUT_SET"
@@ -36,4 +38,17 @@ if [ "$(id -u)" -ne 0 ]; then
     options+=(--user)
 fi
 
-exec "${as_root[@]}" bireme ci "${options[@]}" -- bash -e -o pipefail -c "$INPUT_RUN"
+# Jobs of a self-hosted runner can share a machine, but not this directory.
+name=$(printf %s "$RUNNER_TEMP" | sha256sum | cut -c 1-16)
+case $INPUT_CLUSTER in
+    '') exec "${as_root[@]}" bireme ci "${options[@]}" -- bash -e -o pipefail -c "$INPUT_RUN" ;;
+    stop) exec bireme ci stop --name "$name" --report "$INPUT_REPORT" ;;
+    start) exports=$("${as_root[@]}" bireme ci start --name "$name" "${options[@]}") ;;
+    *) echo "error: the input cluster must be start or stop" >&2 && exit 125 ;;
+esac
+
+eval "$exports"
+while IFS=' =' read -r _ variable _; do
+    echo "$variable=${!variable}" >> "$GITHUB_ENV"
+done <<< "$exports"
+exec bash -e -o pipefail -c "$INPUT_RUN"

@@ -18,7 +18,7 @@ use crate::roles::settings::default_data_dir;
 use engine::Connection;
 
 /// Names of the file that is built by default, in order.
-const DOCKERFILES: [&str; 3] = ["Dockerfile", "dockerfile", "Containerfile"];
+pub(super) const DOCKERFILES: [&str; 3] = ["Dockerfile", "dockerfile", "Containerfile"];
 
 /// Runs the command.
 pub(crate) async fn run(options: &BuildImage, privileges: Privileges) -> anyhow::Result<()> {

@@ -7,8 +7,10 @@ mod builds;
 mod charts;
 mod command;
 mod deploy;
+mod detached;
 mod images;
 mod manifests;
+mod prepared;
 mod pull_policy;
 mod readiness;
 mod report;
@@ -23,17 +25,20 @@ use std::time::Instant;
 
 use anyhow::Context;
 use cli::Client;
-use cli::arguments::{Ci, Target, Up};
+use cli::arguments::{Ci, CiCommand, CiStep, Target, Up};
 use cli::progress::Progress;
 use runtime_contract::privileges::Privileges;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::roles::docker::default_socket;
-use crate::roles::settings::resolve;
+use crate::roles::settings::{Settings, resolve};
 use crate::roles::up::Cluster;
 use account::Account;
 use command::ClusterAccess;
 use deploy::{Deployer, Inputs};
+use detached::Detached;
+use prepared::Site;
+pub(super) use readiness::pod_problems;
 use report::{Report, ReportDirectory};
 
 /// Exit code for every failure that is not the command's: that of `docker run` and `git bisect run`.
@@ -41,17 +46,39 @@ const NOT_RUN: u8 = 125;
 /// Folder for a report that nobody has asked for, which is written after failures.
 const DEFAULT_REPORT: &str = "bireme-ci";
 
+/// The work between the start and the end of a cluster.
+enum Job<'a> {
+    /// A command, which is empty if the cluster is only saved.
+    Command(&'a [String]),
+    /// The later steps of a pipeline, until `ci stop`.
+    Detached(Detached),
+}
+
 /// Runs the command. Returns its exit code.
-pub(crate) async fn run(options: &Ci, privileges: Privileges) -> ExitCode {
-    let code = Box::pin(run_with_cluster(options, privileges)).await.unwrap_or_else(|error| {
+pub(crate) async fn run(arguments: &CiCommand, privileges: Privileges) -> ExitCode {
+    let outcome = async {
+        let (options, mut job) = match &arguments.step {
+            None => (&arguments.options, Job::Command(&arguments.command)),
+            Some(CiStep::Start(_)) if !detached::is_background() => return detached::start().await,
+            Some(CiStep::Start(start)) => (&start.options, Job::Detached(Detached::new(&start.name)?)),
+            Some(CiStep::Stop(stop)) => return detached::stop(stop).await,
+        };
+
+        let outcome = Box::pin(run_with_cluster(options, &mut job, privileges)).await;
+        if let Job::Detached(detached) = job {
+            detached.finish(&outcome).await;
+        }
+        outcome
+    };
+
+    ExitCode::from(Box::pin(outcome).await.unwrap_or_else(|error| {
         // If standard error is closed, the exit code still reports the failure.
         writeln!(std::io::stderr(), "error: {error:#}").unwrap_or_default();
         NOT_RUN
-    });
-    ExitCode::from(code)
+    }))
 }
 
-async fn run_with_cluster(options: &Ci, privileges: Privileges) -> anyhow::Result<u8> {
+async fn run_with_cluster(options: &Ci, job: &mut Job<'_>, privileges: Privileges) -> anyhow::Result<u8> {
     // Mistakes in flags and files are found before anything starts.
     let account = match &options.user {
         Some(user) => Account::find(user.as_deref(), privileges).context("--user")?,
@@ -59,55 +86,86 @@ async fn run_with_cluster(options: &Ci, privileges: Privileges) -> anyhow::Resul
     };
     let progress = Progress::new();
     let inputs = Inputs::read(options, &account, &progress).await?;
-    let docker = options.docker || !options.builds.is_empty();
-    let mut settings = resolve(
-        &Up { docker, rootless: options.rootless.clone(), ..Up::ephemeral(options.config.clone(), options.nodes) },
-        privileges,
-    )?;
+    let mut settings = settings(options, &inputs, privileges)?;
     let mut access = ClusterAccess::prepare(&account, &mut settings)?;
 
     let mut report = Report::default();
     let mut cluster = report.record("cluster", Box::pin(Cluster::start(&settings, &progress))).await?;
     let (kubeconfig, instance, logs) = (cluster.kubeconfig.clone(), cluster.instance.clone(), cluster.logs());
+    let site = Site::new(&cluster, &settings)?;
 
     let work = async {
         let mut interrupt = signal(SignalKind::interrupt())?;
         access.open(&kubeconfig, settings.docker.as_ref().map(|docker| docker.host(&instance)))?;
-        let deployer = Deployer {
-            options,
-            client: connect(&kubeconfig).await?,
-            node: &settings.node_name,
-            build_socket: default_socket(&instance),
-            access: &access,
-            progress: &progress,
-        };
+        let client = connect(&kubeconfig).await?;
+        let build_socket = default_socket(&instance);
+        let deployer = Deployer { options, client, site: &site, build_socket, access: &access, progress: &progress };
         tokio::select! {
-            deployed = deployer.deploy(inputs, &mut report) => deployed?,
+            deployed = Box::pin(deployer.deploy(inputs, &mut report)) => deployed?,
             _ = interrupt.recv() => anyhow::bail!("interrupted"),
         }
 
-        // From here on, the terminal interrupts the command, which may clean up and choose its exit code.
-        let (name, started) = (options.command.join(" "), Instant::now());
-        let status = command::run(&options.command, &access).await;
-        let status = status.inspect_err(|error| report.add(&name, started, Some(format!("{error:#}"))))?;
-        report.add(&name, started, (!status.success()).then(|| status.to_string()));
-        Ok(command::exit_code(status).unwrap_or(NOT_RUN))
+        let code = job.run(&access, &mut report).await?;
+        if let Some(path) = options.save.as_deref().filter(|_| code == 0) {
+            let saved =
+                deployer.step("saving the cluster", Box::pin(prepared::save(&deployer.client, &site, path, &account)));
+            report
+                .record("save", saved)
+                .await
+                .with_context(|| format!("cannot save the cluster to {}", path.display()))?;
+        }
+        Ok(code)
     };
     let outcome = tokio::select! {
         outcome = Box::pin(work) => outcome,
         error = cluster.wait_for_failure() => Err(error.context("the cluster has failed")),
     };
 
-    let has_failed = !matches!(outcome, Ok(0));
-    if let Some(path) = options.report.as_deref().or(has_failed.then_some(Path::new(DEFAULT_REPORT))) {
+    let (requested, needs_logs) = match job {
+        Job::Command(_) => (None, !matches!(outcome, Ok(0))),
+        // The result of the other steps is unknown here.
+        Job::Detached(detached) => (detached.wait_for_stop(&account).await, true),
+    };
+    let path = requested.as_deref().or(options.report.as_deref());
+    if let Some(path) = path.or(needs_logs.then_some(Path::new(DEFAULT_REPORT))) {
         let directory = ReportDirectory { path, owner: &account };
-        write_report(&report, &directory, &kubeconfig, has_failed.then_some(&*logs), &progress).await;
+        write_report(&report, &directory, &kubeconfig, needs_logs.then_some(&*logs), &progress).await;
     }
 
     let step = progress.step("removing the cluster");
     cluster.stop().await?;
     step.done("");
     outcome
+}
+
+fn settings(options: &Ci, inputs: &Inputs, privileges: Privileges) -> anyhow::Result<Settings> {
+    let saved_nodes = inputs.saved_nodes();
+    let up = Up::ephemeral(options.config.clone(), saved_nodes.filter(|_| options.nodes == 1).unwrap_or(options.nodes));
+    let docker = options.docker || !options.builds.is_empty();
+    let settings = resolve(&Up { docker, rootless: options.rootless.clone(), ..up }, privileges)?;
+
+    if let Some(saved) = saved_nodes.filter(|saved| *saved > settings.nodes) {
+        anyhow::bail!("the prepared cluster needs at least {saved} nodes");
+    }
+    Ok(settings)
+}
+
+impl Job<'_> {
+    /// Does the work, and returns its exit code.
+    async fn run(&mut self, access: &ClusterAccess<'_>, report: &mut Report) -> anyhow::Result<u8> {
+        let words = match self {
+            Self::Command([]) => return Ok(0),
+            Self::Command(words) => words,
+            Self::Detached(detached) => return detached.serve(access).await.map(|()| 0),
+        };
+
+        // From here on, the terminal interrupts the command, which may clean up and choose its exit code.
+        let (name, started) = (words.join(" "), Instant::now());
+        let status = command::run(words, access).await;
+        let status = status.inspect_err(|error| report.add(&name, started, Some(format!("{error:#}"))))?;
+        report.add(&name, started, (!status.success()).then(|| status.to_string()));
+        Ok(command::exit_code(status).unwrap_or(NOT_RUN))
+    }
 }
 
 async fn connect(kubeconfig: &Path) -> anyhow::Result<Client> {

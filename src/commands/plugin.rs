@@ -5,7 +5,9 @@ mod bench;
 mod cloud_case;
 mod controller_case;
 mod difference;
+mod filter_case;
 mod history;
+mod local_filter;
 mod new;
 mod replay;
 mod replay_admission;
@@ -17,11 +19,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context;
-use cli::arguments::{Plugin, PluginCommand};
+use cli::arguments::{Plugin, PluginCommand, Push};
 use plugins::{FixedObjects, LocalPlugin};
 
 use super::wasm;
 use crate::roles::child::OWN_BINARY;
+use crate::roles::wit_packages;
 pub(crate) use replay::run as replay;
 
 /// Runs the command.
@@ -31,9 +34,25 @@ pub(crate) fn run(plugin: &Plugin) -> anyhow::Result<ExitCode> {
         PluginCommand::Build(options) => wasm::build(options),
         PluginCommand::Test(options) => test::run(options),
         PluginCommand::Bench(options) => bench::run(options),
-        PluginCommand::Push(options) => wasm::push(options),
+        PluginCommand::Push(options) => push(options),
+        PluginCommand::Wit { output } => wit_packages::write_archive(output).map(|()| ExitCode::SUCCESS),
         PluginCommand::Replay(_) => anyhow::bail!("`plugin replay` needs a cluster"),
     }
+}
+
+/// Pushes a component, unless no cluster could load it.
+fn push(options: &Push) -> anyhow::Result<ExitCode> {
+    let file = options.file.display();
+    let artifact = ::wasm::inspect(&std::fs::read(&options.file).with_context(|| format!("cannot read {file}"))?)?;
+    if !artifact.is_filter() {
+        ::wasm::plugins::world_of(&artifact).with_context(|| format!("{file} is not a plugin"))?;
+    }
+
+    let code = wasm::push(options)?;
+    let note =
+        "note: a cluster does not pull a tag again. To replace a running version, use the reference with the digest.";
+    cli::progress::Progress::new().print_line(note);
+    Ok(code)
 }
 
 /// Runs work on a component in a process of its own. Its compiled code is forgotten afterwards.

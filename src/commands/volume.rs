@@ -1,7 +1,7 @@
 //! `volume`: lists backups, restores volumes from them, and moves volumes between nodes.
 
 mod claims;
-mod objects;
+pub(super) mod objects;
 mod placement;
 mod restore;
 mod selection;

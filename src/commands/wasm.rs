@@ -19,14 +19,15 @@ mod watch;
 use std::process::ExitCode;
 
 pub(crate) use artifact::{kept_dir, pull, stored_login};
-pub(crate) use build::run as build;
+pub(crate) use build::{rebuild, run as build};
 use cli::arguments::{Wasm, WasmCommand};
 pub(crate) use grants::fetch_report as fetch_access_report;
 pub(crate) use new::{NewProject, create as create_project, name as project_name};
 pub(crate) use push::run as push;
 use runtime_contract::privileges::Privileges;
-pub(crate) use samples::SampleKind;
+pub(crate) use samples::{SampleKind, filter_manifest};
 pub(crate) use spin_app::{manifest_path as spin_manifest_path, write_archive as write_spin_archive};
+pub(crate) use watch::Watcher;
 
 /// Runs the command. The exit code of `wasm run` is that of the program.
 pub(crate) fn run(wasm: &Wasm, privileges: Privileges) -> anyhow::Result<ExitCode> {

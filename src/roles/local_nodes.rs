@@ -21,6 +21,11 @@ use super::up::Cluster;
 /// Lifetime of the token with which the nodes join, in seconds.
 const TOKEN_LIFE: i64 = 600;
 
+/// Returns the name of a further node. The first of them has the number 2.
+pub(super) fn name(first: &str, number: u8) -> String {
+    format!("{first}-{number}")
+}
+
 /// Network of a node that shares its machine with others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LocalNode {
@@ -63,7 +68,7 @@ pub(crate) async fn start(
         let settings = Settings {
             parts: Parts::Node,
             nodes: 1,
-            node_name: format!("{}-{number}", settings.node_name),
+            node_name: name(&settings.node_name, number),
             data_dir: data_dir.into(),
             local_node: Some(LocalNode { address: bridge.address(number).into(), namespace: Some(namespace) }),
             join_target: Some(join_target.clone()),

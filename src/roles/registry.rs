@@ -112,6 +112,11 @@ impl RegistrySettings {
             upload_timeout: UPLOAD_TIMEOUT,
             hosts: self.names.clone(),
         };
+        // A full disk must not keep the node from starting.
+        if let Err(error) = super::wit_packages::publish(&store) {
+            tracing::warn!(error = format!("{error:#}"), "cannot add the WIT packages to the registry");
+        }
+
         let registry = Registry::start(config, store).await;
         let registry = registry.with_context(|| format!("registry: cannot listen on {}", self.listen))?;
         tracing::info!(address = %registry.address(), "serving the registry");

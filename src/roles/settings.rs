@@ -1,6 +1,9 @@
 //! Settings of `up`, `server` and `node`. Flags win over environment variables (both by clap), which win over the file.
 //! Everything is validated before anything starts.
 
+mod file;
+mod kind;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
@@ -45,6 +48,9 @@ struct ConfigFile {
     /// The whole file, for full backups.
     #[serde(skip)]
     text: String,
+    /// The number of nodes, which only a file of kind has.
+    #[serde(skip)]
+    nodes: Option<u8>,
     api_version: String,
     kind: String,
     data_dir: Option<PathBuf>,
@@ -214,7 +220,7 @@ const LISTEN_EVERYWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPE
 pub(crate) fn resolve_server(flags: &Server, privileges: Privileges) -> anyhow::Result<Settings> {
     let Server { cluster_init, join, data_dir, listen, address, tls_san, kubeconfig, config } = flags.clone();
     // Other machines must reach the server, unless another address is configured.
-    let file = config.as_deref().map(read).transpose()?;
+    let file = config.as_deref().map(file::read).transpose()?;
     let listen = listen.or(file.and_then(|file| file.listen)).unwrap_or(LISTEN_EVERYWHERE);
     let node_name = Some(String::new());
     let up =
@@ -248,9 +254,11 @@ pub(crate) fn resolve_node(flags: &Node, privileges: Privileges) -> anyhow::Resu
 }
 
 pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Settings> {
-    let file = flags.config.as_deref().map(read).transpose()?;
+    let file = flags.config.as_deref().map(file::read).transpose()?;
     let file = file.as_ref();
     let privileges = mode(flags, privileges)?;
+    let nodes = file.and_then(|file| file.nodes).filter(|_| flags.nodes == 1).unwrap_or(flags.nodes);
+    let flags = &Up { nodes, ..flags.clone() };
     check_flags(flags, file, privileges)?;
     let join_target = join_target(&flags.join);
     let data_dir = match flags.data_dir.clone().or_else(|| file?.data_dir.clone()) {
@@ -258,13 +266,8 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         Some(dir) => dir,
         None => default_data_dir(privileges)?,
     };
-    let default_listen = match () {
-        () if flags.ephemeral => SocketAddr::new(LISTEN.ip(), 0),
-        // The other members must reach this one.
-        () if join_target.is_some() || member_join::has_joined(&data_dir) => LISTEN_EVERYWHERE,
-        () => LISTEN,
-    };
-    let listen = flags.listen.or_else(|| file?.listen).unwrap_or(default_listen);
+    let is_member = join_target.is_some() || member_join::has_joined(&data_dir);
+    let listen = flags.listen.or_else(|| file?.listen).unwrap_or(default_listen(flags.ephemeral, is_member));
     let registry = file.and_then(|file| file.registry.clone());
     check_code_sharing(file)?;
     let cri = file.and_then(|file| file.cri.clone());
@@ -316,6 +319,15 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         join_target,
         parts: Parts::All,
     })
+}
+
+fn default_listen(is_ephemeral: bool, is_member: bool) -> SocketAddr {
+    match () {
+        () if is_ephemeral => SocketAddr::new(LISTEN.ip(), 0),
+        // The other members must reach this one.
+        () if is_member => LISTEN_EVERYWHERE,
+        () => LISTEN,
+    }
 }
 
 /// Resolves `runtime`, which excludes the settings of the built-in runtime.
@@ -387,6 +399,7 @@ fn check_flags(flags: &Up, file: Option<&ConfigFile>, privileges: Privileges) ->
         !flags.ephemeral || flags.join.join.is_empty(),
         "--ephemeral cannot be combined with --join: a control-plane node must keep its data",
     );
+    anyhow::ensure!(flags.nodes == 1 || flags.ephemeral, "several nodes on one machine need --ephemeral");
     anyhow::ensure!(
         flags.nodes == 1 || privileges == Privileges::Root,
         "--nodes {} needs root: each node gets its own network namespace",
@@ -444,24 +457,6 @@ pub(crate) fn read_keys(path: Option<&Path>) -> anyhow::Result<EncryptionKeys> {
     let Some(path) = path else { return Ok(EncryptionKeys::none()) };
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     EncryptionKeys::parse(&text).with_context(|| format!("cannot use {}", path.display()))
-}
-
-fn read(path: &Path) -> anyhow::Result<ConfigFile> {
-    let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let is_empty = api_wire::yaml::read_documents(&text).is_ok_and(|documents| documents.is_empty());
-    anyhow::ensure!(!is_empty, "{} is empty: it needs apiVersion: {API_VERSION} and kind: {KIND}", path.display());
-    let file: ConfigFile = api_wire::yaml::read_config(&text).with_context(|| {
-        let hint = cli::manifest::no_break_space_hint(&text).map(|hint| format!(" ({hint})")).unwrap_or_default();
-        format!("{} is not a valid configuration{hint}", path.display())
-    })?;
-    anyhow::ensure!(
-        file.api_version == API_VERSION && file.kind == KIND,
-        "{} is {} {}: expected apiVersion {API_VERSION} and kind {KIND}",
-        path.display(),
-        file.api_version,
-        file.kind,
-    );
-    Ok(ConfigFile { text: String::from_utf8_lossy(&text).into_owned(), ..file })
 }
 
 /// Returns the host name in lower case, as Kubernetes requires for the name of a Node.

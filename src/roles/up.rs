@@ -364,6 +364,13 @@ impl Cluster {
         Ok(())
     }
 
+    /// Returns the names and instances of the nodes on this machine. `first` is the name of the first one.
+    pub(crate) fn nodes<'a>(&'a self, first: &'a str) -> impl Iterator<Item = (String, &'a Instance)> {
+        let others =
+            (2..).zip(&self.others).map(move |(number, node)| (local_nodes::name(first, number), &node.instance));
+        std::iter::once((first.to_owned(), &self.instance)).chain(others)
+    }
+
     /// Names and paths of the logs of all processes.
     pub(crate) fn logs(&self) -> Vec<(String, PathBuf)> {
         let own = ["server.log", "node.log"].map(|name| (name.to_owned(), self.instance.data.join(name)));

@@ -145,17 +145,7 @@ spec:
 /// A Gateway of the built-in class has a route to the Linux pod, and one for gRPC to the Wasm pod.
 fn serve_gateway(cluster: &mut Cluster) {
     let kubectl = cluster.kubectl();
-    kubectl.create(
-        &[
-            definition("gatewayclasses", "GatewayClass", "Cluster", "v1"),
-            definition("gateways", "Gateway", "Namespaced", "v1"),
-            definition("httproutes", "HTTPRoute", "Namespaced", "v1"),
-            definition("grpcroutes", "GRPCRoute", "Namespaced", "v1"),
-            definition("backendtlspolicies", "BackendTLSPolicy", "Namespaced", "v1"),
-            definition("referencegrants", "ReferenceGrant", "Namespaced", "v1beta1"),
-        ]
-        .concat(),
-    );
+    kubectl.create(&gateway_definitions());
     wait_for_field(
         cluster,
         &kubectl,
@@ -394,4 +384,17 @@ fn get(certificate: &[u8], path: &str) -> std::io::Result<String> {
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     Ok(response)
+}
+
+/// The CRDs of the Gateway API, without their schemas.
+pub(crate) fn gateway_definitions() -> String {
+    [
+        definition("gatewayclasses", "GatewayClass", "Cluster", "v1"),
+        definition("gateways", "Gateway", "Namespaced", "v1"),
+        definition("httproutes", "HTTPRoute", "Namespaced", "v1"),
+        definition("grpcroutes", "GRPCRoute", "Namespaced", "v1"),
+        definition("backendtlspolicies", "BackendTLSPolicy", "Namespaced", "v1"),
+        definition("referencegrants", "ReferenceGrant", "Namespaced", "v1beta1"),
+    ]
+    .concat()
 }

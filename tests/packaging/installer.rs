@@ -66,6 +66,8 @@ impl Release {
         shell.envs(step["env"].as_object().unwrap().iter().map(|(name, expression)| (name, evaluate(expression))));
         shell.env("GITHUB_ACTION_PATH", repository("")).env("GITHUB_SERVER_URL", &self.url);
         shell.env("GITHUB_PATH", self.path("path")).env("RUNNER_TEMP", self.folder.path()).env("no_proxy", "*");
+        let exported = fs::read_to_string(self.path("env")).unwrap_or_default();
+        shell.env("GITHUB_ENV", self.path("env")).envs(exported.lines().filter_map(|line| line.split_once('=')));
         shell.env("PATH", added + &std::env::var("PATH").unwrap()).output().unwrap()
     }
 }
@@ -123,4 +125,15 @@ fn the_action_installs_its_own_version_and_runs_commands_against_a_cluster() {
     assert_eq!(output.status.code(), Some(7), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stdout).ends_with("secret/one\nsecret/two\n"), "{output:?}");
     assert!(release.path("bireme-ci/junit.xml").is_file());
+
+    let started = release.run_step(1, &[("cluster", "start"), ("manifests", "one.yaml")]);
+    let exported = fs::read_to_string(release.path("env")).unwrap_or_default();
+    let later =
+        Command::new(BIREME).args(["get", "secret/one"]).envs(exported.trim().split_once('=')).output().unwrap();
+    let stopped = release.run_step(1, &[("cluster", "stop"), ("report", "later")]);
+    assert!(
+        [&started, &later, &stopped].iter().all(|output| output.status.success()),
+        "{started:?} {later:?} {stopped:?}"
+    );
+    assert!(release.path("later/events.txt").is_file());
 }

@@ -44,6 +44,22 @@ fn plugins_in_c_work_as_printed_and_are_measured() {
 }
 
 #[test]
+fn the_tools_agree_with_a_cluster_and_need_no_template() {
+    let modules = tempfile::tempdir().unwrap();
+    for (name, export) in [("opa", "opa_malloc"), ("wapc", "__guest_call"), ("proxy", "proxy_abi_version_0_2_1")] {
+        let module = wat::parse_str(format!("(module (func (export \"{export}\")))")).unwrap();
+        std::fs::write(modules.path().join(format!("{name}.wasm")), module).unwrap();
+    }
+
+    let mut cluster = crate::docker::start(|_| "registry: {}\n".to_owned());
+    crate::docker::run(
+        &mut cluster,
+        ". $SCENARIOS/../plugins/tools.sh",
+        &[("MODULES", modules.path().to_str().unwrap())],
+    );
+}
+
+#[test]
 fn a_case_that_fails_says_what_differs() {
     let author = Author::new();
     make(&author, "c", "scheduler");

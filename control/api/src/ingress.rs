@@ -74,7 +74,7 @@ pub fn is_served(ingress: &Value, view: &View) -> bool {
 pub fn mentions(ingress: &Record, name: &str) -> bool {
     // The name of a Secret in an annotation may have spaces after it.
     ingress.body.contains(name)
-        && ['"', ' ', '\\'].into_iter().any(|end| ingress.body.contains(&format!("{name}{end}")))
+        && ['"', ' ', ',', '\\'].into_iter().any(|end| ingress.body.contains(&format!("{name}{end}")))
 }
 
 /// The paths of all rules of an Ingress, each with its host, which is empty for all hosts.

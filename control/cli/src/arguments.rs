@@ -16,6 +16,7 @@ mod wasm_build;
 mod build;
 mod certs;
 mod ci;
+mod dev;
 mod image;
 mod kubectl;
 mod net;
@@ -35,7 +36,8 @@ mod reference;
 pub use backup::{Backup, Restore};
 pub use build::BuildImage;
 pub use certs::{Certs, CertsCommand, Rotate};
-pub use ci::Ci;
+pub use ci::{Ci, CiCommand, CiStep, StartCi, StopCi};
+pub use dev::Dev;
 pub use image::{Export, Image, ImageCommand, Import, InspectImage, Login, Ls, PullImage, PushImage, Rm, Tag};
 pub use net::{Net, NetCommand, NetworkKind, NetworkObject, TraceConnection};
 pub use plugin::{BenchPlugin, NewPlugin, Plugin, PluginCommand, PluginKind, ReplayPlugin, TestPlugin};
@@ -87,7 +89,7 @@ pub enum Command {
     ///
     /// Exits with the exit code of the command, or with 125 if a file cannot be read, the cluster fails, an image cannot be
     /// loaded or built, the manifests do not become ready, or the command cannot be run.
-    Ci(Ci),
+    Ci(Box<CiCommand>),
 
     // Administration.
     /// Create, list and revoke the tokens that machines use to join the cluster
@@ -142,6 +144,11 @@ pub enum Command {
     ///
     /// Needs a cluster that was started with --docker. Prints the ID of the image.
     Build(BuildImage),
+    /// Build a project at each change, replace it in the cluster, and print its logs
+    ///
+    /// The project is a Wasm component, a Spin application, a plugin or a directory with a Dockerfile. After a failed
+    /// build, the previous version keeps running.
+    Dev(Dev),
     /// Create, build, inspect, run and push WebAssembly apps, and derive their grants
     Wasm(Wasm),
     /// Create, build, test and push control-plane plugins

@@ -147,7 +147,10 @@ async fn copy(stream: impl futures::AsyncBufRead) -> Result<()> {
 }
 
 /// Prints a log in whole lines, so that it can be mixed with others.
-async fn copy_lines(client: &Client, log: &Logs, has_prefix: bool) -> Result<()> {
+///
+/// # Errors
+/// When the server refuses, or the output cannot be written.
+pub async fn copy_lines(client: &Client, log: &Logs, has_prefix: bool) -> Result<()> {
     let container = log.container.as_deref().unwrap_or_default();
     let prefix = if has_prefix { format!("[pod/{}/{container}] ", log.pod) } else { String::new() };
     let mut stream = Box::pin(open(client, log).await?);

@@ -247,6 +247,11 @@ fn backend_problems(view: &View, ingress: &Value) -> Result<Vec<Problem>, Decode
         problems.extend(unusable_service(&service, port).map(|message| ("InvalidBackend", message)));
         problems.extend(settings::of_service(&service));
     }
+
+    let filters = api::ingress::annotations::Annotations::of(ingress).0.filters;
+    for name in filters.iter().filter(|name| view.find("", "services", namespace, name).is_none()) {
+        problems.insert(("ServiceNotFound", format!("Service {namespace}/{name} of an HTTP filter does not exist")));
+    }
     Ok(problems.into_iter().collect())
 }
 

@@ -26,6 +26,7 @@ mod pod;
 mod pod_certificate;
 mod pod_node;
 mod pod_security;
+pub mod preview;
 mod priority;
 mod quota;
 mod review;

@@ -13,7 +13,7 @@ mod priority_classes;
 mod roles;
 mod service_addresses;
 pub(crate) mod service_range;
-mod storage_class;
+pub(crate) mod storage_class;
 
 use std::net::{IpAddr, SocketAddr};
 

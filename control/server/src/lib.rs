@@ -89,7 +89,7 @@ mod http_client;
 mod remote_tls;
 mod aggregation;
 
-pub use admit::machine_id_of_key;
+pub use admit::{machine_id_of_key, preview};
 pub use bind::BoundServer;
 pub use components::{Component, ComponentsGuard};
 pub use config::{ServerConfig, StartError};

@@ -118,6 +118,17 @@ impl Backend {
         Ok(Self { service: key, port_name, protocol, tls: None, is_on_demand, endpoints, error: None })
     }
 
+    /// The backend of an HTTP filter: the first port of its Service. One that no request can reach says why.
+    pub(crate) fn of_filter(services: &Services, namespace: &str, name: &str) -> Self {
+        let service = (namespace.to_owned(), name.to_owned());
+        let first = services.get(&service).and_then(|(service, _)| service.spec.as_ref()?.ports.as_ref()?.first());
+
+        match Self::of_service(services, namespace, name, &Port::Number(first.map_or(80, |port| port.port))) {
+            Ok(backend) => Self { protocol: BackendProtocol::H2c, ..backend },
+            Err(error) => Self { service, error: Some(error), ..Self::default() },
+        }
+    }
+
     /// An endpoint for a request: of two random ones, that with fewer requests. `tried` are those that have failed.
     #[must_use]
     pub(crate) fn choose(&self, tried: &[SocketAddr]) -> Option<&Endpoint> {

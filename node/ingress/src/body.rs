@@ -87,6 +87,8 @@ impl Progress {
 enum Source {
     Client(Incoming),
     Copy(CopiedBody),
+    /// A response on its way through a filter.
+    Response(Box<ResponseBody>),
 }
 
 /// The body of a request. The default is empty.
@@ -108,6 +110,14 @@ impl RequestBody {
         }
         let progress = Progress { has_length: inner.size_hint().exact().is_some(), ..Progress::default() };
         Self { source: Some(Source::Client(inner)), left: max, progress: Some(Arc::new(progress)), copies: Vec::new() }
+    }
+
+    /// Passes the body of a response on to a filter.
+    pub(crate) fn of_response(body: ResponseBody) -> Self {
+        if body.is_end_stream() {
+            return Self::default();
+        }
+        Self { source: Some(Source::Response(Box::new(body))), progress: Some(Arc::default()), ..Self::default() }
     }
 
     /// A copy, which gets each part when this body is read.
@@ -151,6 +161,7 @@ impl Body for RequestBody {
                 ready!(polled).transpose()?
             }
             Some(Source::Copy(body)) => ready!(body.poll(context)).transpose()?,
+            Some(Source::Response(body)) => ready!(Pin::new(&mut **body).poll_frame(context)).transpose()?,
         };
         let is_end = frame.as_ref().is_none_or(Frame::is_trailers) || this.is_end_stream();
         if let Some(progress) = &this.progress {
@@ -175,6 +186,7 @@ impl Body for RequestBody {
             None => true,
             Some(Source::Client(body)) => body.is_end_stream(),
             Some(Source::Copy(body)) => body.is_end_stream(),
+            Some(Source::Response(body)) => body.is_end_stream(),
         }
     }
 
@@ -183,6 +195,7 @@ impl Body for RequestBody {
             None => SizeHint::with_exact(0),
             Some(Source::Client(body)) => body.size_hint(),
             Some(Source::Copy(body)) => body.size_hint(),
+            Some(Source::Response(body)) => body.size_hint(),
         }
     }
 }
@@ -194,13 +207,20 @@ pub(crate) struct ActiveRequest {
     endpoint: Option<(Arc<Backend>, usize)>,
     begin: Instant,
     pub status: StatusCode,
-    /// Boxed, because few requests have one.
-    _permit: Option<Box<Permit>>,
+    is_counted: bool,
+    permit: Option<Arc<Permit>>,
 }
 
 impl ActiveRequest {
     pub(crate) fn new(rule: Arc<Rule>, begin: Instant, permit: Option<Permit>) -> Self {
-        Self { rule, endpoint: None, begin, status: StatusCode::BAD_GATEWAY, _permit: permit.map(Box::new) }
+        let permit = permit.map(Arc::new);
+        Self { rule, endpoint: None, begin, status: StatusCode::BAD_GATEWAY, is_counted: true, permit }
+    }
+
+    /// Returns a request that a filter makes for this one. It shares the permit, and is not counted.
+    pub(crate) fn inner(&self) -> Self {
+        let (rule, permit) = (Arc::clone(&self.rule), self.permit.clone());
+        Self { rule, endpoint: None, begin: self.begin, status: self.status, is_counted: false, permit }
     }
 
     /// Notes the endpoint that works on it, so that others are preferred meanwhile.
@@ -226,7 +246,9 @@ impl ActiveRequest {
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
         self.release();
-        self.rule.metrics.count(self.status, self.begin.elapsed());
+        if self.is_counted {
+            self.rule.metrics.count(self.status, self.begin.elapsed());
+        }
     }
 }
 

@@ -25,7 +25,7 @@ use crate::rule::{BackendRef, Rule};
 use crate::upstream::{Lease, Upstreams};
 
 /// Endpoints that are tried for one request.
-const ATTEMPTS_MAX: usize = 3;
+pub(crate) const ATTEMPTS_MAX: usize = 3;
 
 /// A request on its way to an endpoint.
 pub(crate) struct Forwarding<'a> {
@@ -126,6 +126,17 @@ impl Forwarding<'_> {
         }
     }
 
+    /// Turns the headers of a client into those for the backend.
+    pub(crate) fn prepare_headers(&self, parts: &mut Parts) {
+        let host = match parts.uri.authority() {
+            Some(authority) => HeaderValue::from_str(authority.as_str()).ok(),
+            None => parts.headers.get(HOST).cloned(),
+        };
+        headers::remove_misleading(&mut parts.headers, self.rule.has_strict_headers);
+        headers::prepare_request(parts, &host.unwrap_or(HeaderValue::from_static("")), self.client);
+        self.rule.request_headers.apply(&mut parts.headers);
+    }
+
     /// The request for the backend, and the client's side of an upgrade.
     fn prepare(
         &self,
@@ -135,13 +146,10 @@ impl Forwarding<'_> {
         backend: &Backend,
         upgrade: Option<HeaderValue>,
     ) -> (Request<RequestBody>, Option<OnUpgrade>) {
-        let host = match parts.uri.authority() {
-            Some(authority) => HeaderValue::from_str(authority.as_str()).ok(),
-            None => parts.headers.get(HOST).cloned(),
-        };
-        headers::remove_misleading(&mut parts.headers, self.rule.has_strict_headers);
-        headers::prepare_request(&mut parts, &host.unwrap_or(HeaderValue::from_static("")), self.client);
-        self.rule.request_headers.apply(&mut parts.headers);
+        // Filters get the final headers, and what they change stays.
+        if self.rule.filters.is_empty() {
+            self.prepare_headers(&mut parts);
+        }
         let path = path.or_else(|| parts.uri.path_and_query().cloned()).unwrap_or(PathAndQuery::from_static("/"));
         let is_http2 = matches!(backend.protocol, BackendProtocol::H2c | BackendProtocol::H2);
         if is_http2 {
@@ -202,7 +210,8 @@ impl Forwarding<'_> {
         connected.inspect_err(|error| tracing::debug!(%error, %address, "cannot connect to an endpoint")).ok()
     }
 
-    async fn send(&self, mut lease: Lease, request: Request<RequestBody>) -> Result<Reply, Failure> {
+    /// Sends a request over an open connection.
+    pub(crate) async fn send(&self, mut lease: Lease, request: Request<RequestBody>) -> Result<Reply, Failure> {
         let progress = request.body().progress();
         let begin = Instant::now();
         let deadline = self.deadline.within(begin, self.rule.backend_timeout);
@@ -237,7 +246,7 @@ impl Forwarding<'_> {
 }
 
 /// The explanation for a request that no endpoint has accepted. `is_bound` means that it may use only one.
-fn unavailable(backend: &Backend, tried: &[SocketAddr], is_bound: bool) -> String {
+pub(crate) fn unavailable(backend: &Backend, tried: &[SocketAddr], is_bound: bool) -> String {
     let (namespace, name) = &backend.service;
     let service = format!("the Service {namespace}/{name}");
     match &backend.error {

@@ -181,7 +181,7 @@ impl<'a> IngressRules<'a> {
             let matcher = match self.path_match(path, has_regex_paths) {
                 Some(matcher) => matcher,
                 // Otherwise its requests would go to a rule without the restriction.
-                None if rule.access.is_restricted() => {
+                None if rule.access.is_restricted() || !rule.filters.is_empty() => {
                     rule.access.is_refused = true;
                     literal_start(path_text(path))
                 }
@@ -291,6 +291,8 @@ impl<'a> IngressRules<'a> {
         let has_rules = hosts::of_rules(self.ingress).next().is_some();
         let rewrite_target = all.rewrite_of(path).filter(|_| has_rules).map(str::to_owned);
         let access = self.access(&all, of_host, path);
+        let filter = |name: &String| Arc::new(Backend::of_filter(&self.objects.services, self.namespace(), name));
+        let filters = all.filters.iter().map(filter).collect();
         let mut request_headers =
             request_headers(all.upstream_host, all.forwarded_prefix.filter(|_| rewrite_target.is_some()));
         request_headers.remove.extend(access.passwords.as_ref().map(|_| header::AUTHORIZATION));
@@ -318,6 +320,7 @@ impl<'a> IngressRules<'a> {
             body_max: all.body_max,
             timeouts: all.timeouts,
             affinity: all.affinity,
+            filters,
             backends: vec![BackendRef { weight: 1, backend: Some(backend), ..BackendRef::default() }],
             metrics: self.metrics.of(self.namespace(), json::text(self.ingress, "/metadata/name")),
             ..Rule::default()

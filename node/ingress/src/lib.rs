@@ -33,6 +33,7 @@ mod rate_limit;
 mod body;
 mod upstream;
 mod forward;
+mod filter;
 mod mirror;
 mod activity;
 mod request_target;

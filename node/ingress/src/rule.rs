@@ -57,6 +57,8 @@ pub struct Rule {
     pub affinity: Option<CookieAffinity>,
     /// The backends that share the requests.
     pub backends: Vec<BackendRef>,
+    /// The HTTP filters through which requests pass, in this order.
+    pub filters: Box<[Arc<Backend>]>,
     /// Another Ingress that takes a part of the requests.
     pub canary: Option<Canary>,
     /// Backends that get copies of the requests.
@@ -92,7 +94,8 @@ pub struct Mirror {
 impl Rule {
     /// Backends whose pods are started by requests.
     pub(crate) fn on_demand(&self) -> impl Iterator<Item = &Arc<Backend>> {
-        self.backends.iter().filter_map(|reference| reference.backend.as_ref()).filter(|backend| backend.is_on_demand)
+        let backends = self.backends.iter().filter_map(|reference| reference.backend.as_ref());
+        self.filters.iter().chain(backends).filter(|backend| backend.is_on_demand)
     }
 
     /// The Service whose pods must be started before a request can be served.

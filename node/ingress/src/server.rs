@@ -31,6 +31,7 @@ use crate::cors::CorsHeaders;
 use crate::credentials;
 use crate::deadline::Deadline;
 use crate::decision::{Decision, OwnResponse, decide};
+use crate::filter;
 use crate::forward::Forwarding;
 use crate::frontend_tls::{TlsSession, server_config};
 use crate::headers::{self, Client};
@@ -260,7 +261,11 @@ impl Server {
         let cors = CorsHeaders::of(&rule, &parts.headers);
         let forwarding = Forwarding { rule: &rule, upstreams: &self.upstreams, client, deadline };
         let active = ActiveRequest::new(Arc::clone(&rule), begin, permit);
-        let outcome = forwarding.run(parts, body, path, active).await;
+        let outcome = if rule.filters.is_empty() {
+            forwarding.run(parts, body, path, active).await
+        } else {
+            filter::run(&forwarding, parts, body, path, active).await
+        };
         let mut response = outcome.unwrap_or_else(|(status, text)| own_response(OwnResponse::new(status, text)));
         cors.add_to(response.headers_mut());
         response
@@ -290,7 +295,7 @@ async fn unauthorized(rule: &Arc<Rule>, request: &Parts, client: &Client) -> Opt
 }
 
 /// A response of the proxy itself.
-fn own_response(answer: OwnResponse) -> Response<ResponseBody> {
+pub(crate) fn own_response(answer: OwnResponse) -> Response<ResponseBody> {
     let OwnResponse { status, headers, text, rule } = answer;
     if let Some(rule) = rule {
         let mut request = ActiveRequest::new(rule, Instant::now(), None);

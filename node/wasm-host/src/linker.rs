@@ -34,6 +34,7 @@ pub fn component_linker(engine: &Engine) -> wasmtime::Result<component::Linker<C
     if Abi::of(engine) == Abi::Async {
         wasmtime_wasi::p3::add_to_linker(&mut linker)?;
         wasmtime_wasi_http::p3::add_to_linker(&mut linker)?;
+        crate::outgoing::next_handler::link(&mut linker)?;
     }
     crate::interfaces::prelink(&mut linker)?;
 

@@ -7,6 +7,7 @@ mod connector;
 mod container_network;
 mod exchange;
 mod failure;
+pub(crate) mod next_handler;
 pub(crate) mod relative_url;
 mod target;
 mod trace;
@@ -30,6 +31,7 @@ pub(crate) use client::HttpClient;
 pub(crate) use container_network::ContainerNetwork;
 pub use exchange::ExchangeError;
 pub use failure::lookup_error;
+pub use next_handler::{NextCall, NextHandler};
 pub(crate) use target::{Target, without_brackets};
 pub use trace::TraceContext;
 pub(crate) use trace::{TRACEPARENT, TRACESTATE};
@@ -100,6 +102,10 @@ pub struct OutgoingHttp {
     pub(crate) spin: Option<Arc<dyn ApplicationRouter>>,
     /// Lives as long as the instance, from its first request on.
     instance: Option<Arc<()>>,
+    /// Set while an HTTP filter handles a request of the proxy.
+    pub next: Option<NextHandler>,
+    /// Whether the request that is being sent is a call of that handler.
+    is_for_next: bool,
 }
 
 struct Shared {
@@ -114,7 +120,8 @@ pub type SendResult = Result<(http::Response<WasiBody>, Box<dyn Future<Output = 
 impl OutgoingHttp {
     pub(crate) fn new(spec: &WorkerSpec, egress: Egress, access: Arc<AccessLog>) -> Result<Self, HostPatternError> {
         let shared = Shared { grants: AllowedHosts::parse(&spec.grants.outgoing_hosts)?, egress, access };
-        Ok(Self { shared: Arc::new(shared), trace: TraceContext::default(), spin: None, instance: None })
+        let trace = TraceContext::default();
+        Ok(Self { shared: Arc::new(shared), trace, spin: None, instance: None, next: None, is_for_next: false })
     }
 
     /// Names of Services, on a node without root.
@@ -196,6 +203,14 @@ impl WasiHttpHooks for OutgoingHttp {
         // An error in the body reaches the peer through the connection.
         _fut: Box<dyn Future<Output = Result<(), Error>> + Send>,
     ) -> Box<dyn Future<Output = SendResult> + Send> {
+        if std::mem::take(&mut self.is_for_next) {
+            let Some(next) = self.next.clone() else {
+                let problem = "there is no next handler: attach the component to a route as a filter, or compose it";
+                return Box::new(ready(Err(Error::InternalError(Some(problem.to_owned())))));
+            };
+            return Box::new(next.call(request));
+        }
+
         let shared = Arc::clone(&self.shared);
         self.trace.inject(request.headers_mut());
         if let Some(spin) = &self.spin {

@@ -10,6 +10,7 @@ mod digest;
 mod fingerprint;
 mod incremental;
 mod signature;
+mod transfer;
 
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions, Permissions};
@@ -216,7 +217,11 @@ impl Cache {
     }
 
     fn path(&self, digest: Digest) -> PathBuf {
-        self.dir.join(format!("{digest:x}-{}.cwasm", self.fingerprint))
+        self.dir.join(self.file_name(digest))
+    }
+
+    fn file_name(&self, digest: Digest) -> String {
+        format!("{digest:x}-{}.cwasm", self.fingerprint)
     }
 
     /// Whether this node compiled the open file for this artifact.

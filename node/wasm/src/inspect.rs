@@ -11,6 +11,7 @@ use wasm_types::{BinaryFormat, EntryPoint};
 use wasmparser::{ComponentImport, ComponentTypeRef, Parser, Payload};
 
 use crate::componentize::ModuleOutline;
+pub(crate) use host::NEXT_HANDLER;
 pub use host::{MissingImport, missing_imports, unimplemented_imports};
 pub(crate) use host::{is_host_interface, is_wasi};
 pub(crate) use preview1::PREVIEW0;
@@ -42,6 +43,12 @@ pub struct Artifact {
 }
 
 impl Artifact {
+    /// Whether it is HTTP middleware, which passes requests on to a next handler.
+    #[must_use]
+    pub fn is_filter(&self) -> bool {
+        self.entry == EntryPoint::Http && self.imports.iter().any(|name| name.starts_with(NEXT_HANDLER))
+    }
+
     fn empty() -> Self {
         Self { form: BinaryFormat::Module, imports: Vec::new(), exports: Vec::new(), entry: EntryPoint::Reactor }
     }

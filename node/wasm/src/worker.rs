@@ -12,6 +12,7 @@ mod code;
 mod command;
 mod connection_limit;
 mod files;
+mod filter;
 mod guest;
 mod host_header;
 mod instance_pool;

@@ -55,6 +55,11 @@ impl Account {
         command
     }
 
+    /// Whether a user may control this user's cluster.
+    pub(super) fn trusts(&self, other: Uid) -> bool {
+        other.is_root() || other == Uid::effective() || matches!(self, Self::Other { user, .. } if user.uid == other)
+    }
+
     /// Makes this user the owner of a file.
     pub(super) fn take_ownership(&self, path: &Path) -> anyhow::Result<()> {
         let Self::Other { user, .. } = self else { return Ok(()) };

@@ -79,6 +79,22 @@ impl<'a> ClusterAccess<'a> {
             .with_context(|| format!("the user cannot read {path}: set TMPDIR to a directory that they can enter"))
     }
 
+    pub(super) fn account(&self) -> &Account {
+        self.account
+    }
+
+    /// Returns the commands with which a shell gets the variables of [`Self::command`].
+    pub(super) fn exports(&self) -> String {
+        let export = |name: &str, value: &str| format!("export {name}='{}'\n", value.replace('\'', r"'\''"));
+        let mut script = export("KUBECONFIG", &self.kubeconfig.to_string_lossy());
+        script.extend(self.docker_host.iter().map(|host| export("DOCKER_HOST", host)));
+
+        let docker = DOCKER_VARIABLES.into_iter().filter(|_| self.docker_host.is_some());
+        let misleading = HELM_VARIABLES.into_iter().chain(docker).filter(|name| std::env::var_os(name).is_some());
+        script.extend(misleading.map(|name| format!("export {name}=''\n")));
+        script
+    }
+
     /// Returns a command of the user whose clients find this cluster, and no other.
     pub(super) fn command(&self, program: &str) -> Command {
         let mut command = self.account.command(program);

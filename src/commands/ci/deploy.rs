@@ -14,6 +14,7 @@ use super::account::Account;
 use super::command::ClusterAccess;
 use super::images::{self, ImageSource};
 use super::manifests::{self, Part};
+use super::prepared::{self, PreparedCluster, Site};
 use super::report::Report;
 use super::waiting::{self, Patience};
 use super::{builds, charts, pull_policy};
@@ -21,6 +22,7 @@ use crate::commands::build::Job;
 
 /// Everything that the flags name, read and checked.
 pub(super) struct Inputs {
+    prepared: Option<PreparedCluster>,
     images: Vec<ImageSource>,
     builds: Vec<Job>,
     parts: Vec<Part>,
@@ -44,7 +46,16 @@ impl Inputs {
         let has_chart = parts.iter().any(|part| matches!(part, Part::Chart(_)));
         anyhow::ensure!(has_chart || !has_values, "--values and --set need a Helm chart: pass one with --manifests");
 
-        Ok(Self { images, builds, parts, patience: Patience { timeout, max_restarts: options.max_restarts } })
+        options.save.iter().try_for_each(|path| prepared::check_destination(path, account)).context("--save")?;
+        let open = |path: &PathBuf| PreparedCluster::open(path).with_context(|| format!("--from {}", path.display()));
+        let prepared = options.from.as_ref().map(open).transpose()?;
+
+        Ok(Self { prepared, images, builds, parts, patience: Patience { timeout, max_restarts: options.max_restarts } })
+    }
+
+    /// Returns the number of nodes of the prepared cluster, if there is one.
+    pub(super) fn saved_nodes(&self) -> Option<u8> {
+        self.prepared.as_ref().map(PreparedCluster::nodes)
     }
 }
 
@@ -52,8 +63,7 @@ impl Inputs {
 pub(super) struct Deployer<'a> {
     pub(super) options: &'a Ci,
     pub(super) client: Client,
-    /// Name of the first node.
-    pub(super) node: &'a str,
+    pub(super) site: &'a Site,
     /// Socket of the engine that builds images.
     pub(super) build_socket: PathBuf,
     pub(super) access: &'a ClusterAccess<'a>,
@@ -64,12 +74,19 @@ impl Deployer<'_> {
     /// Loads and builds images, applies manifests, installs charts, and waits until all is ready.
     pub(super) async fn deploy(&self, inputs: Inputs, report: &mut Report) -> anyhow::Result<()> {
         let Self { options, client, .. } = self;
-        let Inputs { images, builds, mut parts, patience } = inputs;
-        report.record("nodes", waiting::for_nodes(client, options.nodes)).await?;
+        let Inputs { prepared, images, builds, mut parts, patience } = inputs;
+        let nodes = u8::try_from(self.site.nodes.len())?;
+        report.record("nodes", waiting::for_nodes(client, nodes)).await?;
+
+        if let Some(prepared) = prepared {
+            let restore = self.step("restoring the prepared cluster", Box::pin(prepared.restore(client, self.site)));
+            let workloads = report.record("prepared cluster", restore).await.context("cannot restore the cluster")?;
+            self.step("waiting for its workloads", waiting::for_objects(client, &workloads, patience, report)).await?;
+        }
 
         let loaded = self.load_images(images, report).await?;
         for (job, flag) in builds.into_iter().zip(&options.builds) {
-            let build = Box::pin(builds::build(client, job, &self.build_socket, options.nodes));
+            let build = Box::pin(builds::build(client, job, &self.build_socket, nodes));
             report.record(&format!("build {flag}"), build).await.with_context(|| format!("cannot build {flag}"))?;
         }
 
@@ -99,7 +116,7 @@ impl Deployer<'_> {
             loaded.with_context(|| format!("cannot load the image {flag}"))?;
         }
 
-        let loaded = images::list(&self.client, self.node).await?;
+        let loaded = images::list(&self.client, &self.site.nodes[0].name).await?;
         for image in loaded.iter().filter(|image| image.tag() == Some("latest")) {
             self.progress.print_line(&format!(
                 "warning: Kubernetes pulls the tag `latest` by default: pods that Helm, an operator or your command creates need \
@@ -152,7 +169,11 @@ impl Deployer<'_> {
     }
 
     /// Shows a step while it runs.
-    async fn step<T>(&self, title: &str, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    pub(super) async fn step<T>(
+        &self,
+        title: &str,
+        work: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<T> {
         let step = self.progress.step(title);
         let outcome = work.await;
         if outcome.is_ok() {

@@ -138,7 +138,7 @@ fn failed_pulls(pod: &Value, container: &str, events: &[Value]) -> i64 {
 }
 
 /// Reasons why a pod is not ready, one line each.
-pub(super) fn pod_problems(pod: &Value) -> Vec<String> {
+pub(crate) fn pod_problems(pod: &Value) -> Vec<String> {
     let name = format!("pod/{}", text(pod, "/metadata/name"));
     if condition(pod, "Ready", "True").is_some() || text(pod, "/status/phase") == "Succeeded" {
         return Vec::new();

@@ -7,9 +7,10 @@ use api::requester::Requester;
 use plugins::{FixedObjects, LocalPlugin, ObjectWrite};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use server::preview;
 
 use super::difference;
-use super::test::Settings;
+use super::test::{Settings, set_defaults};
 
 /// A request, and the wanted answer.
 #[derive(Debug, Deserialize)]
@@ -58,6 +59,14 @@ fn default_user() -> String {
 }
 
 impl Case {
+    /// Turns the objects as they were typed into those that a cluster passes to the plugin.
+    pub(super) fn complete(mut self) -> anyhow::Result<Self> {
+        set_defaults([&mut self.object, &mut self.old_object].into_iter().chain(self.read.values_mut().flatten()))?;
+        // The stored object was admitted once, and an update keeps what was added then.
+        [&mut self.object, &mut self.old_object].into_iter().for_each(preview::admit_as_new);
+        Ok(self)
+    }
+
     pub(super) fn settings(&self) -> Vec<(String, String)> {
         self.settings.clone().into_iter().collect()
     }

@@ -14,6 +14,8 @@ use cli::arguments::BenchPlugin;
 use plugins::{FixedObjects, LocalPlugin};
 use serde_json::{Value, json};
 
+use super::filter_case::header_map;
+use super::local_filter::LocalFilter;
 use super::{load, with_tasks};
 
 /// Time of a measurement.
@@ -22,7 +24,14 @@ const DURATION: Duration = Duration::from_secs(1);
 const COPIES: usize = 5;
 
 pub(super) fn run(options: &BenchPlugin) -> anyhow::Result<ExitCode> {
+    let bytes =
+        std::fs::read(&options.component).with_context(|| format!("cannot read {}", options.component.display()))?;
+    let is_filter = ::wasm::inspect(&bytes)?.is_filter();
+
     let text = with_tasks(async |code| {
+        if is_filter {
+            return measure_filter(options).await;
+        }
         let started = Instant::now();
         let plugin = load(code, &options.component, options.settings.clone(), None, FixedObjects::default()).await?;
         let compiled = format!("compile and load:  {:.1} ms\n", started.elapsed().as_secs_f64() * 1000.0);
@@ -31,6 +40,25 @@ pub(super) fn run(options: &BenchPlugin) -> anyhow::Result<ExitCode> {
     })?;
     std::io::stdout().write_all(text.as_bytes()).context("cannot print the result")?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Sends requests through the proxy, with the filter and without it.
+async fn measure_filter(options: &BenchPlugin) -> anyhow::Result<String> {
+    let headers = header_map(options.headers.iter().map(|(name, value)| (name, value))).context("--header")?;
+    let filter = LocalFilter::start(&options.component, &options.settings, http::Response::default()).await?;
+
+    let mut text = String::new();
+    for (label, host) in [("with the filter", "localhost"), ("without it", "plain")] {
+        let mut status = http::StatusCode::OK;
+        let request = async || {
+            let response = filter.client.get(&filter.url).headers(headers.clone()).header("host", host).send().await?;
+            status = response.status();
+            Ok(response.bytes().await.map(drop)?)
+        };
+        let [median, slow] = measure(DURATION, request).await?.map(|time| time.as_micros());
+        text += &format!("request {label}:  {median} µs, p99 {slow} µs, status {}\n", status.as_u16());
+    }
+    Ok(text)
 }
 
 /// Loads further copies into the running process, and calls each once, so that it has an instance.

@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::difference;
-use super::test::Settings;
+use super::test::{Settings, set_defaults};
 
 /// An object, and the wanted changes.
 #[derive(Debug, Deserialize)]
@@ -38,6 +38,12 @@ struct WantedChanges {
 }
 
 impl Case {
+    /// Turns the objects as they were typed into those that a cluster stores.
+    pub(super) fn complete(mut self) -> anyhow::Result<Self> {
+        set_defaults([&mut self.object].into_iter().chain(&mut self.owned).chain(&mut self.read))?;
+        Ok(self)
+    }
+
     pub(super) fn settings(&self) -> Vec<(String, String)> {
         self.settings.clone().into_iter().collect()
     }

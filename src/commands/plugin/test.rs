@@ -11,10 +11,10 @@ use api_wire::yaml::read_config;
 use cli::arguments::{ReportFormat, TestPlugin};
 use plugins::{FixedObjects, LocalPlugin};
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{admission_case, cloud_case, controller_case, load, scheduling_case, with_tasks};
-use crate::commands::wasm::project_name;
+use super::{admission_case, cloud_case, controller_case, filter_case, load, scheduling_case, with_tasks};
+use crate::commands::wasm::rebuild;
 
 /// Folder of the cases in a project.
 const CASES: &str = "cases";
@@ -28,7 +28,7 @@ pub(super) fn run(options: &TestPlugin) -> anyhow::Result<ExitCode> {
     anyhow::ensure!(options.dir.is_dir(), "{project} is not a project's directory: pass a component with --component");
     let component = match &options.component {
         Some(component) => component.clone(),
-        None => options.dir.join(project_name(&options.dir)? + ".wasm"),
+        None => rebuild(&options.dir)?,
     };
     anyhow::ensure!(component.is_file(), "{} is missing: run `bireme plugin build`", component.display());
     let cases = cases(&options.dir.join(CASES))?;
@@ -76,9 +76,14 @@ fn cases(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 async fn run_case(code: &Path, component: &Path, case: &Path) -> anyhow::Result<()> {
     let text = std::fs::read(case)?;
     let bytes = std::fs::read(component)?;
-    match ::wasm::plugins::world_of(&::wasm::inspect(&bytes)?)? {
+    let artifact = ::wasm::inspect(&bytes)?;
+    if artifact.is_filter() {
+        return parse::<filter_case::Case>(&text)?.run(component).await;
+    }
+
+    match ::wasm::plugins::world_of(&artifact)? {
         World::Admission => {
-            let case: admission_case::Case = parse(&text)?;
+            let case = parse::<admission_case::Case>(&text)?.complete()?;
             let plugin = load(code, component, case.settings(), None, case.readable_objects()).await?;
             with_log(case.run(&plugin).await, &plugin)
         }
@@ -90,7 +95,7 @@ async fn run_case(code: &Path, component: &Path, case: &Path) -> anyhow::Result<
             with_log(case.run(&plugin, &provider).await, &plugin)
         }
         World::Controller => {
-            let case: controller_case::Case = parse(&text)?;
+            let case = parse::<controller_case::Case>(&text)?.complete()?;
             let plugin = load(code, component, case.settings(), None, FixedObjects::default()).await?;
             with_log(case.run(&plugin).await, &plugin)
         }
@@ -100,6 +105,16 @@ async fn run_case(code: &Path, component: &Path, case: &Path) -> anyhow::Result<
             with_log(case.run(&plugin), &plugin)
         }
     }
+}
+
+/// Decodes objects as the API server does, and sets the defaults of their kinds.
+pub(super) fn set_defaults<'a>(objects: impl Iterator<Item = &'a mut Value>) -> anyhow::Result<()> {
+    for object in objects {
+        let refused =
+            |status: api::status::Status| anyhow::anyhow!("a cluster refuses this object: {}", status.message);
+        *object = server::preview::with_defaults(object).map_err(refused)?;
+    }
+    Ok(())
 }
 
 /// Adds the plugin's output and the backtraces of its traps to a failure.

@@ -17,7 +17,7 @@ use crate::roles::backup::encryption::Passphrase;
 
 /// Resources that pods need in order to start, in the order of their creation. They are restored even if a controller owns
 /// them: an operator would generate new passwords, which do not match the restored data.
-const PREREQUISITES: [&str; 6] =
+pub(crate) const PREREQUISITES: [&str; 6] =
     ["serviceaccounts", "secrets", "configmaps", "roles", "rolebindings", "persistentvolumeclaims"];
 /// Resources that describe a moment, and that the cluster creates again.
 const TRANSIENT: [&str; 3] = ["events", "leases", "podcertificaterequests"];
@@ -57,6 +57,12 @@ pub(super) fn read(
 fn is_restored(resource: &str, object: &Value) -> bool {
     let owners = items(object, "/metadata/ownerReferences");
     let is_controlled = owners.iter().any(|owner| owner["controller"] == true);
+    !is_obsolete(resource, object) && (!is_controlled || PREREQUISITES.contains(&resource))
+}
+
+/// Whether an object has ended, or has a meaning only in the cluster that had it.
+pub(crate) fn is_obsolete(resource: &str, object: &Value) -> bool {
+    let owners = items(object, "/metadata/ownerReferences");
     let is_done = |it: &Value| matches!(text(it, "/type"), "Complete" | "Failed") && it["status"] == "True";
 
     let is_obsolete = match resource {
@@ -67,9 +73,7 @@ fn is_restored(resource: &str, object: &Value) -> bool {
         "endpoints" => !object["metadata"]["labels"]["endpoints.kubernetes.io/managed-by"].is_null(),
         _ => TRANSIENT.contains(&resource),
     };
-    !is_obsolete
-        && object["metadata"]["deletionTimestamp"].is_null()
-        && (!is_controlled || PREREQUISITES.contains(&resource))
+    is_obsolete || !object["metadata"]["deletionTimestamp"].is_null()
 }
 
 /// Returns a saved object without its status, and without the metadata that the server assigns.
@@ -89,7 +93,7 @@ fn remove(object: &mut Value, pointer: &str, names: &[&str]) {
 }
 
 /// Returns the object to create, without the values that were allocated for the saved one.
-fn prepare(resource: &str, saved: &Value) -> Value {
+pub(crate) fn prepare(resource: &str, saved: &Value) -> Value {
     let mut object = as_new(saved);
     match resource {
         // It keeps the name of its volume, and so waits for that one instead of getting an empty one.
@@ -110,10 +114,14 @@ fn prepare(resource: &str, saved: &Value) -> Value {
     object
 }
 
-fn collection_path(resource: &str, object: &Value) -> String {
+/// Returns the path at which an object is created.
+pub(crate) fn collection_path(resource: &str, object: &Value) -> String {
     let version = text(object, "/apiVersion");
     let root = if version.contains('/') { "apis" } else { "api" };
-    format!("/{root}/{version}/namespaces/{}/{resource}", text(object, "/metadata/namespace"))
+    match text(object, "/metadata/namespace") {
+        "" => format!("/{root}/{version}/{resource}"),
+        namespace => format!("/{root}/{version}/namespaces/{namespace}/{resource}"),
+    }
 }
 
 impl NamespaceObjects {

@@ -8,7 +8,7 @@ mod rust;
 mod tools;
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context;
@@ -66,10 +66,7 @@ pub(crate) fn run(options: &Build) -> anyhow::Result<ExitCode> {
         None => options.dir.join(new::name(&project)? + ".wasm"),
     };
     let output = output.strip_prefix(".").unwrap_or(&output);
-    let scratch = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let component = wasm::componentize(toolchain.build(&project, scratch.path())?)?;
-    let artifact = wasm::inspect(&component)?;
-    std::fs::write(output, &component).with_context(|| format!("cannot write {}", output.display()))?;
+    let (component, artifact) = write_component(&*toolchain, &project, output)?;
     writeln!(
         std::io::stdout(),
         "{}: {} bytes, {}\nexports: {}",
@@ -80,6 +77,35 @@ pub(crate) fn run(options: &Build) -> anyhow::Result<ExitCode> {
     )
     .context("cannot print the result")?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Builds a project again, and returns the path of its component. Without a toolchain, the earlier build has to do.
+pub(crate) fn rebuild(dir: &Path) -> anyhow::Result<PathBuf> {
+    let project = dir.canonicalize().with_context(|| format!("cannot find {}", dir.display()))?;
+    let output = dir.join(new::name(&project)? + ".wasm");
+
+    match detect_language(&project).map(|language| toolchain(language, &project)) {
+        Ok(Ok(toolchain)) => drop(write_component(&*toolchain, &project, &output)?),
+        Ok(Err(missing)) if !output.is_file() => return Err(missing.into()),
+        Ok(Err(missing)) => {
+            writeln!(std::io::stderr(), "warning: {} may be older than its source: {missing}", output.display())?;
+        }
+        // There is no source, so nothing can be newer.
+        Err(_) => {}
+    }
+    Ok(output)
+}
+
+fn write_component(
+    toolchain: &dyn Toolchain,
+    project: &Path,
+    output: &Path,
+) -> anyhow::Result<(Vec<u8>, wasm::Artifact)> {
+    let scratch = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let component = wasm::componentize(toolchain.build(project, scratch.path())?)?;
+    let artifact = wasm::inspect(&component)?;
+    std::fs::write(output, &component).with_context(|| format!("cannot write {}", output.display()))?;
+    Ok((component, artifact))
 }
 
 /// Detects the language of a project from the file that its tools read.

@@ -41,6 +41,7 @@ pub(super) fn runs_as(artifact: &wasm::Artifact) -> String {
     }
     let text = match artifact.entry {
         EntryPoint::Command => "a program that runs to completion",
+        EntryPoint::Http if artifact.is_filter() => "an HTTP filter",
         EntryPoint::Http => "an HTTP server, with a fresh instance for each request",
         EntryPoint::Messaging => "a message handler, with a fresh instance for each message",
         EntryPoint::Reactor if artifact.exports.iter().any(|export| export == "handle-cron-event") => {

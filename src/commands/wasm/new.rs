@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use cli::arguments::{GuestKind, Language, New};
+use cli::arguments::{GuestKind, Language, New, PluginKind};
 
 use super::{build, samples};
 use crate::commands::wasm::SampleKind;
@@ -51,7 +51,12 @@ pub(crate) struct NewProject {
 pub(crate) fn create(dir: &Path, language: Language, kind: SampleKind) -> anyhow::Result<NewProject> {
     let name = name(dir)?;
     let sample = samples::find(language, kind);
-    let sample = sample.context("this language has no template for that world: use rust, go, python or javascript")?;
+    let sample = sample.context(match kind {
+        SampleKind::Plugin(PluginKind::Filter) => {
+            "the usual toolchain of this language cannot build the asynchronous world of filters: use rust, c or python"
+        }
+        _ => "this language has no template for that world: use rust, go, python or javascript",
+    })?;
 
     std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let mut entries = std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))?;

@@ -26,6 +26,15 @@ macro_rules! sample {
 const WASI: Sample = sample!("samples/wasi": "LICENSE" "cli.wit" "clocks.wit" "filesystem.wit" "http.wit" "io.wit" "random.wit"
     "sockets.wit");
 
+/// The same for WASI 0.3, which has the world of filters.
+const WASI_0_3: Sample = sample!("samples/wasi-0.3": "LICENSE" "cli.wit" "clocks.wit" "filesystem.wit" "http.wit" "random.wit"
+    "sockets.wit");
+
+/// Returns the `deployment.yaml` of an HTTP filter.
+pub(crate) fn filter_manifest(name: &str) -> String {
+    include_str!("../../../samples/manifests/filter.yaml").replace("__NAME__", name)
+}
+
 /// Returns the `deployment.yaml` of a project. It is the same for all languages.
 pub(super) fn manifest(kind: GuestKind, name: &str) -> String {
     let template = match kind {
@@ -51,6 +60,7 @@ pub(super) fn find(language: Language, kind: SampleKind) -> Option<Sample> {
         SampleKind::Plugin(PluginKind::Admission) => find_admission(language),
         SampleKind::Plugin(PluginKind::Cloud) => return find_cloud(language),
         SampleKind::Plugin(PluginKind::Controller) => find_controller(language),
+        SampleKind::Plugin(PluginKind::Filter) => return find_filter(language),
         SampleKind::Plugin(PluginKind::Scheduler) => find_scheduler(language),
     })
 }
@@ -128,6 +138,25 @@ fn find_controller(language: Language) -> Sample {
     }
 }
 
+/// The asynchronous ABI needs a patched runtime in Go, and componentize-js lacks it.
+fn find_filter(language: Language) -> Option<Sample> {
+    Some(match language {
+        Language::Rust => {
+            sample!("samples/rust/filter": ".gitignore" "Cargo.lock" "Cargo.toml" "README.md" "cases/expired.yaml"
+                "cases/forged.yaml" "cases/valid.yaml" "src/lib.rs" "wit/filter.wit")
+        }
+        Language::C => {
+            sample!("samples/c/filter": ".gitignore" "README.md" "cases/expired.yaml" "cases/forged.yaml" "cases/valid.yaml"
+                "compile_flags.txt" "hmac.c" "hmac.h" "main.c" "wit/filter.wit")
+        }
+        Language::Python => {
+            sample!("samples/python/filter": ".gitignore" "README.md" "app.py" "cases/expired.yaml" "cases/forged.yaml"
+                "cases/valid.yaml" "pyproject.toml" "wit/filter.wit")
+        }
+        Language::Go | Language::Javascript => return None,
+    })
+}
+
 fn find_scheduler(language: Language) -> Sample {
     match language {
         Language::Rust => {
@@ -196,7 +225,12 @@ impl Sample {
 
     /// Returns all its files, and the interfaces that its world uses.
     pub(super) fn files(self) -> impl Iterator<Item = (String, &'static str)> {
-        let wasi = if self.files.iter().any(|(path, _)| *path == "wit/world.wit") { WASI.files } else { &[] };
+        let wasi = self.files.iter().find_map(|(path, _)| match *path {
+            "wit/world.wit" => Some(WASI.files),
+            "wit/filter.wit" => Some(WASI_0_3.files),
+            _ => None,
+        });
+        let wasi = wasi.unwrap_or_default();
         let project_files = self.files.iter().map(|(path, text)| ((*path).to_owned(), *text));
         project_files.chain(wasi.iter().map(|(path, text)| (format!("wit/deps/{path}"), *text)))
     }

@@ -17,9 +17,6 @@ use wasm::Digest;
 /// Environment variable that is set in the child, which must run the program instead of watching it.
 const CHILD: &str = "BIREME_WASM_WATCHED";
 
-/// Interval between checks of the files.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
 /// Maximum time for the program to finish its requests before a restart.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -51,13 +48,7 @@ pub(super) fn run(options: &Run) -> anyhow::Result<ExitCode> {
     let root = path.parent().filter(|_| path.ends_with("spin.toml")).unwrap_or(&path);
     let exe = std::env::current_exe().context("cannot find the running binary")?;
     let store = options.store_dir.as_ref().and_then(|dir| std::path::absolute(dir).ok());
-    let scan = |previous: &Snapshot| {
-        let mut files = Snapshot::new();
-        let scanned = scan(root, store.as_deref(), previous, &mut files);
-        scanned.with_context(|| format!("cannot watch {}", root.display())).map(|()| files)
-    };
-
-    let (mut files, mut program) = (scan(&Snapshot::new())?, None);
+    let (mut watcher, mut program) = (Watcher::new(vec![root.to_owned()], store)?, None);
     loop {
         let build = || Command::new(&exe).args(["wasm", "build"]).arg(root).stdout(io::stderr()).status();
         if root.is_file() || build().context("cannot start the build")?.success() {
@@ -68,17 +59,45 @@ pub(super) fn run(options: &Run) -> anyhow::Result<ExitCode> {
             report("the build failed; waiting for changes");
         }
 
-        // Edits during the build are found now, because `files` is older than the build.
         let changed = loop {
-            std::thread::sleep(POLL_INTERVAL);
-            let current = scan(&files)?;
-            let changed = first_difference(&files, &current).cloned();
-            files = current;
-            if let Some(changed) = changed {
+            std::thread::sleep(Watcher::POLL_INTERVAL);
+            if let Some(changed) = watcher.poll()? {
                 break changed;
             }
         };
         report(&format!("{} changed", changed.display()));
+    }
+}
+
+/// The source files of a project, which are checked for changes.
+pub(crate) struct Watcher {
+    roots: Vec<PathBuf>,
+    /// A directory that the program writes to.
+    store: Option<PathBuf>,
+    files: Snapshot,
+}
+
+impl Watcher {
+    /// Interval between checks of the files.
+    pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+    pub(crate) fn new(roots: Vec<PathBuf>, store: Option<PathBuf>) -> anyhow::Result<Self> {
+        let mut watcher = Self { roots, store, files: Snapshot::new() };
+        watcher.poll()?;
+        Ok(watcher)
+    }
+
+    /// Returns a file that has changed since the last call, which includes edits during a build.
+    pub(crate) fn poll(&mut self) -> anyhow::Result<Option<PathBuf>> {
+        let mut current = Snapshot::new();
+        for root in &self.roots {
+            let scanned = scan(root, self.store.as_deref(), &self.files, &mut current);
+            scanned.with_context(|| format!("cannot watch {}", root.display()))?;
+        }
+
+        let changed = first_difference(&self.files, &current).cloned();
+        self.files = current;
+        Ok(changed)
     }
 }
 

@@ -9,9 +9,16 @@ use super::fields::{self, Support};
 use super::{GRPC_ROUTE, Problem, route_kind};
 use crate::json;
 
-/// Filters of the rules of HTTPRoutes. GRPCRoutes have the first three, and a single backend the first two.
-const FILTERS: [&str; 6] =
-    ["RequestHeaderModifier", "ResponseHeaderModifier", "RequestMirror", "RequestRedirect", "URLRewrite", "CORS"];
+/// Filters of the rules of HTTPRoutes. GRPCRoutes have the first four, and a single backend the first two.
+const FILTERS: [&str; 7] = [
+    "RequestHeaderModifier",
+    "ResponseHeaderModifier",
+    "RequestMirror",
+    "ExtensionRef",
+    "RequestRedirect",
+    "URLRewrite",
+    "CORS",
+];
 
 /// The reason why a GatewayClass is not accepted.
 #[must_use]
@@ -35,7 +42,7 @@ impl RouteProblems {
     pub fn of(route: &Value) -> Self {
         let mut problems = Self::default();
         let rules = json::items(route, "/spec/rules");
-        let supported = if route_kind(route) == GRPC_ROUTE { &FILTERS[..3] } else { &FILTERS[..] };
+        let supported = if route_kind(route) == GRPC_ROUTE { &FILTERS[..4] } else { &FILTERS[..] };
 
         for (nth, rule) in rules.iter().enumerate() {
             let of_backends = json::items(rule, "/backendRefs").iter().map(|backend| (backend, &FILTERS[..2]));
@@ -75,6 +82,11 @@ fn filter_problem(owner: &Value, supported: &[&str]) -> Option<String> {
         if !supported.contains(&kind) {
             let place = if owner["port"].is_null() { "" } else { " on a backend" };
             return Some(format!("filter {kind} is not supported{place}"));
+        }
+
+        let extension = ["group", "kind"].map(|field| filter["extensionRef"][field].as_str().unwrap_or_default());
+        if kind == "ExtensionRef" && extension != ["", "Service"] {
+            return Some("filter ExtensionRef is not supported, except for the Service of an HTTP filter".to_owned());
         }
 
         let modifiers = [&filter["requestHeaderModifier"], &filter["responseHeaderModifier"]];

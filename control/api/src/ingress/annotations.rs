@@ -23,6 +23,9 @@ const TRAEFIK: &str = "traefik.ingress.kubernetes.io/";
 /// Prefix of early versions of both.
 const LEGACY: &str = "ingress.kubernetes.io/";
 
+/// The annotation with the Services of an Ingress's HTTP filters.
+pub const FILTERS: &str = "ingress.bireme.dev/filters";
+
 /// Settings of an Ingress, from its annotations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Annotations {
@@ -68,6 +71,8 @@ pub struct Annotations {
     pub forwarded_prefix: Option<String>,
     /// Further hosts that are served like that of the first rule.
     pub aliases: Vec<String>,
+    /// Names of the Services through whose HTTP filters requests pass, in this order.
+    pub filters: Vec<String>,
     /// Whether access must stay closed, because a restriction cannot be obeyed.
     pub is_refused: bool,
     /// Whether that restriction covers all paths of the hosts, including those of other Ingresses.
@@ -98,6 +103,7 @@ impl Default for Annotations {
             upstream_host: None,
             forwarded_prefix: None,
             aliases: Vec::new(),
+            filters: Vec::new(),
             is_refused: false,
             is_host_refused: false,
         }

@@ -2,13 +2,68 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgAction, Args};
+use clap::{ArgAction, Args, Subcommand};
 
 use super::NODES_MAX;
 
-/// Options of `ci`.
+/// Arguments of `ci`.
+#[derive(Clone, Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, subcommand_value_name = "STEP")]
+pub struct CiCommand {
+    /// Step of a job with several steps.
+    #[command(subcommand)]
+    pub step: Option<CiStep>,
+    /// The cluster
+    #[command(flatten)]
+    pub options: Ci,
+    /// Command to run, with its arguments; KUBECONFIG points to the temporary cluster
+    // Only accepted after `--`, so that the command's flags are never taken for ours.
+    #[arg(last = true, required_unless_present = "save", value_name = "COMMAND")]
+    pub command: Vec<String>,
+}
+
+/// Subcommands of `ci`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum CiStep {
+    /// Start a temporary cluster in the background, and return when it is ready
+    ///
+    /// Prints the variables that lead to the cluster, as `export` commands for a shell.
+    Start(Box<StartCi>),
+    /// Write the report of a cluster that `ci start` has started, and remove the cluster
+    Stop(StopCi),
+}
+
+/// Options of `ci start`.
+#[derive(Clone, Debug, Args)]
+pub struct StartCi {
+    /// Name that distinguishes the cluster from those of other jobs on this machine
+    #[arg(long, default_value = "default", env = "BIREME_CI_NAME")]
+    pub name: String,
+    /// The cluster
+    #[command(flatten)]
+    pub options: Ci,
+}
+
+/// Options of `ci stop`.
+#[derive(Clone, Debug, Args)]
+pub struct StopCi {
+    /// Name that `ci start` has given the cluster
+    #[arg(long, default_value = "default", env = "BIREME_CI_NAME")]
+    pub name: String,
+    /// Directory for `junit.xml`, logs, events and objects [default: that of `ci start`, or else `bireme-ci`]
+    #[arg(long, value_name = "DIR")]
+    pub report: Option<PathBuf>,
+}
+
+/// Options of a temporary cluster.
 #[derive(Clone, Debug, Args)]
 pub struct Ci {
+    /// File of a prepared cluster to start from, which also sets the number of nodes
+    #[arg(long, value_name = "FILE")]
+    pub from: Option<PathBuf>,
+    /// File to which the cluster is saved at the end, unless something has failed; it contains the cluster's Secrets
+    #[arg(long, value_name = "FILE")]
+    pub save: Option<PathBuf>,
     /// Manifest file, directory with its subdirectories, kustomization or Helm chart to deploy and wait for before the
     /// command runs; can be repeated
     #[arg(short, long = "manifests", value_name = "PATH")]
@@ -54,11 +109,7 @@ pub struct Ci {
     /// Rootless mode
     #[command(flatten)]
     pub rootless: super::Rootless,
-    /// Configuration file, in the same format as for `up`
+    /// Configuration file, in the format of `up` or of kind
     #[arg(long, value_name = "FILE", env = "BIREME_CONFIG")]
     pub config: Option<PathBuf>,
-    /// Command to run, with its arguments; KUBECONFIG points to the temporary cluster
-    // Only accepted after `--`, so that the command's flags are never taken for ours.
-    #[arg(last = true, required = true, value_name = "COMMAND")]
-    pub command: Vec<String>,
 }

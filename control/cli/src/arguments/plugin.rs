@@ -29,6 +29,12 @@ pub enum PluginCommand {
     Push(Push),
     /// Replay recent scheduling decisions or API writes with a scheduler or admission plugin, without installing it
     Replay(ReplayPlugin),
+    /// Write the WIT packages of the plugin worlds to an OCI layout archive
+    Wit {
+        /// File to write
+        #[arg(value_name = "FILE")]
+        output: PathBuf,
+    },
 }
 
 /// World of a plugin.
@@ -40,6 +46,8 @@ pub enum PluginKind {
     Cloud,
     /// Reconciles the objects of one resource type
     Controller,
+    /// Changes or answers the HTTP requests of an Ingress or a route
+    Filter,
     /// Filters and scores nodes for pods
     Scheduler,
 }
@@ -60,10 +68,10 @@ pub struct NewPlugin {
 /// Options of `plugin test`.
 #[derive(Clone, Debug, Args)]
 pub struct TestPlugin {
-    /// Directory of a built project, with test cases in `cases/`
+    /// Directory of a project, with test cases in `cases/`
     #[arg(default_value = ".")]
     pub dir: PathBuf,
-    /// Component to test [default: `DIR/NAME.wasm`, the output of `plugin build`]
+    /// Component to test [default: a new build of the project]
     #[arg(long, value_name = "FILE")]
     pub component: Option<PathBuf>,
     /// Output format [default: text]
@@ -76,9 +84,12 @@ pub struct TestPlugin {
 pub struct BenchPlugin {
     /// Component file (.wasm) to measure
     pub component: PathBuf,
-    /// Setting to pass to the plugin; can be repeated
+    /// Setting to pass to the plugin, or environment variable of an HTTP filter; can be repeated
     #[arg(long = "setting", value_name = "KEY=VALUE", value_parser = super::wasm::variable)]
     pub settings: Vec<(String, String)>,
+    /// Header of the requests for an HTTP filter; can be repeated
+    #[arg(long = "header", value_name = "NAME=VALUE", value_parser = super::wasm::variable)]
+    pub headers: Vec<(String, String)>,
     /// Number of nodes to simulate for a scheduler plugin
     #[arg(long, value_name = "NUMBER", default_value_t = 1000)]
     pub nodes: usize,

@@ -267,7 +267,7 @@ pub struct PrintLogs {
 }
 
 /// Options for the log of one container.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct Logs {
     /// Pod as `NAME` or `pod/NAME`, one pod of a workload or Service as `deployment/NAME`, or `plugin/NAME`
     /// [default: the pods of --selector]

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::gateway::{
-    GRPC_ROUTE, GRPC_ROUTES, NamespacedName, Parent, Problem, ROUTES, RouteProblems, backend_references, route_kind,
+    GRPC_ROUTE, GRPC_ROUTES, NamespacedName, Parent, Problem, ROUTES, RouteProblems, backend_references, http_filters,
+    route_kind,
 };
 use api::json;
 use serde_json::Value;
@@ -87,7 +88,14 @@ impl Backends<'_> {
                 Err(problem) => first = first.or(Some(problem)),
             }
         }
-        first
+
+        let namespace = json::text(route, "/metadata/namespace");
+        let mut filters =
+            json::items(route, "/spec/rules").iter().flat_map(http_filters).filter(|name| !name.is_empty());
+        first.or_else(|| {
+            let name = filters.find(|name| self.snapshot.view.find("", "services", namespace, name).is_none())?;
+            Some(("BackendNotFound", format!("Service {namespace}/{name} of an HTTP filter does not exist")))
+        })
     }
 
     /// The Service of a reference, and the name of its port.

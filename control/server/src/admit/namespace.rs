@@ -46,9 +46,15 @@ fn check_namespace(review: &Review<'_>, object: &Value) -> Result<(), Status> {
 
 /// Adds the label by which selectors match a namespace by name (KEP-2161).
 pub(super) fn add_name_label(review: &Review<'_>, object: &mut Value, _: &mut AdmissionResult) -> Result<(), Status> {
-    let name = system_fields::meta_text(object, "name").to_owned();
-    if review.operation == Operation::Create && review.is_about("", "namespaces") && !name.is_empty() {
-        object["metadata"]["labels"]["kubernetes.io/metadata.name"] = name.into();
+    if review.operation == Operation::Create && review.is_about("", "namespaces") {
+        set_name_label(object);
     }
     Ok(())
+}
+
+pub(super) fn set_name_label(namespace: &mut Value) {
+    let name = system_fields::meta_text(namespace, "name").to_owned();
+    if !name.is_empty() {
+        namespace["metadata"]["labels"]["kubernetes.io/metadata.name"] = name.into();
+    }
 }

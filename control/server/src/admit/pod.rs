@@ -26,7 +26,7 @@ pub(super) fn set_default_tolerations(
     Ok(())
 }
 
-fn add_tolerations(pod: &mut Value) {
+pub(super) fn add_tolerations(pod: &mut Value) {
     let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) else { return };
     let tolerations = spec.entry("tolerations").or_insert_with(|| json!([]));
     let Some(tolerations) = tolerations.as_array_mut() else { return };

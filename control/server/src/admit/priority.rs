@@ -42,6 +42,14 @@ impl PriorityClass {
     }
 }
 
+/// Sets the priority of a pod that names no class, in a cluster without a default class.
+pub(super) fn set_default_priority(spec: &mut Value) {
+    if spec["priorityClassName"].as_str().unwrap_or_default().is_empty() {
+        spec["priority"] = DEFAULT_PRIORITY.into();
+        spec["preemptionPolicy"] = DEFAULT_PREEMPTION.into();
+    }
+}
+
 /// Sets the priority of a new pod. A changed pod keeps the values that it omits.
 pub(super) fn set_pod_priority(review: &Review<'_>, pod: &mut Value, _: &mut AdmissionResult) -> Result<(), Status> {
     if !review.is_about("", "pods") || !pod["spec"].is_object() {

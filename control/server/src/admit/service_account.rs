@@ -50,8 +50,7 @@ pub(super) fn apply(review: &Review<'_>, pod: &mut Value, result: &mut Admission
 
 /// Sets the account of a new pod, and adds what the account gives to its pods.
 fn apply_account(review: &Review<'_>, pod: &mut Value, result: &mut AdmissionResult) -> Result<(), Status> {
-    let text = |field: &str| pod["spec"][field].as_str().filter(|name| !name.is_empty());
-    let name = text("serviceAccountName").or_else(|| text("serviceAccount")).unwrap_or(DEFAULT).to_owned();
+    let name = account_name(&pod["spec"]);
     let account = find_account(review, &name, result)?;
     let account = account.ok_or_else(|| {
         let namespace = review.request.namespace;
@@ -62,6 +61,22 @@ fn apply_account(review: &Review<'_>, pod: &mut Value, result: &mut AdmissionRes
         return Err(forbidden(review, pod, &why));
     }
     let Some(spec) = pod.get_mut("spec").filter(|spec| spec.is_object()) else { return Ok(()) };
+    add_account(spec, &account, || system_fields::generate_name(VOLUME_PREFIX, &review.core.seam));
+    Ok(())
+}
+
+/// Does the same for an account without settings. The name of the token's volume is always the same.
+pub(super) fn apply_default_account(spec: &mut Value) {
+    add_account(spec, &Value::Null, || format!("{VOLUME_PREFIX}bcdfg"));
+}
+
+fn account_name(spec: &Value) -> String {
+    let text = |field: &str| spec[field].as_str().filter(|name| !name.is_empty());
+    text("serviceAccountName").or_else(|| text("serviceAccount")).unwrap_or(DEFAULT).to_owned()
+}
+
+fn add_account(spec: &mut Value, account: &Value, volume_name: impl FnOnce() -> String) {
+    let name = account_name(spec);
     spec["serviceAccountName"] = name.clone().into();
     spec["serviceAccount"] = name.into();
     if spec["automountServiceAccountToken"]
@@ -69,12 +84,11 @@ fn apply_account(review: &Review<'_>, pod: &mut Value, result: &mut AdmissionRes
         .or(account["automountServiceAccountToken"].as_bool())
         .unwrap_or(true)
     {
-        mount_token(spec, || system_fields::generate_name(VOLUME_PREFIX, &review.core.seam));
+        mount_token(spec, volume_name);
     }
-    if json::items(spec, "/imagePullSecrets").is_empty() && !json::items(&account, "/imagePullSecrets").is_empty() {
+    if json::items(spec, "/imagePullSecrets").is_empty() && !json::items(account, "/imagePullSecrets").is_empty() {
         spec["imagePullSecrets"] = account["imagePullSecrets"].clone();
     }
-    Ok(())
 }
 
 /// Refuses ephemeral containers that use secrets which the pod's account does not list, if it is one that enforces that.

@@ -56,7 +56,7 @@ pub(super) fn check_resize(review: &Review<'_>, object: &Value, _: &mut Admissio
     }
 }
 
-fn add_finalizer(object: &mut Value, finalizer: &str) {
+pub(super) fn add_finalizer(object: &mut Value, finalizer: &str) {
     let Some(meta) = object.get_mut("metadata").and_then(Value::as_object_mut) else { return };
     let finalizers = meta.entry("finalizers").or_insert_with(|| json!([]));
     if finalizers.is_null() {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::object::BootstrapObject;
 
 /// Name of the class. Charts and manifests for k3s refer to it.
-const NAME: &str = "local-path";
+pub(crate) const NAME: &str = "local-path";
 
 /// The class.
 pub(crate) fn default_class() -> Result<BootstrapObject, Status> {

@@ -34,6 +34,11 @@ impl<'a> GatewayBackends<'a> {
         Self { objects, policies: BackendTlsPolicies::new(&objects.gateways), known: BTreeMap::new() }
     }
 
+    /// The backend of an HTTP filter, which is always in the namespace of its route.
+    pub(super) fn filter(&self, route: &Value, name: &str) -> Arc<Backend> {
+        Arc::new(Backend::of_filter(&self.objects.services, json::text(route, "/metadata/namespace"), name))
+    }
+
     /// The backend to which a route refers; `None` if it is missing or forbidden, or if its policy cannot be met.
     pub(super) fn get(&mut self, route: &Value, reference: &Value, gateway: &Gateway) -> Option<Arc<Backend>> {
         let from = (route_kind(route), json::text(route, "/metadata/namespace"));

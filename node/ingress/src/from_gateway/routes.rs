@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::gateway::{GRPC_ROUTE, Gateway, RouteProblems, identity, route_kind};
+use api::gateway::{GRPC_ROUTE, Gateway, RouteProblems, http_filters, identity, route_kind};
 use api::json;
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use regex::Regex;
@@ -79,6 +79,7 @@ impl RouteRules<'_, '_> {
                 _ => {}
             }
         }
+        made.filters = http_filters(rule).map(|name| self.backends.filter(self.route, name)).collect();
         let [request, backend] = ["request", "backendRequest"].map(|field| timeout(&rule["timeouts"][field]));
         (made.request_timeout, made.backend_timeout) = (request, backend);
         // The default limits of silence would cut short what the route allows.

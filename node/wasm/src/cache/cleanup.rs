@@ -67,14 +67,11 @@ impl Cache {
     /// # Errors
     /// The directory cannot be read, or a file cannot be removed.
     pub fn shrink_to(&self, limit: u64) -> Result<u64, CacheError> {
-        let entries = fs::read_dir(&self.dir).map_err(io_at("list", &self.dir))?;
-        let describe = |entry: fs::DirEntry| {
-            let name = entry.file_name().into_string().ok()?;
-            let digest = name.strip_suffix(&format!("-{}.cwasm", self.fingerprint))?;
-            let metadata = entry.metadata().ok()?;
-            Some((metadata.modified().ok()?, metadata.len(), format!("sha256:{digest}").parse::<Digest>().ok()?))
+        let describe = |digest| {
+            let metadata = self.path(digest).metadata().ok()?;
+            Some((metadata.modified().ok()?, metadata.len(), digest))
         };
-        let mut files: Vec<_> = entries.flatten().filter_map(describe).collect();
+        let mut files: Vec<_> = self.code_in(&self.dir)?.into_iter().filter_map(describe).collect();
         files.sort_by_key(|(modified, ..)| Reverse(*modified));
 
         let newest = files.into_iter().scan(limit, |room, (_, length, digest)| {

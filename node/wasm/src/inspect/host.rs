@@ -48,7 +48,7 @@ const INTERFACES_0_3: Interfaces = &[
     ("wasi:cli", CLI),
     ("wasi:clocks", &["monotonic-clock", "system-clock"]),
     ("wasi:filesystem", &["preopens", "types"]),
-    ("wasi:http", &["client", "types"]),
+    ("wasi:http", &["client", "handler", "types"]),
     ("wasi:random", &["insecure", "insecure-seed", "random"]),
     ("wasi:sockets", &["ip-name-lookup", "types"]),
 ];
@@ -58,6 +58,9 @@ const TYPES_0_3: Interfaces = &[("wasi:cli", &["types"]), ("wasi:clocks", &["typ
 
 /// All interfaces, by version prefix.
 const WASI: [(&str, Interfaces); 3] = [("0.2.", INTERFACES_0_2), ("0.3.", INTERFACES_0_3), ("0.3.", TYPES_0_3)];
+
+/// Prefix of the import through which middleware passes a request on.
+pub(crate) const NEXT_HANDLER: &str = "wasi:http/handler@0.3.";
 
 /// Prefix of the interfaces of plugins.
 const PLUGIN_INTERFACES: &str = "bireme:";

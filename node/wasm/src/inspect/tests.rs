@@ -57,7 +57,7 @@ fn unknown_interfaces_are_missing() {
             (import "host" (func)))"#,
     );
     let missing: Vec<String> = missing_imports(&artifact).into_iter().map(|import| import.name).collect();
-    assert_eq!(missing, ["wasi:http/handler@0.3.0", "example:unknown/store@1.0.0-rc1", "wasi:io/other@0.2.0", "host"]);
+    assert_eq!(missing, ["example:unknown/store@1.0.0-rc1", "wasi:io/other@0.2.0", "host"]);
 }
 
 #[test]

@@ -66,6 +66,14 @@ pub enum WorldError {
     /// It is a core module.
     #[error("it is a module, and plugins are components: build it with `bireme plugin build`")]
     Module,
+    /// It is a module for another host.
+    #[error("it is {kind}, which Bireme does not run: {advice}")]
+    Foreign {
+        /// The kind of module, with its article.
+        kind: &'static str,
+        /// The alternatives.
+        advice: &'static str,
+    },
     /// It has none of our worlds.
     #[error("it has no world for plugins ({packages}), but exports {0}", packages = packages())]
     Unknown(String),
@@ -92,6 +100,25 @@ pub enum WorldError {
     },
 }
 
+/// Modules for other hosts: the beginning of an export that identifies one, its kind, and the alternatives.
+const FOREIGN_MODULES: [(&str, &str, &str); 3] = [
+    (
+        "opa_malloc",
+        "an OPA policy",
+        "install Gatekeeper, or port it to an admission plugin or a ValidatingAdmissionPolicy",
+    ),
+    (
+        "__guest_call",
+        "a waPC module, such as a Kubewarden policy",
+        "install Kubewarden, or port it to an admission plugin",
+    ),
+    (
+        "proxy_abi_version_",
+        "a proxy-wasm filter",
+        "run it in Envoy, or port it with `bireme plugin new --world filter`",
+    ),
+];
+
 /// The packages of all worlds, for messages.
 fn packages() -> String {
     WORLDS.map(World::package).join(", ")
@@ -102,6 +129,12 @@ fn packages() -> String {
 /// # Errors
 /// It has none, or this release cannot run it.
 pub fn world_of(artifact: &Artifact) -> Result<World, WorldError> {
+    let mut foreign = FOREIGN_MODULES.into_iter();
+    if let Some((_, kind, advice)) =
+        foreign.find(|(start, ..)| artifact.exports.iter().any(|name| name.starts_with(start)))
+    {
+        return Err(WorldError::Foreign { kind, advice });
+    }
     if artifact.form == BinaryFormat::Module {
         return Err(WorldError::Module);
     }

@@ -43,6 +43,8 @@ pub(super) type RequestBody = WatchedBody<Incoming>;
 pub(super) struct RequestHandler {
     pub(super) instances: Arc<InstancePool>,
     pub(super) queue: RequestQueue,
+    /// Whether the component imports the next handler.
+    pub(super) is_filter: bool,
     /// Host of requests that name none.
     pub(super) own_host: HeaderValue,
     pub(super) timeout: RequestTimeout,
@@ -294,11 +296,13 @@ impl RequestHandler {
         &self,
         slot: &mut Option<Instance>,
         connection: ConnectionId,
-        request: Request<RequestBody>,
+        mut request: Request<RequestBody>,
         sender: oneshot::Sender<GuestResponse>,
     ) -> wasmtime::Result<()> {
         let instance = slot.insert(self.instances.acquire(connection, self.queue.running()).await?);
-        instance.store.data_mut().outgoing.set_trace(TraceContext::extract(request.headers()));
+        let outgoing = &mut instance.store.data_mut().outgoing;
+        outgoing.set_trace(TraceContext::extract(request.headers()));
+        outgoing.next = request.extensions_mut().remove();
         instance.server.handle(&mut instance.store, request, sender, &mut instance.has_open_body).await
     }
 

@@ -22,6 +22,7 @@ use wasm_types::{WorkerExit, WorkerSpec};
 use super::call::ExportCalls;
 use super::code::{CompiledCode, LinkedProgram, LinkedServer, start_error};
 use super::connection_limit::{ConnectionLimit, ConnectionPermit};
+use super::filter::{FilterServer, is_filter};
 use super::guest::{GuestContext, SharedResources, StopSource, store_factory};
 use super::host_header::own_host;
 use super::instance_pool::{ConnectionGuard, InstancePool};
@@ -68,7 +69,15 @@ pub(super) trait HttpServer: Send + Sync + 'static {
     /// Waits until no guest runs, which can be after the last response.
     fn wait_until_idle(&self) -> impl Future<Output = ()> + Send;
 
+    /// Changes the settings of a new connection.
+    fn configure(_builder: &mut auto::Builder<GuestTasks>) {}
+
     fn open_connection(&self, client: SocketAddr) -> Self::Connection;
+
+    /// Waits until a connection needs no further request.
+    fn wait_until_closable(_connection: &Self::Connection) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
 
     fn response(
         self: Arc<Self>,
@@ -127,16 +136,13 @@ pub(super) async fn serve(
         Err(exit) => return exit,
     };
     let listeners = shared.map_or_else(|| bind_listeners(port, &spec.addresses), |shared| Ok(shared.listeners));
-    serve_until_stopped(
-        handler,
-        subscriber.into_iter().collect(),
-        listeners,
-        port,
-        stop,
-        LameDuck::new(spec.lame_duck),
-        on_ready,
-    )
-    .await
+    let (subscribers, lame_duck) = (subscriber.into_iter().collect(), LameDuck::new(spec.lame_duck));
+
+    if handler.is_filter {
+        let filter = Arc::new(FilterServer(handler));
+        return Box::pin(serve_until_stopped(filter, subscribers, listeners, port, stop, lame_duck, on_ready)).await;
+    }
+    serve_until_stopped(handler, subscribers, listeners, port, stop, lame_duck, on_ready).await
 }
 
 /// Accepts connections and messages until the guest has to stop, then finishes the requests in flight.
@@ -241,10 +247,12 @@ impl HandlerFactory<'_> {
         idle_limit: usize,
     ) -> Result<RequestHandler, WorkerExit> {
         let Self { spec, port, output, export_calls, threads } = self;
+        let is_filter = is_filter(&linked.component);
         let component = ServerPre::new(linked.component).map_err(start_error("find wasi:http/incoming-handler"))?;
         Ok(RequestHandler {
             instances: InstancePool::new(component, linked.resident_pool, stores, spec.reuse, idle_limit),
             queue,
+            is_filter,
             own_host: own_host(&spec.addresses, *port),
             timeout: RequestTimeout::new(spec.request_timeout),
             finishes_requests: spec.finish_requests.unwrap_or_default(),
@@ -282,11 +290,11 @@ async fn accept(listener: TcpListener, limit: Arc<ConnectionLimit>, handler: Arc
 }
 
 /// Serves HTTP/1.1, or HTTP/2 if the client begins with it.
-async fn serve_connection(
+async fn serve_connection<S: HttpServer>(
     stream: TcpStream,
     client: SocketAddr,
     permit: ConnectionPermit,
-    handler: Arc<impl HttpServer>,
+    handler: Arc<S>,
     Shutdown { lame_duck, mut closing }: Shutdown,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
@@ -296,6 +304,7 @@ async fn serve_connection(
     let mut builder = auto::Builder::new(handler.tasks().clone());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
+    S::configure(&mut builder);
     let state = Arc::new(handler.open_connection(client));
     let service = service_fn(|mut request: Request<hyper::body::Incoming>| {
         permit.mark_active();
@@ -312,9 +321,13 @@ async fn serve_connection(
     });
 
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    let closable = async {
+        drop(closing.changed().await);
+        S::wait_until_closable(&state).await;
+    };
     let serving = async {
         tokio::select! {
-            _ = closing.changed() => connection.as_mut().graceful_shutdown(),
+            () = closable => connection.as_mut().graceful_shutdown(),
             result = &mut connection => return result,
         }
         connection.await

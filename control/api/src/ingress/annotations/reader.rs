@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use super::draft::{Draft, Outcome, boolean};
 use super::table::{self, RESTRICTING_WORDS, Row, Support};
-use super::{Annotations, LEGACY, NGINX, TRAEFIK, Unsupported, snippet};
+use super::{Annotations, FILTERS, LEGACY, NGINX, TRAEFIK, Unsupported, snippet};
 
 /// The annotation of GKE that turns HTTP off, which many charts set.
 const ALLOW_HTTP: &str = "kubernetes.io/ingress.allow-http";
+/// Maximum number of filters, as for a rule of the Gateway API.
+const FILTERS_MAX: usize = 16;
 const UNKNOWN: &str = "unknown annotation";
 const OLD_PREFIX: &str = "use the prefix nginx.ingress.kubernetes.io/";
 
@@ -60,6 +62,11 @@ fn is_optional(row: &Row) -> bool {
     !may_restrict(row.names)
 }
 
+/// Whether a name is [`FILTERS`] or probably a misspelling of it.
+fn resembles_filters(name: &str) -> bool {
+    name.starts_with(FILTERS.trim_end_matches('s'))
+}
+
 fn may_restrict(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     !name.starts_with("cors-") && RESTRICTING_WORDS.split(' ').any(|word| name.contains(word))
@@ -75,7 +82,8 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new<'b: 'a>(all: impl Iterator<Item = (&'b str, &'b str)>, namespace: &'a str) -> Self {
-        let all = all.filter(|(name, _)| name.contains("kubernetes.io/")).map(|(name, value)| (name, value.trim()));
+        let all = all.filter(|(name, _)| name.contains("kubernetes.io/") || resembles_filters(name));
+        let all = all.map(|(name, value)| (name, value.trim()));
         Self { all: all.collect(), namespace, draft: Draft::default(), unsupported: Vec::new() }
     }
 
@@ -96,6 +104,7 @@ impl<'a> Reader<'a> {
                         Outcome::Set | Outcome::Unknown => Verdict::Accepted,
                     }
                 }
+                None if resembles_filters(name) => self.filters(name, value, is_canary),
                 None => Verdict::Accepted,
             };
             self.record(name, &verdict);
@@ -114,6 +123,27 @@ impl<'a> Reader<'a> {
             self.record(name, &verdict);
         }
         (self.draft.finish(), self.unsupported)
+    }
+
+    fn filters(&mut self, name: &str, value: &str, is_canary: bool) -> Verdict {
+        let refused = |reason| Verdict::Refused { reason, covers_host: false };
+        let is_separator = |letter: char| letter == ',' || letter.is_whitespace();
+        let is_in_name = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-';
+        let names: Vec<&str> = value.split(is_separator).filter(|name| !name.is_empty()).collect();
+
+        if name != FILTERS {
+            refused("unknown annotation; use ingress.bireme.dev/filters")
+        } else if is_canary {
+            Verdict::Ignored("a canary has the settings of its main Ingress")
+        } else if names.is_empty()
+            || names.len() > FILTERS_MAX
+            || !names.iter().all(|name| name.chars().all(is_in_name))
+        {
+            refused("must be the names of 1 to 16 Services in the namespace of the Ingress, separated by commas")
+        } else {
+            self.draft.annotations.filters = names.into_iter().map(str::to_owned).collect();
+            Verdict::Accepted
+        }
     }
 
     fn nginx_value(&self, short: &str) -> Option<&'a str> {

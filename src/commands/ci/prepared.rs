@@ -1,0 +1,222 @@
+//! Prepared clusters: a ready cluster in one file, from which independent copies start.
+//!
+//! A copy is a new cluster, with keys and address ranges of its own, into which the saved one is restored. That lets copies
+//! run side by side, which restoring the control plane's store would not.
+//!
+//! ```text
+//! cluster.json     the format's version, the names of the nodes, and the objects of a backup
+//! images-N.tar     the images of node N, from 0
+//! compiled/        compiled Wasm code
+//! volumes/         a repository with one backup of the volumes, if there are any
+//! SHA256           the checksum of all other entries
+//! ```
+
+mod archive;
+mod objects;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use cli::Client;
+use cli::arguments::{Export, Image, ImageCommand, Import, KubeContext, RestoreVolumes, Target};
+use cli::progress::Progress;
+use file_io::file_tree::SharedTempDir;
+use registry_client::Reference;
+use runtime_contract::privileges::Privileges;
+use seam::EncryptionKeys;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use self::objects::SavedObject;
+use super::account::Account;
+use super::images;
+use crate::commands::{image, volume};
+use crate::roles::backup::location::RepositoryLocation;
+use crate::roles::backup::volumes::VolumeBackup;
+use crate::roles::backup::{self, BackupFile};
+use crate::roles::node_config::runtime_config;
+use crate::roles::settings::Settings;
+use crate::roles::up::Cluster;
+
+/// Version of the format.
+const VERSION: u64 = 1;
+const INDEX: &str = "cluster.json";
+const COMPILED: &str = "compiled";
+const VOLUMES: &str = "volumes";
+/// A repository must have a passphrase. This one protects nothing: the file is as secret as its cluster.
+const PASSPHRASE: &str = "bireme prepared cluster";
+
+/// The parts of a running cluster that are not reached through its API.
+pub(super) struct Site {
+    pub(super) nodes: Vec<SiteNode>,
+    kubeconfig: PathBuf,
+    keys: EncryptionKeys,
+}
+
+/// A node of this machine.
+pub(super) struct SiteNode {
+    pub(super) name: String,
+    compiled_code: PathBuf,
+}
+
+impl Site {
+    pub(super) fn new(cluster: &Cluster, settings: &Settings) -> anyhow::Result<Self> {
+        let mut nodes = Vec::new();
+        for (name, instance) in cluster.nodes(&settings.node_name) {
+            let compiled_code = runtime::layout::Layout::new(&runtime_config(instance, None)?).compiled();
+            nodes.push(SiteNode { name, compiled_code });
+        }
+        Ok(Self { nodes, kubeconfig: cluster.kubeconfig.clone(), keys: settings.keys.clone() })
+    }
+
+    fn target(&self) -> Target {
+        Target { kubeconfig: Some(self.kubeconfig.clone()), namespace: None }
+    }
+}
+
+/// The content of [`INDEX`].
+#[derive(Serialize, Deserialize)]
+struct Index {
+    version: u64,
+    nodes: Vec<String>,
+    objects: Vec<SavedObject>,
+}
+
+/// Fails before the cluster is set up if it could not be saved afterwards.
+pub(super) fn check_destination(path: &Path, owner: &Account) -> anyhow::Result<()> {
+    crate::commands::backup::check_destination(path, &[])?;
+    archive::create_beside(path, owner).map(drop)
+}
+
+/// Saves a cluster. The file appears only when it is complete.
+pub(super) async fn save(client: &Client, site: &Site, path: &Path, owner: &Account) -> anyhow::Result<()> {
+    let scratch = private_directory()?;
+    let contents = scratch.path().join("contents");
+    fs::create_dir_all(contents.join(COMPILED))?;
+
+    let backup_file = scratch.path().join("objects.bak");
+    backup::save(client, &backup_file, None).await?;
+    let view = store::backup::read_objects(BackupFile::open(&backup_file, None)?.objects, &site.keys)?;
+    let index = Index {
+        version: VERSION,
+        nodes: site.nodes.iter().map(|node| node.name.clone()).collect(),
+        objects: objects::select(&view)?,
+    };
+    fs::write(contents.join(INDEX), serde_json::to_vec(&index)?)?;
+
+    for (number, node) in site.nodes.iter().enumerate() {
+        let images: Vec<String> = images::list(client, &node.name).await?.iter().map(ToString::to_string).collect();
+        if !images.is_empty() {
+            let command = ImageCommand::Export(Export { images, output: Some(images_path(&contents, number)) });
+            image::run(client, Image { command, node: Some(node.name.clone()), kubeconfig: None }).await?;
+        }
+        wasm::Cache::open(&node.compiled_code)?.copy_to(&contents.join(COMPILED))?;
+    }
+
+    if index.objects.iter().any(SavedObject::is_claim) {
+        let backup = VolumeBackup {
+            location: RepositoryLocation::parse(&contents.join(VOLUMES))?,
+            passphrase_file: write_passphrase(scratch.path())?,
+            // Docker's containers are not saved either.
+            excluded: vec!["docker/*".to_owned()],
+            retention: None,
+        };
+        let target = site.target();
+        let run = move || {
+            backup.run(&volume::connect(&target, &KubeContext::default(), Privileges::detect())?, &Progress::new())
+        };
+        tokio::task::spawn_blocking(run).await??;
+    }
+    archive::pack(&contents, path, owner)
+}
+
+/// A file that has been checked and unpacked.
+pub(super) struct PreparedCluster {
+    contents: SharedTempDir,
+    index: Index,
+}
+
+impl PreparedCluster {
+    pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
+        let contents = private_directory()?;
+        archive::unpack(path, contents.path())?;
+
+        let index: Value = serde_json::from_slice(&fs::read(contents.path().join(INDEX))?)?;
+        let version = &index["version"];
+        anyhow::ensure!(
+            *version == VERSION,
+            "it has version {version}, and this release reads {VERSION}: upgrade Bireme"
+        );
+        Ok(Self { contents, index: serde_json::from_value(index)? })
+    }
+
+    pub(super) fn nodes(&self) -> u8 {
+        u8::try_from(self.index.nodes.len()).unwrap_or(u8::MAX)
+    }
+
+    /// Restores it into a new cluster. Returns the workloads that were ready when it was saved.
+    pub(super) async fn restore(self, client: &Client, site: &Site) -> anyhow::Result<Vec<Value>> {
+        objects::create_namespaces(client, &self.index.objects).await?;
+        let (volumes, images) = tokio::join!(self.restore_volumes(site), self.restore_images(client, site));
+        volumes?;
+
+        let nodes: Vec<&str> = site.nodes.iter().map(|node| node.name.as_str()).collect();
+        objects::create(client, self.index.objects, &nodes, &images?).await
+    }
+
+    async fn restore_volumes(&self, site: &Site) -> anyhow::Result<()> {
+        let repository = self.contents.path().join(VOLUMES);
+        if !repository.exists() {
+            return Ok(());
+        }
+
+        let nodes = self.index.nodes.iter().zip(&site.nodes).map(|(saved, node)| format!("{saved}={}", node.name));
+        let options = RestoreVolumes {
+            repository,
+            names: Vec::new(),
+            all: false,
+            all_namespaces: true,
+            objects: false,
+            passphrase_file: write_passphrase(self.contents.path())?,
+            backup: None,
+            node: nodes.collect(),
+            overwrite: false,
+            target: site.target(),
+            context: KubeContext::default(),
+        };
+        tokio::task::spawn_blocking(move || volume::restore(&options, Privileges::detect())).await?
+    }
+
+    /// Gives every node all images, because pods are scheduled again. Returns their names.
+    async fn restore_images(&self, client: &Client, site: &Site) -> anyhow::Result<Vec<Reference>> {
+        // The code comes first, because a node compiles what it imports.
+        for node in &site.nodes {
+            wasm::Cache::open(&node.compiled_code)?.adopt(&self.contents.path().join(COMPILED))?;
+        }
+
+        let archives = (0..self.index.nodes.len()).map(|number| images_path(self.contents.path(), number));
+        for file in archives.filter(|file| file.exists()) {
+            let command = ImageCommand::Import(Import { file, name: None });
+            image::run(client, Image { command, node: None, kubeconfig: None }).await?;
+        }
+        images::list(client, &site.nodes[0].name).await
+    }
+}
+
+fn images_path(contents: &Path, node: usize) -> PathBuf {
+    contents.join(format!("images-{node}.tar"))
+}
+
+fn private_directory() -> anyhow::Result<SharedTempDir> {
+    let directory =
+        tempfile::TempDir::with_prefix("bireme-prepared-").context("cannot create a temporary directory")?;
+    crate::roles::private_files::private_dir(directory.path())?;
+    Ok(directory.into())
+}
+
+fn write_passphrase(directory: &Path) -> anyhow::Result<PathBuf> {
+    let path = directory.join("passphrase");
+    crate::roles::private_files::write_private(&path, PASSPHRASE)?;
+    Ok(path)
+}

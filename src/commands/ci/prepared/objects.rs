@@ -1,0 +1,303 @@
+//! The objects of a prepared cluster: which are saved, and how they are created again.
+//!
+//! Pods are saved as admission has left them, and controllers adopt them again. They therefore keep what webhooks have
+//! injected, although no webhook runs yet. The nodes are cordoned meanwhile, so that an operator starts only when its
+//! objects are complete.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Context;
+use api::json::{items, text};
+use api::storage::{DIRECTORY_PROVISIONER, PROVISIONED_BY};
+use api::view::View;
+use api_client::json_request;
+use cli::{Client, CommandError};
+use http::Method;
+use registry_client::Reference;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::commands::ci::readiness::Readiness;
+use crate::commands::ci::report::Report;
+use crate::commands::ci::waiting::{self, Patience};
+use crate::commands::volume::objects::{PREREQUISITES, collection_path, is_obsolete, prepare};
+
+/// Built-in resources that describe the machines, addresses and keys of one cluster.
+const OF_ONE_CLUSTER: [&str; 9] = [
+    "certificatesigningrequests",
+    "csinodes",
+    "csistoragecapacities",
+    "ipaddresses",
+    "leasecandidates",
+    "nodes",
+    "resourceslices",
+    "servicecidrs",
+    "volumeattachments",
+];
+/// Namespaces and names of further such objects. An empty namespace stands for all.
+const NAMED_OF_ONE_CLUSTER: [(&str, &str); 6] = [
+    ("", "kube-root-ca.crt"),
+    ("default", "kubernetes"),
+    ("kube-public", "cluster-info"),
+    ("kube-system", "extension-apiserver-authentication"),
+    ("kube-system", "kube-dns"),
+    (api::pod_cidr::NAMESPACE, api::pod_cidr::NAME),
+];
+/// Labels of the objects that every server creates and maintains.
+const BUILT_IN_LABELS: [&str; 2] = ["kubernetes.io/bootstrapping", "kube-aggregator.kubernetes.io/automanaged"];
+/// Kinds of owners whose dependents belong to a node or to one run, and are created again.
+const RECREATING_OWNERS: [&str; 5] = ["CronJob", "DaemonSet", "Job", "Node", "Pod"];
+/// Built-in resources that can refuse or change other objects.
+const ADMISSION: [&str; 8] = [
+    "apiservices",
+    "limitranges",
+    "mutatingadmissionpolicybindings",
+    "mutatingwebhookconfigurations",
+    "plugins",
+    "resourcequotas",
+    "validatingadmissionpolicybindings",
+    "validatingwebhookconfigurations",
+];
+/// Built-in resources whose readiness is awaited.
+const AWAITED: [&str; 6] = ["apiservices", "daemonsets", "deployments", "plugins", "pods", "statefulsets"];
+/// Maximum time for CRDs to become established.
+const DEFINITIONS_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// An object with the plural name of its resource.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SavedObject {
+    resource: String,
+    object: Value,
+}
+
+/// The phases in which objects are created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Namespaces,
+    Definitions,
+    /// Objects without which a pod is refused.
+    Prerequisites,
+    /// These two precede their owners, which would otherwise create others.
+    Pods,
+    Revisions,
+    Others,
+    Admission,
+}
+
+impl SavedObject {
+    /// Returns the name of its resource if that is built in, and otherwise an empty one.
+    fn built_in(&self) -> &str {
+        let group = text(&self.object, "/apiVersion").split_once('/').map_or("", |(group, _)| group);
+        if api_kinds::find_stored(group, &self.resource).is_some() { &self.resource } else { "" }
+    }
+
+    pub(super) fn is_claim(&self) -> bool {
+        self.built_in() == "persistentvolumeclaims"
+    }
+
+    fn path(&self) -> String {
+        format!("{}/{}", collection_path(&self.resource, &self.object), text(&self.object, "/metadata/name"))
+    }
+
+    fn phase(&self) -> Phase {
+        match self.built_in() {
+            "namespaces" => Phase::Namespaces,
+            "customresourcedefinitions" => Phase::Definitions,
+            "priorityclasses" | "runtimeclasses" | "storageclasses" => Phase::Prerequisites,
+            resource if PREREQUISITES.contains(&resource) && resource != "rolebindings" => Phase::Prerequisites,
+            "pods" => Phase::Pods,
+            "replicasets" | "controllerrevisions" => Phase::Revisions,
+            resource if ADMISSION.contains(&resource) => Phase::Admission,
+            _ => Phase::Others,
+        }
+    }
+
+    fn is_saved(&self) -> bool {
+        let (resource, metadata) = (self.built_in(), &self.object["metadata"]);
+        let has_name = |(namespace, name): &(&str, &str)| {
+            metadata["name"] == *name && (namespace.is_empty() || metadata["namespace"] == *namespace)
+        };
+        let owners = items(metadata, "/ownerReferences");
+        let is_recreated = match resource {
+            "endpointslices" => !owners.is_empty(),
+            "persistentvolumes" => metadata["annotations"][PROVISIONED_BY] == DIRECTORY_PROVISIONER,
+            "secrets" => self.object["type"] == "bootstrap.kubernetes.io/token",
+            "pods" | "jobs" | "resourceclaims" => {
+                owners.iter().any(|it| RECREATING_OWNERS.contains(&text(it, "/kind")))
+            }
+            _ => OF_ONE_CLUSTER.contains(&resource),
+        };
+
+        let is_of_one_cluster = matches!(resource, "configmaps" | "services" | "endpoints" | "endpointslices")
+            && NAMED_OF_ONE_CLUSTER.iter().any(has_name);
+        let is_built_in = BUILT_IN_LABELS.iter().any(|label| !metadata["labels"][label].is_null());
+        // A token's Secret is saved without its token.
+        let is_obsolete = is_obsolete(if resource == "secrets" { "" } else { resource }, &self.object);
+        !(is_recreated || is_of_one_cluster || is_built_in || is_obsolete)
+    }
+
+    /// Returns the object to create.
+    fn manifest(&self) -> Value {
+        let mut manifest = prepare(self.built_in(), &self.object);
+        // Without them, the next server-side apply of Helm or an operator would conflict.
+        manifest["metadata"]["managedFields"] = self.object["metadata"]["managedFields"].clone();
+
+        match self.built_in() {
+            "secrets" if manifest["type"] == "kubernetes.io/service-account-token" => {
+                manifest["data"] = Value::Null;
+                manifest["metadata"]["annotations"]["kubernetes.io/service-account.uid"] = "".into();
+            }
+            "persistentvolumes" if manifest["spec"]["claimRef"].is_object() => {
+                manifest["spec"]["claimRef"]["uid"] = Value::Null;
+            }
+            "persistentvolumeclaims" if manifest["metadata"]["annotations"]["backup.bireme.dev/exclude"] == "true" => {
+                manifest["spec"]["volumeName"] = Value::Null;
+            }
+            _ => {}
+        }
+        manifest
+    }
+}
+
+/// Returns the objects to save, in the order of their creation.
+pub(super) fn select(view: &View) -> anyhow::Result<Vec<SavedObject>> {
+    let mut objects = Vec::new();
+    for record in view.iter() {
+        let saved = SavedObject { resource: record.key.plural().to_owned(), object: record.to_value()? };
+        anyhow::ensure!(
+            saved.built_in() != "persistentvolumes" || saved.object["spec"]["csi"].is_null(),
+            "the files of the CSI volume {} cannot be saved: use the StorageClass local-path",
+            record.key.name(),
+        );
+        objects.extend(saved.is_saved().then_some(saved));
+    }
+
+    // A Secret with a token needs its ServiceAccount.
+    objects.sort_by_key(|saved| (saved.phase(), saved.resource != "serviceaccounts"));
+    Ok(objects)
+}
+
+pub(super) async fn create_namespaces(client: &Client, objects: &[SavedObject]) -> anyhow::Result<()> {
+    for saved in objects.iter().filter(|saved| saved.phase() == Phase::Namespaces) {
+        put(client, saved).await?;
+    }
+    Ok(())
+}
+
+/// Creates the objects, and returns those whose readiness is awaited. `images` are those that the nodes have.
+pub(super) async fn create(
+    client: &Client,
+    mut objects: Vec<SavedObject>,
+    nodes: &[&str],
+    images: &[Reference],
+) -> anyhow::Result<Vec<Value>> {
+    let cordon = async |is_cordoned: bool| {
+        for node in nodes {
+            patch(client, &format!("/api/v1/nodes/{node}"), &json!({"spec": {"unschedulable": is_cordoned}})).await?;
+        }
+        anyhow::Ok(())
+    };
+    for saved in objects.iter_mut().filter(|saved| !saved.built_in().is_empty()) {
+        keep_saved_images(&mut saved.object, images);
+    }
+    cordon(true).await?;
+
+    let mut uids = BTreeMap::new();
+    for group in objects.chunk_by(|a, b| a.phase() == b.phase()) {
+        let phase = group[0].phase();
+        if phase == Phase::Admission {
+            connect(client, objects.iter().filter(|saved| saved.phase() != phase), &uids).await?;
+        }
+        for saved in group {
+            uids.insert(text(&saved.object, "/metadata/uid"), put(client, saved).await?);
+        }
+        if phase == Phase::Definitions {
+            let definitions: Vec<Value> = group.iter().map(|saved| saved.object.clone()).collect();
+            let patience = Patience { timeout: DEFINITIONS_TIMEOUT, max_restarts: 0 };
+            waiting::for_objects(client, &definitions, patience, &mut Report::default()).await?;
+        }
+    }
+    let last = objects.last().map(SavedObject::phase).filter(|phase| *phase == Phase::Admission);
+    connect(client, objects.iter().filter(|saved| last.is_none_or(|last| saved.phase() == last)), &uids).await?;
+    cordon(false).await?;
+
+    // A controller may replace a pod, so only its owner is awaited.
+    objects.retain(|saved| {
+        AWAITED.contains(&saved.built_in()) && matches!(Readiness::of(&saved.object), Readiness::Ready)
+    });
+    objects.retain(|saved| saved.built_in() != "pods" || items(&saved.object, "/metadata/ownerReferences").is_empty());
+    Ok(objects.into_iter().map(|saved| saved.object).collect())
+}
+
+/// Creates an object, or changes the one that a new cluster has. Returns its UID.
+async fn put(client: &Client, saved: &SavedObject) -> anyhow::Result<Value> {
+    let mut manifest = saved.manifest();
+    let request =
+        json_request(Method::POST, &collection_path(&saved.resource, &manifest), "application/json", &manifest)?;
+
+    let stored = match client.json(request).await {
+        // A claim has been restored with its volume, which has a new name.
+        Err(CommandError::Server { code: 409, .. }) if saved.is_claim() => client.get(&saved.path()).await,
+        Err(CommandError::Server { code: 409, .. }) => {
+            manifest["metadata"].as_object_mut().map(|metadata| metadata.remove("managedFields"));
+            patch(client, &saved.path(), &manifest).await
+        }
+        created => created,
+    };
+    Ok(stored.with_context(|| format!("cannot create {}", saved.path()))?["metadata"]["uid"].take())
+}
+
+/// Gives objects their owners, and custom resources their status.
+async fn connect(
+    client: &Client,
+    objects: impl Iterator<Item = &SavedObject>,
+    uids: &BTreeMap<&str, Value>,
+) -> anyhow::Result<()> {
+    let renew = |owner: &Value| {
+        let mut owner = owner.clone();
+        owner["uid"] = uids.get(text(&owner, "/uid"))?.clone();
+        Some(owner)
+    };
+
+    for saved in objects {
+        let owners: Vec<Value> = items(&saved.object, "/metadata/ownerReferences").iter().filter_map(renew).collect();
+        let mut changes = Vec::new();
+        changes.extend((!owners.is_empty()).then(|| ("", json!({"metadata": {"ownerReferences": owners}}))));
+        if let Some(status) = saved.object.get("status").filter(|_| saved.built_in().is_empty()) {
+            // The CRD decides which of the two has an effect.
+            changes.extend(["", "/status"].map(|subresource| (subresource, json!({"status": status}))));
+        }
+
+        for (subresource, change) in changes {
+            match patch(client, &(saved.path() + subresource), &change).await {
+                Err(error) if !error.is_not_found() => {
+                    return Err(error).context(format!("cannot change {}", saved.path()));
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn patch(client: &Client, path: &str, change: &Value) -> Result<Value, CommandError> {
+    client.json(json_request(Method::PATCH, path, "application/merge-patch+json", change)?).await
+}
+
+/// Keeps containers from pulling an image that was saved. The tag may have moved since, or never have been in a registry.
+fn keep_saved_images(value: &mut Value, images: &[Reference]) {
+    match value {
+        Value::Object(fields) => {
+            let image = fields.get("image").and_then(|image| image.as_str()?.parse::<Reference>().ok());
+            if let Some(policy) = fields.get_mut("imagePullPolicy").filter(|policy| *policy == "Always")
+                && image.is_some_and(|image| images.contains(&image))
+            {
+                *policy = "IfNotPresent".into();
+            }
+            fields.values_mut().for_each(|field| keep_saved_images(field, images));
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| keep_saved_images(item, images)),
+        _ => {}
+    }
+}

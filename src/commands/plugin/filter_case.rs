@@ -1,0 +1,115 @@
+//! A case for an HTTP filter: a request, the backend's response, and what the filter makes of both.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::Context;
+use http::{HeaderMap, Response};
+use http_body_util::Full;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::difference;
+use super::local_filter::{LocalFilter, describe};
+
+/// An exchange, and the wanted messages.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Case {
+    /// Environment variables of the filter.
+    #[serde(default)]
+    env: BTreeMap<String, String>,
+    #[serde(default)]
+    request: CaseRequest,
+    /// The response of the backend.
+    #[serde(default)]
+    backend: CaseResponse,
+    want: WantedMessages,
+}
+
+/// The wanted messages, with the fields that matter.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WantedMessages {
+    /// The request at the backend. If this is absent, the backend must get none.
+    request: Option<CaseRequest>,
+    /// The response at the client.
+    #[serde(default)]
+    response: CaseResponse,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct CaseRequest {
+    method: Option<String>,
+    path: Option<String>,
+    headers: BTreeMap<String, String>,
+    body: Option<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct CaseResponse {
+    status: Option<u16>,
+    headers: BTreeMap<String, String>,
+    body: Option<String>,
+}
+
+impl Case {
+    /// Sends the request through the filter, and checks both messages.
+    pub(super) async fn run(self, component: &Path) -> anyhow::Result<()> {
+        let mut backend = Response::new(Full::from(self.backend.body.clone().unwrap_or_default()));
+        *backend.status_mut() = self.backend.status.unwrap_or(200).try_into().context("backend.status")?;
+        *backend.headers_mut() = header_map(&self.backend.headers).context("backend.headers")?;
+        let filter = LocalFilter::start(component, &Vec::from_iter(self.env.clone()), backend).await?;
+
+        let response = self.send(&filter).await?;
+        let mut problems = differences("response", &response, &self.want.response)?;
+        match (filter.received(), &self.want.request) {
+            (Some(request), Some(wanted)) => problems.extend(differences("request", &request, wanted)?),
+            (Some(_), None) => {
+                problems.push("the request has reached the backend, but the case has no want.request".into());
+            }
+            (None, Some(_)) => problems.push("the request has not reached the backend".to_owned()),
+            (None, None) => {}
+        }
+
+        if !problems.is_empty() {
+            problems.extend(filter.log().iter().map(|line| format!("log of the filter: {line}")));
+        }
+        difference::ensure_none(&problems)
+    }
+
+    async fn send(&self, filter: &LocalFilter) -> anyhow::Result<Value> {
+        let CaseRequest { method, path, headers, body } = &self.request;
+        let (method, path) = (method.as_deref().unwrap_or("GET"), path.as_deref().unwrap_or("/"));
+        anyhow::ensure!(path.starts_with('/'), "request.path must begin with a slash");
+
+        let request = filter.client.request(method.parse().context("request.method")?, format!("{}{path}", filter.url));
+        let request = request.headers(header_map(headers).context("request.headers")?);
+        let response = request.body(body.clone().unwrap_or_default()).send().await?;
+
+        let (status, headers) = (response.status(), response.headers().clone());
+        let mut response = describe(&headers, &response.bytes().await.context("the response is incomplete")?);
+        response["status"] = status.as_u16().into();
+        Ok(response)
+    }
+}
+
+/// Converts names and values to headers.
+pub(super) fn header_map<'a>(all: impl IntoIterator<Item = (&'a String, &'a String)>) -> anyhow::Result<HeaderMap> {
+    all.into_iter().map(|(name, value)| Ok((name.parse::<http::HeaderName>()?, value.parse()?))).collect()
+}
+
+/// Compares the fields that a case names.
+fn differences(what: &str, actual: &Value, wanted: &impl Serialize) -> anyhow::Result<Vec<String>> {
+    let mut wanted: serde_json::Map<String, Value> = serde_json::from_value(serde_json::to_value(wanted)?)?;
+    wanted.retain(|_, value| !value.is_null());
+    if let Some(Value::Object(headers)) = wanted.get_mut("headers") {
+        *headers =
+            std::mem::take(headers).into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value)).collect();
+    }
+
+    let lines = difference::listed_fields(actual, &wanted.into());
+    Ok(lines.iter().map(|line| format!("{what} {line}")).collect())
+}

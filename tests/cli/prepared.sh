@@ -1,0 +1,100 @@
+# Jobs with several steps, and prepared clusters. It starts its own clusters, in an empty directory.
+kubectl() { "$KUBECTL" "$@"; }
+export -f kubectl
+mkdir clusters
+export TMPDIR=$PWD/clusters
+trap 'for name in seed one two; do bireme ci stop --name $name 2> /dev/null || true; done' EXIT
+
+cat > kind.yaml <<'END'
+kind: Cluster
+apiVersion: kind.x-k8s.io/v1alpha4
+nodes: [{role: control-plane}, {role: worker}]
+END
+cat > app.yaml <<'END'
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: shops.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {plural: shops, kind: Shop}
+  versions: [{name: v1, served: true, storage: true, subresources: {status: {}},
+    schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]
+---
+{apiVersion: example.com/v1, kind: Shop, metadata: {name: shop}}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      terminationGracePeriodSeconds: 0
+      containers: [{name: main, image: box, command: [sleep, '9999'], volumeMounts: [{name: data, mountPath: /data}]}]
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: main, image: 'web:v1', ports: [{containerPort: 8080}]}]}
+---
+{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}}
+---
+{apiVersion: batch/v1, kind: Job, metadata: {name: once}, spec: {template: {spec: {restartPolicy: Never, containers: [{name: main, image: box, command: ['true']}]}}}}
+---
+{apiVersion: v1, kind: Secret, metadata: {name: token, annotations: {kubernetes.io/service-account.name: default}}, type: kubernetes.io/service-account-token}
+END
+mkdir box && cp /bin/busybox box/
+printf 'FROM scratch\nCOPY busybox /bin/\nRUN ["/bin/busybox", "--install", "-s", "/bin"]\n' > box/Dockerfile
+
+exits 125 bireme ci start --name seed --manifests missing.yaml
+refused 'no cluster .* seed is running' bireme ci stop --name seed
+
+# The substitution ends only when no process has the command's output open.
+variables=$(bireme ci start --name seed --config kind.yaml --build box --image "web:v1=$WASM_SERVER" --manifests app.yaml --save saved)
+eval "$variables"
+refused 'a cluster with the name seed is running' bireme ci start --name seed
+is 2 sh -c '"$KUBECTL" get nodes -o name | wc -l'
+kubectl exec db-0 -- sh -c 'echo seeded > /data/file'
+kubectl patch shop shop --subresource status --type merge --patch '{"status": {"phase": "Open"}}'
+kubectl patch deployment web --patch "metadata: {ownerReferences: [{apiVersion: example.com/v1, kind: Shop, name: shop, uid: $(kubectl get shop shop -o 'jsonpath={.metadata.uid}')}]}"
+kubectl label namespace default team=shop
+kubectl create quota none --hard count/configmaps=1
+pods=$(kubectl get pods -l app -o name)
+authority() { kubectl get configmap kube-root-ca.crt -o 'jsonpath={.data}' | sha256sum; }
+authority > authorities
+bireme ci stop --name seed --report report
+has 'name="save"' cat report/junit.xml
+is '600' stat -c %a saved
+is '' ls clusters
+
+cp saved damaged && printf x | dd of=damaged bs=1 seek=100000 conv=notrunc status=none
+cmp -s saved damaged || refused 'is damaged' bireme ci --from damaged -- true
+
+# Two copies run side by side, with the same data and with keys of their own.
+for name in one two; do
+    printf 'apiVersion: bireme.dev/v1alpha1\nkind: UpConfiguration\nnodeName: %s\n' $name > $name.yaml
+    variables=$(bireme ci start --name $name --from saved --config $name.yaml)
+    eval "$variables"
+    is seeded kubectl exec db-0 -- cat /data/file
+    kubectl exec db-0 -- sh -c "echo $name > /data/file"
+    eventually . kubectl exec db-0 -- wget -qO- http://web/
+    is "$pods" kubectl get pods -o name
+    is 'Open shop 1' echo "$(kubectl get shop/shop namespace/default quota/none -o 'jsonpath={..status.phase} {..labels.team} {..spec.hard.*}' | sed 's/ Active//')"
+    has "system:serviceaccount:default:default" kubectl auth whoami --kubeconfig /dev/null --insecure-skip-tls-verify \
+        --server "$(kubectl config view -o "jsonpath={..server}")" --token "$(kubectl get secret token -o "jsonpath={.data.token}" | base64 -d)"
+    authority >> authorities
+done
+is 3 sh -c 'sort -u authorities | wc -l'
+kubectl delete shop shop
+eventually '^0$' sh -c '"$KUBECTL" get deployments -o name | wc -l'
+
+bireme ci stop --name one
+bireme ci stop --name two
+is '' ls clusters
