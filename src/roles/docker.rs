@@ -94,6 +94,11 @@ impl DockerSettings {
             privileges.has_namespaces(),
             "Docker clients start containers as root: run Bireme as root, or with --rootless"
         );
+        // In the node's user namespace, the group's ID stands for one of the user's subordinate IDs.
+        anyhow::ensure!(
+            self.group.is_none() || privileges == Privileges::Root,
+            "group: a rootless node cannot share its socket: remove the key, and use tcp for other users"
+        );
 
         let files = self.tcp.iter_mut().flat_map(|tcp| [&mut tcp.certificate, &mut tcp.key, &mut tcp.client_ca]);
         for path in files.chain(&mut self.socket) {

@@ -78,6 +78,8 @@ start_cluster() {
     has 'with --rootless' cat up.log
     kubectl create configmap kept
     stop
+    echo '{apiVersion: bireme.dev/v1alpha1, kind: UpConfiguration, docker: {socket: shared.sock, group: tester}}' > shared.yaml
+    refused 'a rootless node cannot share its socket' timeout 60 bireme up --rootless --config shared.yaml
     up --rootless --docker --allow-host-port 7002
     kubectl get configmap kept
     import_box
@@ -120,16 +122,16 @@ use_udp_and_the_dashboard() {
     python3 "$(dirname "$0")/resolver.py" 127.0.0.53 &
     eventually '192.0.2.99' in_pod client nslookup -type=a outside.example.
 
-    # The cluster's DNS server is the UDP service that the host calls.
-    server=$(kubectl get endpointslices -n kube-system -l kubernetes.io/service-name=kube-dns -o 'jsonpath={.items[0].endpoints[0].addresses[0]}')
+    # Busybox has no UDP server, so the pod runs the host's Python.
+    pod udp 'volumeMounts: [{name: host, mountPath: /host}]' 'volumes: [{name: host, hostPath: {path: /}}],'
     kubectl apply -f - <<END
-{apiVersion: v1, kind: Service, metadata: {name: udp}, spec: {type: NodePort, ports: [{port: 53, protocol: UDP, nodePort: 30053}]}}
----
-{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {name: udp, labels: {kubernetes.io/service-name: udp}},
-  addressType: IPv4, ports: [{name: '', port: 53, protocol: UDP}], endpoints: [{addresses: [$server]}]}
+{apiVersion: v1, kind: Service, metadata: {name: udp},
+  spec: {type: NodePort, selector: {app: udp}, ports: [{port: 53, protocol: UDP, nodePort: 30053}]}}
 END
-    address=$(kubectl get service web -o 'jsonpath={.spec.clusterIP}')
-    eventually "$address" /bin/busybox nslookup -type=a web.default.svc.cluster.local. 127.0.0.1:30053
+    kubectl wait --for condition=Ready --timeout 120s pod/udp
+    in_pod udp /bin/busybox chroot /host /usr/bin/python3 "$(dirname "$0")/resolver.py" 0.0.0.0 &
+    eventually '192.0.2.99' timeout 2 /bin/busybox nslookup -type=a inside.example. 127.0.0.1:30053
+    kubectl delete pod udp
 
     link=$(bireme dashboard --no-open 2>&1 | grep -o 'http://[^ ]*')
     has '<title>Bireme' get --location "$link"
