@@ -40,6 +40,8 @@ pub(crate) fn run(cluster: &mut Cluster, script: &str, variables: &[(&str, &str)
     let plugins = folder.join("config/cli-plugins");
     if !plugins.exists() {
         fs::create_dir_all(&plugins).unwrap();
+        // The engine creates the missing sources of bind mounts here.
+        std::os::unix::fs::chown(&folder, crate::support::rootless::user(), None).unwrap();
         for plugin in [tool("docker-clients/bin/docker-compose"), scenarios.join("docker-buildx")] {
             std::os::unix::fs::symlink(&plugin, plugins.join(plugin.file_name().unwrap())).unwrap();
         }

@@ -13,11 +13,11 @@ clean_up() {
     kill "$server" && wait "$server" || true
     bireme down --data-dir data
 }
-bireme up --data-dir data --listen 198.51.100.1:6443 --node-name x86 2>up.log &
+bireme up --data-dir data --docker --listen 198.51.100.1:6443 --node-name x86 2>up.log &
 server=$!
 trap clean_up EXIT
 eventually 'ready in' cat up.log
-inside join "$(bireme token --data-dir data)" "$(date +%s)"
+inside join "$(bireme token)" "$(date +%s)"
 eventually 'arm +Ready' kubectl get nodes
 is 'arm64 amd64' kubectl get nodes arm x86 -o 'jsonpath={.items[*].metadata.labels.kubernetes\.io/arch}'
 
@@ -43,7 +43,7 @@ is "$(of_pod x86 '.containerStatuses[0].imageID')" of_pod arm '.containerStatuse
 # A Linux image for x86_64 is refused by the arm64 node, with the reason.
 mkdir context && cp /bin/busybox context/
 printf 'FROM scratch\nCOPY busybox /\nENTRYPOINT ["/busybox", "true"]\n' > context/Dockerfile
-bireme build --node x86 --tag native:1 context
+bireme build --data-dir data --tag native:1 context
 bireme image export --node x86 native:1 -o native.tar
 bireme image import --node arm native.tar
 kubectl run native --image native:1 --restart Never --overrides '{"spec": {"nodeName": "arm"}}'

@@ -272,8 +272,12 @@ fn a_program_that_cannot_run_is_reported_with_the_reason() {
     };
     check("foreign", 0o755, &foreign, "/bin/program", "exec: \"/bin/program\": exec format error");
     foreign[18..20].copy_from_slice(&[243, 0]);
-    let message = "exec format error: the program is for linux/riscv64, but this node is linux/";
-    check("riscv", 0o755, &foreign, "/bin/program", message);
+    let host = registry_client::manifest::host_architecture();
+    let message = format!(
+        "exec: \"/bin/program\": exec format error: the program is for linux/riscv64, but this node is linux/{host}; \
+         use an image for linux/{host}, or select a node with the label kubernetes.io/arch=riscv64"
+    );
+    check("riscv", 0o755, &foreign, "/bin/program", &message);
     check("closed", 0o644, b"#!/bin/sh\n", "/bin/program", "exec: \"/bin/program\": permission denied");
     check("absent", 0o755, b"", "nothing", "exec: \"nothing\": executable file not found in $PATH");
     check("folder", 0o755, b"", "/bin", "exec: \"/bin\": is a directory");

@@ -8,8 +8,27 @@ use crate::{process, setup, test};
 
 const MACHINE: &str = "tests/support/rootless-machine.sh";
 const TESTS: [&str; 4] = ["workloads::", "network::", "docker::", "manual::tutorial::"];
-/// Tests of features that need root, which `docs/rootless.md` lists.
-const SKIPPED: &[&str] = &["extended::"];
+/// Tests that cannot run on a rootless node.
+const SKIPPED: &[&str] = &[
+    "extended::",
+    "dashboard::",
+    // They start their own clusters, or several nodes.
+    "::ci_",
+    "upgraded_",
+    "a_stack_runs",
+    "packet_delivery::",
+    "policies_hold_between_nodes",
+    // The node does not see what they mount, so the first would fill the real disk.
+    "a_full_disk",
+    "results_are_reproducible",
+    // They need cgroups, or features that `docs/rootless.md` lists as limits.
+    "autoscaling::",
+    "containers_run_with_their_options",
+    "containers_survive_a_kill",
+    "a_network_is_a_link",
+    "tcp_admits_only",
+    "file_systems_are_mounted",
+];
 
 /// Runs the tests whose names contain one of `names`, or all if there are no names.
 pub(crate) fn run(workspace: &Workspace, names: &[&str]) -> anyhow::Result<()> {
