@@ -1,7 +1,6 @@
 //! Properties of a Service that follow from its `spec`.
 
 pub mod ip_families;
-pub mod node_ports;
 
 use api::ip_address::HEADLESS;
 use api::json;

@@ -5,7 +5,7 @@ mod status;
 
 use std::sync::Arc;
 
-pub use names::{NamesInUse, may_wait_for_name, name_fields};
+pub use names::{NamesInUse, name_fields, waiting_for_names};
 pub use status::{CLEANUP_FINALIZER, is_established, mark_deleted, status};
 
 use crate::kind::Scope;
@@ -46,8 +46,20 @@ pub fn find<'a>(view: &'a View, resource: &Resource) -> Option<&'a Arc<Record>> 
 }
 
 /// Returns the stored definitions of a group.
-pub fn of_group<'a>(view: &'a View, group: &'a str) -> impl Iterator<Item = &'a Arc<Record>> {
-    all(view).filter(move |record| split_name(record.key.name()).is_some_and(|(_, own)| own == group))
+pub fn of_group<'a>(view: &'a View, group: &str) -> impl Iterator<Item = &'a Arc<Record>> + use<'a> {
+    view.with_term(group_term(group))
+}
+
+/// Returns the index terms of a definition.
+pub(crate) fn terms(definition: &Record) -> Vec<Arc<str>> {
+    let Some((_, group)) = split_name(definition.key.name()) else { return Vec::new() };
+    let mut terms = names::terms(definition, group);
+    terms.push(group_term(group));
+    terms
+}
+
+fn group_term(group: &str) -> Arc<str> {
+    ["spec.group", group].join("/").into()
 }
 
 /// Finds the definition of a kind, and returns its resource and scope.

@@ -38,6 +38,7 @@ pub mod name;
 pub mod node_affinity;
 pub mod node_features;
 pub mod node_owner;
+pub mod node_ports;
 pub mod operation;
 pub mod pem;
 pub mod plugins;

@@ -14,6 +14,7 @@ use crate::meta::{Key, Resource, Revision, Uid};
 use crate::rbac::Grants;
 use crate::record::Record;
 use crate::tree::entries_from;
+use crate::{custom_definition, node_ports};
 use index::Index;
 
 /// Entries per tree node. A change copies a whole node if an older view exists, and a node takes the same memory
@@ -58,6 +59,8 @@ pub struct View {
     by_owner: Index<Uid>,
     by_node: Index<Arc<str>>,
     by_label: Index<Arc<str>>,
+    /// By the terms of [`field_terms`].
+    by_field: Index<Arc<str>>,
     grants: Grants,
 }
 
@@ -171,6 +174,11 @@ impl View {
         self.indexed(self.by_label.get(label_term(&resource.group, &resource.plural, namespace, key, value)))
     }
 
+    /// Returns the objects for which [`field_terms`] returns that term, in key order.
+    pub(crate) fn with_term(&self, term: Arc<str>) -> impl Iterator<Item = &Arc<Record>> {
+        self.indexed(self.by_field.get(term))
+    }
+
     /// The roles of all users and groups.
     #[must_use]
     pub fn grants(&self) -> &Grants {
@@ -276,6 +284,11 @@ impl View {
                 self.by_label.insert(term, record.key.clone());
             }
         }
+        if before.is_none_or(|before| before.header.fields != record.header.fields) {
+            for term in field_terms(record) {
+                self.by_field.insert(term, record.key.clone());
+            }
+        }
     }
 
     fn unindex(&mut self, before: &Record, after: Option<&Record>) {
@@ -298,11 +311,27 @@ impl View {
                 self.by_label.remove(term, &before.key);
             }
         }
+        if after.is_none_or(|after| after.header.fields != before.header.fields) {
+            for term in field_terms(before) {
+                self.by_field.remove(term, &before.key);
+            }
+        }
     }
 }
 
 fn node_of(record: &Record) -> Option<&Arc<str>> {
     record.header.facts.pod().and_then(|facts| facts.node.as_ref())
+}
+
+/// Returns the terms by which an object is found. They depend only on its key and on the fields in its header.
+fn field_terms(record: &Record) -> Vec<Arc<str>> {
+    if record.key.is_resource("", "services") {
+        node_ports::terms(record)
+    } else if record.key.is_resource(custom_definition::GROUP, custom_definition::PLURAL) {
+        custom_definition::terms(record)
+    } else {
+        Vec::new()
+    }
 }
 
 /// Returns the index term of a label. Label keys may contain `/`, but values cannot contain `=`.

@@ -20,8 +20,8 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
     if key.is_resource(custom_definition::GROUP, custom_definition::PLURAL) {
         let group = custom_definition::split_name(key.name()).map_or("", |(_, group)| group);
-        let is_due = |record: &&Arc<Record>| record.key == *key || custom_definition::may_wait_for_name(record);
-        return custom_definition::of_group(view, group).filter(is_due).map(|record| record.key.clone()).collect();
+        let waiting = custom_definition::waiting_for_names(view, group).filter(|record| record.key != *key);
+        return view.get(key).into_iter().chain(waiting).map(|record| record.key.clone()).collect();
     }
     if event.after.is_some() || key.group().is_empty() {
         return Vec::new();
@@ -39,7 +39,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         delete_objects(view, record, &definition, &mut decision);
         return Ok(decision);
     }
-    let in_use = NamesInUse::by_others(view, key.name())?;
+    let in_use = NamesInUse::by_others(view, &definition)?;
     let status = custom_definition::status(&definition, &in_use, now);
     if status != definition["status"] {
         decision.change(patch(record, Some("status"), json!({"status": difference(&definition["status"], &status)})));

@@ -2,10 +2,11 @@
 //! megabyte of JSON.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::{of_group, split_name};
+use super::split_name;
 use crate::json;
 use crate::record::{DecodeError, Record};
 use crate::view::View;
@@ -24,14 +25,18 @@ pub struct NamesInUse {
 }
 
 impl NamesInUse {
-    /// Collects the accepted names of all other definitions in the group of this one, whose name is `PLURAL.GROUP`.
+    /// Collects the accepted names of the other definitions in the group that have a name which this one requests.
     ///
     /// # Errors
     /// If a stored definition is damaged.
-    pub fn by_others(view: &View, name: &str) -> Result<Self, DecodeError> {
-        let group = split_name(name).map_or("", |(_, group)| group);
+    pub fn by_others(view: &View, definition: &Value) -> Result<Self, DecodeError> {
+        let own = json::text(definition, "/metadata/name");
+        let group = split_name(own).map_or("", |(_, group)| group);
+        let requested = format_names(&definition["spec"]["names"]);
+        let terms = name_terms(group, &requested).chain([unindexed_term(group)]);
+
         let mut in_use = Self::default();
-        for other in of_group(view, group).filter(|other| other.key.name() != name) {
+        for other in terms.flat_map(|term| view.with_term(term)).filter(|other| other.key.name() != own) {
             in_use.add(&other.field_or_decode(NAMES_FIELD, name_fields)?);
         }
         Ok(in_use)
@@ -49,11 +54,7 @@ impl NamesInUse {
 /// Returns the indexed fields about the names of a definition.
 #[must_use]
 pub fn name_fields(definition: &Value) -> Vec<(&'static str, String)> {
-    let names = &definition["status"]["acceptedNames"];
-    let name = |pointer| json::text(names, pointer);
-    let short_names = json::items(names, "/shortNames").iter().filter_map(Value::as_str);
-    let resources: Vec<&str> = [name("/plural"), name("/singular")].into_iter().chain(short_names).collect();
-    let accepted = format!("{};{},{}", resources.join(","), name("/kind"), name("/listKind"));
+    let accepted = format_names(&definition["status"]["acceptedNames"]);
 
     let mut conditions = json::items(definition, "/status/conditions").iter();
     let condition = conditions.find(|condition| condition["type"] == "NamesAccepted");
@@ -61,8 +62,42 @@ pub fn name_fields(definition: &Value) -> Vec<(&'static str, String)> {
     vec![(NAMES_FIELD, accepted), (CONDITION_FIELD, status.to_owned())]
 }
 
-/// Whether a definition may want a name that another one has.
-#[must_use]
-pub fn may_wait_for_name(definition: &Record) -> bool {
-    definition.field(CONDITION_FIELD) != Some("True")
+/// Formats `spec.names` or `status.acceptedNames` as a value of [`NAMES_FIELD`].
+fn format_names(names: &Value) -> String {
+    let name = |pointer| json::text(names, pointer);
+    let short_names = json::items(names, "/shortNames").iter().filter_map(Value::as_str);
+    let resources: Vec<&str> = [name("/plural"), name("/singular")].into_iter().chain(short_names).collect();
+    format!("{};{},{}", resources.join(","), name("/kind"), name("/listKind"))
+}
+
+/// Returns the definitions of a group that may want a name that another one has.
+pub fn waiting_for_names<'a>(view: &'a View, group: &str) -> impl Iterator<Item = &'a Arc<Record>> + use<'a> {
+    view.with_term(waiting_term(group))
+}
+
+/// Returns the index terms about the names of a definition in a group.
+pub(super) fn terms(definition: &Record, group: &str) -> Vec<Arc<str>> {
+    let mut terms = match definition.field(NAMES_FIELD) {
+        Some(accepted) => name_terms(group, accepted).collect(),
+        None => vec![unindexed_term(group)],
+    };
+    if definition.field(CONDITION_FIELD) != Some("True") {
+        terms.push(waiting_term(group));
+    }
+    terms
+}
+
+/// Returns an index term for each name in a value of [`NAMES_FIELD`].
+fn name_terms(group: &str, field: &str) -> impl Iterator<Item = Arc<str>> {
+    let names = field.split([',', ';']).filter(|name| !name.is_empty());
+    names.map(move |name| [NAMES_FIELD, group, name].join("/").into())
+}
+
+/// Returns the index term of the definitions that an earlier release stored without [`NAMES_FIELD`].
+fn unindexed_term(group: &str) -> Arc<str> {
+    ["names-unindexed", group].join("/").into()
+}
+
+fn waiting_term(group: &str) -> Arc<str> {
+    ["names-waiting", group].join("/").into()
 }

@@ -44,6 +44,41 @@ fn a_name_is_free_once_its_definition_is_gone() {
 }
 
 #[test]
+fn each_accepted_name_is_taken_in_its_group_until_it_changes() {
+    let accepted = |mut object: Value| {
+        object["status"] = custom_definition::status(&object, &NamesInUse::default(), at(NOW));
+        object
+    };
+    let reason = |view: &View, group: &str, field: &str, name: &Value| {
+        let mut boats = definition("boats", "Boat");
+        boats["metadata"]["name"] = format!("boats.{group}").into();
+        boats["spec"]["names"][field] = name.clone();
+        let status = custom_definition::status(&boats, &NamesInUse::by_others(view, &boats).unwrap(), at(NOW));
+        status["conditions"][0]["reason"].clone()
+    };
+    let mut ships = definition("ships", "Ship");
+    ships["spec"]["names"]["shortNames"] = json!(["s", "sh"]);
+    let mut view = view(vec![accepted(ships)]);
+
+    for (field, name, expected) in [
+        ("plural", json!("ship"), "PluralConflict"),
+        ("singular", json!("sh"), "SingularConflict"),
+        ("shortNames", json!(["b", "ships"]), "ShortNamesConflict"),
+        ("kind", json!("ShipList"), "KindConflict"),
+        ("listKind", json!("Ship"), "ListKindConflict"),
+        ("kind", json!("ship"), "NoConflicts"),
+    ] {
+        assert_eq!(reason(&view, "example.com", field, &name), expected);
+        assert_eq!(reason(&unindexed(&view), "example.com", field, &name), expected);
+        assert_eq!(reason(&view, "example.org", field, &name), "NoConflicts");
+    }
+
+    put(&mut view, accepted(definition("ships", "Ship")), 2);
+    assert_eq!(reason(&view, "example.com", "singular", &json!("sh")), "NoConflicts");
+    assert_eq!(reason(&view, "example.com", "singular", &json!("ship")), "SingularConflict");
+}
+
+#[test]
 fn a_removed_short_name_is_no_longer_accepted() {
     let mut ships = definition("ships", "Ship");
     ships["status"] = custom_definition::status(&ships, &NamesInUse::default(), at(NOW));
@@ -71,7 +106,7 @@ fn a_deletion_concerns_only_the_definitions_that_wait_for_a_name() {
     let mut view = View::new();
     for (revision, (plural, kind)) in (1..).zip([("ships", "Ship"), ("boats", "Ship"), ("rafts", "Raft")]) {
         let mut object = definition(plural, kind);
-        let in_use = NamesInUse::by_others(&view, &format!("{plural}.example.com")).unwrap();
+        let in_use = NamesInUse::by_others(&view, &object).unwrap();
         object["status"] = custom_definition::status(&object, &in_use, at(NOW));
         put(&mut view, object, revision);
     }

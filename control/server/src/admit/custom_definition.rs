@@ -5,7 +5,6 @@ use api::status::Status;
 use serde_json::Value;
 
 use super::{AdmissionResult, Review};
-use crate::system_fields;
 
 /// Sets accepted names, conditions and stored versions.
 pub(super) fn set_status(review: &Review<'_>, object: &mut Value, _: &mut AdmissionResult) -> Result<(), Status> {
@@ -17,7 +16,7 @@ pub(super) fn set_status(review: &Review<'_>, object: &mut Value, _: &mut Admiss
     if let Some(old) = review.old.filter(|old| old["spec"] != object["spec"]) {
         object["metadata"]["generation"] = (api::json::integer(old, "/metadata/generation") + 1).into();
     }
-    let in_use = NamesInUse::by_others(review.view, system_fields::meta_text(object, "name"))?;
+    let in_use = NamesInUse::by_others(review.view, object)?;
     object["status"] = custom_definition::status(object, &in_use, review.core.seam.now());
     Ok(())
 }

@@ -4,11 +4,11 @@ use api::field::Field;
 use api::field_error::FieldError;
 use api::kind::{Column, Flags, Kind, Strategy, Subresource};
 use api::meta::Timestamp;
-use api::{json, name, service_selector};
+use api::{json, name, node_ports, service_selector};
 use serde_json::{Value, json};
 
 use crate::kinds::{AGE, NAME, base, cells, column, names, wide};
-use crate::service_spec::{self, ip_families, node_ports};
+use crate::service_spec::{self, ip_families};
 
 mod allocated;
 mod rules;

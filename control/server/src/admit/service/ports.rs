@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::field_error::FieldError;
+use api::node_ports::{self, PortsInUse};
 use api::status::Status;
-use api_kinds::service_spec::{allocates_node_ports, may_use_node_ports, needs_health_check, node_ports};
+use api_kinds::service_spec::{allocates_node_ports, may_use_node_ports, needs_health_check};
 use serde_json::Value;
 
 use super::{PortAllocation, Review, invalid_service};
@@ -82,16 +83,16 @@ fn allocate_for_ports(pool: &mut NodePorts<'_>, service: &mut Value) -> Result<(
 struct NodePorts<'a> {
     review: &'a Review<'a>,
     /// Ports of all stored Services, read on first use.
-    used: Option<BTreeSet<i64>>,
+    used: Option<PortsInUse<'a>>,
     /// Ports of this Service, old and new.
     own: BTreeSet<i64>,
     allocation: PortAllocation,
 }
 
-impl NodePorts<'_> {
-    fn used(&mut self) -> &BTreeSet<i64> {
+impl<'a> NodePorts<'a> {
+    fn used(&mut self) -> &PortsInUse<'a> {
         let view = self.review.view;
-        self.used.get_or_insert_with(|| node_ports::in_use(view))
+        self.used.get_or_insert_with(|| PortsInUse::new(view))
     }
 
     fn take(&mut self, number: u16) -> u16 {
@@ -111,7 +112,7 @@ impl NodePorts<'_> {
         if self.own.contains(&requested) {
             return Ok(number);
         }
-        if self.used().contains(&requested) {
+        if self.used().contains(requested) {
             return Err("provided port is already allocated".to_owned());
         }
         Ok(self.take(number))
@@ -125,7 +126,7 @@ impl NodePorts<'_> {
         let start = u16::try_from(self.review.core.seam.random().below(u64::from(span))).unwrap_or(0);
         let own = self.own.clone();
         let used = self.used();
-        let is_free = |number: &u16| !own.contains(&i64::from(*number)) && !used.contains(&i64::from(*number));
+        let is_free = |number: &u16| !own.contains(&i64::from(*number)) && !used.contains(i64::from(*number));
         let port = (0..span).map(|step| first + (start + step) % span).find(is_free);
         port.map(|number| self.take(number)).ok_or_else(|| "range is full".to_owned())
     }
