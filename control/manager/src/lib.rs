@@ -5,6 +5,7 @@
 //! store rejects what was decided under an older epoch.
 
 mod autoscaling;
+mod batches;
 mod clock_jumps;
 mod events;
 mod metrics;

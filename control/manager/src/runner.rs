@@ -27,6 +27,7 @@ use tokio::sync::watch;
 use tracing::{Instrument, Span};
 
 use crate::SchedulingPlugins;
+use crate::batches::Batches;
 use crate::clock_jumps::ClockJumps;
 use crate::events::{EventLimits, to_event};
 use crate::metrics::ManagerMetrics;
@@ -107,6 +108,7 @@ pub(crate) struct Runner {
     seam: Seam,
     controllers: Vec<Controller>,
     queue: Queue<WorkItem>,
+    batches: Batches,
     metrics: ManagerMetrics,
     /// Follows the events, and places pods.
     scheduler: Scheduler,
@@ -136,6 +138,7 @@ impl Runner {
             seam,
             controllers: controllers::table(kinds),
             queue: Queue::new(),
+            batches: Batches::default(),
             metrics,
             scheduler: Scheduler::default(),
             pending_pods: PendingPods::default(),
@@ -204,6 +207,7 @@ impl Runner {
         if let Some(seconds) = jump {
             tracing::warn!(seconds, "the system clock jumped; recomputing the timers of all controllers");
             self.queue.make_all_due(now);
+            self.batches = Batches::default();
             self.event_limits = EventLimits::default();
             self.retry_all_at = Timestamp::MIN;
         }
@@ -253,9 +257,9 @@ impl Runner {
         for event in events {
             for index in 0..self.controllers.len() {
                 for key in (self.controllers[index].due)(&view, event) {
-                    let batch_end =
-                        self.controllers[index].batch_time.and_then(|time| now.checked_add(time(&view)).ok());
-                    self.enqueue(WorkItem::Controller(index, key), batch_end.unwrap_or(now));
+                    let batch_time = self.controllers[index].batch_time;
+                    let at = batch_time.map_or(now, |time| self.batches.end(index, now, || time(&view)));
+                    self.enqueue(WorkItem::Controller(index, key), at);
                 }
                 // A deleted object would stay in the queue until its time has come, which can be hours away.
                 let deleted = event.key().filter(|_| event.after.is_none());
