@@ -3,6 +3,8 @@
 //! One key stands for all Services: one decision assigns all addresses, so two Services never get the same. Services
 //! with a `loadBalancerClass` belong to other programs, and all others to the cloud plugin if there is one. So do they
 //! while there are no pools, except that those without an address get the addresses of the nodes, or learn how to.
+//!
+//! Without pools and without the addresses of the nodes, nothing is shared, so a Service that changes is its own key.
 
 mod announcing;
 mod assigning;
@@ -28,19 +30,26 @@ use pools::Pools;
 pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
     let states = || [&event.before, &event.after].into_iter().flatten();
-    let is_due = if key.is_resource("", "services") {
-        states().any(|service| is_balanced(service))
-    } else if key.is_resource("discovery.k8s.io", "endpointslices") {
+    if key.is_resource("", "services") {
+        if !states().any(|service| is_balanced(service)) {
+            return Vec::new();
+        }
+        let is_shared = has_shared_addresses(view);
+        let own = event.after.as_ref().filter(|after| !is_shared || !is_balanced(after)).map(|_| key.clone());
+        return is_shared.then(pools::key).flatten().into_iter().chain(own).collect();
+    }
+
+    let is_due = if key.is_resource("discovery.k8s.io", "endpointslices") {
         // Its pods may be on other nodes now.
         let name = states().find_map(|slice| slice.label(SERVICE_NAME)).unwrap_or_default();
         view.find("", "services", key.namespace(), name).is_some_and(|service| is_balanced(service))
+            && has_shared_addresses(view)
     } else if key.is_resource("", "nodes") {
         let ability =
             |node: &Option<Arc<Record>>| node.as_deref().filter(|node| is_candidate(node)).map(reads_condition);
         // Nodes change often, and their features must be parsed.
-        let has_pools = || pools::key().is_some_and(|pools| view.get(&pools).is_some());
         let report = |node: &Option<Arc<Record>>| node.as_deref().and_then(ReportingNode::of);
-        if has_pools() {
+        if has_pools(view) {
             ability(&event.before) != ability(&event.after)
         } else {
             node_addresses::is_enabled(view) && report(&event.before) != report(&event.after)
@@ -50,9 +59,7 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
             || node_addresses::is_config_map(key)
             || key.is_resource(plugins::GROUP, plugins::PLURAL)
     };
-    let former = event.after.as_ref().filter(|after| is_due && key.is_resource("", "services") && !is_balanced(after));
-    let former = former.map(|service| service.key.clone());
-    is_due.then(pools::key).flatten().into_iter().chain(former).collect()
+    is_due.then(pools::key).flatten().into_iter().collect()
 }
 
 /// The key that stands for all Services, and those of former load balancers.
@@ -64,6 +71,15 @@ pub(crate) fn all(view: &View) -> Vec<Key> {
 
 pub(crate) fn batch_time(view: &View) -> Duration {
     batching::time_for(view.list(&Resource::new("", "services"), None).filter(|service| is_balanced(service)).count())
+}
+
+fn has_pools(view: &View) -> bool {
+    pools::key().is_some_and(|pools| view.get(&pools).is_some())
+}
+
+/// Whether Services get addresses from pools or nodes, which only the decision about all Services hands out.
+fn has_shared_addresses(view: &View) -> bool {
+    has_pools(view) || node_addresses::is_enabled(view)
 }
 
 /// Whether a cloud plugin makes the load balancers. One that was never loaded must not take the addresses of Services away.
@@ -85,14 +101,22 @@ fn is_balanced(service: &Record) -> bool {
 
 pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision, DecodeError> {
     let mut decision = Decision::nothing();
-    if !pools::is_config_map(key) {
-        if let Some(record) = view.get(key).filter(|service| !is_balanced(service)) {
+    let mut services = if pools::is_config_map(key) {
+        let records = view.list(&Resource::new("", "services"), None).filter(|service| is_balanced(service));
+        records.map(|record| BalancedService::read(record)).collect::<Result<Vec<_>, _>>()?
+    } else {
+        let Some(record) = view.get(key) else { return Ok(decision) };
+        if !is_balanced(record) {
             BalancedService::read(record)?.release(&mut decision);
+            return Ok(decision);
         }
-        return Ok(decision);
-    }
-    let records = view.list(&Resource::new("", "services"), None).filter(|service| is_balanced(service));
-    let mut services = records.map(|record| BalancedService::read(record)).collect::<Result<Vec<_>, _>>()?;
+        // A ConfigMap has changed since the key was queued, and its event makes all Services due.
+        if has_shared_addresses(view) {
+            return Ok(decision);
+        }
+        vec![BalancedService::read(record)?]
+    };
+
     if has_provider(view) {
         let own = services.iter().filter(|service| service.wants_address() && service.is_marked());
         own.for_each(|service| service.release(&mut decision));

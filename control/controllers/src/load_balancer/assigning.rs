@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use api::ip_family::IpFamily;
+use api::json::Omitted;
 use api::load_balancer::{ANNOUNCED, ANNOUNCED_BY, NODE_ADDRESSES, announcing_node};
 use api::meta::{Resource, Timestamp};
 use api::record::Record;
@@ -21,6 +22,8 @@ const POOL: &str = "bireme.dev/load-balancer-pool";
 /// Field managers of the Kubernetes provider of Terraform and OpenTofu: the product in its user agent, and its default for
 /// server-side apply.
 const TERRAFORM_MANAGERS: [&str; 2] = ["HashiCorp", "Terraform"];
+/// The largest part of most Services, which matters only if one of [`TERRAFORM_MANAGERS`] is in it.
+const MANAGED_FIELDS: Omitted = Omitted { fields: &[], below: &[("metadata", Omitted::fields(&["managedFields"]))] };
 /// Condition of the Services that this controller serves.
 const CONDITION: &str = "bireme.dev/AddressAssigned";
 /// Time that other programs have for an address before missing pools are reported, in seconds.
@@ -67,7 +70,8 @@ pub(super) struct BalancedService<'a> {
 
 impl<'a> BalancedService<'a> {
     pub(super) fn read(record: &'a Record) -> Result<Self, DecodeError> {
-        let object: Value = record.decode()?;
+        let mentions_terraform = TERRAFORM_MANAGERS.iter().any(|manager| record.body.contains(manager));
+        let object = if mentions_terraform { record.decode()? } else { record.decode_without(MANAGED_FIELDS)? };
         let addresses = stored_addresses(&object);
         Ok(Self { record, object, addresses, problem: None })
     }

@@ -247,6 +247,34 @@ fn without_pools_a_pending_service_names_the_config_map() {
     assert_eq!(cluster.settle(), ["a 198.51.100.2 -", "b 198.51.100.1 -", "c  -"]);
 }
 
+/// The keys that the creation of the Service `a` makes due.
+fn due_for_a(view: &View) -> Vec<Key> {
+    let after = view.find("", "services", "default", "a").cloned();
+    due(view, &Event { revision: view.revision(), before: None, after })
+}
+
+#[test]
+fn without_shared_addresses_a_change_concerns_only_its_service() {
+    let view = view(vec![service("a", json!({})), service("b", json!({}))]);
+    let keys = due_for_a(&view);
+    assert_eq!(keys.iter().map(Key::name).collect::<Vec<_>>(), ["a"]);
+
+    let changes = lines(&decide(&view, &keys[0], at(NOW)).unwrap());
+    assert_eq!(changes.len(), 1, "{changes:?}");
+    assert!(changes[0].starts_with("patch services/status a ") && changes[0].contains("NoAddressPool"), "{changes:?}");
+}
+
+#[test]
+fn shared_addresses_are_left_to_the_decision_about_all_services() {
+    let with_pools = view(vec![config(json!({"main": "192.0.2.0/29"})), service("a", json!({}))]);
+    for view in [with_pools, cluster_with_node_addresses().view] {
+        assert_eq!(due_for_a(&view), [pools::key().unwrap()]);
+
+        let own = &view.find("", "services", "default", "a").unwrap().key;
+        assert_eq!(lines(&decide(&view, own, at(NOW)).unwrap()), [] as [&str; 0]);
+    }
+}
+
 #[test]
 fn pools_that_overlap_with_the_cluster_are_reported() {
     let range = json!({"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "kubernetes"},
