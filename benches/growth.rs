@@ -58,6 +58,8 @@ async fn measure(scenario: &Scenario, member: &Member, table: &mut Table) -> any
     {
         let before = cpu_time::of_process(server)?;
         create(scenario, numbers, &target).await?;
+        // Otherwise the delayed work for one sample would count for the next.
+        tokio::time::sleep(scenario.delay).await;
         let remark = if wait_until_idle(server).await? { "" } else { ", until the benchmark stopped waiting" };
 
         let each = (cpu_time::of_process(server)? - before) / u32::try_from(SAMPLE)?;

@@ -1,9 +1,14 @@
 //! The objects of one application in each scenario.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 /// The path of a collection, and an object to create in it.
 type Creation = (String, Value);
+
+/// Time after which a load balancer without an address gets a condition and an event.
+const MISSING_POOLS_DELAY: Duration = Duration::from_secs(5);
 
 /// A kind of application.
 #[derive(Clone, Copy, Debug)]
@@ -11,17 +16,28 @@ pub(super) struct Scenario {
     pub(super) name: &'static str,
     /// Returns the objects of the application with this name.
     pub(super) objects: fn(&str) -> Vec<Creation>,
+    /// Time after a creation at which the server does more work for it.
+    pub(super) delay: Duration,
+}
+
+impl Scenario {
+    const fn new(name: &'static str, objects: fn(&str) -> Vec<Creation>) -> Self {
+        Self { name, objects, delay: Duration::ZERO }
+    }
 }
 
 pub(super) const SCENARIOS: [Scenario; 8] = [
-    Scenario { name: "deployments", objects: |name| vec![deployment(name), service(name, "ClusterIP")] },
-    Scenario { name: "autoscalers", objects: |name| vec![deployment(name), autoscaler(name)] },
-    Scenario { name: "scale-from-zero", objects: |name| vec![idle_deployment(name), service(name, "ClusterIP")] },
-    Scenario { name: "node-ports", objects: |name| vec![service(name, "NodePort")] },
-    Scenario { name: "load-balancers", objects: |name| vec![service(name, "LoadBalancer")] },
-    Scenario { name: "volumes", objects: |name| vec![volume(name), volume(&format!("{name}-spare")), claim(name)] },
-    Scenario { name: "cluster-roles", objects: |name| vec![cluster_role(name)] },
-    Scenario { name: "crds", objects: |name| vec![definition(name)] },
+    Scenario::new("deployments", |name| vec![deployment(name), service(name, "ClusterIP")]),
+    Scenario::new("autoscalers", |name| vec![deployment(name), autoscaler(name)]),
+    Scenario::new("scale-from-zero", |name| vec![idle_deployment(name), service(name, "ClusterIP")]),
+    Scenario::new("node-ports", |name| vec![service(name, "NodePort")]),
+    Scenario {
+        delay: MISSING_POOLS_DELAY,
+        ..Scenario::new("load-balancers", |name| vec![service(name, "LoadBalancer")])
+    },
+    Scenario::new("volumes", |name| vec![volume(name), volume(&format!("{name}-spare")), claim(name)]),
+    Scenario::new("cluster-roles", |name| vec![cluster_role(name)]),
+    Scenario::new("crds", |name| vec![definition(name)]),
 ];
 
 fn namespaced(group: &str, plural: &str, name: &str, spec: &Value) -> Creation {
