@@ -478,6 +478,12 @@ pub trait Runtime: ImageService + Send + Sync + std::fmt::Debug {
         progress: Option<mpsc::Sender<PullProgress>>,
     ) -> Result<Image>;
 
+    /// Returns once a call waits for the Wasm compiler: a pull of this reference, or the creation or start of a
+    /// container with this [`Image::id`]. Never returns otherwise.
+    async fn compilation_awaited(&self, _image: &str) {
+        std::future::pending::<()>().await;
+    }
+
     /// Removes all images that are neither in `used` ([`Image::id`]) nor used by containers. Returns the freed bytes.
     async fn remove_unused_images(&self, used: &[String]) -> Result<u64>;
 

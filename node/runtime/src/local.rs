@@ -237,6 +237,10 @@ impl Runtime for LocalRuntime {
         }
     }
 
+    async fn compilation_awaited(&self, image: &str) {
+        self.inner.images.compilation_awaited(image).await;
+    }
+
     async fn remove_unused_images(&self, used: &[String]) -> Result<u64> {
         resources::remove_unused_images(&self.inner, used).await
     }

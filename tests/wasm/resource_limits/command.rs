@@ -8,7 +8,7 @@ use crate::support::cluster::Cluster;
 use crate::support::images::Images;
 use crate::support::kernel;
 use crate::support::objects::{self, field};
-use crate::support::wait::LIMIT;
+use crate::support::wait::{self, LIMIT};
 
 const NEVER: &str = "restartPolicy: Never";
 const TERMINATED: &str = ".status.containerStatuses[0].state.terminated";
@@ -32,6 +32,11 @@ fn a_compile_bomb_is_stopped_while_other_images_are_pulled() {
     let fixture = fixture();
     let image = guests::publish(&fixture.images, "bomb", &guests::compile_bomb());
     fixture.create("bomb", &image, "", &[NEVER]);
+    let compiling = format!("Waiting for the Wasm compiler to compile image \"{image}\"");
+    wait::until_ok(|| {
+        let description = fixture.kubectl().ok(&["describe", "pod", "bomb"]);
+        if description.contains(&compiling) { Ok(()) } else { Err(description) }
+    });
     let small = guests::publish(&fixture.images, "small", "(module $small (func (export \"_start\")))");
     fixture.create("small", &small, "", &[NEVER]);
     fixture.wait_for_field("small", ".status.phase", "Succeeded");

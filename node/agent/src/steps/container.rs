@@ -76,7 +76,11 @@ impl StepRunner {
         let kind = config.kind.unwrap_or(image.kind);
         let create = self.context.metrics.operation("create_container", self.context.runtime.create_container(config));
         // The disk syncs the directories while the runtime works.
-        let (made, durable_records) = futures::join!(create, self.durable_records_if_needed(name, attempt));
+        let (made, durable_records) = tokio::select! {
+            biased;
+            both = futures::future::join(create, self.durable_records_if_needed(name, attempt)) => both,
+            never = self.report_compilation(Some(name), &image.id) => match never {},
+        };
         let id = made.map_err(|error| {
             self.record_event(Some(name), EventType::Warning, "Failed", format!("Error: {error}"));
             let is_outdated = matches!(error, RuntimeError::Start { reason: SANDBOX_OUTDATED, .. });
@@ -161,11 +165,13 @@ impl StepRunner {
     /// Starts a created container. A container that fails to start counts as exited, so that its restart follows the
     /// usual rules.
     pub(crate) async fn run(&self, container: Container) -> Container {
-        let started = self
-            .context
-            .metrics
-            .operation("start_container", self.context.runtime.start_container(&container.id))
-            .await;
+        let start = self.context.runtime.start_container(&container.id);
+        let started = tokio::select! {
+            biased;
+            started = self.context.metrics.operation("start_container", start) => started,
+            // After an upgrade, an image on the node has no code for the new engine.
+            never = self.report_compilation(Some(&container.name), &container.image) => match never {},
+        };
         let now = to_nanoseconds(self.context.seam.now());
         let mut user = container.user.clone();
         let state = match started {

@@ -134,7 +134,13 @@ impl StepRunner {
         let waiting = seam.moment();
         self.record_event(container, EventType::Normal, "Pulling", format!("Pulling image \"{reference}\""));
 
-        match self.pull_in_turn(request, pod_credentials).await {
+        // This includes the wait for another pod's pull, during which the same artifact is compiled.
+        let pulled = tokio::select! {
+            biased;
+            pulled = self.pull_in_turn(request, pod_credentials) => pulled,
+            never = self.report_compilation(container, reference) => match never {},
+        };
+        match pulled {
             Ok((image, pull_time)) => {
                 let all = seam.moment().since(waiting);
                 let message = format!(
@@ -239,6 +245,14 @@ impl StepRunner {
                 }
             }
         }
+    }
+
+    /// Records an event if the runtime waits for the compiler of an image before this future is dropped.
+    pub(super) async fn report_compilation(&self, container: Option<&str>, image: &str) -> Infallible {
+        self.context.runtime.compilation_awaited(image).await;
+        let message = format!("Waiting for the Wasm compiler to compile image \"{image}\"");
+        self.record_event(container, EventType::Normal, "Compiling", message);
+        std::future::pending().await
     }
 
     /// Records events for an image that cannot be provided, in the kubelet's words.

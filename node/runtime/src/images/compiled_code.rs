@@ -5,9 +5,9 @@ use std::fs::File;
 use std::num::NonZero;
 use std::sync::Arc;
 
-use registry_client::Digest;
 use registry_client::keyed_lock::KeyedLocks;
-use tokio::sync::Semaphore;
+use registry_client::{Digest, Reference};
+use tokio::sync::{Semaphore, watch};
 
 use super::code_sharing::SharedCode;
 use super::store::{CodeError, ImageContent, ImageStore, StoredImage};
@@ -25,13 +25,46 @@ pub(super) struct Compilations {
     /// Limits the number of compiler processes, each of which can take gigabytes. After an upgrade and a reboot, all pods
     /// of the node need new code at once.
     permits: Arc<Semaphore>,
+    /// The image of each caller that waits for a compiler.
+    waiting: watch::Sender<Vec<String>>,
 }
 
 impl Default for Compilations {
     fn default() -> Self {
         let cpus = std::thread::available_parallelism().map_or(1, NonZero::get);
-        Self { artifacts: KeyedLocks::default(), permits: Arc::new(Semaphore::new(cpus.max(COMPILERS_MIN))) }
+        let permits = Arc::new(Semaphore::new(cpus.max(COMPILERS_MIN)));
+        Self { artifacts: KeyedLocks::default(), permits, waiting: watch::Sender::new(Vec::new()) }
     }
+}
+
+impl Compilations {
+    /// Lists an image as waiting until the result is dropped.
+    fn list_as_waiting(&self, image: &str) -> WaitingImage<'_> {
+        let name = full_name(image);
+        self.waiting.send_modify(|names| names.push(name.clone()));
+        WaitingImage { list: &self.waiting, name }
+    }
+}
+
+/// An entry of [`Compilations::waiting`].
+struct WaitingImage<'a> {
+    list: &'a watch::Sender<Vec<String>>,
+    name: String,
+}
+
+impl Drop for WaitingImage<'_> {
+    fn drop(&mut self) {
+        self.list.send_modify(|names| {
+            if let Some(at) = names.iter().position(|name| *name == self.name) {
+                names.swap_remove(at);
+            }
+        });
+    }
+}
+
+/// Returns the name that all spellings of a reference have in common.
+fn full_name(image: &str) -> String {
+    image.parse::<Reference>().map_or_else(|_| image.to_owned(), |reference| reference.to_string())
 }
 
 impl ImageStore {
@@ -49,13 +82,23 @@ impl ImageStore {
 
     /// Returns the compiled code of an artifact of this store: from this node's cache, from another node, or compiled now.
     /// Concurrent callers wait for one compilation, which continues even if its caller is cancelled.
-    pub(crate) async fn compiled_code(self: &Arc<Self>, digest: &Digest) -> Result<File, CodeError> {
+    ///
+    /// `image` is the reference or id under which [`ImageStore::compilation_awaited`] reports the wait.
+    pub(crate) async fn compiled_code(
+        self: &Arc<Self>,
+        digest: &Digest,
+        image: Option<&str>,
+    ) -> Result<File, CodeError> {
         let name: wasm::Digest = digest.as_str().parse()?;
         if let Some(code) = self.cached_code(name).await? {
             return Ok(code);
         }
 
-        let lock = self.compilations.artifacts.lock(digest).await;
+        let list_as_waiting = || image.map(|image| self.compilations.list_as_waiting(image));
+        let lock = {
+            let _waiting = list_as_waiting();
+            self.compilations.artifacts.lock(digest).await
+        };
         if !self.cache.contains(name) {
             self.fetch_shared_code(digest).await;
         }
@@ -63,6 +106,7 @@ impl ImageStore {
             return Ok(code);
         }
 
+        let _waiting = list_as_waiting();
         // The semaphore is never closed, so this is always a permit.
         let permit = Arc::clone(&self.compilations.permits).acquire_owned().await;
         let (store, digest) = (Arc::clone(self), digest.clone());
@@ -77,6 +121,14 @@ impl ImageStore {
             Ok(code)
         };
         tokio::task::spawn_blocking(compile).await?
+    }
+
+    /// Returns once a caller of [`ImageStore::compiled_code`] waits for a compiler on behalf of an image.
+    pub(crate) async fn compilation_awaited(&self, image: &str) {
+        let name = full_name(image);
+        let mut waiting = self.compilations.waiting.subscribe();
+        // The store has the sender, so the channel is never closed.
+        drop(waiting.wait_for(|names| names.contains(&name)).await);
     }
 
     async fn cached_code(&self, name: wasm::Digest) -> Result<Option<File>, CodeError> {
@@ -111,7 +163,7 @@ impl ImageStore {
         for digest in self.artifacts_without_code() {
             // Prevents garbage collection meanwhile.
             let _lock = self.pull_lock.read().await;
-            match self.compiled_code(&digest).await {
+            match self.compiled_code(&digest, None).await {
                 Ok(_) => tracing::info!(%digest, "compiled for this release"),
                 // A pod that needs it tries again and reports the error.
                 Err(error) => tracing::warn!(%digest, %error, "cannot compile for this release"),

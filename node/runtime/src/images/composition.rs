@@ -67,7 +67,7 @@ impl ImageStore {
             store.find_or_compose(&parts, digests)
         });
         let Composition { digest: composed, imports, .. } = composition.await.map_err(io::Error::other)??;
-        self.compiled_code(&composed).await?;
+        self.compiled_code(&composed, Some(&image.image.id)).await?;
 
         let mut content = image.content.clone();
         if let ImageContent::Wasm { digest, .. } = &mut content {

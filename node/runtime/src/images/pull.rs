@@ -467,7 +467,8 @@ impl PullJob<'_> {
             wasm::inspect(&bytes).map_err(|source| ImageError::Artifact { reference: reference.clone(), source })?;
         // A library, or an artifact with missing imports, can only be part of a composition, which is compiled as a whole.
         if artifact.entry != wasm::EntryPoint::Reactor && wasm::missing_imports(&artifact).is_empty() {
-            self.store.compiled_code(&digest).await.map_err(|source| ImageError::Compile { reference, source })?;
+            let compiled = self.store.compiled_code(&digest, Some(self.reference)).await;
+            compiled.map_err(|source| ImageError::Compile { reference, source })?;
         }
         let content = ImageContent::Wasm { digest, form: artifact.form, entry: artifact.entry, layers: Some(layers) };
         let image = Image {

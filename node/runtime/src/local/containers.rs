@@ -306,7 +306,7 @@ async fn code(inner: &Arc<Inner>, record: &ContainerRecord) -> Result<Vec<OwnedF
     let failed = |error| RuntimeError::Start { reason: "StartError", message: error_chain(&error) };
     let mut code = Vec::new();
     for binary in record.plan.spin().map_or(record.artifact.as_slice(), |spin| &spin.binaries) {
-        code.push(inner.images.compiled_code(binary).await.map_err(failed)?.into());
+        code.push(inner.images.compiled_code(binary, Some(&record.config.image)).await.map_err(failed)?.into());
     }
     Ok(code)
 }

@@ -40,7 +40,7 @@ impl PullJob<'_> {
         let binaries: Vec<_> = artifact.binaries.iter().map(|binary| binary.digest.clone()).collect();
         if wasm::missing_imports(&interfaces).is_empty() {
             for digest in &binaries {
-                let compiled = self.store.compiled_code(digest).await;
+                let compiled = self.store.compiled_code(digest, Some(self.reference)).await;
                 compiled.map_err(|source| ImageError::Compile { reference: self.reference.to_owned(), source })?;
             }
         }
