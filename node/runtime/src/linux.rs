@@ -18,6 +18,7 @@ mod capability;
 mod command;
 mod dev;
 mod device_access;
+mod empty_namespace;
 mod error;
 mod exec;
 mod hooks;
@@ -48,6 +49,7 @@ pub(crate) mod worker_root;
 
 pub use apparmor::{can_load_default_profile, load_default_profile};
 pub(crate) use capability::drop_sys_admin;
+pub(crate) use empty_namespace::EmptyNamespace;
 pub use error::LaunchError;
 pub use exec::exec;
 pub use files::{Change, ChangeKind, ContainerFiles, FileStatus};

@@ -176,7 +176,7 @@ fn detach_from_zygote(
     listener: &UnixListener,
     parent: Option<&OwnedFd>,
 ) -> Result<nix::sys::signalfd::SignalFd, ShimError> {
-    let inherited = parent.map(AsRawFd::as_raw_fd).into_iter().chain(linux::worker_root::descriptor());
+    let inherited = parent.map(AsRawFd::as_raw_fd).into_iter().chain(linux::EmptyNamespace::descriptor());
     let keep: Vec<_> = [listener.as_raw_fd()].into_iter().chain(inherited).collect();
     attempt("close the zygote's descriptors", sys::close_all_but(&keep))?;
     let log = std::fs::OpenOptions::new().create(true).append(true).open(pod.shim_log());

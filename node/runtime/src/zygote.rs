@@ -88,7 +88,7 @@ fn run() -> Result<(), ZygoteError> {
     hierarchy.group(&cgroup)?.add_current_process()?;
     registry_client::overlay::detect_user_namespace();
     if privileges.has_namespaces() {
-        crate::linux::worker_root::preload();
+        crate::linux::EmptyNamespace::preload();
     }
     // The engine lives as long as the process and its children.
     let engine: &'static wasm::PreloadedEngines = Box::leak(Box::new(wasm::PreloadedEngines::new()?));

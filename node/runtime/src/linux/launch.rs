@@ -6,6 +6,7 @@ use std::os::fd::OwnedFd;
 use nix::sched::{CloneFlags, unshare};
 
 use super::device_access::DeviceBarrier;
+use super::empty_namespace::EmptyNamespace;
 use super::process::{self, PreparedProcess, io_failed};
 use super::{LaunchError, LaunchSpec, LaunchedProcess, PidNamespace, rootfs, spawn, sys};
 use crate::cgroup::Cgroup;
@@ -58,8 +59,9 @@ fn pid_namespace(namespace: &PidNamespace) -> Result<(CloneFlags, Option<OwnedFd
 /// # Errors
 /// The kernel refuses.
 pub fn pause(group: &Cgroup) -> Result<LaunchedProcess, LaunchError> {
-    spawn::spawn(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID, group, None, |_channel| {
-        rootfs::enter_empty()?;
+    let empty = EmptyNamespace::get().map_err(io_failed("create an empty mount namespace"))?;
+    spawn::spawn(CloneFlags::CLONE_NEWPID, group, None, |_channel| {
+        rootfs::enter_empty(empty)?;
         process::become_nobody()?;
         sys::reap_forever()
     })

@@ -1,6 +1,5 @@
 //! Sets up a container's root file system: mounts everything, then makes the overlay the only root.
 
-use std::ffi::CStr;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
@@ -13,6 +12,7 @@ use runtime_contract::{Mount, Tmpfs};
 
 use super::container_root::ContainerRoot;
 use super::device_access::DeviceBarrier;
+use super::empty_namespace::{EmptyNamespace, STAGE};
 use super::mounts::DetachedVolume;
 use super::{LaunchError, LaunchSpec, dev, hooks, mounts, overlay, sys, tmpfs, tty};
 
@@ -87,18 +87,14 @@ pub(super) fn with_private_mounts<T: Send>(work: impl FnOnce() -> io::Result<T> 
     joined.unwrap_or_else(|_| Err(io::Error::other("the thread that mounts has panicked")))
 }
 
-/// Makes an empty, read-only directory the root.
-pub(super) fn enter_empty() -> Result<(), LaunchError> {
-    enter_tmpfs(&[(c"size", Some(c"0")), (c"nr_inodes", Some(c"1"))], libc::MOUNT_ATTR_RDONLY)
-}
-
-/// Makes an empty file system in memory the root.
-pub(super) fn enter_tmpfs(options: &[(&CStr, Option<&CStr>)], attributes: u64) -> Result<(), LaunchError> {
-    make_private()?;
+/// Moves the calling process to a new mount namespace whose root is an empty, read-only directory.
+pub(super) fn enter_empty(namespace: &EmptyNamespace) -> Result<(), LaunchError> {
     let entered = || {
-        let empty = mounts::new_file_system(c"tmpfs", options, attributes)?;
-        // Any directory works: other mount namespaces are not affected.
-        let mount_point = ContainerRoot::current()?.open(Path::new("/proc"), OFlag::O_PATH)?;
+        namespace.enter_copy(CloneFlags::empty())?;
+
+        let options = &[(c"size", Some(c"0")), (c"nr_inodes", Some(c"1"))];
+        let empty = mounts::new_file_system(c"tmpfs", options, libc::MOUNT_ATTR_RDONLY)?;
+        let mount_point = ContainerRoot::current()?.open(Path::new(STAGE), OFlag::O_PATH)?;
         sys::move_mount(empty.as_fd(), mount_point.as_fd())?;
         pivot(&ContainerRoot::new(empty))
     };

@@ -13,9 +13,11 @@ use nix::sys::stat::Mode;
 use nix::unistd::{chroot, fchdir};
 use runtime_contract::Propagation;
 
+use super::container_root::ContainerRoot;
+use super::empty_namespace::{EmptyNamespace, STAGE};
 use super::error::errno_of;
 use super::process::io_failed;
-use super::{LaunchError, UserNamespace, mounts, rootfs, sys, user_namespace};
+use super::{LaunchError, UserNamespace, mounts, sys, user_namespace};
 use crate::sys::{CloneResult, clone};
 
 /// Size of a pod's shared memory, as in containerd. Its pages count to the memory of the containers that write them.
@@ -26,8 +28,8 @@ const PATH: &str = "/dev/shm";
 /// The shared memory of a pod's containers.
 #[derive(Debug)]
 pub enum SharedMemory {
-    /// The pod's own: the root of a mount namespace that no process is in. So the node's mounts do not show it, and it
-    /// ends with the pod, however that ends.
+    /// The pod's own: a mount namespace that no process is in, with the file system on [`STAGE`]. So the node's mounts
+    /// do not show it, and it ends with the pod, however that ends.
     Pod(OwnedFd),
     /// The node's, for pods in its IPC namespace.
     Node,
@@ -42,14 +44,12 @@ impl SharedMemory {
     /// The kernel refuses.
     pub fn new(users: Option<&UserNamespace>) -> Result<Self, LaunchError> {
         let failed = |errno| LaunchError::system("create the pod's shared memory")(errno);
+        let empty = EmptyNamespace::get().map_err(io_failed("create an empty mount namespace"))?;
         let (mut parent_end, mut child_end) = UnixStream::pair().map_err(|error| failed(errno_of(&error)))?;
-        match clone(CloneFlags::CLONE_NEWNS.bits(), None).map_err(failed)? {
+        match clone(0, None).map_err(failed)? {
             CloneResult::Child => {
                 drop(parent_end);
-                let entered = users.map_or(Ok(()), UserNamespace::act_as_pod_root).and_then(|()| {
-                    let options = &[(c"source", Some(c"shm")), (c"mode", Some(c"1777")), (c"size", Some(SIZE))];
-                    rootfs::enter_tmpfs(options, mounts::RESTRICTED_ATTRIBUTES)
-                });
+                let entered = mount_in_copy(empty, users);
                 // Without an answer the caller knows that this failed. The child waits until the caller has opened the
                 // namespace, or has ended.
                 let answered =
@@ -87,7 +87,7 @@ impl SharedMemory {
     /// Returns a detached mount for a container. The calling process must have its own mount namespace.
     pub(super) fn detach(&self) -> Result<OwnedFd, Errno> {
         let (namespace, path) = match self {
-            Self::Pod(namespace) => (namespace, "/"),
+            Self::Pod(namespace) => (namespace, STAGE),
             Self::Container(process) => (process, PATH),
             Self::Node => {
                 let copy = mounts::clone_mount(Path::new(PATH))?;
@@ -107,4 +107,14 @@ impl SharedMemory {
         chroot(".")?;
         copy
     }
+}
+
+/// Moves the calling process to a copy of the empty namespace, and mounts new shared memory there.
+fn mount_in_copy(empty: &EmptyNamespace, users: Option<&UserNamespace>) -> Result<(), LaunchError> {
+    empty.enter_copy(CloneFlags::empty()).map_err(LaunchError::system("create a mount namespace"))?;
+    let root = ContainerRoot::current().map_err(LaunchError::system("open the empty root"))?;
+    users.map_or(Ok(()), UserNamespace::act_as_pod_root)?;
+
+    let options = &[(c"source", Some(c"shm")), (c"mode", Some(c"1777")), (c"size", Some(SIZE))];
+    mounts::mount_file_system(&root, c"tmpfs", options, mounts::RESTRICTED_ATTRIBUTES, Path::new(STAGE))
 }
