@@ -247,6 +247,7 @@ impl Cluster {
             rootless: namespaces.as_ref().zip(self.listen).map(|(namespaces, api)| rootless::RootlessLaunch {
                 holder: namespaces.holder(),
                 api,
+                resolv_conf: settings.protection.resolv_conf().to_owned(),
                 allowed_ports: settings.allowed_host_ports.clone(),
             }),
             identity: credentials,

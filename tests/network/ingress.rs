@@ -23,7 +23,10 @@ const HOST: &str = "shop.example";
 #[test]
 fn ingresses_gateways_and_services_on_demand_are_served() {
     let images = Images::serve();
-    let mut cluster = Cluster::start();
+    let mut cluster = match support::rootless::user() {
+        Some(_) => Cluster::configured(|_| "ingress: {httpPort: 80, httpsPort: 443}\n".to_owned()),
+        None => Cluster::start(),
+    };
     serve_ingress(&mut cluster, &images);
     serve_gateway(&mut cluster);
     start_on_demand(&mut cluster, &images);

@@ -27,6 +27,14 @@ if [ "$(id -u)" = 0 ]; then
     as_user lack_prerequisites
     echo "$ranges" | tee /etc/subuid > /etc/subgid
     chmod 666 /dev/net/tun
+
+    # Ubuntu's restriction, as a program sees it.
+    cp --parents --no-preserve mode /proc/sys/kernel/{osrelease,hostname,random/boot_id} "$work"
+    echo 1 > "$work/proc/sys/kernel/apparmor_restrict_unprivileged_userns" && echo unconfined > "$work/label"
+    (timeout 60 unshare --mount --wd "$work" sh -c 'mount --bind proc/sys/kernel /proc/sys/kernel &&
+        mount --bind label /proc/$$/attr/current && exec "$@"' sh \
+        setpriv --reuid tester --regid tester --clear-groups env HOME="$work/home" bin/bireme up --rootless 2>&1 || true) |
+        grep 'AppArmor restricts user namespaces: run .*apparmor_parser'
     as_user "$@"
     exit
 fi

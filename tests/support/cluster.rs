@@ -108,7 +108,7 @@ impl Cluster {
         };
         if rootless::user().is_some() {
             rootless::enter_host();
-            up.arg("--rootless");
+            up.args(rootless::flags());
         }
         let settings = self.folder().join(SETTINGS);
         if settings.exists() {

@@ -51,6 +51,7 @@ impl Images {
         let tasks = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let serving = RegistryConfig::plain(format!("{host}:0").parse().unwrap(), rights);
         let registry = tasks.block_on(Registry::start(serving, Arc::clone(&repositories))).unwrap();
+        super::rootless::add_registry(registry.address().port());
         Self { blobs, repositories, registry, _tasks: tasks, _folder: folder }
     }
 

@@ -94,6 +94,11 @@ fn a_database_keeps_its_data_through_migration_backup_and_rollout() {
     assert_eq!(query("SHOW work_mem"), "5MB\n");
     assert_eq!(query("SELECT * FROM fruits"), "apple|12\n");
 
+    // A rootless node has no `/var/log/containers`.
+    if crate::support::rootless::user().is_some() {
+        return;
+    }
+
     // The collector has seen what ended containers printed, under the names that the usual ones parse.
     wait_for_field_where(cluster, &kubectl, "cronjob/tick", ".status.lastScheduleTime", |time| !time.is_empty());
     let collected = || kubectl.ok(&["logs", "daemonset/collector"]);

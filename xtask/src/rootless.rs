@@ -21,6 +21,8 @@ const SKIPPED: &[&str] = &[
     // The node does not see what they mount, so the first would fill the real disk.
     "a_full_disk",
     "results_are_reproducible",
+    // A port that is taken is on the host, and gets the warning that `node::rootless` checks.
+    "events_name_who_has_a_port",
     // They need cgroups, or features that `docs/rootless.md` lists as limits.
     "autoscaling::",
     "containers_run_with_their_options",

@@ -125,6 +125,12 @@ impl Protection {
         threshold::NODEFS_DEFAULT.of(capacity)
     }
 
+    /// Returns the file with the DNS servers that answer for names outside the cluster.
+    #[must_use]
+    pub fn resolv_conf(&self) -> &std::path::Path {
+        &self.resolv_conf
+    }
+
     /// Returns these settings with the defaults of an ephemeral node. Configured thresholds are kept.
     #[must_use]
     pub fn for_ephemeral_node(mut self) -> Self {

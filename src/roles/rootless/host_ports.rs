@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent::NodeWarnings;
@@ -36,6 +37,8 @@ pub(crate) struct RootlessLaunch {
     pub(crate) holder: i32,
     /// The address on which the API server listens.
     pub(crate) api: SocketAddr,
+    /// The file with the DNS servers of pods, which may not be those of the host.
+    pub(crate) resolv_conf: PathBuf,
     /// Ports of the host's loopback interface that the node and its pods may reach.
     pub(crate) allowed_ports: Vec<u16>,
 }
@@ -74,7 +77,8 @@ impl HostPorts {
         network::local_nodes::configure_loopback(NODE_ADDRESS).await?;
         let node = Side(Handle::current());
 
-        let resolv_conf = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+        let resolv_conf = [Path::new("/etc/resolv.conf"), &launch.resolv_conf];
+        let resolv_conf = resolv_conf.map(|file| std::fs::read_to_string(file).unwrap_or_default()).join("\n");
         for (protocol, inside, target) in outbound_ports(launch, &resolv_conf) {
             let listener = node.listen(protocol, inside).await;
             let listener = listener.with_context(|| format!("cannot forward {inside} to the host"))?;
@@ -192,7 +196,12 @@ mod tests {
 
     #[test]
     fn only_the_api_local_resolvers_and_allowed_ports_lead_to_the_host() {
-        let launch = RootlessLaunch { holder: 1, api: "0.0.0.0:6443".parse().unwrap(), allowed_ports: vec![5000] };
+        let launch = RootlessLaunch {
+            holder: 1,
+            api: "0.0.0.0:6443".parse().unwrap(),
+            resolv_conf: PathBuf::new(),
+            allowed_ports: vec![5000],
+        };
         let ports =
             outbound_ports(&launch, "nameserver 127.0.0.53 # stub\nnameserver 192.0.2.1\n# nameserver 127.0.0.9");
 
