@@ -239,6 +239,12 @@ impl BlobWriter {
         }
         Ok(actual)
     }
+
+    /// Stores the blob under the digest of its content, and returns that.
+    pub(crate) fn store(self) -> io::Result<Digest> {
+        let digest = self.hasher.clone().finish();
+        self.finish(&digest)
+    }
 }
 
 impl Drop for BlobWriter {

@@ -12,7 +12,7 @@ use crate::digest::Digest;
 use crate::go_json::null_or;
 use crate::manifest::{Descriptor, ImageConfig, Manifest, ProcessConfig, RootFs, host_architecture, media};
 
-pub use layered::{PackedLayer, append_layer, copy_uncompressed, pack_layer, use_oci_media_types};
+pub use layered::{PackedLayer, append_layer, copy_uncompressed, hash_layer, pack_layer, use_oci_media_types};
 
 /// Time of creation of every Wasm artifact. The time of the build would give the same file another digest each time.
 const CREATED: &str = "1970-01-01T00:00:00Z";

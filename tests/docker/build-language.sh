@@ -81,6 +81,36 @@ is 2 inside mounts 'wc -l < /runs'
 docker save mounts | tar -xO | gzip -dcf > saved || true
 is 0 sh -c '(cat saved; docker history --no-trunc mounts; grep -rs hunter2 "$ENGINE_DATA/.." --include "*") | grep -ac hunter2 || true'
 
+project layers
+mkdir tree; echo one > tree/file; ln tree/file tree/link; touch -d '2020-01-02 03:04:05.678' tree/file
+build -t layers <<'END'
+FROM box AS maker
+COPY tree /tree
+RUN touch /product && usleep 20000 && touch /source && stat -c %y /product /source /tree/file > /written
+RUN stat -c %y /product /source /tree/file | cmp - /written && grep -q 05.678 /written
+RUN mkdir -p /replaced/inner /kept && touch /replaced/inner/old /kept/deleted /kept/file && ln -s /tree /absolute
+RUN rm /kept/deleted
+RUN rm -r /replaced && mkdir -p /replaced/inner && touch /replaced/new && { mknod /device c 1 3 || true; }
+FROM box
+RUN --mount=from=maker,target=/maker ! touch /maker/file && cd /maker && find kept replaced dev?ce | sort > /found
+RUN --mount=from=maker,source=absolute,target=/tree,rw stat -c %h /tree/file >> /found && rm /tree/file
+RUN --mount=from=maker,source=tree/file,target=/file cat /file >> /found
+END
+is 'kept kept/file replaced replaced/inner replaced/new 2 one' inside layers 'xargs < /found'
+is 0 sh -c 'grep -c "$ENGINE_DATA/build/layers/" /proc/self/mountinfo || true'
+
+# The layers of a stage are compressed when an image needs them, and then hold what its steps have seen.
+cached 6 --target maker -t maker
+docker save -o maker.tar maker; docker rmi maker layers; docker builder prune --all --force; docker load -i maker.tar
+is 'kept kept/file replaced replaced/inner replaced/new' inside maker 'cd /; find kept replaced dev?ce 2>/dev/null | sort | xargs'
+
+# A time in whole seconds does not show that a file is unchanged.
+for version in 1 2; do
+    echo "$version" > version; touch -d @499162500 version
+    build -t versions <<< $'FROM box\nCOPY version /'
+    is "$version" inside versions 'cat /version'
+done
+
 project remote
 mkdir site repository; echo served > site/file.txt; echo committed > repository/file
 printf 'FROM box\nCOPY file /\n' > repository/Dockerfile

@@ -4,7 +4,7 @@ mod read;
 mod write;
 
 pub(crate) use read::{is_archive, read};
-pub(crate) use write::{extract, write};
+pub(crate) use write::write;
 
 /// Prefix of the extended headers that hold extended attributes.
 const XATTR_PREFIX: &str = "SCHILY.xattr.";

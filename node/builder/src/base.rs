@@ -115,8 +115,8 @@ async fn pull_foreign(
 /// Returns the image of a manifest, unless garbage collection has just removed it.
 async fn lease_image(store: &Arc<ImageStore>, manifest: &Manifest) -> Result<Option<Image>> {
     let (document, layers) = read_image(store, manifest)?;
-    let snapshot = Snapshot::new(store, layers).await;
-    let is_complete = snapshot.layers().iter().all(|layer| store.blobs().has(&layer.blob.digest));
+    let snapshot = Snapshot::new(store, layers.into_iter().map(Into::into).collect()).await;
+    let is_complete = manifest.layers.iter().all(|blob| store.blobs().has(&blob.digest));
     Ok(is_complete.then_some(Image { snapshot, document }))
 }
 

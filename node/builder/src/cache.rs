@@ -18,20 +18,24 @@ use std::time::SystemTime;
 
 use file_io::file_tree::{clear_directory, remove_tree};
 use registry_client::Digest;
-use registry_client::image_builder::PackedLayer;
 use registry_client::keyed_lock::KeyedLocks;
-use runtime::images::{ImageStore, Lease};
+use registry_client::manifest::Descriptor;
+use runtime::images::{BuildLayer, ImageStore, Lease};
 use runtime_contract::runfile;
 use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
 
 use crate::contract::{CacheRecord, PruneOptions};
 use crate::error::{Error, Result, blocking};
+use crate::layer;
 use crate::scratch::{self, Scratch};
 
 /// Maximum number of records. Beyond it, the least recently used ones are removed.
 const RECORDS_MAX: usize = 10_000;
 /// Maximum number of characters of a record's description.
 const DESCRIPTION_LENGTH_MAX: usize = 200;
+/// Maximum number of digests of mounted files that are kept in memory. Beyond it, all are forgotten.
+const CONTENTS_MAX: usize = 1024;
 
 /// The kinds of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +53,7 @@ struct Stored {
     description: String,
     /// Bytes on disk.
     size: u64,
-    layer: Option<PackedLayer>,
+    layer: Option<BuildLayer>,
 }
 
 /// A record, which is not removed while a build holds it.
@@ -62,11 +66,11 @@ pub(crate) struct Record {
     pub(crate) lock: Arc<tokio::sync::Mutex<()>>,
     file: PathBuf,
     state: Mutex<(Stored, SystemTime)>,
-    _lease: Option<Lease>,
+    leases: Mutex<Vec<Lease>>,
 }
 
 impl Record {
-    pub(crate) fn layer(&self) -> Option<PackedLayer> {
+    pub(crate) fn layer(&self) -> Option<BuildLayer> {
         self.state().0.layer.clone()
     }
 
@@ -79,6 +83,15 @@ impl Record {
         let mut state = self.state();
         state.0.size = size;
         runfile::write(&self.file, &state.0).map_err(io::Error::other)
+    }
+
+    /// Adds the blob that its layer has lacked.
+    fn add_blob(&self, blob: &Descriptor, lease: Lease) -> io::Result<()> {
+        self.leases.lock().unwrap_or_else(PoisonError::into_inner).push(lease);
+        if let Some(layer) = &mut self.state().0.layer {
+            layer.blob = Some(blob.clone());
+        }
+        self.save(self.size() + blob.size)
     }
 
     fn touch(&self) {
@@ -101,12 +114,14 @@ pub(crate) struct Cache {
     records: Mutex<BTreeMap<Digest, Arc<Record>>>,
     /// Held while the layer of a key is made, so that simultaneous builds run a step once.
     pub(crate) steps: KeyedLocks<Digest>,
+    /// Digests of files in stages, by a digest of their layers and paths.
+    contents: Mutex<HashMap<Digest, Digest>>,
 }
 
 impl Cache {
     pub(crate) async fn open(directory: &Path, store: Arc<ImageStore>) -> Result<Self> {
-        let cache =
-            Self { directory: directory.to_owned(), store, records: Mutex::default(), steps: KeyedLocks::default() };
+        let (records, steps, contents) = (Mutex::default(), KeyedLocks::default(), Mutex::default());
+        let cache = Self { directory: directory.to_owned(), store, records, steps, contents };
         let path = directory.to_owned();
 
         for (key, stored, last_used) in blocking("read the build cache", move || load(&path)).await? {
@@ -118,10 +133,12 @@ impl Cache {
     }
 
     /// Returns the record of a step, if its layer is here.
-    pub(crate) fn find(&self, key: &Digest) -> Option<Arc<Record>> {
+    pub(crate) async fn find(&self, key: &Digest) -> Option<Arc<Record>> {
         let record = self.records().get(key).cloned()?;
         // Garbage collection knows no leases while the builder is off.
-        record.layer().filter(|layer| self.store.blobs().has(&layer.blob.digest))?;
+        if !self.store.has_layer(&record.layer()?).await {
+            return None;
+        }
         record.touch();
         Some(record)
     }
@@ -131,7 +148,7 @@ impl Cache {
         &self,
         key: Digest,
         description: &str,
-        layer: PackedLayer,
+        layer: BuildLayer,
         size: u64,
     ) -> Result<Arc<Record>> {
         let lease = self.lease(Some(&layer)).await;
@@ -141,6 +158,55 @@ impl Cache {
         self.records().insert(key, Arc::clone(&record));
         record.save(size).map_err(Error::system("write to the build cache"))?;
         Ok(record)
+    }
+
+    /// Returns and leases the blob of a leased layer. It is made if it is missing.
+    pub(crate) async fn blob(&self, layer: &BuildLayer) -> Result<(Descriptor, Lease)> {
+        let BuildLayer { diff_id, blob, annotations } = layer.clone();
+        let (mut blob, lease) = match blob {
+            Some(blob) => (blob, self.store.lease(layer.digests()).await),
+            None => self.make_blob(&diff_id).await?,
+        };
+        blob.annotations.extend(annotations);
+        Ok((blob, lease))
+    }
+
+    async fn make_blob(&self, diff_id: &Digest) -> Result<(Descriptor, Lease)> {
+        let _packing = self.steps.lock(diff_id).await;
+        let is_same = |record: &&Arc<Record>| record.layer().is_some_and(|layer| layer.diff_id == *diff_id);
+        let records: Vec<_> = self.records().values().filter(is_same).cloned().collect();
+
+        // The blob of an imported layer has annotations of its own, and may be compressed in another way.
+        let is_usable = |blob: &Descriptor| blob.annotations.is_empty() && self.store.blobs().has(&blob.digest);
+        let known = records.iter().find_map(|record| record.layer()?.blob.filter(is_usable));
+        let (blob, lease) = if let Some(blob) = known {
+            let lease = self.store.lease(vec![blob.digest.clone()]).await;
+            (blob, lease)
+        } else {
+            let cancelled = CancellationToken::new();
+            let _cancel_on_drop = cancelled.clone().drop_guard();
+            let packed = self.store.pack_layer(diff_id, move |files, out| layer::archive(files, out, &cancelled));
+            packed.await.map_err(Error::system("compress the layer"))?
+        };
+
+        for record in records.iter().filter(|record| record.layer().is_some_and(|layer| layer.blob.is_none())) {
+            let lease = self.store.lease(vec![blob.digest.clone()]).await;
+            record.add_blob(&blob, lease).map_err(Error::system("write to the build cache"))?;
+        }
+        Ok((blob, lease))
+    }
+
+    /// Returns the digest of files in stages, if it has been computed for this origin.
+    pub(crate) fn content_of(&self, origin: &Digest) -> Option<Digest> {
+        self.contents.lock().unwrap_or_else(PoisonError::into_inner).get(origin).cloned()
+    }
+
+    pub(crate) fn remember_content(&self, origin: Digest, content: Digest) {
+        let mut contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
+        if contents.len() >= CONTENTS_MAX {
+            contents.clear();
+        }
+        contents.insert(origin, content);
     }
 
     /// Returns the record of a context or of a cache mount. The caller creates its directory, and saves it.
@@ -183,9 +249,8 @@ impl Cache {
         Ok(selected.into_iter().map(|(_, description)| description).collect())
     }
 
-    async fn lease(&self, layer: Option<&PackedLayer>) -> Option<Lease> {
-        let layer = layer?;
-        Some(self.store.lease(vec![layer.blob.digest.clone(), layer.diff_id.clone()]).await)
+    async fn lease(&self, layer: Option<&BuildLayer>) -> Option<Lease> {
+        Some(self.store.lease(layer?.digests()).await)
     }
 
     fn new_record(&self, key: Digest, stored: Stored, last_used: SystemTime, lease: Option<Lease>) -> Arc<Record> {
@@ -195,7 +260,7 @@ impl Cache {
             key,
             lock: Arc::default(),
             state: Mutex::new((stored, last_used)),
-            _lease: lease,
+            leases: Mutex::new(lease.into_iter().collect()),
         })
     }
 
@@ -285,6 +350,16 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn a_record_of_an_earlier_release_keeps_its_blob_and_its_key() {
+        let digest = Digest::of(b"");
+        let blob = serde_json::json!({"mediaType": "layer", "digest": digest, "size": 1, "annotations": {"key": "k"}});
+        let record = serde_json::json!({"kind": "layer", "description": "", "size": 2, "layer": {"blob": blob, "diffId": digest}});
+
+        let layer = serde_json::from_value::<Stored>(record).unwrap().layer.unwrap();
+        assert_eq!((layer.digests().len(), layer.annotation("key").unwrap().as_str()), (2, "k"));
+    }
 
     #[test]
     fn the_least_recently_used_records_go_until_the_cache_fits_and_those_in_use_stay() {

@@ -88,7 +88,7 @@ impl Export<'_> {
         if push && names.is_empty() {
             return Err(Error::Invalid("a push needs a name: build with --tag".to_owned()));
         }
-        let mut documents = Documents::new(store);
+        let mut documents = Documents::new(&self.outcome.node);
         let manifests = documents.write_images(&self.outcome.images).await?;
 
         // The store has one image for each name.
@@ -117,7 +117,7 @@ impl Export<'_> {
             return Err(Error::Invalid(format!("{name} cannot be pushed by digest: remove its tag")));
         }
 
-        let mut documents = Documents::new(&self.outcome.node.store);
+        let mut documents = Documents::new(&self.outcome.node);
         let manifests = documents.write_images(&self.outcome.images).await?;
         for name in parse_names(names)? {
             self.push_all(&name.pinned(&manifests.root.digest), &manifests).await?;
@@ -140,13 +140,13 @@ impl Export<'_> {
     }
 
     async fn cache(&self, name: &str) -> Result<()> {
-        let mut documents = Documents::new(&self.outcome.node.store);
+        let mut documents = Documents::new(&self.outcome.node);
         let manifest = self.write_cache(&mut documents).await?;
         self.push(&parse_reference(name)?, &manifest).await
     }
 
     async fn cache_archive(&self, writer: Writer) -> Result<Descriptor> {
-        let mut documents = Documents::new(&self.outcome.node.store);
+        let mut documents = Documents::new(&self.outcome.node);
         let manifest = self.write_cache(&mut documents).await?;
         self.send_layout(manifest, &[], writer).await
     }
@@ -158,7 +158,7 @@ impl Export<'_> {
     }
 
     async fn oci_archive(&self, names: &[String], writer: Writer) -> Result<Descriptor> {
-        let mut documents = Documents::new(&self.outcome.node.store);
+        let mut documents = Documents::new(&self.outcome.node);
         let root = documents.write_images(&self.outcome.images).await?.root;
         self.send_layout(root, names, writer).await
     }

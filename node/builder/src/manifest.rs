@@ -3,17 +3,18 @@
 use std::sync::Arc;
 
 use registry_client::Digest;
-use registry_client::image_builder::{PackedLayer, use_oci_media_types};
+use registry_client::image_builder::use_oci_media_types;
 use registry_client::manifest::{Descriptor, media};
-use runtime::images::{BUILT_ANNOTATION, ImageStore, Lease};
+use runtime::images::{BUILT_ANNOTATION, BuildLayer, Lease};
 use serde_json::{Map, Value, json};
 
 use crate::base::Image;
 use crate::error::{Result, blocking};
+use crate::service::Node;
 
 /// Documents in the store, which stay as long as this value.
 pub(crate) struct Documents {
-    store: Arc<ImageStore>,
+    node: Arc<Node>,
     leases: Vec<Lease>,
 }
 
@@ -26,8 +27,8 @@ pub(crate) struct Manifests {
 }
 
 impl Documents {
-    pub(crate) fn new(store: &Arc<ImageStore>) -> Self {
-        Self { store: Arc::clone(store), leases: Vec::new() }
+    pub(crate) fn new(node: &Arc<Node>) -> Self {
+        Self { node: Arc::clone(node), leases: Vec::new() }
     }
 
     pub(crate) async fn write_images(&mut self, images: &[Image]) -> Result<Manifests> {
@@ -47,17 +48,22 @@ impl Documents {
         Ok(Manifests { images: manifests, root })
     }
 
-    /// Writes a config and its manifest, and returns the latter.
+    /// Writes a config, the missing blobs and their manifest, and returns the latter.
     pub(crate) async fn write_image(
         &mut self,
         mut config: Map<String, Value>,
-        layers: &[PackedLayer],
+        layers: &[BuildLayer],
     ) -> Result<Descriptor> {
         let diff_ids: Vec<&Digest> = layers.iter().map(|layer| &layer.diff_id).collect();
         config.insert("rootfs".to_owned(), json!({"type": "layers", "diff_ids": diff_ids}));
         let config = self.write(media::CONFIG, &config.into()).await?;
 
-        let mut blobs: Vec<Descriptor> = layers.iter().map(|layer| layer.blob.clone()).collect();
+        let mut blobs = Vec::new();
+        for layer in layers {
+            let (blob, lease) = self.node.cache.blob(layer).await?;
+            blobs.push(blob);
+            self.leases.push(lease);
+        }
         use_oci_media_types(&mut blobs);
         let manifest = json!({
             "schemaVersion": 2,
@@ -71,9 +77,9 @@ impl Documents {
 
     async fn write(&mut self, media_type: &str, document: &Value) -> Result<Descriptor> {
         let bytes = document.to_string().into_bytes();
-        let (size, blobs) = (bytes.len() as u64, Arc::clone(self.store.blobs()));
+        let (size, blobs) = (bytes.len() as u64, Arc::clone(self.node.store.blobs()));
 
-        self.leases.push(self.store.lease(vec![Digest::of(&bytes)]).await);
+        self.leases.push(self.node.store.lease(vec![Digest::of(&bytes)]).await);
         let digest = blocking("write the image", move || blobs.put(&bytes)).await?;
         Ok(Descriptor {
             media_type: media_type.to_owned(),

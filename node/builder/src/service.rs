@@ -3,7 +3,7 @@
 //! ```text
 //! <data>/cache/    see `cache`
 //! <data>/tmp/      temporary files of running builds
-//! <data>/layers/   writable layers of their containers
+//! <data>/layers/   writable layers of their containers, and the stages that these mount
 //! <data>/empty/    the mount point on which stages are read
 //! <run>/           secrets and sockets of running steps
 //! ```
@@ -112,6 +112,7 @@ impl Builder {
             let directories = [node.temporary(), node.writable_layers(), node.mount_point(), node.config.run.clone()];
             let layers = node.writable_layers();
             let prepared = blocking("prepare the builder's directories", move || {
+                writable_layers::unmount(&layers)?;
                 directories
                     .iter()
                     .try_for_each(|path| scratch::create_private(path).and_then(|()| clear_directory(path)))?;

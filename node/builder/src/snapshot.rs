@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use registry_client::Digest;
-use registry_client::image_builder::PackedLayer;
-use runtime::images::{ImageStore, Lease};
+use runtime::images::{BuildLayer, ImageStore, Lease};
 use runtime::linux::ContainerFiles;
 use tokio::sync::OnceCell;
 
@@ -20,22 +19,22 @@ pub(crate) struct Snapshot(Arc<Stack>);
 struct Stack {
     store: Arc<ImageStore>,
     /// The lowest first.
-    layers: Vec<PackedLayer>,
+    layers: Vec<BuildLayer>,
     tree: OnceCell<Arc<dyn Tree>>,
     _lease: Lease,
 }
 
 impl Snapshot {
-    pub(crate) async fn new(store: &Arc<ImageStore>, layers: Vec<PackedLayer>) -> Self {
+    pub(crate) async fn new(store: &Arc<ImageStore>, layers: Vec<BuildLayer>) -> Self {
         let lease = store.lease_layers(&layers).await;
         Self(Arc::new(Stack { store: Arc::clone(store), layers, tree: OnceCell::new(), _lease: lease }))
     }
 
-    pub(crate) async fn with_layer(&self, layer: PackedLayer) -> Self {
+    pub(crate) async fn with_layer(&self, layer: BuildLayer) -> Self {
         Self::new(&self.0.store, self.layers().iter().cloned().chain([layer]).collect()).await
     }
 
-    pub(crate) fn layers(&self) -> &[PackedLayer] {
+    pub(crate) fn layers(&self) -> &[BuildLayer] {
         &self.0.layers
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use dockerfile::plan::{Action, Copy, Input, Source, Stage, Step};
 use futures::FutureExt;
 use futures::future::try_join_all;
-use registry_client::image_builder::PackedLayer;
+use runtime::images::BuildLayer;
 use serde_json::{Map, Value, json};
 use tokio::sync::SetOnce;
 
@@ -15,7 +15,7 @@ use crate::build::{Build, PlatformPlan};
 use crate::cache::remote::{CREATED, ImportedCache};
 use crate::error::{Error, Failure};
 use crate::snapshot::Snapshot;
-use crate::steps::{StepRunner, timestamp};
+use crate::steps::{StepOptions, StepRunner, timestamp};
 use crate::task::Task;
 use crate::tree::{Listing, Tree};
 
@@ -98,6 +98,7 @@ impl<'a> Stages<'a> {
 
         let is_named = |name: &String| name.eq_ignore_ascii_case(&stage.name);
         let uses_cache = request.no_cache.as_ref().is_none_or(|names| !names.is_empty() && !names.iter().any(is_named));
+        let options = StepOptions { uses_cache, is_packed: self.is_in_target(stage) };
         let copy_base = copy_of_context(stage);
         let titled: Vec<_> = stage.steps.iter().map(|step| (step, is_shown(step).then(|| title(&step.text)))).collect();
 
@@ -106,7 +107,7 @@ impl<'a> Stages<'a> {
         {
             let layer = match title {
                 Some(title) => {
-                    let runner = StepRunner::start(self, step, &snapshot, title, uses_cache).await;
+                    let runner = StepRunner::start(self, step, &snapshot, title, options).await;
                     Box::pin(runner.run()).await.map_err(|error| error.at(step.lines))?
                 }
                 None => None,
@@ -119,6 +120,13 @@ impl<'a> Stages<'a> {
         Ok(Image { snapshot, document: self.document(stage, history) })
     }
 
+    /// Whether the layers of a stage are a part of the build's image.
+    fn is_in_target(&self, stage: &Stage) -> bool {
+        let stages = &self.plan.plan.stages;
+        let base = |stage: &&Stage| if let Source::Stage(index) = stage.base { stages.get(index) } else { None };
+        std::iter::successors(stages.last(), base).any(|other| std::ptr::eq(other, stage))
+    }
+
     /// Returns the words that tell the steps of a stage from those of others.
     fn label(&self, stage: &Stage) -> String {
         let platform = if self.names_platform { format!("{} ", self.plan.platform) } else { String::new() };
@@ -127,8 +135,8 @@ impl<'a> Stages<'a> {
     }
 
     /// A step without a layer has the time of its predecessor, so that a cached build gives the same image again.
-    fn history_entry(&self, step: &Step, layer: Option<&PackedLayer>, previous: Option<&Value>) -> Value {
-        let of_layer = layer.and_then(|layer| layer.blob.annotations.get(CREATED).cloned());
+    fn history_entry(&self, step: &Step, layer: Option<&BuildLayer>, previous: Option<&Value>) -> Value {
+        let of_layer = layer.and_then(|layer| layer.annotation(CREATED).cloned());
         let of_previous = previous.and_then(|previous| previous["created"].as_str().map(str::to_owned));
         let created = self.build.epoch.map(timestamp).or(of_layer).or(of_previous).unwrap_or_else(|| timestamp(0));
 

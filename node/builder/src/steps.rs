@@ -5,29 +5,28 @@ mod run;
 mod owner;
 pub(crate) mod ssh;
 
+use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
 use dockerfile::plan::{Action, Input, Mount, Source, Step};
 use futures::FutureExt;
 use registry_client::Digest;
-use registry_client::image_builder::PackedLayer;
+use runtime::images::BuildLayer;
 use serde_json::{Value, json};
 
-use crate::archive;
 use crate::build::Build;
 use crate::cache::Record;
 use crate::cache::remote::{CREATED, KEY};
 use crate::error::{Error, Result, blocking};
+use crate::layer::{self, LayerFiles};
 use crate::snapshot::Snapshot;
 use crate::stage::{Files, Stages};
 use crate::task::Task;
-use crate::tree::{self, Changes, Entry, Tree};
+use crate::tree::{self, Changes, Tree};
 
 /// A part of every key. It must change whenever the same step would make a different layer.
 const KEY_VERSION: u32 = 1;
-/// Prefix of a file in a layer that deletes another one (OCI image specification, layer.md).
-const WHITEOUT: &str = ".wh.";
 
 /// A step that has begun.
 pub(crate) struct StepRunner<'a> {
@@ -37,13 +36,15 @@ pub(crate) struct StepRunner<'a> {
     /// The stage before this step.
     parent: &'a Snapshot,
     task: Task,
-    uses_cache: bool,
+    options: StepOptions,
 }
 
-/// The files of a new layer, and whatever keeps them readable.
-struct LayerFiles {
-    entries: Vec<Entry>,
-    _sources: Box<dyn Send>,
+/// The settings of all steps of a stage.
+#[derive(Clone, Copy)]
+pub(crate) struct StepOptions {
+    pub(crate) uses_cache: bool,
+    /// Whether a blob will be needed, which is cheaper to make at once than later.
+    pub(crate) is_packed: bool,
 }
 
 impl<'a> StepRunner<'a> {
@@ -53,21 +54,21 @@ impl<'a> StepRunner<'a> {
         step: &'a Step,
         parent: &'a Snapshot,
         title: String,
-        uses_cache: bool,
+        options: StepOptions,
     ) -> Self {
         for (source, _) in read_paths(&step.action) {
             stages.files(source).await;
         }
         let task = Task::start(&stages.build.progress, title).await;
-        Self { build: stages.build, stages, step, parent, task, uses_cache }
+        Self { build: stages.build, stages, step, parent, task, options }
     }
 
     /// Returns the step's layer, unless it only changes the config.
-    pub(crate) async fn run(self) -> Result<Option<PackedLayer>> {
+    pub(crate) async fn run(self) -> Result<Option<BuildLayer>> {
         let layer = match &self.step.action {
             Action::None => {
                 // Such a step costs nothing, which the classic output calls a use of the cache.
-                if self.uses_cache && !(self.is_only_imported() && self.stages.imported.is_empty()) {
+                if self.options.uses_cache && !(self.is_only_imported() && self.stages.imported.is_empty()) {
                     self.task.mark_cached();
                 }
                 Ok(None)
@@ -79,7 +80,7 @@ impl<'a> StepRunner<'a> {
         self.task.finish(layer).await
     }
 
-    async fn make_directory(&self, path: &str, owner: &str) -> Result<PackedLayer> {
+    async fn make_directory(&self, path: &str, owner: &str) -> Result<BuildLayer> {
         let parameters = json!({"parent": self.parent.id(), "directory": path, "owner": owner});
         let (path, owner) = (path.to_owned(), owner.to_owned());
 
@@ -94,7 +95,7 @@ impl<'a> StepRunner<'a> {
                 changes.make_directories(Path::new(&path))?;
                 Ok(changes.into_entries())
             });
-            Ok(LayerFiles { entries: entries.await?, _sources: Box::new(()) })
+            Ok(LayerFiles::Copied(entries.await?, Box::new(())))
         };
         self.cached(&parameters, None, async { Ok(((), Digest::of(b""))) }, make).await
     }
@@ -109,7 +110,7 @@ impl<'a> StepRunner<'a> {
         origin: Option<Value>,
         read: impl Future<Output = Result<(I, Digest)>>,
         make: impl FnOnce(I) -> F,
-    ) -> Result<PackedLayer> {
+    ) -> Result<BuildLayer> {
         let key =
             |input: Value| Digest::of(json!([KEY_VERSION, self.build.epoch, parameters, input]).to_string().as_bytes());
         let alias = origin.map(|origin| key(json!({"origin": origin})));
@@ -134,11 +135,12 @@ impl<'a> StepRunner<'a> {
     }
 
     /// Looks up a key, first on the node and then in the imported cache. Returns the layer with its size on disk.
-    async fn find(&self, key: &Digest) -> Result<Option<(u64, PackedLayer)>> {
-        if !self.uses_cache {
+    async fn find(&self, key: &Digest) -> Result<Option<(u64, BuildLayer)>> {
+        if !self.options.uses_cache {
             return Ok(None);
         }
-        let record: Option<Arc<Record>> = match self.build.node.cache.find(key).filter(|_| !self.is_only_imported()) {
+        let local = if self.is_only_imported() { None } else { self.build.node.cache.find(key).await };
+        let record: Option<Arc<Record>> = match local {
             Some(record) => Some(record),
             None => self.stages.imported.import(self.build, key, &self.step.text, &self.task).boxed().await?,
         };
@@ -157,17 +159,20 @@ impl<'a> StepRunner<'a> {
     }
 
     /// Writes a layer, and adds it to the cache.
-    async fn store(&self, key: Digest, files: LayerFiles) -> Result<(u64, PackedLayer)> {
+    async fn store(&self, key: Digest, files: LayerFiles) -> Result<(u64, BuildLayer)> {
         let (epoch, cancelled, scratch) = (self.build.epoch, self.build.cancelled.clone(), self.build.scratch.clone());
-        let packed = self.build.node.store.pack_layer(move |out| {
-            let (files, _scratch) = (files, scratch);
-            archive::write(&files.entries, out, epoch, &cancelled)
-        });
-        let (mut layer, length, _lease) = packed.await.map_err(Error::system("write the layer"))?;
+        let also_cancelled = cancelled.clone();
+        let fill = move |directory: &Path| {
+            let (_scratch, files) = (scratch, files);
+            files.fill(directory, epoch, &cancelled)
+        };
+        let archive = move |directory: &Path, out: &mut dyn Write| layer::archive(directory, out, &also_cancelled);
+        let created = self.build.node.store.create_layer(fill, archive, self.options.is_packed);
+        let (mut layer, length, _lease) = created.await.map_err(Error::system("write the layer"))?;
 
         let created = epoch.map_or_else(|| jiff::Timestamp::now().to_string(), timestamp);
-        layer.blob.annotations.extend([(KEY.to_owned(), key.to_string()), (CREATED.to_owned(), created)]);
-        let size = length + layer.blob.size;
+        layer.annotations.extend([(KEY.to_owned(), key.to_string()), (CREATED.to_owned(), created)]);
+        let size = length + layer.blob.as_ref().map_or(0, |blob| blob.size);
         self.build.hold([self.build.node.cache.insert(key, &self.step.text, layer.clone(), size).await?]);
         Ok((size, layer))
     }
@@ -203,15 +208,4 @@ fn mounted_path(mount: &Mount) -> Option<(&Source, &str)> {
 /// Formats seconds since 1970 as an image's config has them.
 pub(crate) fn timestamp(seconds: i64) -> String {
     jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::UNIX_EPOCH).to_string()
-}
-
-/// Refuses the name of a file that would delete another one in a layer.
-fn check_name(path: &Path) -> std::io::Result<()> {
-    match path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(WHITEOUT.as_bytes())) {
-        true => Err(std::io::Error::other(format!(
-            "/{}: a layer cannot hold a name that begins with {WHITEOUT}",
-            path.display()
-        ))),
-        false => Ok(()),
-    }
 }

@@ -6,13 +6,14 @@
 mod directory;
 mod listing;
 mod changes;
+mod create;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::collections::{BTreeMap, HashMap};
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
-use std::io::{self, Read, Seek};
+use std::io::{self, BufReader, Read, Seek};
 use std::path::{Component, Path, PathBuf};
 use std::time::SystemTime;
 
@@ -20,9 +21,12 @@ use dockerfile::pattern::Patterns;
 use registry_client::Digest;
 use registry_client::digest::Hasher;
 use registry_client::unpack::ENTRIES_MAX;
+use tokio_util::sync::CancellationToken;
 
 use crate::contract::{FileInfo, FileKind};
+use crate::parallel;
 pub(crate) use changes::Changes;
+pub(crate) use create::{create, set_time};
 pub(crate) use directory::Directory;
 pub(crate) use listing::{Listing, checked_path};
 
@@ -52,6 +56,29 @@ pub(crate) struct Content {
     pub(crate) inode: Option<(u64, u64)>,
 }
 
+/// The property that the names of one file have in common.
+#[derive(PartialEq, Eq, Hash)]
+enum Identity<'a> {
+    Inode(u64, u64),
+    Place(&'a OsStr, u64),
+}
+
+impl Content {
+    /// Opens its file at its first byte. Other content may follow the last one.
+    fn open(&self) -> io::Result<File> {
+        let mut file = File::open(&self.path)?;
+        if self.offset > 0 {
+            file.seek(io::SeekFrom::Start(self.offset))?;
+        }
+        Ok(file)
+    }
+
+    fn identity(&self) -> Identity<'_> {
+        let place = Identity::Place(self.path.as_os_str(), self.offset);
+        self.inode.map_or(place, |(device, inode)| Identity::Inode(device, inode))
+    }
+}
+
 impl Entry {
     /// Returns a file of root, without content, that was modified now.
     pub(crate) fn new(path: impl Into<PathBuf>, kind: FileKind, mode: u32) -> Self {
@@ -79,11 +106,8 @@ impl Entry {
 
     pub(crate) fn open(&self) -> io::Result<Box<dyn Read + Send>> {
         let Some(content) = &self.content else { return Ok(Box::new(io::empty())) };
-        let mut file = File::open(&content.path)?;
-        if content.offset > 0 {
-            file.seek(io::SeekFrom::Start(content.offset))?;
-        }
-        Ok(Box::new(file.take(self.info.size)))
+        let capacity = usize::try_from(self.info.size).unwrap_or(CHUNK_SIZE).min(CHUNK_SIZE);
+        Ok(Box::new(BufReader::with_capacity(capacity, content.open()?.take(self.info.size))))
     }
 
     /// Returns the digest of its content.
@@ -202,6 +226,24 @@ pub(crate) fn without_unused_parents(entries: Vec<(Entry, Verdict)>) -> Vec<Entr
     kept
 }
 
+/// Returns for each file the earlier one to which it is a hard link, if any.
+pub(crate) fn first_names(entries: &[Entry]) -> impl Iterator<Item = Option<&Path>> {
+    let mut positions = HashMap::with_capacity(entries.len());
+    entries.iter().enumerate().map(move |(position, entry)| {
+        let first = *positions.entry(entry.content.as_ref()?.identity()).or_insert(position);
+        (first != position).then(|| entries[first].info.path.as_path())
+    })
+}
+
+/// Adds the path of a file to its error.
+pub(crate) fn naming(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+pub(crate) fn check_cancelled(cancelled: &CancellationToken) -> io::Result<()> {
+    if cancelled.is_cancelled() { Err(io::Error::other("the build was cancelled")) } else { Ok(()) }
+}
+
 pub(crate) fn check_count(count: usize) -> io::Result<()> {
     match count as u64 <= ENTRIES_MAX {
         true => Ok(()),
@@ -217,12 +259,13 @@ pub(crate) fn hash_entries(hasher: &mut Hasher, entries: &[Entry]) -> io::Result
     };
     field(&(entries.len() as u64).to_le_bytes());
 
-    for entry in entries {
+    let digests = parallel::map(entries, |entry| (entry.info.size > 0).then(|| entry.digest()).transpose())?;
+    for (entry, digest) in entries.iter().zip(digests) {
         let FileInfo { path, kind, mode, uid, gid, xattrs, .. } = &entry.info;
         field(path.as_os_str().as_encoded_bytes());
         field(format!("{kind:?} {mode} {uid} {gid} {xattrs:?}").as_bytes());
-        if entry.info.size > 0 {
-            field(entry.digest()?.as_str().as_bytes());
+        if let Some(digest) = digest {
+            field(digest.as_str().as_bytes());
         }
     }
     Ok(())

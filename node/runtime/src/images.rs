@@ -39,7 +39,7 @@ pub mod store;
 mod garbage;
 mod volume;
 
-pub use building::BUILT_ANNOTATION;
+pub use building::{BUILT_ANNOTATION, BuildLayer};
 pub use layers::LayerError;
 pub use leases::Lease;
 pub use local::UNNAMED_REPOSITORY;

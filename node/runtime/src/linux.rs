@@ -58,6 +58,7 @@ pub(crate) use image_volumes::copy_image_directories;
 pub use launch::{launch, pause};
 pub(crate) use mounts::detached_mount;
 pub use mounts::{MASKED_PATHS, READ_ONLY_PATHS, additional_paths};
+pub use overlay::LayerMount;
 pub use populate::populate_volume;
 pub(crate) use procfs::Procfs;
 pub use read_only::open_read_only;

@@ -1,6 +1,7 @@
 //! Builds an image by adding a layer to another one, or to none.
 
 use std::io::{self, BufRead, BufWriter, Write};
+use std::sync::mpsc::{self, Receiver, SyncSender};
 
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,8 @@ use crate::unpack::decompress;
 
 /// Size of the buffer in front of the compressor, in bytes.
 const BUFFER_SIZE: usize = 1 << 17;
+/// Maximum number of buffers that wait for the compressor.
+const QUEUED_BUFFERS_MAX: usize = 128;
 
 /// A layer as a blob.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,17 +36,46 @@ pub fn pack_layer(
     blobs: &BlobStore,
     write_layer: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<(PackedLayer, u64)> {
-    let tar = Hashed::new(GzEncoder::new(Hashed::new(Blob(blobs.writer()?)), flate2::Compression::fast()));
-    let mut tar = BufWriter::with_capacity(BUFFER_SIZE, tar);
-    write_layer(&mut tar)?;
+    let (blob, (sender, receiver)) = (blobs.writer()?, mpsc::sync_channel(QUEUED_BUFFERS_MAX));
+    let (tar, compressed) = std::thread::scope(|scope| {
+        let compressing = scope.spawn(move || compress(&receiver, blob));
+        (hash_stream(Queue(sender), write_layer), compressing.join())
+    });
 
-    let tar = tar.into_inner().map_err(io::IntoInnerError::into_error)?;
-    let Hashed { inner: Blob(blob), hasher, length: size } = tar.inner.finish()?;
-    let digest = blob.finish(&hasher.finish())?;
+    // An error of the compressor, such as a full disk, also breaks the queue.
+    let blob = compressed.map_err(|_| io::Error::other("the thread that compresses has panicked"))??;
+    let (diff_id, length) = tar?;
+    let (size, digest) = (blob.length(), blob.store()?);
 
     let media_type = media::LAYER_GZIP.to_owned();
     let blob = Descriptor { media_type, digest, size, platform: None, annotations: Default::default() };
-    Ok((PackedLayer { blob, diff_id: tar.hasher.finish() }, tar.length))
+    Ok((PackedLayer { blob, diff_id }, length))
+}
+
+/// Returns the digest and the length of the tar stream that `write_layer` writes, without storing it. Blocks.
+///
+/// # Errors
+/// When `write_layer` fails.
+pub fn hash_layer(write_layer: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<(Digest, u64)> {
+    hash_stream(io::sink(), write_layer)
+}
+
+fn hash_stream(out: impl Write, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<(Digest, u64)> {
+    let mut stream = BufWriter::with_capacity(BUFFER_SIZE, Hashed::new(out));
+    write(&mut stream)?;
+    let stream = stream.into_inner().map_err(io::IntoInnerError::into_error)?;
+    Ok((stream.hasher.finish(), stream.length))
+}
+
+fn compress(queue: &Receiver<Message>, blob: BlobWriter) -> io::Result<BlobWriter> {
+    let mut encoder = GzEncoder::new(Blob(blob), flate2::Compression::fast());
+    for message in queue {
+        match message {
+            Message::Write(bytes) => encoder.write_all(&bytes)?,
+            Message::Flush => encoder.flush()?,
+        }
+    }
+    Ok(encoder.finish()?.0)
 }
 
 /// Prepares layers for an OCI manifest, which registries refuse if it has Docker's media types in it.
@@ -106,6 +138,32 @@ impl<W: Write> Write for Hashed<W> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.inner.flush()
+    }
+}
+
+/// A call to the compressor. Flushes are passed on, because they are a part of the blob's digest.
+enum Message {
+    Write(Vec<u8>),
+    Flush,
+}
+
+/// A writer to the thread that compresses.
+struct Queue(SyncSender<Message>);
+
+impl Queue {
+    fn send(&self, message: Message) -> io::Result<()> {
+        self.0.send(message).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+}
+
+impl Write for Queue {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let count = bytes.len().min(BUFFER_SIZE);
+        self.send(Message::Write(bytes[..count].to_vec())).map(|()| count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.send(Message::Flush)
     }
 }
 

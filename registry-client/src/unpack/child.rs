@@ -239,7 +239,8 @@ fn write_entry(
     entry: &mut tar::Entry<'_, impl Read>,
     sparse: Option<SparseFile>,
 ) -> io::Result<WriteOutcome> {
-    if apply_whiteout(tree, &relative(path)?)? {
+    let modified = TimeSpec::new(entry.header().mtime().ok().and_then(|time| time.try_into().ok()).unwrap_or(0), 0);
+    if apply_whiteout(tree, &relative(path)?, &modified)? {
         return Ok(WriteOutcome::Written);
     }
     create_entry(tree, EntryTarget { directory: Path::new(""), owner: None }, path, entry, sparse)
@@ -334,7 +335,7 @@ fn parse_time(text: &[u8]) -> Option<TimeSpec> {
 }
 
 /// Converts an OCI whiteout to the format of overlayfs. Returns whether the entry was one.
-fn apply_whiteout(tree: &mut Tree, path: &Path) -> io::Result<bool> {
+fn apply_whiteout(tree: &mut Tree, path: &Path, modified: &TimeSpec) -> io::Result<bool> {
     let parent = path.parent().unwrap_or(Path::new(""));
     // Everything in a directory of such a name is metadata as well.
     if parent.components().any(|part| part.as_os_str().as_bytes().starts_with(AUFS_METADATA)) {
@@ -347,7 +348,7 @@ fn apply_whiteout(tree: &mut Tree, path: &Path) -> io::Result<bool> {
     } else if hidden.is_empty() || hidden == b"." || hidden == b".." {
         return Err(io::Error::other("it is a whiteout that names no file"));
     } else if !name.starts_with(AUFS_METADATA) {
-        tree.hide(&parent.join(OsStr::from_bytes(hidden)))?;
+        tree.hide(&parent.join(OsStr::from_bytes(hidden)), modified)?;
     }
     Ok(true)
 }

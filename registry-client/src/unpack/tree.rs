@@ -204,9 +204,7 @@ impl Tree {
         let user = Uid::from_raw(metadata.owner.0);
         let group = Gid::from_raw(metadata.owner.1);
         fchownat(&*directory, &name, Some(user), Some(group), AtFlags::AT_SYMLINK_NOFOLLOW)?;
-        let flag = UtimensatFlags::NoFollowSymlink;
-        utimensat(&*directory, &name, &TimeSpec::UTIME_OMIT, &metadata.modified, flag)?;
-        Ok(())
+        set_time(&directory, &name, &metadata.modified)
     }
 
     /// Creates a hard link to a file of this layer.
@@ -238,16 +236,20 @@ impl Tree {
         replace_existing(&directory, &name, || mknodat(&*directory, &name, SFlag::S_IFIFO, mode, 0))?;
         let user = Uid::from_raw(metadata.owner.0);
         let group = Gid::from_raw(metadata.owner.1);
-        Ok(fchownat(&*directory, &name, Some(user), Some(group), AtFlags::AT_SYMLINK_NOFOLLOW)?)
+        fchownat(&*directory, &name, Some(user), Some(group), AtFlags::AT_SYMLINK_NOFOLLOW)?;
+        set_time(&directory, &name, &metadata.modified)
     }
 
     /// Hides what lower layers have at a path. Files of this layer stay.
-    pub(super) fn hide(&mut self, path: &Path) -> io::Result<()> {
+    pub(super) fn hide(&mut self, path: &Path, modified: &TimeSpec) -> io::Result<()> {
         let Some((directory, name)) = self.locate(path)? else { return Ok(()) };
         match stat(&directory, &name)? {
             Some(stat) if kind(&stat) == SFlag::S_IFDIR => self.hide_below(path),
             Some(_) => Ok(()),
-            None => Ok(mknodat(&*directory, &name, SFlag::S_IFCHR, Mode::empty(), 0)?),
+            None => {
+                mknodat(&*directory, &name, SFlag::S_IFCHR, Mode::empty(), 0)?;
+                set_time(&directory, &name, modified)
+            }
         }
     }
 
@@ -297,6 +299,10 @@ fn replace_existing<T>(directory: &File, name: &Path, make: impl Fn() -> nix::Re
         }
         created => Ok(created?),
     }
+}
+
+fn set_time(directory: &File, name: &Path, modified: &TimeSpec) -> io::Result<()> {
+    Ok(utimensat(directory, name, &TimeSpec::UTIME_OMIT, modified, UtimensatFlags::NoFollowSymlink)?)
 }
 
 fn set_metadata(file: &File, metadata: &EntryMetadata) -> io::Result<()> {

@@ -118,7 +118,7 @@ struct CancellableReader<'a> {
 
 impl Read for CancellableReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        super::write::check_cancelled(self.cancelled)?;
+        tree::check_cancelled(self.cancelled)?;
         self.inner.read(buffer)
     }
 }

@@ -1,30 +1,14 @@
 //! Writes files as a tar archive. The same files give the same bytes.
 
-use std::collections::HashMap;
-use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::io::{self, Read, Write};
 use std::path::Path;
 
-use registry_client::unpack::ExtractOptions;
 use tar::{EntryType, Header};
 use tokio_util::sync::CancellationToken;
 
 use super::XATTR_PREFIX;
 use crate::contract::FileKind;
-use crate::tree::{CHUNK_SIZE, Content, Entry, SECOND};
-
-/// The property that the names of one file have in common.
-#[derive(PartialEq, Eq, Hash)]
-enum Identity<'a> {
-    Inode(u64, u64),
-    Place(&'a Path, u64),
-}
-
-impl<'a> Identity<'a> {
-    fn of(content: &'a Content) -> Self {
-        content.inode.map_or(Self::Place(&content.path, content.offset), |(device, inode)| Self::Inode(device, inode))
-    }
-}
+use crate::tree::{Entry, SECOND, check_cancelled, first_names, naming};
 
 /// Writes files in their order. Times after `epoch`, in seconds since 1970, are replaced by it.
 pub(crate) fn write(
@@ -34,14 +18,9 @@ pub(crate) fn write(
     cancelled: &CancellationToken,
 ) -> io::Result<()> {
     let mut archive = tar::Builder::new(out);
-    let mut first_names: HashMap<Identity<'_>, &Path> = HashMap::new();
-
-    for entry in entries {
+    for (entry, first_name) in entries.iter().zip(first_names(entries)) {
         check_cancelled(cancelled)?;
-        let path = entry.info.path.as_path();
-        let first = entry.content.as_ref().map(|content| *first_names.entry(Identity::of(content)).or_insert(path));
-        append(&mut archive, entry, first.filter(|first| *first != path), epoch)
-            .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
+        append(&mut archive, entry, first_name, epoch).map_err(|error| naming(&entry.info.path, &error))?;
     }
     archive.into_inner()?.flush()
 }
@@ -83,27 +62,6 @@ fn append(
         (EntryType::Directory, _) => archive.append_data(&mut header, info.path.join(""), io::empty()),
         _ => archive.append_data(&mut header, &info.path, Exact { inner: entry.open()?, remaining: info.size }),
     }
-}
-
-/// Creates files below an existing directory of the node. No link among them leads a write out of it.
-pub(crate) fn extract(entries: &[Entry], directory: &Path, cancelled: &CancellationToken) -> io::Result<()> {
-    let (root, (reader, writer)) = (File::open(directory)?, io::pipe()?);
-    std::thread::scope(|scope| {
-        let writing =
-            scope.spawn(|| write(entries, &mut BufWriter::with_capacity(CHUNK_SIZE, writer), None, cancelled));
-
-        let mut reader = BufReader::with_capacity(CHUNK_SIZE, reader);
-        let extracted = registry_client::unpack::extract(root, Path::new("/"), &mut reader, ExtractOptions::default());
-        let drained = extracted.and_then(|()| io::copy(&mut reader, &mut io::sink()));
-        drop(reader);
-
-        let written = writing.join().unwrap_or_else(|_| Err(io::Error::other("the thread that copies has panicked")));
-        drained.and(written)
-    })
-}
-
-pub(super) fn check_cancelled(cancelled: &CancellationToken) -> io::Result<()> {
-    if cancelled.is_cancelled() { Err(io::Error::other("the build was cancelled")) } else { Ok(()) }
 }
 
 /// A reader that fails if its file is shorter than the header says, which would corrupt the archive.

@@ -10,7 +10,7 @@ use registry_client::image_builder::PackedLayer;
 use registry_client::manifest::{Descriptor, Document, Manifest};
 use registry_client::progress::Meter;
 use registry_client::{Digest, ResolvedImage};
-use runtime::images::Lease;
+use runtime::images::{BuildLayer, Lease};
 use tokio::io::AsyncReadExt;
 
 use super::Record;
@@ -153,7 +153,7 @@ impl ImportedCache {
         }
 
         let size = layer.blob.size.saturating_mul(UNPACKED_RATIO);
-        build.node.cache.insert(key.clone(), text, layer.clone(), size).await.map(Some)
+        build.node.cache.insert(key.clone(), text, layer.clone().into(), size).await.map(Some)
     }
 }
 
@@ -197,17 +197,17 @@ async fn receive(build: &Build, directory: &str, blob: &Descriptor) -> Result<()
 }
 
 /// Returns the layers of an exported cache.
-pub(crate) fn exported_layers(records: &[Arc<Record>]) -> Vec<PackedLayer> {
-    let mut layers: Vec<PackedLayer> = Vec::new();
+pub(crate) fn exported_layers(records: &[Arc<Record>]) -> Vec<BuildLayer> {
+    let mut layers: Vec<BuildLayer> = Vec::new();
     for (key, layer) in records.iter().filter_map(|record| Some((record.key.to_string(), record.layer()?))) {
-        let own_key = layer.blob.annotations.get(KEY).cloned();
-        let position = layers.iter().position(|known| known.blob.annotations.get(KEY) == own_key.as_ref());
+        let own_key = layer.annotation(KEY).cloned();
+        let position = layers.iter().position(|known| known.annotation(KEY) == own_key.as_ref());
         let position = position.unwrap_or_else(|| {
             layers.push(layer);
             layers.len() - 1
         });
         if own_key.as_ref() != Some(&key) {
-            layers[position].blob.annotations.insert(ALIAS.to_owned(), key);
+            layers[position].annotations.insert(ALIAS.to_owned(), key);
         }
     }
     layers

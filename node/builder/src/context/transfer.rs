@@ -2,65 +2,30 @@
 //!
 //! The node stores files under names of its own, so no path of the client is ever opened here.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::fs::File;
-use std::io::{self, Write};
+mod index;
+mod packs;
+
+use std::collections::{HashMap, HashSet};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use registry_client::Digest;
-use registry_client::digest::Hasher;
 use registry_client::unpack::UNPACKED_MAX;
-use runtime_contract::runfile;
-use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use crate::build::Build;
 use crate::cache::{Kind, Record};
-use crate::contract::{FILES_IN_FLIGHT_MAX, FileInfo, FileKind, Filter, Transfer};
+use crate::contract::{FileInfo, FileKind, Filter, Transfer};
 use crate::error::{Error, Result, blocking};
 use crate::scratch;
 use crate::task::Task;
-use crate::tree::{self, Content, Entry, SECOND, checked_path};
+use crate::tree::{self, Content, Entry, checked_path};
+use index::{INDEX, Index, StoredFile};
+use packs::{PackWriter, Received};
 
 /// Maximum number of chunks that wait for the disk.
-const CHUNKS_MAX: usize = 64;
-/// Name of the index in the directory of a context.
-const INDEX: &str = "index.json";
-
-/// The files of a context that the node has.
-#[derive(Default, Serialize, Deserialize)]
-struct Index {
-    /// The files are not synced, so they can be trusted only until the next boot.
-    boot_id: String,
-    /// By their paths in the context. Files whose names are not UTF-8 are transferred each time.
-    files: BTreeMap<String, StoredFile>,
-}
-
-/// The content of a file.
-#[derive(Clone, Serialize, Deserialize)]
-struct StoredFile {
-    name: String,
-    size: u64,
-    modified: i64,
-    digest: Digest,
-}
-
-impl Index {
-    fn read(directory: &Path) -> Self {
-        let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        let stored = runfile::read::<Self>(&directory.join(INDEX)).ok().flatten();
-        stored.filter(|index| index.boot_id == boot_id).unwrap_or(Self { boot_id, files: BTreeMap::new() })
-    }
-
-    fn unchanged(&self, info: &FileInfo) -> Option<&StoredFile> {
-        // Archives and package managers set times in whole seconds, often the same for every version of a file.
-        let is_telling = info.modified % SECOND != 0;
-        let file = self.files.get(info.path.to_str()?).filter(|_| is_telling);
-        file.filter(|file| (file.size, file.modified) == (info.size, info.modified))
-    }
-}
+const CHUNKS_MAX: usize = 256;
 
 /// Returns the files of a directory. With a key, they are kept for the next transfer.
 pub(super) async fn receive(
@@ -83,16 +48,17 @@ pub(super) async fn receive(
     let (index, (transfer, infos)) = tokio::try_join!(index, listed)?;
 
     let is_needed = |info: &FileInfo| info.kind == FileKind::File && info.size > 0 && index.unchanged(info).is_none();
-    let positions: Vec<usize> = (0..infos.len()).filter(|position| is_needed(&infos[*position])).collect();
-    let received = download(build, transfer, positions).await.map_err(Error::system(&attempt))?;
-    task.done(format!("transferring {name}:"), received.values().map(|file| file.size).sum()).await;
+    let needed = infos.iter().enumerate().filter(|(_, info)| is_needed(info));
+    let needed = needed.map(|(position, info)| (position, index.get(info).cloned())).collect();
+    let received = download(build, transfer, needed).await.map_err(Error::system(&attempt))?;
+    task.done(format!("transferring {name}:"), received.files.values().map(|file| file.size).sum()).await;
 
     // The thread takes the record and its lock, because it continues if the build is cancelled.
     let (scratch, is_whole) = (build.scratch.clone(), filter.paths.is_empty());
     let assembled = blocking(&attempt, move || {
         let entries = match &record {
             Some(record) => keep(record, index, infos, &received, scratch.path(), is_whole),
-            None => assemble(infos, &index, &received, scratch.path()),
+            None => assemble(infos, &index, &received.files, scratch.path()),
         };
         drop(transferring);
         Ok((entries?, record))
@@ -133,50 +99,36 @@ fn check_size(size: u64) -> io::Result<()> {
     }
 }
 
-/// Writes the files at these positions of the listing to the build's temporary directory.
+/// Writes the files at these positions of the listing to the build's temporary directory, unless they equal their earlier
+/// versions.
 async fn download(
     build: &Build,
     transfer: Box<dyn Transfer>,
-    positions: Vec<usize>,
-) -> io::Result<HashMap<usize, StoredFile>> {
-    let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
+    needed: Vec<(usize, Option<StoredFile>)>,
+) -> io::Result<Received> {
+    let (sender, mut receiver) = mpsc::channel::<(usize, Bytes)>(CHUNKS_MAX);
+    let positions: Vec<usize> = needed.iter().map(|(position, _)| *position).collect();
     let (scratch, count) = (build.scratch.clone(), positions.len());
-    let writing = tokio::task::spawn_blocking(move || write_files(receiver, scratch.path()));
+
+    let writing = tokio::task::spawn_blocking(move || {
+        let earlier = needed.into_iter().filter_map(|(position, file)| Some((position, file?))).collect();
+        let (mut writer, mut total) = (PackWriter::new(scratch.path(), earlier), 0);
+        while let Some((position, chunk)) = receiver.blocking_recv() {
+            total += chunk.len() as u64;
+            check_size(total).and_then(|()| writer.write(position, &chunk))?;
+        }
+        writer.finish()
+    });
 
     let sent = transfer.read(positions, sender).await;
     // A full disk makes the transfer fail too, and is the better explanation.
-    let files = writing.await??;
+    let received = writing.await??;
     sent?;
-    if files.len() == count { Ok(files) } else { Err(io::Error::other("the client has not sent all files")) }
-}
-
-fn write_files(mut chunks: mpsc::Receiver<(usize, Bytes)>, directory: &Path) -> io::Result<HashMap<usize, StoredFile>> {
-    let mut open: HashMap<usize, (String, File, Hasher, u64)> = HashMap::new();
-    let (mut complete, mut total) = (HashMap::new(), 0);
-
-    while let Some((position, chunk)) = chunks.blocking_recv() {
-        let (name, mut file, mut hasher, size) = match open.remove(&position) {
-            Some(begun) => begun,
-            None if open.len() >= FILES_IN_FLIGHT_MAX => {
-                return Err(io::Error::other("the client sends too many files at once"));
-            }
-            None => {
-                let name = scratch::unique_name();
-                (name.clone(), File::create_new(directory.join(name))?, Hasher::default(), 0)
-            }
-        };
-        if chunk.is_empty() {
-            complete.insert(position, StoredFile { name, size, modified: 0, digest: hasher.finish() });
-            continue;
-        }
-
-        total += chunk.len() as u64;
-        check_size(total)?;
-        file.write_all(&chunk)?;
-        hasher.update(&chunk);
-        open.insert(position, (name, file, hasher, size + chunk.len() as u64));
+    if received.files.len() == count {
+        Ok(received)
+    } else {
+        Err(io::Error::other("the client has not sent all files"))
     }
-    Ok(complete)
 }
 
 /// Joins the listing with the content of its files, which is in `directory`.
@@ -204,8 +156,8 @@ fn assemble(
         let file = received.get(&position).or_else(|| index.unchanged(&info)).filter(|file| file.size > 0);
         info.size = file.map_or(0, |file| file.size);
         let content = file.map(|file| Content {
-            path: directory.join(&file.name),
-            offset: 0,
+            path: directory.join(&file.pack),
+            offset: file.offset,
             digest: Some(file.digest.clone()),
             inode: None,
         });
@@ -220,43 +172,45 @@ fn keep(
     record: &Arc<Record>,
     mut index: Index,
     infos: Vec<FileInfo>,
-    received: &HashMap<usize, StoredFile>,
+    received: &Received,
     temporary: &Path,
     is_whole: bool,
 ) -> io::Result<Vec<Entry>> {
-    let (directory, known) = (&record.directory, index.files.len());
-    if is_whole {
-        let listed: HashSet<&str> = infos.iter().filter_map(|info| info.path.to_str()).collect();
-        index.files.retain(|path, _| listed.contains(path.as_str()));
+    let directory = &record.directory;
+    let mut has_changed = is_whole && index.retain(&infos);
+    for (position, file) in &received.files {
+        has_changed |= infos.get(*position).is_some_and(|info| index.insert(info, file));
     }
-    if received.is_empty() && index.files.len() == known {
-        return assemble(infos, &index, received, directory);
+    if !has_changed && received.packs.is_empty() {
+        return assemble(infos, &index, &received.files, directory);
     }
 
     scratch::create_private(directory)?;
-    for (position, file) in received {
-        std::fs::rename(temporary.join(&file.name), directory.join(&file.name))?;
-        if let Some((info, path)) = infos.get(*position).and_then(|info| Some((info, info.path.to_str()?))) {
-            index.files.insert(path.to_owned(), StoredFile { modified: info.modified, ..file.clone() });
-        }
+    for pack in &received.packs {
+        std::fs::rename(temporary.join(pack), directory.join(pack))?;
     }
-    runfile::write(&directory.join(INDEX), &index).map_err(io::Error::other)?;
-    record.save(index.files.values().map(|file| file.size).sum())?;
+    let entries = assemble(infos, &index, &received.files, directory)?;
 
     // The cache and this transfer hold the record. Any other holder is a build that may read older files.
-    if Arc::strong_count(record) <= 2 {
-        let names = index.files.values().chain(received.values()).map(|file| file.name.as_str());
-        remove_others(directory, &names.chain([INDEX]).collect())?;
-    }
-    assemble(infos, &index, received, directory)
+    let is_shared = Arc::strong_count(record) > 2;
+    let used: HashSet<&str> = index.packs().chain(received.packs.iter().map(String::as_str)).collect();
+    let (kept, unused): (HashMap<_, _>, HashMap<_, _>) =
+        pack_sizes(directory)?.into_iter().partition(|(pack, _)| is_shared || used.contains(pack.as_str()));
+
+    index.forget_sparse_packs(&kept);
+    index.write(directory)?;
+    record.save(kept.values().sum())?;
+    unused.keys().try_for_each(|pack| std::fs::remove_file(directory.join(pack)))?;
+    Ok(entries)
 }
 
-fn remove_others(directory: &Path, names: &HashSet<&str>) -> io::Result<()> {
+fn pack_sizes(directory: &Path) -> io::Result<Vec<(String, u64)>> {
+    let mut sizes = Vec::new();
     for file in std::fs::read_dir(directory)? {
         let file = file?;
-        if !names.contains(&*file.file_name().to_string_lossy()) {
-            std::fs::remove_file(file.path())?;
+        if file.file_name() != INDEX {
+            sizes.push((file.file_name().to_string_lossy().into_owned(), file.metadata()?.len()));
         }
     }
-    Ok(())
+    Ok(sizes)
 }

@@ -11,13 +11,14 @@ use dockerfile::pattern::Patterns;
 use dockerfile::plan::{Copy, Input};
 use registry_client::Digest;
 use registry_client::digest::Hasher;
-use registry_client::image_builder::PackedLayer;
+use runtime::images::BuildLayer;
 use serde_json::{Value, json};
 
-use super::{LayerFiles, StepRunner, owner};
+use super::{StepRunner, owner};
 use crate::context::{git, http};
 use crate::contract::FileKind;
 use crate::error::{Error, Result, blocking};
+use crate::layer::LayerFiles;
 use crate::stage::Files;
 use crate::tree::{Entry, Listing, Tree};
 use select::Selection;
@@ -26,7 +27,7 @@ use select::Selection;
 const INLINE_MODE: u32 = 0o644;
 
 impl StepRunner<'_> {
-    pub(super) async fn copy(&self, copy: &Copy) -> Result<PackedLayer> {
+    pub(super) async fn copy(&self, copy: &Copy) -> Result<BuildLayer> {
         let source = self.stages.files(&copy.from).await;
         // A linked layer is the same on every base, unless that has to resolve the names of its owner.
         let reads_parent = !copy.is_linked || copy.owner.as_deref().is_some_and(owner::has_names);
@@ -132,6 +133,6 @@ impl StepRunner<'_> {
             let unpacked = selections.into_iter().map(|selection| selection.unpacked(&scratch.new_path(), &cancelled));
             place::place(&*parent, &copy, unpacked.collect::<std::io::Result<_>>()?)
         });
-        Ok(LayerFiles { entries: entries.await?, _sources: Box::new(source) })
+        Ok(LayerFiles::Copied(entries.await?, Box::new(source)))
     }
 }

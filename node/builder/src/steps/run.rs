@@ -1,35 +1,35 @@
 //! `RUN`: runs a container on the stage, and makes a layer of what it has changed.
 
+mod binds;
 mod mounts;
 
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use dockerfile::plan::{Network, Run};
 use registry_client::Digest;
-use registry_client::image_builder::PackedLayer;
-use runtime::linux::{Change, ChangeKind, ContainerFiles};
+use runtime::images::BuildLayer;
 use runtime::local::writable_layers;
 use serde_json::json;
 
+use super::StepRunner;
 use super::ssh::AgentSocket;
-use super::{LayerFiles, StepRunner, WHITEOUT, check_name};
-use crate::contract::{FileKind, RunSettings};
+use crate::contract::RunSettings;
 use crate::error::{Error, Result, blocking};
 use crate::executor::Process;
+use crate::layer::{LayerFiles, WritableLayer};
 use crate::scratch::Scratch;
 use crate::stage::Files;
-use crate::tree::{self, Directory, Entry, Tree, Verdict};
-use mounts::{BindSources, Mounts};
+use crate::tree;
+use binds::BindSource;
+use mounts::Mounts;
 
 /// The host name is the same in each build, so that it makes no layer differ. Programs know this one from BuildKit.
 const HOSTNAME: &str = "buildkitsandbox";
 
 impl StepRunner<'_> {
-    pub(super) async fn run_command(&self, run: &Run) -> Result<PackedLayer> {
+    pub(super) async fn run_command(&self, run: &Run) -> Result<BuildLayer> {
         let settings = self.settings(run)?;
         // The values of secrets are no part of the key, so they cannot be guessed from it.
         let parameters = json!({
@@ -46,8 +46,8 @@ impl StepRunner<'_> {
         });
 
         let origin = self.origin_of_binds(run).await;
-        self.cached(&parameters, origin, self.read_binds(run), |binds| Box::pin(self.execute(run, settings, binds)))
-            .await
+        let read = self.read_binds(run, origin.clone());
+        self.cached(&parameters, origin, read, |binds| Box::pin(self.execute(run, settings, binds))).await
     }
 
     fn hostname(&self) -> &str {
@@ -67,12 +67,10 @@ impl StepRunner<'_> {
         Ok(RunSettings { network: run.network.or(request.run.network), ..request.run.clone() })
     }
 
-    async fn execute(&self, run: &Run, settings: RunSettings, binds: BindSources) -> Result<LayerFiles> {
+    async fn execute(&self, run: &Run, settings: RunSettings, binds: Vec<BindSource>) -> Result<LayerFiles> {
         let (mut mounts, agents) = self.prepare_mounts(run, binds).await?;
-        let (layers, mount_points) = (self.parent.unpack().await?, self.missing_mount_points(&mounts).await?);
-        let create = |writable: Scratch| writable_layers::create(writable.path()).map(|()| writable);
-        let writable = Scratch::create(&self.build.node.writable_layers()).and_then(create);
-        let writable = writable.map_err(Error::system("create the container's writable layer"))?;
+        let (layers, placeholders) = (self.parent.unpack().await?, self.missing_mount_points(&mounts).await?);
+        let writable = self.create_writable_layer()?;
 
         let process = Process {
             argv: run.argv.clone(),
@@ -97,8 +95,19 @@ impl StepRunner<'_> {
             return Err(Error::Exit { command, code });
         }
 
-        let (lower, mount_point) = (self.parent.directories().await?, self.build.node.mount_point());
-        blocking("read the changed files", move || changed_files(writable, lower, &mount_point, &mount_points)).await
+        Ok(LayerFiles::Written(WritableLayer {
+            directory: writable,
+            parent: self.tree(&Files::Layers(self.parent.clone())).await?,
+            lower: self.parent.directories().await?,
+            mount_point: self.build.node.mount_point(),
+            placeholders,
+        }))
+    }
+
+    fn create_writable_layer(&self) -> Result<Scratch> {
+        let create = |writable: Scratch| writable_layers::create(writable.path()).map(|()| writable);
+        let writable = Scratch::create(&self.build.node.writable_layers()).and_then(create);
+        writable.map_err(Error::system("create a writable layer"))
     }
 
     /// Runs the container in a task of its own, which cleans up even if the build is cancelled.
@@ -138,33 +147,4 @@ impl StepRunner<'_> {
         });
         missing.await
     }
-}
-
-/// Compares a container's files with the layers below, the topmost first.
-fn changed_files(
-    writable: Scratch,
-    mut lower: Vec<PathBuf>,
-    mount_point: &Path,
-    mount_points: &BTreeSet<PathBuf>,
-) -> io::Result<LayerFiles> {
-    // An overlay needs a layer, which `FROM scratch` lacks.
-    lower.push(writable.path().join("merged"));
-    let upper = writable.path().join("upper");
-    let before = ContainerFiles::of_layers(&lower, mount_point)?;
-    let after = ContainerFiles::of_layers(&[vec![upper.clone()], lower].concat(), mount_point)?;
-    let changes = after.changes(&before, &upper)?;
-    tree::check_count(changes.len())?;
-
-    let (files, mut entries) = (Directory::mounted(after), Vec::new());
-    for Change { path, kind } in changes {
-        check_name(&path)?;
-        if kind == ChangeKind::Deleted {
-            let name = [OsStr::new(WHITEOUT), path.file_name().unwrap_or_default()].join(OsStr::new(""));
-            entries.push((Entry::new(path.with_file_name(name), FileKind::File, 0o600), Verdict::Keep));
-        } else if let Some(entry) = files.entry(&path)? {
-            let is_mount_point = mount_points.contains(&path) && entry.info.size == 0;
-            entries.push((entry, if is_mount_point { Verdict::Descend } else { Verdict::Keep }));
-        }
-    }
-    Ok(LayerFiles { entries: tree::without_unused_parents(entries), _sources: Box::new((files, writable)) })
 }

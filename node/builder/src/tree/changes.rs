@@ -1,6 +1,6 @@
 //! Files that are added to a tree, which become a layer.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,15 +12,15 @@ use crate::contract::FileKind;
 pub(crate) struct Changes<'a> {
     base: &'a dyn Tree,
     added: Listing,
-    /// Directories that have replaced another type of file, so that the base has nothing below them.
-    fresh: BTreeSet<PathBuf>,
+    /// Directories that are new or have replaced another type of file, so that the base has nothing below them.
+    fresh: HashSet<OsString>,
     /// Owner of the directories that are created because they are missing.
     owner: (u32, u32),
 }
 
 impl<'a> Changes<'a> {
     pub(crate) fn new(base: &'a dyn Tree, owner: (u32, u32)) -> Self {
-        Self { base, added: Listing::default(), fresh: BTreeSet::new(), owner }
+        Self { base, added: Listing::default(), fresh: HashSet::new(), owner }
     }
 
     pub(crate) fn into_entries(self) -> Vec<Entry> {
@@ -55,7 +55,11 @@ impl<'a> Changes<'a> {
         let path = self.make_directories(parent)?.join(name);
 
         match (entry.is_directory(), self.entry(&path)?.map(|existing| existing.info.kind)) {
-            (true, None | Some(FileKind::Directory)) => self.added.insert(entry.moved_to(path)),
+            (true, None) => {
+                self.fresh.insert(path.clone().into());
+                self.added.insert(entry.moved_to(path));
+            }
+            (true, Some(FileKind::Directory)) => self.added.insert(entry.moved_to(path)),
             (true, Some(_)) => drop(self.make_directories(&path)?),
             (false, Some(FileKind::Directory)) => {
                 return Err(io::Error::other(format!("a file cannot replace the directory /{}", path.display())));
@@ -82,7 +86,7 @@ impl<'a> Changes<'a> {
                 path.display()
             )));
         } else {
-            self.fresh.insert(path.clone());
+            self.fresh.insert(path.clone().into());
         }
         self.added.insert(entry.moved_to(path));
         Ok(())
@@ -90,8 +94,9 @@ impl<'a> Changes<'a> {
 
     /// Whether a parent of a path has been replaced. If that was a link of the base, it must not be followed any more.
     fn is_hidden(&self, path: &Path) -> bool {
-        let is_replaced =
-            |parent| self.fresh.contains(parent) || self.added.get(parent).is_some_and(|it| !it.is_directory());
+        let is_replaced = |parent: &Path| {
+            self.fresh.contains(parent.as_os_str()) || self.added.get(parent).is_some_and(|it| !it.is_directory())
+        };
         path.ancestors().skip(1).any(is_replaced)
     }
 }

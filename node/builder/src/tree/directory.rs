@@ -10,24 +10,31 @@ use std::path::{Path, PathBuf};
 use nix::sys::stat::{major, minor};
 use runtime::linux::ContainerFiles;
 
-use super::{Content, Entry, SECOND, Tree, is_portable};
+use super::{Content, Entry, SECOND, Tree, is_portable, naming};
 use crate::contract::{FileInfo, FileKind};
 
 /// A directory, or the mounted layers of a stage.
 #[derive(Debug)]
 pub(crate) struct Directory {
     root: PathBuf,
+    /// Selects the extended attributes that are read.
+    has_attribute: fn(&str) -> bool,
     /// Keeps `root` valid.
     _mount: Option<ContainerFiles>,
 }
 
 impl Directory {
     pub(crate) fn new(root: &Path) -> Self {
-        Self { root: root.join("."), _mount: None }
+        Self { root: root.join("."), has_attribute: is_portable, _mount: None }
+    }
+
+    /// Returns a directory whose entries also have the attributes that belong into no image.
+    pub(crate) fn with_all_attributes(root: &Path) -> Self {
+        Self { has_attribute: |_| true, ..Self::new(root) }
     }
 
     pub(crate) fn mounted(files: ContainerFiles) -> Self {
-        Self { root: files.root_path(), _mount: Some(files) }
+        Self { root: files.root_path(), has_attribute: is_portable, _mount: Some(files) }
     }
 }
 
@@ -50,7 +57,7 @@ impl Tree for Directory {
             gid: metadata.gid(),
             size: if metadata.is_file() { metadata.len() } else { 0 },
             modified: metadata.mtime().saturating_mul(SECOND).saturating_add(metadata.mtime_nsec()),
-            xattrs: attributes(&location),
+            xattrs: attributes(&location, self.has_attribute),
         };
         let inode = (metadata.nlink() > 1).then(|| (metadata.dev(), metadata.ino()));
         let content = (info.size > 0).then_some(Content { path: location, offset: 0, digest: None, inode });
@@ -63,10 +70,6 @@ impl Tree for Directory {
         names.sort_unstable();
         Ok(names)
     }
-}
-
-fn naming(path: &Path, error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 fn kind(location: &Path, metadata: &Metadata) -> io::Result<FileKind> {
@@ -82,9 +85,11 @@ fn kind(location: &Path, metadata: &Metadata) -> io::Result<FileKind> {
     })
 }
 
-/// Reads the extended attributes. Not every file system has them.
-fn attributes(location: &Path) -> BTreeMap<String, Vec<u8>> {
-    let names = xattr::list(location).into_iter().flatten().filter_map(|name| name.into_string().ok());
-    let with_value = |name: String| Some((name.clone(), xattr::get(location, name).ok()??));
-    names.filter(|name| is_portable(name)).filter_map(with_value).collect()
+/// Reads extended attributes. Not every file system has them. A name that is not UTF-8 becomes empty.
+fn attributes(location: &Path, is_wanted: fn(&str) -> bool) -> BTreeMap<String, Vec<u8>> {
+    let with_value = |name: OsString| {
+        let text = Some(name.to_str().unwrap_or_default()).filter(|text| is_wanted(text))?;
+        Some((text.to_owned(), xattr::get(location, &name).ok()??))
+    };
+    xattr::list(location).into_iter().flatten().filter_map(with_value).collect()
 }

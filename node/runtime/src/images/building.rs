@@ -1,13 +1,16 @@
 //! The store's interface for the image builder: layers that belong to no image yet, and the images that are made of them.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::path::Path;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use registry_client::image_builder::{PackedLayer, pack_layer};
-use registry_client::manifest::{PlatformPreference, ProcessConfig};
+use registry_client::image_builder::{PackedLayer, hash_layer, pack_layer};
+use registry_client::manifest::{Descriptor, PlatformPreference, ProcessConfig};
 use registry_client::{BlobStore, Digest, PulledImage, Reference};
 use runtime_contract::{Image, SandboxKind};
+use serde::{Deserialize, Serialize};
 
 use super::layers::{LayerError, LayerNames};
 use super::leases::Lease;
@@ -19,6 +22,39 @@ use super::store::{ImageContent, ImageStore, StoreError, StoredImage};
 /// Annotation of the manifests that the builder writes. Unlike an entry in the index, it survives tagging and the import
 /// on another node.
 pub const BUILT_ANNOTATION: &str = "dev.bireme.build";
+
+/// A layer of a build. Until an image needs its blob, it may be only a directory, which is named by its diff id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BuildLayer {
+    /// Digest of its tar stream.
+    pub diff_id: Digest,
+    /// Its blob, if it has been packed.
+    pub blob: Option<Descriptor>,
+    /// Annotations that are added to those of the blob.
+    #[serde(default)]
+    pub annotations: BTreeMap<String, String>,
+}
+
+impl BuildLayer {
+    /// Returns the value of an annotation.
+    #[must_use]
+    pub fn annotation(&self, key: &str) -> Option<&String> {
+        self.annotations.get(key).or_else(|| self.blob.as_ref()?.annotations.get(key))
+    }
+
+    /// Lists the names of its content in the store.
+    #[must_use]
+    pub fn digests(&self) -> Vec<Digest> {
+        self.blob.iter().map(|blob| &blob.digest).chain([&self.diff_id]).cloned().collect()
+    }
+}
+
+impl From<PackedLayer> for BuildLayer {
+    fn from(PackedLayer { blob, diff_id }: PackedLayer) -> Self {
+        Self { diff_id, blob: Some(blob), annotations: BTreeMap::new() }
+    }
+}
 
 impl StoredImage {
     /// Describes a root file system of unpacked layers that is not in the index.
@@ -43,31 +79,72 @@ impl ImageStore {
         &self.blobs
     }
 
-    /// Stores the tar stream that `write` writes as a layer. Also returns the length of the stream.
+    /// Creates a layer. `fill` writes its files into an empty directory, exactly as unpacking would leave them, and `archive`
+    /// writes that directory as a tar stream, which becomes a blob only with `is_packed`. Also returns the length of the
+    /// stream. The work continues even if the caller is cancelled.
     ///
     /// # Errors
-    /// `write` fails, or the disk cannot be written.
+    /// One of the functions fails, or the disk cannot be written.
+    pub async fn create_layer(
+        self: &Arc<Self>,
+        fill: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+        archive: impl FnOnce(&Path, &mut dyn Write) -> io::Result<()> + Send + 'static,
+        is_packed: bool,
+    ) -> io::Result<(BuildLayer, u64, Lease)> {
+        let (store, blobs) = (Arc::clone(self), Arc::clone(&self.blobs));
+        let identify = move |directory: &Path| match is_packed {
+            true => pack_layer(&blobs, |out| archive(directory, out))
+                .map(|(layer, length)| (layer.diff_id, (Some(layer.blob), length))),
+            false => hash_layer(|out| archive(directory, out)).map(|(diff_id, length)| (diff_id, (None, length))),
+        };
+
+        let job = async move {
+            // Prevents garbage collection until the digests are known.
+            let _lock = store.pull_lock.read().await;
+            let (diff_id, (blob, length)) = store.layers.create(fill, identify).await?;
+            let layer = BuildLayer { diff_id, blob, annotations: BTreeMap::new() };
+            let lease = store.leases.acquire(layer.digests());
+            Ok((layer, length, lease))
+        };
+        tokio::spawn(job).await?
+    }
+
+    /// Makes the blob of a leased layer of [`ImageStore::create_layer`], with the same function `archive`.
+    ///
+    /// # Errors
+    /// `archive` fails, the disk cannot be written, or the files have changed, in which case the layer is discarded.
     pub async fn pack_layer(
         &self,
-        write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
-    ) -> io::Result<(PackedLayer, u64, Lease)> {
+        diff_id: &Digest,
+        archive: impl FnOnce(&Path, &mut dyn Write) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<(Descriptor, Lease)> {
         // Prevents garbage collection until the digest is known.
         let _lock = self.pull_lock.read().await;
-        let blobs = Arc::clone(&self.blobs);
-        let (layer, length) = tokio::task::spawn_blocking(move || pack_layer(&blobs, write)).await??;
+        let (blobs, directory) = (Arc::clone(&self.blobs), self.layers.path(diff_id));
+        let (layer, _) =
+            tokio::task::spawn_blocking(move || pack_layer(&blobs, |out| archive(&directory, out))).await??;
 
-        let lease = self.leases.acquire(vec![layer.blob.digest.clone(), layer.diff_id.clone()]);
-        Ok((layer, length, lease))
+        if layer.diff_id != *diff_id {
+            self.layers.discard(diff_id);
+            return Err(io::Error::other(LayerError::Missing(diff_id.clone())));
+        }
+        let lease = self.leases.acquire(vec![layer.blob.digest.clone()]);
+        Ok((layer.blob, lease))
+    }
+
+    /// Whether the store has the blob of a layer, or the intact files of one that has none.
+    pub async fn has_layer(&self, layer: &BuildLayer) -> bool {
+        match &layer.blob {
+            Some(blob) => self.blobs.has(&blob.digest),
+            None => self.layers.is_intact(&layer.diff_id).await,
+        }
     }
 
     /// Leases a stack of layers, the lowest first, with their unpacked forms.
-    pub async fn lease_layers(&self, layers: &[PackedLayer]) -> Lease {
+    pub async fn lease_layers(&self, layers: &[BuildLayer]) -> Lease {
         let diff_ids = diff_ids(layers);
-        let mut digests = diff_ids.clone();
-        for (index, layer) in layers.iter().enumerate() {
-            digests.extend([layer.blob.digest.clone(), LayerNames::of(&diff_ids[..=index]).in_stack]);
-        }
-        self.lease(digests).await
+        let in_stack = (0..layers.len()).map(|index| LayerNames::of(&diff_ids[..=index]).in_stack);
+        self.lease(layers.iter().flat_map(BuildLayer::digests).chain(in_stack).collect()).await
     }
 
     /// Unpacks a leased stack of layers, as far as that has not happened yet. Returns their names for
@@ -75,14 +152,17 @@ impl ImageStore {
     ///
     /// # Errors
     /// A layer is invalid, or the disk cannot be written.
-    pub fn unpack_layers<'a>(&'a self, layers: &'a [PackedLayer]) -> BoxFuture<'a, Result<Vec<Digest>, LayerError>> {
+    pub fn unpack_layers<'a>(&'a self, layers: &'a [BuildLayer]) -> BoxFuture<'a, Result<Vec<Digest>, LayerError>> {
         Box::pin(async move {
             let (diff_ids, mut names) = (diff_ids(layers), Vec::new());
             for (index, layer) in layers.iter().enumerate() {
-                let (blob, lower) = (self.blobs.path(&layer.blob.digest), Some(self.layer_paths(&names)));
-                names.extend(
-                    self.layers.ensure_unpacked(&self.exe, blob, &layer.blob, &diff_ids[..=index], lower).await?,
-                );
+                let Some(blob) = &layer.blob else {
+                    let name = self.has_layer(layer).await.then(|| layer.diff_id.clone());
+                    names.push(name.ok_or_else(|| LayerError::Missing(layer.diff_id.clone()))?);
+                    continue;
+                };
+                let (path, lower) = (self.blobs.path(&blob.digest), Some(self.layer_paths(&names)));
+                names.extend(self.layers.ensure_unpacked(&self.exe, path, blob, &diff_ids[..=index], lower).await?);
             }
             Ok(names)
         })
@@ -126,6 +206,6 @@ impl ImageStore {
     }
 }
 
-fn diff_ids(layers: &[PackedLayer]) -> Vec<Digest> {
+fn diff_ids(layers: &[BuildLayer]) -> Vec<Digest> {
     layers.iter().map(|layer| layer.diff_id.clone()).collect()
 }

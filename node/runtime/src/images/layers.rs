@@ -15,6 +15,7 @@ use registry_client::keyed_lock::KeyedLocks;
 use registry_client::manifest::Descriptor;
 use registry_client::unpack::{UnpackError, is_layer, unpack_layer};
 use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 
 use super::layer_size;
 
@@ -50,6 +51,9 @@ pub enum LayerError {
         /// Diff id in the config.
         wanted: Digest,
     },
+    /// A layer that the builder has not packed was damaged, and has been discarded.
+    #[error("the files of layer {0} are missing from the build cache: build again")]
+    Missing(Digest),
     /// The node is shutting down.
     #[error("unpacking was cancelled")]
     Cancelled(#[from] tokio::task::JoinError),
@@ -156,7 +160,7 @@ impl LayerStore {
             let partial = layers.next_partial();
             std::fs::create_dir(&partial)?;
             let dir = partial.clone();
-            let written = match tokio::task::spawn_blocking(move || write(&dir)).await.map_err(io::Error::other)? {
+            let written = match spawn_blocking(move || write(&dir)).await.map_err(io::Error::other)? {
                 Ok(()) => commit_layer(partial.clone(), layers.path(&name)).await.map_err(E::from),
                 Err(error) => Err(error),
             };
@@ -166,6 +170,38 @@ impl LayerStore {
             written
         };
         tokio::spawn(job).await.map_err(io::Error::other)?
+    }
+
+    /// Creates a layer whose name depends on its files. `fill` writes them into an empty directory, and `identify` returns
+    /// their name while they are flushed. If the layer exists already, they are discarded.
+    pub(super) async fn create<T: Send + 'static>(
+        &self,
+        fill: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+        identify: impl FnOnce(&Path) -> io::Result<(Digest, T)> + Send + 'static,
+    ) -> io::Result<(Digest, T)> {
+        let partial = self.next_partial();
+        std::fs::create_dir(&partial)?;
+
+        let created = async {
+            let [filled, flushed, identified] = [(); 3].map(|()| partial.clone());
+            spawn_blocking(move || fill(&filled)).await??;
+            let flushing = spawn_blocking(move || flush_layer(&flushed));
+            let identified = spawn_blocking(move || identify(&identified)).await;
+            flushing.await??;
+            let (name, result) = identified??;
+
+            let _lock = self.claims.lock(&name).await;
+            if !self.is_intact(&name).await {
+                std::fs::rename(&partial, self.path(&name))?;
+                self.checked().insert(name.clone());
+            }
+            Ok((name, result))
+        };
+        let created = created.await;
+        if partial.exists() {
+            tokio::spawn(remove_unfinished(partial));
+        }
+        created
     }
 
     async fn find(&self, names: &LayerNames) -> Option<Digest> {
@@ -190,21 +226,26 @@ impl LayerStore {
         }
 
         let layer = path.clone();
-        let changed = tokio::task::spawn_blocking(move || layer_size::has_changed(&layer)).await;
+        let changed = spawn_blocking(move || layer_size::has_changed(&layer)).await;
         match changed.unwrap_or_else(|error| Err(io::Error::other(error))) {
             Ok(false) => {}
             Ok(true) => {
-                tracing::error!(layer = %path.display(), "files of an unpacked layer are damaged; discarding the layer");
-                // Running containers may still use it, so it is deleted only at the next start.
-                if let Err(error) = std::fs::rename(&path, self.next_partial()) {
-                    tracing::error!(layer = %path.display(), %error, "cannot move a damaged layer away");
-                }
+                self.discard(name);
                 return false;
             }
             Err(error) => tracing::warn!(layer = %path.display(), %error, "cannot check an unpacked layer; using it"),
         }
         self.checked().insert(name.clone());
         true
+    }
+
+    /// Moves a damaged layer away. Running containers may still use it, so it is deleted only at the next start.
+    pub(super) fn discard(&self, name: &Digest) {
+        let path = self.path(name);
+        tracing::error!(layer = %path.display(), "files of an unpacked layer are damaged; discarding the layer");
+        if let Err(error) = std::fs::rename(&path, self.next_partial()) {
+            tracing::error!(layer = %path.display(), %error, "cannot move a damaged layer away");
+        }
     }
 
     fn checked(&self) -> MutexGuard<'_, BTreeSet<Digest>> {
@@ -284,7 +325,7 @@ impl UnpackJob {
 /// Removes an unfinished layer. If that fails, the next start removes it.
 async fn remove_unfinished(partial: PathBuf) {
     let path = partial.clone();
-    let removed = tokio::task::spawn_blocking(move || remove_tree(path)).await;
+    let removed = spawn_blocking(move || remove_tree(path)).await;
     if let Err(error) = removed.unwrap_or_else(|error| Err(error.into())) {
         tracing::warn!(path = %partial.display(), %error, "cannot remove an unfinished layer");
     }
@@ -292,12 +333,19 @@ async fn remove_unfinished(partial: PathBuf) {
 
 /// Flushes the layer's files and then renames its directory, so that after a power cut every named layer is complete.
 async fn commit_layer(partial: PathBuf, path: PathBuf) -> io::Result<()> {
-    let work = move || {
-        if let Err(error) = layer_size::record(&partial) {
-            tracing::debug!(layer = %path.display(), %error, "cannot record the size of a layer; it will not be checked");
-        }
-        nix::unistd::syncfs(std::fs::File::open(&partial)?)?;
-        std::fs::rename(&partial, &path)
-    };
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+    spawn_blocking(move || flush_layer(&partial).and_then(|()| std::fs::rename(&partial, &path))).await?
+}
+
+/// Records the size of an unfinished layer, and writes its files to the disk.
+fn flush_layer(partial: &Path) -> io::Result<()> {
+    if let Err(error) = layer_size::record(partial) {
+        tracing::debug!(layer = %partial.display(), %error, "cannot record the size of a layer; it will not be checked");
+    }
+    // Many steps of a build change nothing, and need not wait for the writes of other programs.
+    let directory = std::fs::File::open(partial)?;
+    if std::fs::read_dir(partial)?.next().is_none() {
+        directory.sync_all()
+    } else {
+        Ok(nix::unistd::syncfs(directory)?)
+    }
 }

@@ -1,19 +1,63 @@
 //! The overlay mount of a container's layers.
 
 use std::ffi::CString;
+use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
-use nix::mount::{MsFlags, mount};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::Mode;
 use nix::unistd::{Gid, Uid, chdir, chown};
 use registry_client::overlay::is_in_user_namespace;
 
 use super::device_access::DeviceBarrier;
 use super::{LaunchError, Rootfs, UserNamespace, sys};
+use crate::local::writable_layers;
+
+/// An overlay in the node's mount namespace, from which containers can bind files. It is unmounted on drop, and after a
+/// crash by [`writable_layers::unmount`].
+#[derive(Debug)]
+pub struct LayerMount(PathBuf);
+
+impl LayerMount {
+    /// Mounts layers, the topmost first, in a directory of [`writable_layers::create`]. With `is_writable`, that directory
+    /// receives the changes.
+    ///
+    /// # Errors
+    /// The mount fails.
+    pub fn new(layers: &[PathBuf], directory: &Path, is_writable: bool) -> io::Result<Self> {
+        let [upper, work, merged] = ["upper", "work", "merged"].map(|name| directory.join(name));
+        let lowers: Vec<&Path> = layers.iter().chain([&merged]).map(PathBuf::as_path).collect();
+        let writable = is_writable.then_some([upper.as_path(), work.as_path()]);
+
+        // Mounting changes the working directory, which other threads must not notice.
+        let on_thread = || {
+            unshare(CloneFlags::CLONE_FS)?;
+            mount_with_options(writable_layers::SOURCE, &lowers, writable, &merged, DeviceBarrier::Mounts).map(drop)
+        };
+        let joined = std::thread::scope(|scope| scope.spawn(on_thread).join());
+        joined.map_err(|_| io::Error::other("the thread that mounts has panicked"))??;
+        Ok(Self(merged))
+    }
+
+    /// Returns the mount point.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for LayerMount {
+    fn drop(&mut self) {
+        if let Err(error) = umount2(&self.0, MntFlags::MNT_DETACH) {
+            tracing::warn!(path = %self.0.display(), %error, "cannot unmount layers");
+        }
+    }
+}
 
 /// Mounts the layers on `merged` and returns the root directory of the mount.
 ///
@@ -37,8 +81,8 @@ pub(super) fn mount_overlay(
         // Before Linux 6.5 overlay does not know `lowerdir+`; an option is at most 255 bytes long.
         Err(Errno::EINVAL | Errno::ENOSYS | Errno::ENAMETOOLONG) => {
             let lowers: Vec<&Path> = lowers(rootfs).collect();
-            mount_with_options(&lowers, Some([rootfs.upper.as_path(), rootfs.work.as_path()]), &rootfs.merged, devices)
-                .map_err(failed)
+            let writable = Some([rootfs.upper.as_path(), rootfs.work.as_path()]);
+            mount_with_options("overlay", &lowers, writable, &rootfs.merged, devices).map_err(failed)
         }
         Err(errno) => Err(failed(errno)),
     }
@@ -56,7 +100,7 @@ fn lowers(rootfs: &Rootfs) -> impl Iterator<Item = &Path> {
 pub(super) fn mount_read_only(lowers: &[PathBuf], mount_point: &Path) -> Result<OwnedFd, Errno> {
     // An overlay without a writable layer needs two others.
     let lowers: Vec<&Path> = lowers.iter().map(PathBuf::as_path).chain([mount_point]).collect();
-    mount_with_options(&lowers, None, mount_point, DeviceBarrier::Mounts)
+    mount_with_options("overlay", &lowers, None, mount_point, DeviceBarrier::Mounts)
 }
 
 /// Uses one option per layer, so that only overlay itself limits their number (500).
@@ -88,6 +132,7 @@ fn mount_with_fsconfig(rootfs: &Rootfs, devices: DeviceBarrier) -> Result<OwnedF
 /// Uses mount(2), whose options must fit in one page. The paths of many layers do not, but their descriptors do: an
 /// open directory's number is a name in `/proc/self/fd`, and contains no character that separates options.
 fn mount_with_options(
+    source: &str,
     lowers: &[&Path],
     upper_and_work: Option<[&Path; 2]>,
     mount_point: &Path,
@@ -109,6 +154,6 @@ fn mount_with_options(
     let options = if is_in_user_namespace() { options + ",userxattr" } else { options };
     let flags = if devices == DeviceBarrier::Mounts { access | MsFlags::MS_NODEV } else { access };
     chdir("/proc/self/fd")?;
-    mount(Some("overlay"), mount_point, Some("overlay"), flags, Some(options.as_str()))?;
+    mount(Some(source), mount_point, Some("overlay"), flags, Some(options.as_str()))?;
     open_dir(mount_point)
 }

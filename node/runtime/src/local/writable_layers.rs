@@ -10,8 +10,8 @@ use nix::mount::{MsFlags, mount};
 use nix::sys::statfs::{OVERLAYFS_SUPER_MAGIC, statfs};
 use runtime_contract::mount_table;
 
-/// Source of the tmpfs in the mount table, which distinguishes it from the mounts of an administrator.
-const SOURCE: &str = "bireme";
+/// Source of the node's own mounts in the mount table, which distinguishes them from those of an administrator.
+pub(crate) const SOURCE: &str = "bireme";
 
 /// Whether writable layers at this path would be in memory.
 ///
@@ -44,10 +44,12 @@ pub fn prepare(directory: &Path) -> Result<(), Errno> {
     mount(Some(SOURCE), directory, Some("tmpfs"), MsFlags::MS_NOSUID, Some("mode=0700"))
 }
 
-/// Unmounts what [`prepare`] has mounted at or below a directory.
+/// Unmounts what [`prepare`] and [`crate::linux::LayerMount`] have mounted at or below a directory.
 ///
 /// # Errors
 /// If a mount cannot be unmounted.
 pub fn unmount(directory: &Path) -> io::Result<()> {
-    mount_table::unmount_matching(directory, &|_, mount| mount.file_system == "tmpfs" && mount.source == SOURCE)
+    mount_table::unmount_matching(directory, &|_, mount| {
+        (mount.file_system == "tmpfs" || mount.file_system == "overlay") && mount.source == SOURCE
+    })
 }

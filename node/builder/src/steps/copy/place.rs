@@ -7,7 +7,8 @@ use dockerfile::plan::Copy;
 
 use super::select::Selection;
 use crate::contract::FileKind;
-use crate::steps::{check_name, owner};
+use crate::layer::check_name;
+use crate::steps::owner;
 use crate::tree::{self, Changes, Entry, Listing, Tree};
 
 /// Returns the files of the layer that adds the selections to `parent`.

@@ -6,31 +6,20 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use dockerfile::pattern::Patterns;
 use dockerfile::plan::{Mount, Permissions, Run, Sharing, Source};
-use registry_client::Digest;
-use registry_client::digest::Hasher;
 use runtime_contract::{self as contract, Tmpfs};
 use serde_json::{Value, json};
 use tokio::sync::OwnedMutexGuard;
 
-use crate::archive;
+use super::binds::{BindSource, MountedStage, ROOT};
 use crate::cache::{Kind, Record};
 use crate::error::{Error, Result, blocking};
 use crate::scratch::{self, Scratch};
-use crate::stage::Files;
-use crate::steps::copy::select::{self, Selection};
+use crate::steps::StepRunner;
 use crate::steps::ssh::AgentSocket;
-use crate::steps::{StepRunner, mounted_path};
-use crate::tree::{self, Entry};
 
 /// Maximum size of a secret in bytes, as in BuildKit.
 const SECRET_SIZE_MAX: usize = 500 << 10;
-/// Name of what is mounted, in the directory that is made for it.
-const ROOT: &str = "root";
-
-/// The files of the bind mounts of a step, in their order.
-pub(super) type BindSources = Vec<Vec<Entry>>;
 
 /// The mounts of a container, with everything that must last as long as it runs.
 pub(super) struct Mounts {
@@ -39,6 +28,7 @@ pub(super) struct Mounts {
     /// Environment variables.
     pub(super) secrets: Vec<(String, String)>,
     caches: Vec<(Arc<Record>, Option<OwnedMutexGuard<()>>)>,
+    stages: Vec<MountedStage>,
     on_disk: Scratch,
     /// Secrets never reach a disk.
     in_memory: Scratch,
@@ -48,7 +38,10 @@ impl Mounts {
     /// Records how large the cache mounts have become.
     pub(super) async fn release(self) {
         let measured = blocking("measure a cache mount", move || {
-            self.caches
+            // The whole value moves to this thread, because an unmount may block too.
+            let mounts = self;
+            mounts
+                .caches
                 .iter()
                 .try_for_each(|(record, _)| record.save(runtime_contract::disk::usage_of(&record.directory)?.bytes))
         });
@@ -69,54 +62,8 @@ pub(super) fn parameters(mount: &Mount) -> Value {
     }
 }
 
-fn binds(run: &Run) -> Vec<(&Source, &str)> {
-    run.mounts.iter().filter(|mount| matches!(mount, Mount::Bind { .. })).filter_map(mounted_path).collect()
-}
-
 impl StepRunner<'_> {
-    /// Identifies the files of the bind mounts without reading them, if all are those of stages or images.
-    pub(super) async fn origin_of_binds(&self, run: &Run) -> Option<Value> {
-        let mut origins = Vec::new();
-        for (from, path) in binds(run) {
-            let Files::Layers(snapshot) = self.stages.files(from).await else { return None };
-            origins.push(json!([snapshot.id(), path]));
-        }
-        (!origins.is_empty()).then(|| origins.into())
-    }
-
-    pub(super) async fn read_binds(&self, run: &Run) -> Result<(BindSources, Digest)> {
-        let mut sources = Vec::new();
-        for (from, path) in binds(run) {
-            sources.push(self.mounted_files(from, path).await?);
-        }
-
-        let hashed = blocking("read the files to mount", move || {
-            let mut hasher = Hasher::default();
-            sources.iter().try_for_each(|entries| tree::hash_entries(&mut hasher, entries))?;
-            Ok((sources, hasher.finish()))
-        });
-        hashed.await
-    }
-
-    /// Lists the file or directory at a path, as [`ROOT`] and the files below it.
-    async fn mounted_files(&self, from: &Source, path: &str) -> Result<Vec<Entry>> {
-        let (files, source) = (self.tree(&self.stages.files(from).await).await?, PathBuf::from(path));
-        let found = blocking("find the files to mount", move || {
-            let Some(root) = tree::follow(&*files, &source)? else { return Ok(None) };
-            let below = match select::at(&*files, &source, &Patterns::default(), false)? {
-                Some(Selection::Directory(entries) | Selection::Archive(entries)) => entries,
-                Some(Selection::File { .. }) | None => Vec::new(),
-            };
-            let moved = |entry: Entry| {
-                let path = Path::new(ROOT).join(&entry.info.path);
-                entry.moved_to(path)
-            };
-            Ok(Some([root.moved_to(ROOT)].into_iter().chain(below.into_iter().map(moved)).collect()))
-        });
-        found.await?.ok_or_else(|| Error::Invalid(format!("{path:?}: not found, so it cannot be mounted")))
-    }
-
-    pub(super) async fn prepare_mounts(&self, run: &Run, binds: BindSources) -> Result<(Mounts, Vec<AgentSocket>)> {
+    pub(super) async fn prepare_mounts(&self, run: &Run, binds: Vec<BindSource>) -> Result<(Mounts, Vec<AgentSocket>)> {
         let directory = |parent: &Path| Scratch::create(parent).map_err(Error::system("create a directory for mounts"));
         let (on_disk, in_memory) = (directory(&self.build.node.temporary())?, directory(&self.build.node.config.run)?);
         let mut mounts = Mounts {
@@ -124,6 +71,7 @@ impl StepRunner<'_> {
             tmpfs: Vec::new(),
             secrets: Vec::new(),
             caches: Vec::new(),
+            stages: Vec::new(),
             on_disk,
             in_memory,
         };
@@ -135,10 +83,16 @@ impl StepRunner<'_> {
 
         for mount in ordered {
             match mount {
-                // A copy, since the container may write and the cache must not change.
-                Mount::Bind { target, read_only, .. } => {
-                    let copy = self.copy_out(binds.next().unwrap_or_default(), &mounts.on_disk).await?;
-                    mounts.add(copy, target, *read_only);
+                Mount::Bind { target, read_only, source, .. } => {
+                    let path = match binds.next().unwrap_or(BindSource::Files(Vec::new())) {
+                        BindSource::Files(entries) => self.copy_out(entries, &mounts.on_disk).await?,
+                        BindSource::Stage(snapshot) => {
+                            let (stage, path) = self.mount_stage(snapshot, source, *read_only).await?;
+                            mounts.stages.push(stage);
+                            path
+                        }
+                    };
+                    mounts.add(path, target, *read_only);
                 }
                 Mount::Cache { .. } => Box::pin(self.mount_cache(mount, &mut mounts)).await?,
                 Mount::Tmpfs { target, size } => {
@@ -157,17 +111,6 @@ impl StepRunner<'_> {
             mounts.add(path, target, true);
         }
         Ok((mounts, agents))
-    }
-
-    /// Creates the files of [`Self::mounted_files`] in a new directory, and returns the path of their root.
-    async fn copy_out(&self, entries: Vec<Entry>, parent: &Scratch) -> Result<PathBuf> {
-        let (parent, cancelled) = (parent.clone(), self.build.cancelled.clone());
-        let copied = blocking("copy the files to mount", move || {
-            let directory = parent.new_path();
-            scratch::create_private(&directory)?;
-            archive::extract(&entries, &directory, &cancelled).map(|()| directory.join(ROOT))
-        });
-        copied.await
     }
 
     async fn mount_cache(&self, mount: &Mount, mounts: &mut Mounts) -> Result<()> {
