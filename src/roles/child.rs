@@ -187,6 +187,18 @@ impl Child {
         Ok(())
     }
 
+    /// Like [`Child::end`], but returns as soon as the child reports that it continues alone.
+    pub(crate) async fn end_or_detach(mut self) -> anyhow::Result<()> {
+        drop(self.stdin.take());
+        let (mut output, mut line) = ((&mut self.stdout).take(LENGTH_MAX), Vec::new());
+        let read = tokio::time::timeout(STOP_TIMEOUT, output.read_until(b'\n', &mut line)).await;
+        if let (Ok(Ok(_)), Ok(Report::<()>::Waiting(activity))) = (read, serde_json::from_slice(&line)) {
+            Progress::new().print_line(&activity);
+            return Ok(());
+        }
+        self.end().await
+    }
+
     /// Asks the child to stop, and waits until it has exited.
     pub(crate) async fn end(mut self) -> anyhow::Result<()> {
         drop(self.stdin.take());

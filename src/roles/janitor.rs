@@ -7,6 +7,7 @@ use std::io::BufRead;
 use std::path::Path;
 
 use anyhow::Context;
+use file_io::file_tree::{Entry, MountPoints, walk};
 use nix::sys::signal::{SigSet, Signal};
 use runtime::local::writable_layers;
 use runtime_contract::mount_table::{MountEntry, unmount_below, unmount_matching};
@@ -18,6 +19,9 @@ use super::leftovers::names_in;
 use super::node_config::{network_config, runtime_config};
 use super::process::Process;
 use super::{parent_pipe, remote_runtime};
+
+/// Maximum number of files for whose deletion the parent waits.
+const AWAITED_FILES_MAX: usize = 10_000;
 
 /// Runs the role: reads process ids until standard input ends, waits for these processes, and cleans up.
 pub(crate) fn run() -> anyhow::Result<()> {
@@ -34,7 +38,24 @@ pub(crate) fn run() -> anyhow::Result<()> {
     // A data directory that stays keeps its slot, because its Nodes and Services have addresses of it.
     instance.release().context("cannot release the address slot")?;
     launch.sockets.iter().try_for_each(|socket| cri::serve::remove_stale(socket))?;
+
+    if has_many_files(&instance.data) {
+        // The cluster's keys and objects do not outlast the command.
+        remove(&instance.server_dir())?;
+        let activity = format!("deleting {} in the background", instance.data.display());
+        // The parent may be gone.
+        parent_pipe::write(&Report::<()>::Waiting(activity)).unwrap_or_default();
+    }
     remove_data(&instance)
+}
+
+fn has_many_files(directory: &Path) -> bool {
+    let mut count = 0;
+    let mut visit = |_: &Entry<'_>| {
+        count += 1;
+        if count > AWAITED_FILES_MAX { Err(std::io::ErrorKind::Interrupted.into()) } else { Ok(()) }
+    };
+    walk(directory, MountPoints::Skip, &mut visit).is_err() && count > AWAITED_FILES_MAX
 }
 
 /// Deletes the data directory of a cluster whose pods are gone.
@@ -93,6 +114,7 @@ pub(crate) fn unmount_volumes(data: &Path) -> anyhow::Result<()> {
     unmount_matching(&data.join("node/pods/pods"), &is_inside_pod).context("cannot unmount the volumes of pods")?;
     // The drivers have ended, so nothing can be mounted there again before the directory is deleted.
     unmount_below(&data.join("node/pods/kubelet")).context("cannot unmount the CSI and NFS volumes of pods")?;
+    writable_layers::unmount(&data.join("node/docker")).context("cannot unmount the layers of interrupted builds")?;
     writable_layers::unmount(&data.join("node/runtime")).context("cannot unmount the writable layers of pods")
 }
 

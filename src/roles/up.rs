@@ -6,6 +6,8 @@
 mod renewal;
 mod rotation;
 mod running;
+mod signals;
+mod welcome;
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -19,7 +21,6 @@ use nix::fcntl::Flock;
 use nix::sys::signal::Signal;
 use runtime_contract::privileges::Privileges;
 use seam::Seam;
-use tokio::signal::unix::{self, SignalKind, signal};
 
 use super::audit::make_log_folder;
 use super::child::{Child, User};
@@ -31,14 +32,11 @@ use super::network_settings::NetworkEncryption;
 use super::private_files::{private_dir, write_private};
 use super::settings::{Parts, Settings, validate_node_name};
 use super::{ephemeral_dir, firewall, local_nodes, machine_id, node_address, oom_score, rootless};
+use signals::{Signals, StopReason};
 
 /// User and group of the server: outside the ranges that distributions and systemd use for people and services.
 const SERVER_USER: u32 = 60_999;
 
-/// Signal of an imminent shutdown of the machine. An init gets it when its power fails (signal(7)). Unlike an inhibitor
-/// lock of systemd-logind it needs no D-Bus, which a container host or a machine without systemd often lacks. A unit
-/// that is ordered before `shutdown.target` sends it in `ExecStop=` (docs/node.md).
-const SHUTDOWN_SIGNAL: SignalKind = SignalKind::from_raw(Signal::SIGPWR as i32);
 /// Time that a node has to stop, beyond the time that its pods have.
 const NODE_SLACK: Duration = Duration::from_secs(20);
 
@@ -395,8 +393,11 @@ impl Cluster {
     pub(crate) async fn stop(self) -> anyhow::Result<()> {
         // Nodes stop before the server that they report to. The janitor is last, because it waits for the others.
         let mut result = local_nodes::stop(self.others).await;
-        for child in [self.node, self.server, self.janitor].into_iter().flatten() {
+        for child in [self.node, self.server].into_iter().flatten() {
             result = result.and(child.end().await);
+        }
+        if let Some(janitor) = self.janitor {
+            result = result.and(janitor.end_or_detach().await);
         }
         result
     }
@@ -471,51 +472,6 @@ async fn register_with_janitor(janitor: &mut Option<Child>, child: &Child) -> an
     Ok(())
 }
 
-/// Reason why a cluster stops.
-enum StopReason {
-    /// A child exited unexpectedly.
-    ChildFailed(anyhow::Error),
-    /// A signal asked for it. Pods may keep running.
-    Requested,
-    /// The machine shuts down. Pods must be stopped.
-    Shutdown,
-}
-
-/// Signals that a cluster reacts to.
-struct Signals {
-    stop: StopSignals,
-    /// Requests new certificates.
-    renewal: unix::Signal,
-}
-
-/// Signals that stop a cluster.
-struct StopSignals {
-    interrupt: unix::Signal,
-    terminate: unix::Signal,
-    power: unix::Signal,
-}
-
-impl Signals {
-    fn watch() -> anyhow::Result<Self> {
-        let stop = StopSignals {
-            interrupt: signal(SignalKind::interrupt()).context("cannot watch for Ctrl-C")?,
-            terminate: signal(SignalKind::terminate()).context("cannot watch for SIGTERM")?,
-            power: signal(SHUTDOWN_SIGNAL).context("cannot watch for SIGPWR")?,
-        };
-        Ok(Self { stop, renewal: signal(SignalKind::user_defined1()).context("cannot watch for SIGUSR1")? })
-    }
-}
-
-impl StopSignals {
-    async fn next(&mut self) -> StopReason {
-        tokio::select! {
-            _ = self.interrupt.recv() => StopReason::Requested,
-            _ = self.terminate.recv() => StopReason::Requested,
-            _ = self.power.recv() => StopReason::Shutdown,
-        }
-    }
-}
-
 /// Runs a cluster until a signal stops it.
 pub(crate) async fn run(settings: Settings) -> anyhow::Result<()> {
     let progress = Progress::new();
@@ -576,36 +532,6 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<()> {
         ));
     }
     stopped
-}
-
-/// Prints the startup time and the first commands to try.
-fn welcome(cluster: &Cluster, settings: &Settings, progress: &Progress) {
-    let duration = progress.elapsed().as_millis();
-    if settings.parts == Parts::Node {
-        progress.print_line(&format!("ready in {duration} ms; `kubectl get nodes` shows {}", settings.node_name));
-        return print_docker_host(cluster, settings, progress);
-    }
-
-    progress.print_line(&format!("ready in {duration} ms; try:"));
-    progress.print_line(&format!("  export KUBECONFIG={}", cluster.kubeconfig.display()));
-    progress.print_line("  kubectl get nodes");
-    progress.print_line("  bireme dashboard");
-    if settings.parts == Parts::Server {
-        progress.print_line(&format!(
-            "to add a machine, start it with `--join {}` and a token from `bireme token`",
-            cluster.address
-        ));
-    } else {
-        print_docker_host(cluster, settings, progress);
-    }
-}
-
-/// Prints how Docker's clients reach the node, if it serves them.
-fn print_docker_host(cluster: &Cluster, settings: &Settings, progress: &Progress) {
-    let Some(host) = settings.docker.as_ref().map(|docker| docker.host(&cluster.instance)) else { return };
-    progress.print_line("for Docker's clients, either of:");
-    progress.print_line(&format!("  export DOCKER_HOST={host}"));
-    progress.print_line(&format!("  docker context create bireme --docker host={host} && docker context use bireme"));
 }
 
 #[test]

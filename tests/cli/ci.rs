@@ -240,3 +240,17 @@ fn a_cluster_neither_adopts_nor_deletes_the_directory_of_an_earlier_one() {
     let left = std::fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path().join("place.json"));
     assert_eq!(left.map(|file| std::fs::read_to_string(file).unwrap()).collect::<Vec<_>>(), ["earlier\n"]);
 }
+
+#[test]
+fn a_large_data_directory_is_deleted_in_the_background() {
+    let folder = tempfile::tempdir().unwrap();
+    let fill = "cd bireme-* && mkdir many && cd many && seq 11000 | xargs touch";
+    let mut command = Command::new(BIREME);
+    command.args(["ci", "--", "sh", "-c", fill]).current_dir(folder.path());
+    let output = command.env("TMPDIR", folder.path()).env(leftovers::MARK, folder.path()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("in the background"), "{output:?}");
+
+    let is_empty = || std::fs::read_dir(folder.path()).unwrap().next().is_none().then_some(());
+    assert!(wait::poll(wait::LIMIT, is_empty).is_some());
+}

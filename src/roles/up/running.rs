@@ -2,7 +2,8 @@
 
 use cli::progress::Progress;
 
-use super::{Cluster, Signals, StopReason, renewal, welcome};
+use super::welcome::welcome;
+use super::{Cluster, Signals, StopReason, renewal};
 use crate::roles::backup::schedule::BackupRunner;
 use crate::roles::settings::Settings;
 use crate::roles::systemd;
