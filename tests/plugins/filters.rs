@@ -34,6 +34,6 @@ mod extended {
 
     #[test]
     fn filters_in_python_name_the_user() {
-        check_template(&Author::new(), "python");
+        check_template(&Author::with_all_toolchains(), "python");
     }
 }

@@ -71,6 +71,18 @@ attach other/auth
 eventually 'restriction that cannot be enforced' get "${valid[@]}" localhost
 kubectl delete ingress web
 
+# The same component guards a Wasm application when it is linked to that, as Spin links middleware.
+bireme image import "$SCENARIOS/../../samples/fixtures/preview3-http.wasm" --name application:v1
+kubectl create -f - <<'END'
+{apiVersion: v1, kind: Pod, metadata: {name: linked, annotations: {wasm.bireme.dev/imports.auth: application}}, spec: {
+  containers: [{name: auth, image: 'auth:v1', ports: [{containerPort: 80}], env: [{name: TOKEN_KEY, value: change-me}]}],
+  volumes: [{name: application, image: {reference: 'application:v1'}}]}}
+END
+kubectl wait --for condition=Ready pod/linked --timeout 3m
+linked=$(kubectl get pod linked -o 'jsonpath={.status.podIP}')
+eventually '^200$' status "${valid[@]}" "$linked"
+is 401 status "$linked"
+
 kubectl create -f - <<< "$DEFINITIONS"
 eventually bireme kubectl get gatewayclass
 kubectl create namespace other
