@@ -236,6 +236,9 @@ fn failures_and_damage_are_errors() {
     fixture.is_full.store(true, Ordering::Relaxed);
     assert_eq!(fixture.back_up(&mut repository, || ()).unwrap_err().to_string(), "the disk is full");
     fixture.is_full.store(false, Ordering::Relaxed);
+
+    // Each backup opens the repository anew. Threads of the failed one may still report their errors to the old value.
+    let mut repository = fixture.repository();
     fixture.back_up(&mut repository, || ()).unwrap();
     assert_eq!(repository.backups().len(), 1);
     assert!(matches!(Repository::open(fixture.storage(), "another one"), Err(RepositoryError::WrongPassphrase(_))));
