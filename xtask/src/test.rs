@@ -1,6 +1,7 @@
 //! `cargo xtask test`: checks the format, lints, and runs the tests of the workspace. It ends with the time of each phase and
 //! test program, the messages of failed tests, and a line with the numbers of passed and failed tests.
 
+mod disk;
 mod failures;
 mod program;
 mod runner;
@@ -79,6 +80,8 @@ fn prepare(workspace: &Workspace, selection: &Selection<'_>, timings: &Timings) 
     if selection.is_gate() {
         anyhow::ensure!(build.warnings == 0, "the gate allows no warnings, but the build above has {}", build.warnings);
     }
+    // Only now, because the build and the tools may be on the same disk.
+    disk::check()?;
     Ok(build.tests)
 }
 
