@@ -8,3 +8,4 @@ mod members;
 mod monitoring;
 mod recovery;
 mod restarts;
+mod rolling_upgrade;

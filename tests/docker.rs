@@ -6,6 +6,7 @@ mod services;
 mod volumes;
 
 use std::fs;
+use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -36,7 +37,14 @@ pub(crate) fn search_path() -> String {
 /// Runs a script after the prelude. Its directory and its client configuration last as long as the cluster.
 #[track_caller]
 pub(crate) fn run(cluster: &mut Cluster, script: &str, variables: &[(&str, &str)]) {
-    let (scenarios, folder) = (repository("tests/docker"), cluster.folder().join("client"));
+    if let Err(error) = try_run(cluster.folder(), &cluster.kubeconfig(), script, variables) {
+        cluster.fail(&error.to_string());
+    }
+}
+
+/// Like [`run`], for the engine whose socket is in `base`. The error has the message of the script.
+pub(crate) fn try_run(base: &Path, kubeconfig: &Path, script: &str, variables: &[(&str, &str)]) -> io::Result<()> {
+    let (scenarios, folder) = (repository("tests/docker"), base.join("client"));
     let plugins = folder.join("config/cli-plugins");
     if !plugins.exists() {
         fs::create_dir_all(&plugins).unwrap();
@@ -54,18 +62,17 @@ pub(crate) fn run(cluster: &mut Cluster, script: &str, variables: &[(&str, &str)
         .current_dir(&folder)
         .envs(variables.iter().copied());
     bash.env("PATH", search_path());
-    bash.env("DOCKER_HOST", format!("unix://{}/docker.sock", cluster.folder().display()));
-    bash.env("DOCKER_CONFIG", folder.join("config"))
-        .env("KUBECONFIG", cluster.kubeconfig())
-        .env("SCENARIOS", scenarios);
+    bash.env("DOCKER_HOST", format!("unix://{}/docker.sock", base.display()));
+    bash.env("DOCKER_CONFIG", folder.join("config")).env("KUBECONFIG", kubeconfig).env("SCENARIOS", scenarios);
     bash.env("KUBECTL", crate::support::kubectl::program());
     let status =
         bash.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(&errors).unwrap()).status().unwrap();
 
     if !status.success() {
         let errors = fs::read_to_string(errors).unwrap();
-        cluster.fail(errors.find("lines ").map_or(&errors, |start| &errors[start..]));
+        return Err(io::Error::other(errors.find("lines ").map_or(&*errors, |start| &errors[start..])));
     }
+    Ok(())
 }
 
 #[test]
@@ -230,9 +237,22 @@ has kept ask -d 'SELECT * FROM notes' http://127.0.0.1:8081/sqlite
 
 docker run -d --name second -p 127.0.0.1:8082:80 notes
 is 1 ask http://127.0.0.1:8082/kv/increment/default/visits
+docker rm -f first second
+
+echo 'state_dir = "/data/spin"' > app/runtime-config.toml
+docker build --platform wasi/wasm -t notes app
+for visits in 1 2; do
+    docker run -d --name with-volume -v notes:/data -p 127.0.0.1:8081:80 notes
+    is $visits ask http://127.0.0.1:8081/kv/increment/default/visits
+    docker rm -f with-volume
+done
+
+docker run -d --name without-volume -p 127.0.0.1:8081:80 notes
+is 1 ask http://127.0.0.1:8081/kv/increment/default/visits
+has 'docker run --env BIREME_STORE_FILES=use' sh -c 'docker logs without-volume 2>&1'
 "#;
 
 #[test]
-fn each_spin_container_has_stores_that_survive_a_restart() {
+fn the_stores_of_a_spin_container_survive_a_restart_and_on_a_volume_its_removal() {
     run(&mut start(|_| String::new()), SPIN_STORES, &[]);
 }

@@ -19,7 +19,7 @@ const WASM_IMAGE: &str = "storage-http:test";
 const CONTAINER_PORT: u16 = 8080;
 
 /// The Linux application, a CGI script. Like a database, it takes an empty volume for a new one.
-const SCRIPT: &str = r#"#!/bin/sh
+pub(crate) const SCRIPT: &str = r#"#!/bin/sh
 if [ -n "$QUERY_STRING" ]; then
     echo $QUERY_STRING > /data/record-$QUERY_STRING && sync /data/record-$QUERY_STRING /data
 else

@@ -24,9 +24,10 @@ const MATCHING_OPTIONS: [&str; 4] = [
 /// Variable that tells the tests which binary to begin with.
 pub(crate) const OLD_BINARY: &str = "BIREME_OLD";
 /// The tests that restart durable clusters.
-const TESTS: [&str; 6] = [
+const TESTS: [&str; 7] = [
     "control_plane::durability::",
     "control_plane::members::",
+    "control_plane::rolling_upgrade::",
     "wasm::store_upgrade::",
     "docker::networks::upgraded",
     "docker::volumes::upgraded",

@@ -104,6 +104,7 @@ impl PodWorker {
         worker.restore_from_status(&pod);
         worker.restore_allocation(&pod);
         worker.reserve_resources(&pod);
+        worker.open_host_ports(&pod);
         worker
     }
 

@@ -81,6 +81,10 @@ impl Pods {
         }
         // Clients of the runtime's CRI manage their own pods.
         adopted.retain(|id, _| !not_owned.contains(id));
+        if adopted.is_empty() {
+            context.services.set_host_ports_restored();
+        }
+
         let handles = Mutex::default();
         let synced = Mutex::default();
         Ok(Self { context, handles, adopted: Mutex::new(adopted), synced, listed: watch::Sender::default() })
@@ -277,7 +281,9 @@ impl Pods {
                 }
             }
 
-            self.listed.send_replace(true);
+            if !self.listed.send_replace(true) {
+                self.context.services.set_host_ports_restored();
+            }
 
             // A pod that cannot be parsed has no worker, so its running containers would be removed as orphans.
             if !is_listed && unparsable.is_empty() {

@@ -54,6 +54,8 @@ struct ServiceCaches {
     /// Causes of the changes of slices since the last sync began.
     triggers: Vec<ChangeTrigger>,
     host_ports: HostPorts,
+    /// Whether `host_ports` has the ports of the pods that ran before this agent started.
+    host_ports_restored: bool,
     /// Services whose clients start pods, by their ports.
     on_demand: BTreeMap<PortAddress, ObjectKey>,
     /// Zone of this node.
@@ -137,6 +139,11 @@ impl ServiceWatch {
             drop(caches);
             self.version.send_modify(|version| *version += 1);
         }
+    }
+
+    /// Records that all running pods have opened their host ports. An earlier table would close them.
+    pub(crate) fn set_host_ports_restored(&self) {
+        self.change(|caches| caches.host_ports_restored = true);
     }
 
     /// Sets the zone of this node, on which the choice of endpoints depends.
@@ -288,10 +295,11 @@ impl TableWriter {
     /// Computes the table and the report on load balancers; `None` until all objects are known.
     fn update(&mut self, now: Moment) -> Option<(Services, NodeReport)> {
         let mut caches = self.watch.caches.lock().unwrap_or_else(PoisonError::into_inner);
-        let ServiceCaches { services, slices, ranges, changed, host_ports, own_node, zone, .. } = &mut *caches;
-        if !services.listed || !slices.listed || !ranges.listed {
+        if !(caches.services.listed && caches.slices.listed && caches.ranges.listed && caches.host_ports_restored) {
             return None;
         }
+
+        let ServiceCaches { services, slices, ranges, changed, host_ports, own_node, zone, .. } = &mut *caches;
         let node = LocalNode { name: self.node.clone(), zone: zone.clone() };
         for key in std::mem::take(changed) {
             let (service, slices) = (services.get(&key), slices.of_service(&key));
