@@ -56,6 +56,11 @@ impl ConnectRequest<'_> {
             // Without the slash, relative links in the page would be wrong.
             return redirect(&format!("{prefix}/{query}"));
         }
+        // The node trusts the server, and its upgraded connections lead into containers.
+        if is_upgrade(self.parts) && &*self.target.kind.plural == "nodes" {
+            self.authorize_session()?;
+        }
+
         self.admit(rest).await?;
         let view = self.app.core.store.view();
         let target = ProxyTarget::of(&view, self.target, &self.app.core.seam)?;
@@ -82,14 +87,18 @@ impl ConnectRequest<'_> {
         self.app.core.admit_subresource(&request, Operation::Connect, subresource, &mut options).await
     }
 
-    /// Connects a client to a process or port of a pod.
-    async fn session(self, body: RequestBody) -> Result<Reply, Status> {
-        if self.target.verb == Verb::Get {
-            // Browsers have to use GET, but permission to read a pod must not allow commands in it; as in Kubernetes
-            // 1.35.
+    /// Requires the verb `create`. A WebSocket begins with a GET, but permission to read must not allow commands.
+    fn authorize_session(&self) -> Result<(), Status> {
+        if self.target.verb != Verb::Create {
             let create_target = Target { verb: Verb::Create, ..self.target.clone() };
             self.app.authorize(self.requester, &create_target, self.query)?;
         }
+        Ok(())
+    }
+
+    /// Connects a client to a process or port of a pod.
+    async fn session(self, body: RequestBody) -> Result<Reply, Status> {
+        self.authorize_session()?;
         self.admit("").await?;
         let view = self.app.core.store.view();
         let (node, path) = session::node_and_path(&view, self.target, self.query)?;

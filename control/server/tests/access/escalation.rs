@@ -144,6 +144,29 @@ async fn proxies_need_a_permission_of_their_own() {
 }
 
 #[tokio::test]
+async fn permission_to_read_the_proxy_of_a_node_opens_no_session() {
+    let cluster = Cluster::start().await;
+    let websocket = [("connection", "Upgrade"), ("upgrade", "websocket")];
+    // A request that is allowed cannot reach the node, which does not exist.
+    for (name, verbs, expected) in [("reader", &["get"][..], 403), ("operator", &["get", "create"], 503)] {
+        let role = json!({"metadata": {"name": name}, "rules": [rule("", "nodes/proxy", verbs)]});
+        check(&cluster.admin, Method::POST, &format!("{RBAC}/clusterroles"), &role, 201).await;
+        let binding = json!({"metadata": {"name": name}, "roleRef": role_reference(name),
+            "subjects": [{"kind": "User", "name": name}]});
+        check(&cluster.admin, Method::POST, &format!("{RBAC}/clusterrolebindings"), &binding, 201).await;
+
+        let client = user(&cluster, name, "people");
+        check(&client, Method::GET, "/api/v1/nodes/n1/proxy/metrics", &Value::Null, 503).await;
+        for session in ["exec/default/p/c?command=id", "attach/default/p/c", "portForward/default/p", "dial/22"] {
+            let path = format!("/api/v1/nodes/n1/proxy/{session}");
+            let (code, answer) = client.request(Method::GET, &path, &websocket, "").await;
+            assert_eq!(code, expected, "{name}, {session}: {answer}");
+        }
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn an_approval_needs_a_permission_for_the_signer() {
     let cluster = Cluster::start().await;
     let certificates = "certificates.k8s.io";
