@@ -38,7 +38,7 @@ use crate::{Error, Result};
 
 use blobs::Leftovers;
 use catalog::Catalog;
-pub(super) use external::ExternalDatabase;
+pub(super) use external::{Create, ExternalDatabase};
 pub use import::prepare_import;
 pub(super) use layout::{DIRECTORIES, damaged, require_store};
 use quota::Quota;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 
 use super::DefaultStore;
-use super::embedded::{ANY_TABLE, ExternalDatabase, blocking, check_length};
+use super::embedded::{ANY_TABLE, Create, ExternalDatabase, blocking, check_length};
 use crate::key_value::{KeyValueStore, Precondition};
 use crate::sql::SqliteConnection;
 use crate::{Error, Result};
@@ -45,6 +45,9 @@ pub trait ContainerFiles: Send + Sync {
 
     /// Returns the command that sets an environment variable, without the `NAME=VALUE` at its end.
     fn set_variable_command(&self) -> String;
+
+    /// Whether the default store is removed with the container, so that a volume is the safer place for new data.
+    fn has_temporary_store(&self) -> bool;
 
     /// Writes to the container's log.
     fn warn(&self, message: &str);
@@ -121,7 +124,7 @@ impl StoreFiles {
 
         let file = match store {
             Some(store) => self.choose(section, path, store).await?,
-            None => self.find(path.to_owned(), true).await?,
+            None => self.find(path.to_owned(), Create::Always).await?,
         };
         Ok(self.chosen.lock().await.entry(section.name()).or_insert(file.map(Arc::new)).clone())
     }
@@ -134,11 +137,14 @@ impl StoreFiles {
     ) -> Result<Option<ExternalDatabase>> {
         let (name, choices) = (section.name(), store.key_value(CHOICES).await?);
         let store_has_data = section.has_data_in_store(store).await?;
-        let file = self.find(path.to_owned(), false).await;
+        let mut choice = choices.get(&name).await?;
+
+        let prefers_file = choice.is_none() && !store_has_data && self.container.has_temporary_store();
+        let file =
+            self.find(path.to_owned(), if prefers_file { Create::OnWritableVolume } else { Create::Never }).await;
         // A file that cannot be read may have data.
         let file_has_data = !matches!(file, Ok(None));
 
-        let mut choice = choices.get(&name).await?;
         if choice.is_none() && (store_has_data || matches!(file, Ok(Some(_)))) {
             let first = if store_has_data { STORE } else { FILE };
             choice = match choices.set_if(&name, first.to_vec(), None, Precondition::Absent).await {
@@ -173,7 +179,7 @@ impl StoreFiles {
         if uses_file { file } else { Ok(None) }
     }
 
-    async fn find(&self, path: PathBuf, create: bool) -> Result<Option<ExternalDatabase>> {
+    async fn find(&self, path: PathBuf, create: Create) -> Result<Option<ExternalDatabase>> {
         check_length("path", path.as_os_str().len(), MAX_PATH)?;
         let container = Arc::clone(&self.container);
         blocking(move || {

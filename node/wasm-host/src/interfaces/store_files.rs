@@ -45,6 +45,13 @@ pub(super) fn enable(backends: Backends, spec: &WorkerSpec, output: &Output) -> 
     Ok(backends.with_files(Arc::new(volumes), always))
 }
 
+impl Volumes {
+    /// Of the containers that have a default store, only those of Docker belong to no workload.
+    fn is_docker_container(&self) -> bool {
+        self.workload.is_empty()
+    }
+}
+
 impl ContainerFiles for Volumes {
     fn open_directory(&self, path: &Path) -> io::Result<(File, bool)> {
         if let Some(directory) = &self.config_directory {
@@ -64,8 +71,13 @@ impl ContainerFiles for Volumes {
             }
             // Other owners are immutable, or have an owner themselves.
             [_, _, _] => "kubectl set env --local -o yaml -f MANIFEST".to_owned(),
+            _ if self.is_docker_container() => "docker run --env".to_owned(),
             _ => "bireme wasm run --env".to_owned(),
         }
+    }
+
+    fn has_temporary_store(&self) -> bool {
+        self.is_docker_container()
     }
 
     fn warn(&self, message: &str) {

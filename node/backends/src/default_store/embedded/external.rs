@@ -35,13 +35,29 @@ pub(in crate::default_store) struct ExternalDatabase {
     pub(super) temporary: Option<Arc<TemporarySpace>>,
 }
 
+/// The condition for turning a missing or empty file into a new database.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::default_store) enum Create {
+    Never,
+    OnWritableVolume,
+    Always,
+}
+
 impl ExternalDatabase {
-    /// Finds a file; `None` if it is missing or empty. With `create`, such a file becomes a new database. It blocks.
+    /// Finds or creates a file; `None` if it remains missing or empty. It blocks.
     pub(in crate::default_store) fn find(
         files: &dyn ContainerFiles,
         path: &Path,
-        create: bool,
+        create: Create,
     ) -> io::Result<Option<Self>> {
+        let found = Self::locate(files, path, !matches!(create, Create::Never));
+        match (create, found.as_ref().map_err(io::Error::kind)) {
+            (Create::OnWritableVolume, Err(ErrorKind::NotFound | ErrorKind::ReadOnlyFilesystem)) => Ok(None),
+            _ => found,
+        }
+    }
+
+    fn locate(files: &dyn ContainerFiles, path: &Path, create: bool) -> io::Result<Option<Self>> {
         let (directory, read_only) = match open_parent(files, path, create) {
             Err(error) if error.kind() == ErrorKind::NotFound && !create => return Ok(None),
             opened => opened?,
@@ -60,8 +76,14 @@ impl ExternalDatabase {
             _ => {}
         }
 
+        // SQLite would use mode 0644, which overrides the default ACL that lets later containers write to the file.
+        match File::create_new(database.file()) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
+            _ => {}
+        }
+
         // An empty transaction writes the first page, which tells a new file from a truncated one.
-        let connection = database.open(OpenFlags::SQLITE_OPEN_CREATE);
+        let connection = database.open();
         connection
             .and_then(|connection| connection.execute_batch("BEGIN IMMEDIATE; COMMIT"))
             .map_err(io::Error::other)?;
@@ -73,7 +95,7 @@ impl ExternalDatabase {
         let slot = acquire_slot(&self.slots).await?;
         let connection = blocking(move || {
             integrity::database_id(&self.file()).map_err(|error| self.failed(error))?;
-            let connection = self.open(OpenFlags::empty()).map_err(|error| self.failed(io::Error::other(error)))?;
+            let connection = self.open().map_err(|error| self.failed(io::Error::other(error)))?;
             let files = OpenFiles::of(&self.file()).map_err(|error| self.failed(error))?;
             GuestConnection::new(connection, files, Owner::Volume(self), slot)
         });
@@ -84,9 +106,9 @@ impl ExternalDatabase {
         Error::failed(format!("use {}", self.path.display()), cause)
     }
 
-    fn open(&self, flags: OpenFlags) -> rusqlite::Result<Connection> {
+    fn open(&self) -> rusqlite::Result<Connection> {
         let access = if self.read_only { OpenFlags::SQLITE_OPEN_READ_ONLY } else { OpenFlags::SQLITE_OPEN_READ_WRITE };
-        let flags = flags | access | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        let flags = access | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let connection =
             layout::configure(Connection::open_with_flags_and_vfs(self.file(), flags, sys::verbatim_vfs())?)?;
         // With a rollback journal, a commit is durable only once the directory is synced.

@@ -19,6 +19,10 @@ impl ContainerFiles for Container {
         "set".to_owned()
     }
 
+    fn has_temporary_store(&self) -> bool {
+        false
+    }
+
     fn warn(&self, message: &str) {
         message.clone_into(&mut self.1.lock().unwrap());
     }
