@@ -83,7 +83,7 @@ pub enum Command {
     Down(Down),
     /// Run a sample app with a Linux and a Wasm container in a temporary cluster
     ///
-    /// Requires root. The cluster is removed when the demo finishes.
+    /// Without root, the cluster is rootless. It is removed when the demo finishes.
     Demo(Demo),
     /// Run a command against a temporary cluster, for CI pipelines and tests
     ///
@@ -204,7 +204,7 @@ pub struct Up {
     /// Number of nodes to run, each in its own network namespace; requires --ephemeral, and root for more than one
     #[arg(long, value_name = "N", default_value = "1", requires = "ephemeral", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX))]
     pub nodes: u8,
-    /// Serve the Docker Engine API on a socket that only root can use
+    /// Serve the Docker Engine API on a socket that only this user can use
     #[arg(long)]
     pub docker: bool,
     /// Configuration file (`apiVersion: bireme.dev/v1alpha1`, `kind: UpConfiguration`); flags take precedence
@@ -328,7 +328,7 @@ pub struct Node {
     /// Address of this machine
     #[command(flatten)]
     pub address: NodeAddress,
-    /// Serve the Docker Engine API on a socket that only root can use
+    /// Serve the Docker Engine API on a socket that only this user can use
     #[arg(long)]
     pub docker: bool,
     /// Configuration file, in the same format as for `up`; flags take precedence

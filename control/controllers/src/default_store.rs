@@ -33,7 +33,7 @@ const IMAGE: &str = "builtin.invalid/bireme/store:1";
 /// Port of the Service.
 const SERVICE_PORT: u16 = 7420;
 
-/// Ports of the stores' pods, above Linux's ephemeral ports. They differ because the pods of a rootless node share the
+/// Ports of the stores' pods, above Linux's ephemeral ports. They differ because the pods of a Wasm-only node share the
 /// host's network.
 const POD_PORTS: Range<u16> = 61_000..65_000;
 
