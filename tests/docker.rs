@@ -65,6 +65,9 @@ pub(crate) fn try_run(base: &Path, kubeconfig: &Path, script: &str, variables: &
     bash.env("DOCKER_HOST", format!("unix://{}/docker.sock", base.display()));
     bash.env("DOCKER_CONFIG", folder.join("config")).env("KUBECONFIG", kubeconfig).env("SCENARIOS", scenarios);
     bash.env("KUBECTL", crate::support::kubectl::program());
+    // Otherwise these files outlive the test in the home directory. `compose watch` refuses to start if any process has
+    // the PID that an earlier run recorded, and kubectl trusts the discovery of an earlier server with the same port.
+    bash.env("XDG_RUNTIME_DIR", folder.join("config")).env("KUBECACHEDIR", folder.join("config/kubectl"));
     let status =
         bash.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(&errors).unwrap()).status().unwrap();
 
