@@ -1,13 +1,13 @@
 //! The watch of all pods, and what the nodes report about them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
 use api::meta::Timestamp;
-use http::Method;
+use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde::Deserialize;
@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::sync::{mpsc, watch};
 
 use super::PodCounts;
-use crate::common::load::exchange;
+use crate::common::load::{exchange, send};
 use crate::common::table::progress;
 use crate::common::target::{Http1Connection, Request, Target, request};
 use crate::workloads::pods::{PODS, VERSION, delete};
@@ -32,10 +32,24 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// An event of the watch, with the few fields that matter.
 #[derive(Deserialize)]
-struct WatchEvent {
-    #[serde(rename = "type")]
-    kind: String,
-    object: Pod,
+#[serde(tag = "type", content = "object", rename_all = "UPPERCASE")]
+enum WatchEvent {
+    Added(Pod),
+    Modified(Pod),
+    Deleted(Pod),
+    Error { code: u16, message: String },
+}
+
+#[derive(Deserialize)]
+struct PodList {
+    metadata: ListMetadata,
+    items: Vec<Pod>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ListMetadata {
+    resource_version: String,
 }
 
 #[derive(Deserialize)]
@@ -149,30 +163,50 @@ impl PodWatch {
             text.extend_from_slice(&data);
             let whole_lines = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
             for line in std::str::from_utf8(&text[..whole_lines])?.lines() {
-                self.apply(serde_json::from_str(line).with_context(|| line.to_owned())?)?;
+                match serde_json::from_str(line).with_context(|| line.to_owned())? {
+                    WatchEvent::Added(pod) | WatchEvent::Modified(pod) => self.update(pod)?,
+                    WatchEvent::Deleted(Pod { metadata, .. }) => {
+                        self.replace(&metadata.name, None);
+                        self.revision = metadata.resource_version;
+                    }
+                    WatchEvent::Error { code, .. } if code == StatusCode::GONE => return self.relist().await,
+                    WatchEvent::Error { message, .. } => anyhow::bail!("the watch of pods failed: {message}"),
+                }
             }
             text.drain(..whole_lines);
         }
         Ok(())
     }
 
-    fn apply(&mut self, WatchEvent { kind, object: Pod { metadata, spec, status } }: WatchEvent) -> anyhow::Result<()> {
-        self.revision.clone_from(&metadata.resource_version);
-        let before = self.pods.remove(&metadata.name);
-        let after = (kind != "DELETED").then(|| {
-            let known = before.unwrap_or_default();
-            PodState {
-                is_bound: spec.node_name.is_some(),
-                is_ready: status.phase.as_deref() == Some("Running") && metadata.deletion_timestamp.is_none(),
-                is_updated: metadata.labels.get(VERSION).is_some_and(|version| version == "2"),
-                ..known
-            }
-        });
-        self.counts.send_modify(|counts| {
-            before.iter().for_each(|pod| pod.count(counts, |number| *number -= 1));
-            after.iter().for_each(|pod| pod.count(counts, |number| *number += 1));
-        });
-        let Some(mut pod) = after else { return Ok(()) };
+    /// Catches up with a list, when the server no longer has the events since the last one.
+    async fn relist(&mut self) -> anyhow::Result<()> {
+        progress("the watch of pods has expired, so they are listed again");
+        let mut connection = self.target.connect_http1().await?;
+        let list = request(Method::GET, PODS, "application/json", String::new())?;
+        let (_, body) = send(&mut connection, list).await?;
+        let PodList { metadata, items } = serde_json::from_slice(&body).context("cannot parse the list of pods")?;
+
+        let listed: HashSet<_> = items.iter().map(|pod| &pod.metadata.name).collect();
+        let deleted: Vec<_> = self.pods.keys().filter(|name| !listed.contains(name)).cloned().collect();
+        for pod in items {
+            self.update(pod)?;
+        }
+        for name in deleted {
+            self.replace(&name, None);
+        }
+        self.revision = metadata.resource_version;
+        Ok(())
+    }
+
+    /// Records the current state of a pod, and lets its node start or end it.
+    fn update(&mut self, Pod { metadata, spec, status }: Pod) -> anyhow::Result<()> {
+        let mut pod = PodState {
+            is_bound: spec.node_name.is_some(),
+            is_ready: status.phase.as_deref() == Some("Running") && metadata.deletion_timestamp.is_none(),
+            is_updated: metadata.labels.get(VERSION).is_some_and(|version| version == "2"),
+            ..self.pods.get(&metadata.name).copied().unwrap_or_default()
+        };
+
         if pod.is_bound && metadata.deletion_timestamp.is_some() {
             if !std::mem::replace(&mut pod.is_ended, true) {
                 self.report(delete(&format!("{PODS}/{}", metadata.name))?)?;
@@ -181,8 +215,22 @@ impl PodWatch {
             pod.is_started = true;
             self.report(running(&metadata)?)?;
         }
-        self.pods.insert(metadata.name, pod);
+
+        self.replace(&metadata.name, Some(pod));
+        self.revision = metadata.resource_version;
         Ok(())
+    }
+
+    /// Replaces or removes the state of a pod, and updates the counts.
+    fn replace(&mut self, name: &str, after: Option<PodState>) {
+        let before = match after {
+            Some(pod) => self.pods.insert(name.to_owned(), pod),
+            None => self.pods.remove(name),
+        };
+        self.counts.send_modify(|counts| {
+            before.iter().for_each(|pod| pod.count(counts, |number| *number -= 1));
+            after.iter().for_each(|pod| pod.count(counts, |number| *number += 1));
+        });
     }
 
     fn report(&mut self, request: Request) -> anyhow::Result<()> {
