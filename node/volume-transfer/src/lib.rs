@@ -13,6 +13,7 @@ mod entry;
 mod error;
 mod protocol;
 mod receive;
+mod relay;
 mod session;
 mod source;
 mod spool;
@@ -25,9 +26,10 @@ pub use connection::Connection;
 pub use entry::{Entry, Kind, Time};
 pub use error::{Result, TransferError};
 pub use protocol::{
-    CHUNK_SIZE, CaptureReport, Chunk, Destination, DockerVolume, Item, PATH, PROTOCOL, Reply, Request, VolumeId,
+    CHUNK_SIZE, CaptureReport, Chunk, Destination, DockerVolume, Item, PATH, PROTOCOLS, Reply, Request, VolumeId,
     VolumeState,
 };
 pub use receive::receive;
+pub use relay::relay;
 pub use session::Session;
 pub use source::{Capture, Source, Writers};

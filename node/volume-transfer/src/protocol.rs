@@ -1,5 +1,5 @@
 //! The messages between a command and a node. They are encoded with postcard, so variants may only be appended, and any
-//! other change needs a new [`PROTOCOL`].
+//! other change needs a new version in [`PROTOCOLS`].
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use crate::Entry;
 
 /// Path of the node's endpoint that upgrades a `POST` request to this protocol.
 pub const PATH: &str = "/volumes/transfer";
-/// Value of the header `Upgrade`.
-pub const PROTOCOL: &str = "bireme-volume-transfer/1";
+/// The supported versions, the newest first, each with its value of the header `Upgrade`.
+pub const PROTOCOLS: [(u32, &str); 2] = [(2, "bireme-volume-transfer/2"), (1, "bireme-volume-transfer/1")];
 /// Maximum number of bytes of a file in one message.
 pub const CHUNK_SIZE: usize = 256 << 10;
 

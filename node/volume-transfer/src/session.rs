@@ -24,6 +24,12 @@ impl Session {
         Self(Arc::new(Mutex::new(connection)))
     }
 
+    /// The version of the protocol. The node understands no request of a later one.
+    #[must_use]
+    pub fn version(&self) -> u32 {
+        self.connection().version()
+    }
+
     fn connection(&self) -> MutexGuard<'_, Connection> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -11,7 +11,7 @@ use http::header::{CONNECTION, UPGRADE};
 use http::{HeaderValue, Method};
 use serde_json::Value;
 use tokio::runtime::Runtime;
-use volume_transfer::{Connection, Session};
+use volume_transfer::{Connection, PROTOCOLS, Session};
 
 /// Timeout of a request to the API server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -100,16 +100,24 @@ impl Cluster {
         node.map(|node| StorageNode::of(&node).with_context(|| format!("node {name} stores no volumes"))).transpose()
     }
 
-    /// Starts a session with a node.
+    /// Starts a session with a node, in the newest version of the protocol that the node knows.
     pub(crate) fn session(&self, node: &StorageNode) -> anyhow::Result<Session> {
         let name = &node.name;
         anyhow::ensure!(node.transfers, "node {name} runs a release that cannot transfer volumes: upgrade it");
 
         let path = format!("/api/v1/nodes/{name}/proxy{}", volume_transfer::PATH);
-        let mut request = empty_request(Method::POST, &path, "*/*")?.map(Into::into);
-        request.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-        request.headers_mut().insert(UPGRADE, HeaderValue::from_static(volume_transfer::PROTOCOL));
-        let stream = self.wait(self.client.upgrade(request)).map_err(|error| match error {
+        let upgrade = |(version, protocol): (u32, &'static str)| {
+            let mut request = empty_request(Method::POST, &path, "*/*")?.map(Into::into);
+            request.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+            request.headers_mut().insert(UPGRADE, HeaderValue::from_static(protocol));
+            self.wait(self.client.upgrade(request)).map(|stream| (stream, version))
+        };
+        let [newest, previous] = PROTOCOLS;
+        let upgraded = match upgrade(newest) {
+            Err(CommandError::Server { code: 400, .. }) => upgrade(previous),
+            upgraded => upgraded,
+        };
+        let (stream, version) = upgraded.map_err(|error| match error {
             CommandError::Server { code: 401 | 403, .. } => anyhow::Error::new(error),
             _ => anyhow::Error::new(error).context(format!(
                 "cannot reach node {name} (if it is gone for good, run `kubectl delete node {name}`)"
@@ -119,6 +127,6 @@ impl Cluster {
         let (connection, relay) = Connection::over(stream).context("cannot create a socket")?;
         // The session reports a failure of the relay as a broken connection.
         drop(self.runtime.spawn(relay));
-        Ok(Session::new(connection))
+        Ok(Session::new(connection.with_version(version)))
     }
 }

@@ -6,17 +6,19 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::{CONNECTION, UPGRADE};
-use volume_transfer::{Connection, PROTOCOL};
+use volume_transfer::{Connection, PROTOCOLS};
 
 use super::EndpointContext;
 use super::sessions::{log_failure, upgraded_stream};
 
 /// Starts a session.
 pub(super) async fn connect(State(context): State<EndpointContext>, request: Request) -> Response {
-    if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
-        let message = format!("this node transfers volumes with {PROTOCOL}: use a command of the node's release");
+    let is_requested = |(_, name): &(u32, &str)| request.headers().get(UPGRADE).is_some_and(|value| value == *name);
+    let Some((version, protocol)) = PROTOCOLS.into_iter().find(is_requested) else {
+        let newest = PROTOCOLS[0].1;
+        let message = format!("this node transfers volumes with {newest}: use a command of the node's release");
         return (StatusCode::BAD_REQUEST, message).into_response();
-    }
+    };
     // Without its pods, the node would not know their hooks.
     context.pods.wait_until_listed().await;
 
@@ -24,9 +26,9 @@ pub(super) async fn connect(State(context): State<EndpointContext>, request: Req
     let session = async move {
         let (connection, relay) = Connection::over(upgraded_stream(upgraded).await?)?;
         // The session outlives a broken connection, because it may have containers to resume.
-        futures::join!(relay, crate::transfers::serve(&pods, connection)).0
+        futures::join!(relay, crate::transfers::serve(&pods, connection.with_version(version))).0
     };
     context.seam.spawn("volume transfer", log_failure(session));
 
-    (StatusCode::SWITCHING_PROTOCOLS, [(CONNECTION, "Upgrade"), (UPGRADE, PROTOCOL)]).into_response()
+    (StatusCode::SWITCHING_PROTOCOLS, [(CONNECTION, "Upgrade"), (UPGRADE, protocol)]).into_response()
 }
