@@ -128,6 +128,9 @@ fn run_volume(command: &VolumeCommand, privileges: Privileges) -> anyhow::Result
     match command {
         VolumeCommand::Backups(options) => commands::volume::list_backups(options),
         VolumeCommand::Restore(options) => commands::volume::restore(options, privileges),
+        VolumeCommand::Replaced(options) => commands::volume::list_replaced(options, privileges),
+        VolumeCommand::Undo(options) => commands::volume::undo(options, privileges),
+        VolumeCommand::Confirm(options) => commands::volume::confirm(options, privileges),
         VolumeCommand::Move(options) => commands::volume::move_volumes(options, privileges),
         VolumeCommand::Cancel(options) => commands::volume::cancel(options, privileges),
         VolumeCommand::AcceptLoss(options) => {

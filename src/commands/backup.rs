@@ -6,7 +6,6 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
-use backup_repository::Repository;
 use cli::arguments::{Backup, KubeContext, Restore, Target};
 use cli::progress::Progress;
 use runtime_contract::privileges::Privileges;
@@ -15,9 +14,10 @@ use store::StoreConfig;
 use tempfile::NamedTempFile;
 
 use super::volume;
+use super::volume::catalog::{self, Catalog};
 use crate::roles::backup::cluster::background_runtime;
 use crate::roles::backup::encryption::Passphrase;
-use crate::roles::backup::inventory::{CLUSTER_FILE, check_pattern};
+use crate::roles::backup::inventory::check_pattern;
 use crate::roles::backup::location::RepositoryLocation;
 use crate::roles::backup::volumes::VolumeBackup;
 use crate::roles::backup::{self, BackupFile, describe};
@@ -58,16 +58,6 @@ pub(crate) fn save_with_volumes(options: &Backup, privileges: Privileges) -> any
     Ok(())
 }
 
-/// Copies the control plane's part of a backup out of a repository. The file is encrypted with the same passphrase.
-pub(super) fn extract_cluster_file(
-    repository: &mut Repository,
-    backup: &backup_repository::Backup,
-) -> anyhow::Result<NamedTempFile> {
-    let mut file = NamedTempFile::new().context("cannot create a temporary file")?;
-    repository.read_file(backup, CLUSTER_FILE, &mut file)?;
-    Ok(file)
-}
-
 /// If the backup to restore is in a repository, extracts its file. Also returns the command that restores its volumes.
 fn extract_from_repository(
     options: &Restore,
@@ -75,7 +65,10 @@ fn extract_from_repository(
 ) -> anyhow::Result<Option<(NamedTempFile, String)>> {
     let location = options.file.display();
     if !RepositoryLocation::is_repository(&options.file) {
-        anyhow::ensure!(options.backup.is_none(), "--backup chooses from a repository, and {location} is not one");
+        anyhow::ensure!(
+            options.backup.is_none() && options.from_cluster.is_none(),
+            "--backup and --from-cluster choose from a repository, and {location} is not one"
+        );
         return Ok(None);
     }
     let (passphrase, passphrase_file) = passphrase.zip(options.passphrase_file.as_deref()).with_context(|| {
@@ -83,12 +76,20 @@ fn extract_from_repository(
     })?;
 
     let runtime = background_runtime()?;
-    let mut repository = volume::open_repository(&options.file, passphrase, runtime.handle())?;
-    let backup = volume::find_backups(&repository, options.backup.as_deref())?.remove(0);
-    let choice = options.backup.as_ref().map(|id| format!(" --backup {id}")).unwrap_or_default();
+    let mut catalog = Catalog::open(&options.file, passphrase, runtime.handle())?;
+    let backup = catalog.choose(options.backup.as_deref(), options.from_cluster.as_deref(), None)?.remove(0);
+    Progress::new().print_line(&format!("restoring {}", catalog::describe(&backup)));
+
+    let choice = match &options.backup {
+        Some(id) => format!(" --backup {id}"),
+        None if catalog.clusters().len() > 1 => {
+            format!(" --from-cluster {}", catalog::short_cluster_id(&backup.cluster))
+        }
+        None => String::new(),
+    };
     let command =
         format!("bireme volume restore {location} --passphrase-file {} -A{choice}", passphrase_file.display());
-    Ok(Some((extract_cluster_file(&mut repository, &backup)?, command)))
+    Ok(Some((catalog.extract_cluster_file(&backup, passphrase)?, command)))
 }
 
 /// Refuses to replace a device or pipe with a backup, or a file that is among the command's inputs.

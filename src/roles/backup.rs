@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 pub(crate) mod encryption;
 mod in_memory;
 pub(crate) mod inventory;
+pub(crate) mod lineage;
 pub(crate) mod location;
 pub(crate) mod metrics;
 mod retention;

@@ -1,11 +1,11 @@
 //! Gives the agent access to Docker volumes for backups and restores, and to the list of containers.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use agent::{DockerContainer, DockerVolumeStore};
 use async_trait::async_trait;
-use docker::{EngineVolumes, VolumeSummary, VolumeUser};
+use docker::{EngineVolumes, VolumeReplacement, VolumeSummary, VolumeUser};
 use volume_transfer::DockerVolume;
 
 /// The volumes of this node's engine.
@@ -43,11 +43,16 @@ impl DockerVolumeStore for EngineVolumeStore {
         self.0.container_summaries()
     }
 
-    async fn stage(&self, name: &str, overwrite: bool) -> io::Result<PathBuf> {
-        self.0.stage_restore(name, overwrite).await.map_err(io::Error::other)
+    async fn stage(&self, name: &str) -> io::Result<PathBuf> {
+        self.0.stage_restore(name).await.map_err(io::Error::other)
     }
 
-    async fn install(&self, volume: &DockerVolume, staged: &Path, overwrite: bool) -> io::Result<()> {
-        self.0.finish_restore(&volume.name, volume.labels.clone(), staged, overwrite).await.map_err(io::Error::other)
+    async fn install(&self, volumes: &[(DockerVolume, PathBuf)], overwrite: bool) -> io::Result<()> {
+        let convert = |(volume, copy): &(DockerVolume, PathBuf)| VolumeReplacement {
+            name: volume.name.clone(),
+            labels: volume.labels.clone(),
+            copy: copy.clone(),
+        };
+        self.0.finish_restore(volumes.iter().map(convert).collect(), overwrite).await.map_err(io::Error::other)
     }
 }

@@ -47,7 +47,10 @@ pub use resources::{
 };
 pub use token::{RmToken, Token, TokenCommand, Tokens};
 pub use user::{AddUser, RemoveUser, User, UserCommand, Users};
-pub use volume::{AcceptLoss, CancelTransfer, ListBackups, MoveVolume, RestoreVolumes, VolumeCommand};
+pub use volume::{
+    AcceptLoss, CancelTransfer, ConfirmRestore, ListBackups, ListReplaced, MoveVolume, Replacement, RestoreVolumes,
+    UndoRestore, VolumeCommand,
+};
 pub use wasm::{Inspect, KeptArtifacts, Push, Run, ShowGrants, Volume, Wasm, WasmCommand};
 pub use wasm_build::{Build, GuestKind, Language, New};
 pub use wasm_store::{ItemCommand, StoreCommand, WasmStore};

@@ -141,7 +141,7 @@ async fn start(
         start_context(&config, &capacity, &seam, &client, &runtime, network, failover.configured_address()).await?;
     tasks.push(seam.spawn("members of the control plane", failover.clone().watch_members(context.services.clone())));
     runtime.limit_all_pods(capacity::total_pod_limits(&capacity, &config.protection)).await?;
-    tasks.extend(transfers::recover(&context).await);
+    tasks.extend(transfers::recover(&context).await.into_iter().chain([transfers::start_expiry(&context)]));
     let runtime_events = runtime.events();
     let pods = Arc::new(Pods::new(Arc::clone(&context)).await?);
     let (renewal, ownership) = start_node_watch(&context, &pods, &client, &config, &mut tasks);

@@ -1,20 +1,29 @@
 //! The node's side of volume backups, restores and moves. The crate `volume_transfer` has the protocol and the file I/O.
 
+mod copies;
 mod docker;
+mod docker_copies;
+mod expiry;
 mod freeze;
 mod persistent;
 mod session;
 mod users;
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
+use runtime_contract::runfile::RunFileError;
 use runtime_contract::{KeyedLocks, RuntimeError};
 use seam::Task;
+use tokio::sync::Notify;
+use volume_transfer::VolumeId;
 
 pub use self::docker::{DockerContainer, DockerVolumeStore, DockerVolumes};
+pub(crate) use self::expiry::start as start_expiry;
 pub(crate) use self::freeze::Freezer;
 pub(crate) use self::session::serve;
 use crate::cluster::ClusterError;
@@ -22,14 +31,19 @@ use crate::context::Context;
 use crate::steps::blocking;
 use crate::volumes::{VolumeError, mounts};
 
+/// Maximum time to wait for another session that fills a directory of the same volume.
+const LOCK_TIMEOUT: Duration = Duration::from_mins(1);
+
 /// State that the sessions of a node share.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
     pub freezer: Freezer,
     /// The volumes of the Docker API, if the node serves it.
     pub docker: Option<DockerVolumes>,
-    /// Locks by PersistentVolume, held while one of its directories is filled or deleted.
+    /// Locks by volume, held while one of its directories is filled, renamed or deleted.
     locks: KeyedLocks<String>,
+    /// Signals that the node has a new spare copy, which will expire.
+    has_new_copy: Notify,
 }
 
 impl Transfers {
@@ -51,6 +65,8 @@ enum SessionError {
     Runtime(#[from] RuntimeError),
     #[error(transparent)]
     Io(#[from] io::Error),
+    #[error(transparent)]
+    Record(#[from] RunFileError),
     /// The request is not possible in the present state.
     #[error("{0}")]
     Refused(String),
@@ -66,6 +82,27 @@ impl SessionError {
 }
 
 type Result<T> = std::result::Result<T, SessionError>;
+
+fn describe_volume(volume: &VolumeId) -> String {
+    match volume {
+        VolumeId::Persistent(name) => format!("PersistentVolume {name}"),
+        VolumeId::Docker(name) => format!("volume {name}"),
+    }
+}
+
+/// Waits until no other session fills, renames or deletes a directory of these volumes. Returns the guards of their locks.
+async fn lock_volumes(context: &Context, volumes: &[VolumeId]) -> Result<impl Send + use<>> {
+    // One order for all sessions rules out a deadlock.
+    let names: BTreeSet<String> = volumes.iter().map(describe_volume).collect();
+    let mut guards = Vec::new();
+    for name in &names {
+        let guard = context.seam.timeout(LOCK_TIMEOUT, context.transfers.locks.lock(name)).await;
+        let busy =
+            |_| SessionError::Refused(format!("{name} is still being written by another command: stop that one"));
+        guards.push(guard.map_err(busy)?);
+    }
+    Ok(guards)
+}
 
 /// The directory in which sessions mount the images of volumes.
 fn mounts_dir(context: &Context) -> PathBuf {

@@ -33,5 +33,5 @@ mod sys;
 pub use engine::{Engine, EngineConfig, WasmConfigurator};
 pub use networks::AddressPool;
 pub use server::{Listeners, Server};
-pub use volumes::restore::{VolumeSummary, VolumeUser};
+pub use volumes::restore::{VolumeReplacement, VolumeSummary, VolumeUser};
 pub use volumes::shared::EngineVolumes;

@@ -24,6 +24,8 @@ const RECORD: &str = "record.json";
 const STAGING: &str = ".staging";
 /// Directory of objects that are being deleted.
 const TRASH: &str = ".trash";
+/// Directory of the spare copies of volumes, which the agent keeps track of.
+const SPARE: &str = ".copies";
 
 #[derive(Serialize, Deserialize)]
 struct Versioned<T> {
@@ -56,9 +58,9 @@ impl Collection {
         self.0.join(STAGING).join(name)
     }
 
-    /// Returns the path of a temporary directory, which the next start deletes.
-    pub(crate) fn scratch(&self, id: &str) -> PathBuf {
-        self.0.join(TRASH).join(format!(".{id}"))
+    /// Returns the path of a directory that outlives a restart, but belongs to no object.
+    pub(crate) fn spare(&self, id: &str) -> PathBuf {
+        self.0.join(SPARE).join(id)
     }
 
     /// Lists the names of all objects, even if their records are damaged.

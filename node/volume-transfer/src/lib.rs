@@ -9,6 +9,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert"))]
 
 mod connection;
+mod copies;
 mod entry;
 mod error;
 mod protocol;
@@ -23,6 +24,7 @@ mod walk;
 mod tests;
 
 pub use connection::Connection;
+pub use copies::{CopyRequest, CopyState, Retention, SpareCopy, Staging, TransferProgress};
 pub use entry::{Entry, Kind, Time};
 pub use error::{Result, TransferError};
 pub use protocol::{

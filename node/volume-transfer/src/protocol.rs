@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::Entry;
+use crate::{CopyRequest, Entry, SpareCopy, Staging, TransferProgress};
 
 /// Path of the node's endpoint that upgrades a `POST` request to this protocol.
 pub const PATH: &str = "/volumes/transfer";
@@ -37,7 +37,7 @@ pub struct DockerVolume {
     pub containers: Vec<String>,
 }
 
-/// The place for received files.
+/// The place for received files. Only commands of release 0.2.0 use the first two.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Destination {
     /// A new directory of a PersistentVolume, whose annotation must announce a transfer to this path.
@@ -54,6 +54,8 @@ pub enum Destination {
         /// Whether files that it has may be replaced.
         overwrite: bool,
     },
+    /// A spare copy. It needs version 2.
+    Staged(Staging),
 }
 
 /// A request to a node. The node answers with [`Reply::Failed`] at any point, and then ends the session.
@@ -77,6 +79,8 @@ pub enum Request {
     Receive(Destination),
     /// Deletes the obsolete copy that the annotation of this PersistentVolume names: [`Reply::Done`].
     Discard(String),
+    /// Works with spare copies: [`Reply::Done`], unless the request names another reply.
+    Copies(CopyRequest),
 }
 
 /// A reply of a node.
@@ -98,6 +102,10 @@ pub enum Reply {
     Chunk(Chunk),
     /// The files are durable. For a PersistentVolume, this is the record of use that identifies their directory.
     Received(String),
+    /// All spare copies.
+    Copies(Vec<SpareCopy>),
+    /// The progress of a transfer.
+    Progress(TransferProgress),
 }
 
 /// The state of a PersistentVolume on its node.

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::walk::ENTRIES_MAX;
 use crate::{
-    CaptureReport, Chunk, Connection, Destination, DockerVolume, Entry, Item, Reply, Request, Result, TransferError,
-    VolumeId, VolumeState,
+    CaptureReport, Chunk, Connection, CopyRequest, Destination, DockerVolume, Entry, Item, Reply, Request, Result,
+    SpareCopy, TransferError, TransferProgress, VolumeId, VolumeState,
 };
 
 const UNEXPECTED: TransferError = TransferError::Protocol("the node's reply does not match the request");
@@ -131,5 +131,37 @@ impl Session {
     /// Deletes the obsolete copy of a PersistentVolume.
     pub fn discard(&self, name: &str) -> Result<()> {
         self.command(&Request::Discard(name.to_owned()))
+    }
+
+    /// Returns the state of a Docker volume.
+    pub fn inspect_docker_volume(&self, name: &str) -> Result<VolumeState> {
+        let request = Request::Copies(CopyRequest::InspectDocker(name.to_owned()));
+        let Reply::State(state) = self.call(&request)? else { return Err(UNEXPECTED) };
+        Ok(state)
+    }
+
+    /// Lists the spare copies.
+    pub fn copies(&self) -> Result<Vec<SpareCopy>> {
+        let Reply::Copies(copies) = self.call(&Request::Copies(CopyRequest::List))? else { return Err(UNEXPECTED) };
+        Ok(copies)
+    }
+
+    /// Returns the progress of a PersistentVolume's transfer.
+    pub fn progress(&self, volume: &str, copy: &str) -> Result<TransferProgress> {
+        let request = Request::Copies(CopyRequest::Inspect { volume: volume.to_owned(), copy: copy.to_owned() });
+        let Reply::Progress(progress) = self.call(&request)? else { return Err(UNEXPECTED) };
+        Ok(progress)
+    }
+
+    /// Gives a copy its final path, and returns the record that identifies its directory.
+    pub fn activate(&self, volume: &str, copy: &str) -> Result<String> {
+        let request = Request::Copies(CopyRequest::Activate { volume: volume.to_owned(), copy: copy.to_owned() });
+        let Reply::Received(record) = self.call(&request)? else { return Err(UNEXPECTED) };
+        Ok(record)
+    }
+
+    /// Sends one of the other requests about spare copies.
+    pub fn change_copies(&self, request: CopyRequest) -> Result<()> {
+        self.command(&Request::Copies(request))
     }
 }

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use cli::Client;
-use cli::arguments::{Export, Image, ImageCommand, Import, KubeContext, RestoreVolumes, Target};
+use cli::arguments::{Export, Image, ImageCommand, Import, KubeContext, Replacement, RestoreVolumes, Target};
 use cli::progress::Progress;
 use file_io::file_tree::SharedTempDir;
 use registry_client::Reference;
@@ -180,8 +180,13 @@ impl PreparedCluster {
             objects: false,
             passphrase_file: write_passphrase(self.contents.path())?,
             backup: None,
+            from_cluster: None,
+            to_namespace: None,
+            to_name: None,
+            dry_run: false,
             node: nodes.collect(),
             overwrite: false,
+            replacement: Replacement { keep_replaced: std::time::Duration::ZERO, disable_eviction: false },
             target: site.target(),
             context: KubeContext::default(),
         };

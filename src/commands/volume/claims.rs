@@ -2,23 +2,22 @@
 
 use api::json::text;
 use api::storage::{
-    BIND_COMPLETED, BOUND_BY_CONTROLLER, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, NODE_LABEL, PROVISIONED_BY,
-    SELECTED_NODE, STORE_CLAIM, STORE_NAME, STORE_VOLUME_ANNOTATION, TRANSFER_ANNOTATION, TransferKind, Volume,
-    host_affinity, use_annotation,
+    BIND_COMPLETED, BOUND_BY_CONTROLLER, Claim, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, NODE_LABEL, PROVISIONED_BY,
+    SELECTED_NODE, STORE_CLAIM, STORE_NAME, STORE_VOLUME_ANNOTATION, UseRecord, Volume, host_affinity, use_annotation,
 };
 use http::Method;
 use serde_json::{Value, json};
 
-use super::transfer::{ClaimVolume, claims_path, new_transfer, volume_path};
+use super::transfer::{ClaimVolume, VOLUMES_PATH, VolumeObject, claims_path, volume_path};
 use crate::roles::backup::cluster::{Cluster, StorageNode};
 
 /// The record of use of a volume whose files have not arrived. It makes the volume count as lost rather than as new.
 const AWAITING_FILES: &str = "awaiting-restore";
 
-/// Returns the volume of a saved PVC. A new one is on `node`, and no pod can start with it before it is restored.
+/// Returns the volume of a saved PVC, whose namespace must exist. A new one is on `node`, and no pod can start with it before it is restored.
 pub(super) fn ensure<'a>(
     cluster: &'a Cluster,
-    saved_claim: &'a Value,
+    saved_claim: &Value,
     saved_volume: &Value,
     node: &StorageNode,
 ) -> anyhow::Result<ClaimVolume<'a>> {
@@ -27,11 +26,6 @@ pub(super) fn ensure<'a>(
     let claim = cluster.find(&path)?;
     let is_deleting = claim.as_ref().is_some_and(|claim| !claim["metadata"]["deletionTimestamp"].is_null());
     anyhow::ensure!(!is_deleting, "the PVC is being deleted: delete the pods that use it, and try again");
-
-    if cluster.find(&format!("/api/v1/namespaces/{namespace}"))?.is_none() {
-        let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
-        cluster.send(Method::POST, "/api/v1/namespaces", &object)?;
-    }
 
     let named = claim.as_ref().map(|claim| text(claim, "/spec/volumeName")).filter(|volume| !volume.is_empty());
     let volume = match named {
@@ -42,7 +36,7 @@ pub(super) fn ensure<'a>(
     };
     if cluster.find(&volume_path(&volume))?.is_none() {
         let object = new_volume(&volume, saved_volume, claim.as_ref().unwrap_or(saved_claim), node);
-        cluster.send(Method::POST, "/api/v1/persistentvolumes", &object)?;
+        cluster.send(Method::POST, VOLUMES_PATH, &object)?;
     }
 
     if claim.is_none() {
@@ -55,34 +49,50 @@ pub(super) fn ensure<'a>(
     ClaimVolume::find(cluster, namespace, name)
 }
 
+/// Returns the volume that a PVC has, unless the PVC or its PersistentVolume has yet to be created.
+pub(super) fn existing<'a>(
+    cluster: &'a Cluster,
+    namespace: &str,
+    name: &str,
+) -> anyhow::Result<Option<ClaimVolume<'a>>> {
+    let claim = cluster.find(&format!("{}/{name}", claims_path(namespace)))?.map(|claim| Claim::of(&claim));
+    match claim.filter(|claim| !claim.volume.is_empty()) {
+        Some(claim) if cluster.find(&volume_path(&claim.volume))?.is_some() => {
+            ClaimVolume::find(cluster, namespace, name).map(Some)
+        }
+        _ => Ok(None),
+    }
+}
+
 /// Finds the volume that an interrupted restore has created for a PVC.
 fn reserved_volume(cluster: &Cluster, namespace: &str, name: &str) -> anyhow::Result<Option<String>> {
     let is_reserved = |volume: &Volume| {
         let claim = volume.claim.as_ref().map(|claim| (&*claim.namespace, &*claim.name, &*claim.uid));
-        volume.transfer.is_some() && !volume.is_deleting && claim == Some((namespace, name, ""))
+        let awaits_files = volume.uses.values().any(|it| UseRecord::current(it) == Some(AWAITING_FILES));
+        awaits_files && !volume.is_deleting && claim == Some((namespace, name, ""))
     };
-    Ok(cluster.list("/api/v1/persistentvolumes")?.iter().map(Volume::of).find(is_reserved).map(|volume| volume.name))
+    Ok(cluster.list(VOLUMES_PATH)?.iter().map(Volume::of).find(is_reserved).map(|volume| volume.name))
 }
 
 fn new_volume(name: &str, saved: &Value, claim: &Value, node: &StorageNode) -> Value {
     let mut spec = saved["spec"].clone();
     spec["claimRef"] = json!({"namespace": claim["metadata"]["namespace"], "name": claim["metadata"]["name"]});
-    spec["local"] = json!({"path": format!("{}/{name}", node.root)});
+    // The directory of a PersistentVolume that was deleted by force may still have newer data, which must not be hidden.
+    let former = VolumeObject::of(saved);
+    if former.volume.name != name || former.node() != node.name {
+        spec["local"] = json!({"path": format!("{}/{name}", node.root)});
+    }
     spec["nodeAffinity"] = host_affinity(&node.hostname);
 
     // A PVC that was created again may ask for something else than the saved one.
     for field in ["accessModes", "storageClassName"] {
         spec[field] = claim["spec"][field].clone();
     }
-    if api::storage::Claim::of(claim).size > Volume::of(saved).size {
+    if Claim::of(claim).size > Volume::of(saved).size {
         spec["capacity"]["storage"] = claim["spec"]["resources"]["requests"]["storage"].clone();
     }
 
-    let annotations = json!({
-        PROVISIONED_BY: DIRECTORY_PROVISIONER,
-        use_annotation(&node.name): AWAITING_FILES,
-        TRANSFER_ANNOTATION: json!(new_transfer(TransferKind::Restore, node, name)).to_string(),
-    });
+    let annotations = json!({PROVISIONED_BY: DIRECTORY_PROVISIONER, use_annotation(&node.name): AWAITING_FILES});
     let metadata = json!({"name": name, "labels": {NODE_LABEL: node.name}, "annotations": annotations, "finalizers": [DIRECTORY_FINALIZER]});
     json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec})
 }

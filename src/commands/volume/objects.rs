@@ -1,63 +1,53 @@
-//! `volume restore --objects`: creates the objects of a namespace that a backup has and the cluster lacks.
+//! Turns saved objects into new ones, for `volume restore --objects` and for prepared clusters.
 
-use std::collections::BTreeMap;
-
-use anyhow::Context;
 use api::json::{items, text};
 use api::storage::STORE_VOLUME_ANNOTATION;
-use backup_repository::{Backup, Repository};
-use cli::{CommandError, output};
-use http::Method;
 use serde_json::{Value, json};
 
-use crate::commands::backup::extract_cluster_file;
-use crate::roles::backup::BackupFile;
-use crate::roles::backup::cluster::Cluster;
-use crate::roles::backup::encryption::Passphrase;
-
-/// Resources that pods need in order to start, in the order of their creation. They are restored even if a controller owns
-/// them: an operator would generate new passwords, which do not match the restored data.
+/// Resources that pods need in order to start. They are restored even if a controller owns them: an operator would generate
+/// new passwords, which do not match the restored data.
 pub(crate) const PREREQUISITES: [&str; 6] =
     ["serviceaccounts", "secrets", "configmaps", "roles", "rolebindings", "persistentvolumeclaims"];
+/// Resources that lead traffic from outside the cluster to a namespace.
+const ROUTES: [&str; 8] =
+    ["ingresses", "gateways", "listenersets", "httproutes", "grpcroutes", "tlsroutes", "tcproutes", "udproutes"];
 /// Resources that describe a moment, and that the cluster creates again.
 const TRANSIENT: [&str; 3] = ["events", "leases", "podcertificaterequests"];
 
-/// The saved objects of a namespace.
-pub(super) struct NamespaceObjects {
-    namespace: Value,
-    /// Each object with the name of its resource, in the order of creation.
-    objects: Vec<(String, Value)>,
+/// The point of a restore at which an object is created. Restrictions come before everything that they restrict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    /// Before the volumes, because pods that exist may start as soon as their volumes are back.
+    Isolation,
+    /// Objects that only hold data. They precede the quotas, which they may exceed as they did before.
+    Data,
+    /// Quotas and other limits on new objects.
+    Limits,
+    /// The access of users.
+    Access,
+    /// Everything else.
+    Workloads,
 }
 
-/// Reads a namespace from the first of the backups that has it.
-pub(super) fn read(
-    repository: &mut Repository,
-    backups: &[Backup],
-    passphrase: &Passphrase,
-    name: &str,
-) -> anyhow::Result<NamespaceObjects> {
-    for backup in backups {
-        let extracted = extract_cluster_file(repository, backup)?;
-        let file = BackupFile::open(extracted.path(), Some(passphrase))?;
-        let keys = file.header.context("the backup has no keys")?.encryption_keys;
-        let view = store::backup::read_objects(file.objects, &keys)?;
-        let Some(namespace) = view.find("", "namespaces", "", name) else { continue };
-
-        let mut objects = Vec::new();
-        for record in view.iter().filter(|record| record.key.namespace() == name) {
-            objects.push((record.key.plural().to_owned(), record.to_value()?));
+impl Stage {
+    pub(super) fn of(resource: &str) -> Self {
+        match resource {
+            "serviceaccounts" | "networkpolicies" => Self::Isolation,
+            "secrets" | "configmaps" | "persistentvolumeclaims" => Self::Data,
+            "limitranges" | "resourcequotas" => Self::Limits,
+            // Such as those of Kyverno, Cilium and Istio.
+            _ if resource.ends_with("policies") => Self::Limits,
+            "roles" | "rolebindings" => Self::Access,
+            _ => Self::Workloads,
         }
-        objects.retain(|(resource, object)| is_restored(resource, object));
-        objects.sort_by_key(|(resource, _)| PREREQUISITES.iter().position(|it| it == resource).unwrap_or(usize::MAX));
-        return Ok(NamespaceObjects { namespace: namespace.to_value()?, objects });
     }
-    anyhow::bail!("no backup has the namespace {name}")
 }
 
-fn is_restored(resource: &str, object: &Value) -> bool {
+/// Whether a restore creates an object, as opposed to its controller or nobody.
+pub(super) fn is_restored(resource: &str, object: &Value) -> bool {
     let owners = items(object, "/metadata/ownerReferences");
     let is_controlled = owners.iter().any(|owner| owner["controller"] == true);
-    !is_obsolete(resource, object) && (!is_controlled || PREREQUISITES.contains(&resource))
+    !is_obsolete(resource, object) && (!is_controlled || Stage::of(resource) != Stage::Workloads)
 }
 
 /// Whether an object has ended, or has a meaning only in the cluster that had it.
@@ -68,7 +58,6 @@ pub(crate) fn is_obsolete(resource: &str, object: &Value) -> bool {
     let is_obsolete = match resource {
         "pods" => matches!(text(object, "/status/phase"), "Succeeded" | "Failed"),
         "jobs" => items(object, "/status/conditions").iter().any(is_done),
-        "secrets" => object["type"] == "kubernetes.io/service-account-token",
         "persistentvolumeclaims" => owners.iter().any(|owner| owner["kind"] == "Pod"),
         "endpoints" => !object["metadata"]["labels"]["endpoints.kubernetes.io/managed-by"].is_null(),
         _ => TRANSIENT.contains(&resource),
@@ -99,6 +88,11 @@ pub(crate) fn prepare(resource: &str, saved: &Value) -> Value {
         // It keeps the name of its volume, and so waits for that one instead of getting an empty one.
         "persistentvolumeclaims" => return super::claims::unbound_claim(saved),
         "pods" => remove(&mut object, "/spec", &["nodeName", "ephemeralContainers"]),
+        // The old token names the former ServiceAccount, so the cluster issues a new one.
+        "secrets" if saved["type"] == "kubernetes.io/service-account-token" => {
+            remove(&mut object, "/data", &["token", "ca.crt", "namespace"]);
+            remove(&mut object, "/metadata/annotations", &["kubernetes.io/service-account.uid"]);
+        }
         "secrets" => remove(&mut object, "/metadata/annotations", &[STORE_VOLUME_ANNOTATION]),
         "services" if saved["spec"]["clusterIP"] != "None" => {
             remove(&mut object, "/spec", &["clusterIP", "clusterIPs"]);
@@ -124,53 +118,64 @@ pub(crate) fn collection_path(resource: &str, object: &Value) -> String {
     }
 }
 
-impl NamespaceObjects {
-    /// Creates the namespace with its labels, which may restrict its pods.
-    pub(super) fn create_namespace(&self, cluster: &Cluster) -> anyhow::Result<()> {
-        match cluster.send(Method::POST, "/api/v1/namespaces", &as_new(&self.namespace)) {
-            Ok(_) | Err(CommandError::Server { code: 409, .. }) => Ok(()),
-            Err(error) => Err(error).context("cannot create the namespace"),
+/// Whether a copy of an object in another namespace would compete with the original for its traffic.
+pub(super) fn is_route(resource: &str) -> bool {
+    ROUTES.contains(&resource)
+}
+
+/// Changes a saved object so that it works in another namespace, beside the original. Returns a note for the user if the
+/// copy differs in more than that.
+pub(super) fn move_to_namespace(resource: &str, object: &mut Value, namespace: &str) -> Option<&'static str> {
+    let former = std::mem::replace(&mut object["metadata"]["namespace"], json!(namespace));
+    match resource {
+        "rolebindings" => {
+            let subjects = api::json::items_mut(object, "subjects").iter_mut();
+            subjects.filter(|it| it["namespace"] == former).for_each(|it| it["namespace"] = json!(namespace));
+        }
+        "cronjobs" if object["spec"]["suspend"] != true => {
+            object["spec"]["suspend"] = json!(true);
+            return Some("is suspended");
+        }
+        "services" if is_exposed(object) => {
+            let external =
+                ["externalIPs", "externalTrafficPolicy", "healthCheckNodePort", "allocateLoadBalancerNodePorts"];
+            remove(object, "/spec", &external);
+            remove(object, "/spec", &["type", "loadBalancerIP", "loadBalancerClass", "loadBalancerSourceRanges"]);
+            api::json::items_mut(&mut object["spec"], "ports").iter_mut().for_each(|it| remove(it, "", &["nodePort"]));
+            return Some("has the type ClusterIP");
+        }
+        _ => {}
+    }
+    None
+}
+
+fn is_exposed(service: &Value) -> bool {
+    matches!(text(service, "/spec/type"), "NodePort" | "LoadBalancer")
+        || !items(service, "/spec/externalIPs").is_empty()
+}
+
+/// Returns the merge patch that gives an object the labels, annotations and ServiceAccount settings of a saved one that it
+/// lacks, if there are any.
+pub(super) fn missing_settings(existing: &Value, saved: &Value) -> Option<Value> {
+    let mut patch = json!({});
+    for field in ["labels", "annotations"] {
+        for (name, value) in saved["metadata"][field].as_object().into_iter().flatten() {
+            if existing["metadata"][field][name].is_null() {
+                patch["metadata"][field][name] = value.clone();
+            }
         }
     }
 
-    /// Creates the missing objects, and connects them to their owners. Existing objects do not change.
-    pub(super) fn create_missing(self, cluster: &Cluster) -> anyhow::Result<()> {
-        let (mut uids, mut created, mut failures) = (BTreeMap::new(), Vec::new(), String::new());
-        for (resource, saved) in &self.objects {
-            let (collection, name) = (collection_path(resource, saved), text(saved, "/metadata/name"));
-            let path = format!("{collection}/{name}");
-            let existing = cluster.find(&path)?;
-            let is_new = existing.is_none();
-
-            match existing.map_or_else(|| cluster.send(Method::POST, &collection, &prepare(resource, saved)), Ok) {
-                Ok(object) => {
-                    uids.insert(text(saved, "/metadata/uid"), object["metadata"]["uid"].clone());
-                    created.extend(is_new.then_some((path, saved)));
-                }
-                // A controller was faster, as with the default ServiceAccount.
-                Err(CommandError::Server { code: 409, .. }) => {}
-                Err(error) => failures += &format!("\n  {resource}/{name}: {error}"),
-            }
+    for field in ["imagePullSecrets", "secrets"] {
+        let [present, saved] = [existing, saved].map(|it| it[field].as_array().cloned().unwrap_or_default());
+        let missing: Vec<Value> = saved.into_iter().filter(|entry| !present.contains(entry)).collect();
+        if !missing.is_empty() {
+            patch[field] = [present, missing].concat().into();
         }
-
-        for (path, saved) in &created {
-            let renew = |owner: &Value| {
-                let mut owner = owner.clone();
-                owner["uid"] = uids.get(text(&owner, "/uid"))?.clone();
-                Some(owner)
-            };
-            let owners: Vec<Value> = items(saved, "/metadata/ownerReferences").iter().filter_map(renew).collect();
-            if !owners.is_empty() {
-                cluster.send(Method::PATCH, path, &json!({"metadata": {"ownerReferences": owners}}))?;
-            }
-        }
-
-        output::line(&format!(
-            "created {} objects in namespace {}",
-            created.len(),
-            text(&self.namespace, "/metadata/name")
-        ))?;
-        anyhow::ensure!(failures.is_empty(), "these objects were not restored:{failures}");
-        Ok(())
     }
+    let automount = "automountServiceAccountToken";
+    if existing[automount].is_null() && !saved[automount].is_null() {
+        patch[automount] = saved[automount].clone();
+    }
+    (patch != json!({})).then_some(patch)
 }

@@ -1,95 +1,187 @@
-//! Gives the volume of a PVC a new directory, for a move or a restore. `api::storage::transfer` describes the steps.
-
-use std::time::{Duration, Instant};
+//! The volume of a PVC, and the annotations with which it takes part in a move or a restore.
+//!
+//! `api::storage::transfer` describes the steps for one volume, and [`super::transaction`] how several change together.
 
 use anyhow::Context;
-use api::json::{items, text};
+use api::json::text;
 use api::storage::{
     DIRECTORY_PROVISIONER, Location, NODE_LABEL, OBSOLETE_COPY_ANNOTATION, RESTORED_FROM_ANNOTATION,
-    TRANSFER_ANNOTATION, Transfer, TransferKind, Volume, VolumeSource, claims_of_pod, host_affinity, use_annotation,
+    TRANSFER_ANNOTATION, Transfer, Volume, VolumeSource, host_affinity, use_annotation,
 };
 use cli::CommandError;
 use http::Method;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use volume_transfer::{Destination, Session, VolumeState};
+use volume_transfer::{CopyRequest, Retention, TransferProgress, VolumeId, VolumeState};
 
+use super::{copies_session, now_seconds, warn};
 use crate::roles::backup::cluster::{Cluster, StorageNode};
+use crate::roles::backup::inventory::claim_name;
 
+/// Annotation of a PersistentVolume with its [`Participation`].
+const TRANSACTION_ANNOTATION: &str = "bireme.dev/transaction";
+/// Annotation with the time of a volume's restore, in seconds since 1970, until that command has restored all the others.
+const UNFINISHED_ANNOTATION: &str = "bireme.dev/restore-unfinished";
+/// Time in seconds for which a repeated command continues an unfinished restore.
+const RESUME_SECONDS: i64 = 24 * 3600;
+/// Time in seconds for which former files are kept if their node could not be asked about them.
+const UNKNOWN_KEEP_SECONDS: u32 = 72 * 3600;
 /// Maximum number of attempts to change a volume that others change at the same time.
 const UPDATE_ATTEMPTS_MAX: usize = 10;
-/// Maximum time for the pods of a volume to stop, and the interval of the checks.
-const STOP_TIMEOUT: Duration = Duration::from_mins(10);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Decides whether a volume in a state may be replaced.
-type Check<'a> = &'a dyn Fn(&VolumeState) -> anyhow::Result<()>;
-/// Uploads the new files, given the state of the old ones.
-type Fill<'a> = &'a mut dyn FnMut(&Session, &VolumeState) -> anyhow::Result<()>;
-
-/// The provisioned volume of a PVC.
-pub(super) struct ClaimVolume<'a> {
-    pub(super) cluster: &'a Cluster,
-    pub(super) namespace: &'a str,
-    pub(super) claim: &'a str,
-    /// Name of the PersistentVolume.
-    pub(super) name: String,
-}
+pub(super) const VOLUMES_PATH: &str = "/api/v1/persistentvolumes";
 
 pub(super) fn claims_path(namespace: &str) -> String {
     format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims")
 }
 
 pub(super) fn volume_path(name: &str) -> String {
-    format!("/api/v1/persistentvolumes/{name}")
+    format!("{VOLUMES_PATH}/{name}")
 }
 
-/// Returns a transfer to a directory that no other attempt has used.
-pub(super) fn new_transfer(kind: TransferKind, node: &StorageNode, volume: &str) -> Transfer {
-    let path = format!("{}/{volume}_{:08x}", node.root, seam::Seam::real().uuid().as_fields().0);
-    Transfer { kind, to: Location { node: node.name.clone(), path } }
+/// The outcome of a transaction. Only that of its leader decides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Phase {
+    Open,
+    Committed,
+    Aborted,
+}
+
+/// A volume's part in a transaction. It stays until the former directory has been dealt with.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Participation {
+    /// The transaction's ID, and the terms for the former files.
+    pub(super) retention: Retention,
+    /// Name of the PersistentVolume that records the outcome.
+    pub(super) leader: String,
+    pub(super) phase: Phase,
+    /// ID of the spare copy that the volume gets.
+    pub(super) copy: String,
+    /// ID of the backup that the copy comes from.
+    pub(super) backup: Option<String>,
+}
+
+/// A PersistentVolume with the annotations of transfers.
+#[derive(Clone, Debug)]
+pub(super) struct VolumeObject {
+    pub(super) volume: Volume,
+    pub(super) participation: Option<Participation>,
+    pub(super) restored_from: Option<String>,
+    unfinished_since: Option<i64>,
+}
+
+impl VolumeObject {
+    pub(super) fn of(object: &Value) -> Self {
+        let annotation = |name: &str| object["metadata"]["annotations"][name].as_str();
+        let volume = Volume::of(object);
+        // A command of release 0.2.0 does not know the annotation, and may have left it behind or started another transfer.
+        let is_current = |it: &Participation| match &volume.transfer {
+            Some(transfer) => transfer.to.path.ends_with(&it.copy),
+            None => volume.obsolete_copy.is_some(),
+        };
+        Self {
+            participation: annotation(TRANSACTION_ANNOTATION)
+                .and_then(|it| serde_json::from_str(it).ok())
+                .filter(is_current),
+            restored_from: annotation(RESTORED_FROM_ANNOTATION).map(str::to_owned),
+            unfinished_since: annotation(UNFINISHED_ANNOTATION).and_then(|it| it.parse().ok()),
+            volume,
+        }
+    }
+
+    /// Returns the name of its node.
+    pub(super) fn node(&self) -> &str {
+        self.volume.labels[NODE_LABEL].as_str().unwrap_or_default()
+    }
+
+    /// Returns the path of its directory.
+    pub(super) fn path(&self) -> &str {
+        if let VolumeSource::Local(path) = &self.volume.source { path } else { "" }
+    }
+
+    /// Returns its transfer in a transaction, unless it has been switched or released.
+    pub(super) fn pending_in(&self, transaction: &str) -> Option<(&Transfer, &Participation)> {
+        let participation = self.participation.as_ref().filter(|it| it.retention.transaction == transaction);
+        self.volume.transfer.as_ref().zip(participation)
+    }
+
+    /// Whether it was restored a short time ago by a command that has not restored all other volumes.
+    pub(super) fn is_restore_unfinished(&self) -> bool {
+        self.unfinished_since.is_some_and(|since| (0..RESUME_SECONDS).contains(&now_seconds().saturating_sub(since)))
+    }
 }
 
 fn annotations(changes: &Value) -> Value {
     json!({"metadata": {"annotations": changes}})
 }
 
-fn manager(volume: &Volume) -> &str {
-    volume.labels[NODE_LABEL].as_str().unwrap_or_default()
+fn encode(value: &impl Serialize) -> String {
+    json!(value).to_string()
+}
+
+/// The provisioned volume of a PVC.
+#[derive(Clone)]
+pub(super) struct ClaimVolume<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) namespace: String,
+    pub(super) claim: String,
+    /// Name of the PersistentVolume.
+    pub(super) name: String,
 }
 
 impl<'a> ClaimVolume<'a> {
-    /// Finds the volume of a PVC.
-    pub(super) fn find(cluster: &'a Cluster, namespace: &'a str, claim: &'a str) -> anyhow::Result<Self> {
-        let object = cluster.find(&format!("{}/{claim}", claims_path(namespace)))?;
-        let object = object.with_context(|| format!("namespace {namespace} has no PVC {claim}"))?;
-        let found = Self { cluster, namespace, claim, name: text(&object, "/spec/volumeName").to_owned() };
-        anyhow::ensure!(!found.name.is_empty(), "PVC {claim} has no volume yet");
-
-        let (volume, uid) = (found.read()?, text(&object, "/metadata/uid"));
-        let is_own = volume.claim.as_ref().is_some_and(|bound| {
-            (&*bound.namespace, &*bound.name) == (namespace, claim) && (bound.uid.is_empty() || bound.uid == uid)
-        });
-        anyhow::ensure!(is_own, "PVC {claim} names the PersistentVolume {}, which belongs to another PVC", found.name);
-        anyhow::ensure!(volume.provisioner == DIRECTORY_PROVISIONER, "PVC {claim} does not have a local-path volume");
-        Ok(found)
+    pub(super) fn of(cluster: &'a Cluster, volume: &Volume) -> Self {
+        let (namespace, claim) = volume.claim.clone().map(|it| (it.namespace, it.name)).unwrap_or_default();
+        Self { cluster, namespace, claim, name: volume.name.clone() }
     }
 
-    fn read(&self) -> anyhow::Result<Volume> {
+    /// Finds the volume of a PVC.
+    pub(super) fn find(cluster: &'a Cluster, namespace: &str, claim: &str) -> anyhow::Result<Self> {
+        let object = cluster.find(&format!("{}/{claim}", claims_path(namespace)))?;
+        let object = object.with_context(|| format!("namespace {namespace} has no PVC {claim}"))?;
+        let name = text(&object, "/spec/volumeName");
+        anyhow::ensure!(!name.is_empty(), "PVC {claim} has no volume yet");
+
+        let volume = cluster.find(&volume_path(name))?;
+        let volume = Volume::of(&volume.with_context(|| format!("PersistentVolume {name} does not exist"))?);
+        let is_own = volume.is_for(&api::storage::Claim::of(&object));
+        anyhow::ensure!(is_own, "PVC {claim} names the PersistentVolume {name}, which belongs to another PVC");
+        anyhow::ensure!(volume.provisioner == DIRECTORY_PROVISIONER, "PVC {claim} does not have a local-path volume");
+        Ok(Self::of(cluster, &volume))
+    }
+
+    /// Returns its name in backups and messages.
+    pub(super) fn display_name(&self) -> String {
+        claim_name(&self.namespace, &self.claim)
+    }
+
+    pub(super) fn id(&self) -> VolumeId {
+        VolumeId::Persistent(self.name.clone())
+    }
+
+    pub(super) fn read(&self) -> anyhow::Result<VolumeObject> {
         let object = self.cluster.find(&volume_path(&self.name))?;
-        Ok(Volume::of(&object.with_context(|| format!("PersistentVolume {} does not exist", self.name))?))
+        Ok(VolumeObject::of(&object.with_context(|| format!("PersistentVolume {} does not exist", self.name))?))
     }
 
     /// Returns the name of its node.
     pub(super) fn node(&self) -> anyhow::Result<String> {
-        Ok(manager(&self.read()?).to_owned())
+        Ok(self.read()?.node().to_owned())
+    }
+
+    /// Asks the volume's node about it. A deleted node has nothing.
+    pub(super) fn state(&self) -> anyhow::Result<VolumeState> {
+        let Some(node) = self.cluster.node(&self.node()?)? else { return Ok(VolumeState::default()) };
+        Ok(self.cluster.session(&node)?.inspect(&self.name)?)
     }
 
     /// Applies the patch that `decide` returns for the volume, unless the volume changes in between.
-    fn update(&self, decide: impl Fn(&Volume) -> anyhow::Result<Option<Value>>) -> anyhow::Result<()> {
+    fn update(&self, decide: &dyn Fn(&VolumeObject) -> anyhow::Result<Option<Value>>) -> anyhow::Result<()> {
         for _ in 0..UPDATE_ATTEMPTS_MAX {
-            let volume = self.read()?;
-            let Some(mut patch) = decide(&volume)? else { return Ok(()) };
-            patch["metadata"]["resourceVersion"] = json!(volume.resource_version);
+            let object = self.read()?;
+            let Some(mut patch) = decide(&object)? else { return Ok(()) };
+            patch["metadata"]["resourceVersion"] = json!(object.volume.resource_version);
 
             match self.cluster.send(Method::PATCH, &volume_path(&self.name), &patch) {
                 Err(CommandError::Server { code: 409, .. }) => {}
@@ -99,200 +191,150 @@ impl<'a> ClaimVolume<'a> {
         anyhow::bail!("PersistentVolume {} keeps changing: try again", self.name)
     }
 
-    /// Stops the volume's pods, fills a new directory on a node, and points the volume at it. `backup` is the ID of the
-    /// backup that is restored.
-    pub(super) fn replace(
-        &self,
-        kind: TransferKind,
-        target: &StorageNode,
-        backup: Option<&str>,
-        check: Check<'_>,
-        fill: Fill<'_>,
-    ) -> anyhow::Result<()> {
-        // Whatever can be refused is refused before any pod stops.
-        let (state, session) = (self.state()?, self.cluster.session(target)?);
-        check(&state)?;
-        self.pods_to_stop(&state, target)?;
-        self.delete_obsolete_copy()?;
-
-        let transfer = new_transfer(kind, target, &self.name);
-        self.update(|volume| {
-            anyhow::ensure!(volume.obsolete_copy.is_none(), "another command is working on the volume");
-            let interrupted = volume.transfer.as_ref().map(|interrupted| json!(interrupted.to).to_string());
-            let changes =
-                json!({TRANSFER_ANNOTATION: json!(transfer).to_string(), OBSOLETE_COPY_ANNOTATION: interrupted});
+    /// Keeps pods from the volume, and adds it to a transaction. It may still be in an aborted one.
+    pub(super) fn begin(&self, transfer: &Transfer, participation: &Participation) -> anyhow::Result<()> {
+        self.update(&|object| {
+            let is_aborted = object.participation.as_ref().is_some_and(|it| it.phase == Phase::Aborted);
+            let is_free = object.volume.obsolete_copy.is_none() && (object.volume.transfer.is_none() || is_aborted);
+            anyhow::ensure!(is_free, "another command is working on {}", self.display_name());
+            let changes = json!({TRANSFER_ANNOTATION: encode(transfer), TRANSACTION_ANNOTATION: encode(participation)});
             Ok(Some(annotations(&changes)))
+        })
+    }
+
+    /// Records the outcome of a transaction, unless it has one. Returns the outcome that the volume now has, if any.
+    pub(super) fn decide(&self, transaction: &str, phase: Phase) -> anyhow::Result<Option<Phase>> {
+        let outcome = std::cell::Cell::new(None);
+        self.update(&|object| {
+            let participation = object.pending_in(transaction).map(|(_, participation)| participation);
+            outcome.set(participation.map(|it| if it.phase == Phase::Open { phase } else { it.phase }));
+            let decided =
+                participation.filter(|it| it.phase == Phase::Open).map(|it| Participation { phase, ..it.clone() });
+            Ok(decided.map(|decided| annotations(&json!({TRANSACTION_ANNOTATION: encode(&decided)}))))
         })?;
+        Ok(outcome.get())
+    }
 
-        let mut attempt = || {
-            self.delete_obsolete_copy()?;
-            let state = self.stop_pods(target)?;
-            check(&state)?;
+    /// Asks the receiving node about a transfer. A deleted node has nothing.
+    pub(super) fn progress(&self, transfer: &Transfer, copy: &str) -> anyhow::Result<TransferProgress> {
+        let Some(node) = self.cluster.node(&transfer.to.node)? else { return Ok(TransferProgress::Pending) };
+        Ok(copies_session(self.cluster, &node)?.progress(&self.name, copy)?)
+    }
 
-            session
-                .begin_upload(Destination::Persistent { name: self.name.clone(), path: transfer.to.path.clone() })?;
-            fill(&session, &state)?;
-            let record = session.finish_upload()?;
-            self.update(|volume| commit(volume, &transfer, target, &record, &state, backup).map(Some))
+    /// Points the volume at its copy, and lets pods use it again. Another command may have done so already.
+    pub(super) fn switch(&self, transaction: &str) -> anyhow::Result<()> {
+        let object = self.read()?;
+        let Some((transfer, participation)) = object.pending_in(transaction) else { return Ok(()) };
+        let target = self.cluster.node(&transfer.to.node)?;
+        let target = target.with_context(|| format!("node {} has been deleted", transfer.to.node))?;
+        let record = match copies_session(self.cluster, &target)?.activate(&self.name, &participation.copy) {
+            Err(_) if self.read()?.pending_in(transaction).is_none() => return Ok(()),
+            record => record?,
         };
-        let outcome = attempt();
-        // The node keeps the new directory locked for as long as the session lasts.
-        drop(session);
 
-        match (outcome, self.cancel(Some(&transfer))) {
-            (Err(error), Err(other)) => {
-                let command = format!("bireme volume cancel {} -n {}", self.claim, self.namespace);
-                anyhow::bail!("{error:#}; the cleanup failed too, so run `{command}`: {other:#}")
-            }
-            (outcome, cleanup) => outcome.and(cleanup),
-        }
+        let former = self.state().ok();
+        self.update(&|object| Ok(switch_patch(object, transaction, &target, &record, former.as_ref())))
     }
 
-    /// Ends a transfer that has not been committed: a given one, or else any. Then deletes the copy that is not in use.
-    pub(super) fn cancel(&self, only: Option<&Transfer>) -> anyhow::Result<()> {
-        let is_selected = |transfer: &&Transfer| only.is_none_or(|only| only == *transfer);
-        if self.read()?.transfer.as_ref().filter(is_selected).is_some() {
-            // Pods can run again even if the node with an earlier copy is down. That copy is then forgotten.
-            let deleted = self.delete_obsolete_copy();
-            self.update(|volume| {
-                let copy = volume.transfer.as_ref().filter(is_selected).map(|transfer| json!(transfer.to).to_string());
-                Ok(copy.map(|copy| annotations(&json!({TRANSFER_ANNOTATION: null, OBSOLETE_COPY_ANNOTATION: copy}))))
-            })?;
-            deleted?;
-        }
-
-        // A pod that was scheduled just before the transfer began is waiting on the former node.
-        let node = self.node()?;
-        let is_misplaced = |pod: &&Value| pod["spec"]["nodeName"] != *node && has_controller(pod);
-        self.pods()?.iter().filter(is_misplaced).try_for_each(|pod| self.evict(pod))?;
-        self.delete_obsolete_copy()
+    /// Takes the volume out of a transaction without changing its directory.
+    pub(super) fn release(&self, transaction: &str) -> anyhow::Result<()> {
+        let removal = annotations(&json!({TRANSFER_ANNOTATION: null, TRANSACTION_ANNOTATION: null}));
+        self.update(&|object| Ok(object.pending_in(transaction).map(|_| removal.clone())))
     }
 
-    fn delete_obsolete_copy(&self) -> anyhow::Result<()> {
-        let Some(copy) = self.read()?.obsolete_copy else { return Ok(()) };
-
-        let node = if copy.node.is_empty() { None } else { self.cluster.node(&copy.node)? };
-        if let Some(node) = node {
-            let deleted = self.cluster.session(&node).and_then(|session| Ok(session.discard(&self.name)?));
-            deleted.with_context(|| format!("cannot delete the obsolete copy {}", copy.path))?;
-        }
-
-        let removal = annotations(&json!({OBSOLETE_COPY_ANNOTATION: null}));
-        self.update(|volume| Ok((volume.obsolete_copy.as_ref() == Some(&copy)).then(|| removal.clone())))
+    /// Ends a transfer that release 0.2.0 has begun. Its directory becomes the obsolete copy.
+    pub(super) fn release_without_transaction(&self) -> anyhow::Result<()> {
+        self.clean_up()?;
+        self.update(&|object| {
+            let copy =
+                object.volume.transfer.as_ref().filter(|_| object.participation.is_none()).map(|it| encode(&it.to));
+            let changes =
+                |copy| json!({TRANSFER_ANNOTATION: null, TRANSACTION_ANNOTATION: null, OBSOLETE_COPY_ANNOTATION: copy});
+            Ok(copy.map(|copy| annotations(&changes(copy))))
+        })
     }
 
-    /// Asks the volume's node about it. A deleted node has nothing.
-    pub(super) fn state(&self) -> anyhow::Result<VolumeState> {
-        let Some(node) = self.cluster.node(&self.node()?)? else { return Ok(VolumeState::default()) };
-        Ok(self.cluster.session(&node)?.inspect(&self.name)?)
-    }
+    /// Has the node keep or delete the directory that the volume no longer uses.
+    pub(super) fn clean_up(&self) -> anyhow::Result<()> {
+        let object = self.read()?;
+        let Some(copy) = &object.volume.obsolete_copy else { return Ok(()) };
+        let retention = object.participation.as_ref().map(|it| it.retention.clone()).filter(|it| it.seconds > 0);
 
-    /// Lists the pods that have the volume and a node, and have not finished.
-    fn pods(&self) -> anyhow::Result<Vec<Value>> {
-        let mut pods = self.cluster.list(&format!("/api/v1/namespaces/{}/pods", self.namespace))?;
-        pods.retain(|pod| {
-            !text(pod, "/spec/nodeName").is_empty()
-                && !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")
-                && claims_of_pod(pod).any(|(claim, _)| claim == self.claim)
-        });
-        Ok(pods)
-    }
-
-    /// Lists the pods that must stop. It is an error if nothing would create one of them again.
-    fn pods_to_stop(&self, state: &VolumeState, target: &StorageNode) -> anyhow::Result<Vec<Value>> {
-        let mut stopping = Vec::new();
-        for pod in self.pods()? {
-            let node = text(&pod, "/spec/nodeName");
-            let is_lost_anyway = !pod["metadata"]["deletionTimestamp"].is_null() || self.is_deleted(node)?;
-
-            if has_controller(&pod) || is_lost_anyway {
-                stopping.push(pod);
-            } else {
-                // A pod that waits for its lost volume starts when that is back.
-                let can_wait = node == target.name && !state.exists && !state.is_in_use;
-                let name = text(&pod, "/metadata/name");
-                anyhow::ensure!(can_wait, "pod {name} uses the volume, and has no controller: delete it first");
-            }
-        }
-        Ok(stopping)
-    }
-
-    fn is_deleted(&self, node: &str) -> anyhow::Result<bool> {
-        Ok(self.cluster.find(&format!("/api/v1/nodes/{node}"))?.is_none())
-    }
-
-    /// Evicts the volume's pods, and returns its state once nothing can write to it.
-    fn stop_pods(&self, target: &StorageNode) -> anyhow::Result<VolumeState> {
-        let started = Instant::now();
-        loop {
-            let pods = self.pods_to_stop(&self.state()?, target)?;
-            if pods.is_empty() {
-                let state = self.state()?;
-                if !state.is_in_use {
-                    return Ok(state);
+        let dispose = || {
+            let node = if copy.node.is_empty() { None } else { self.cluster.node(&copy.node)? };
+            match (node, retention) {
+                (None, _) => {}
+                (Some(node), Some(retention)) => {
+                    let request = CopyRequest::Retain(self.name.clone(), retention);
+                    copies_session(self.cluster, &node)?.change_copies(request)?;
                 }
+                (Some(node), None) if self.state()?.exists => self.cluster.session(&node)?.discard(&self.name)?,
+                (Some(_), None) => warn(&format!(
+                    "{} has no directory, so {} on node {} is not deleted: if that has the data, move it to {} on node {}",
+                    self.display_name(),
+                    copy.path,
+                    copy.node,
+                    object.path(),
+                    object.node(),
+                )),
             }
-            pods.iter().try_for_each(|pod| self.evict(pod))?;
-
-            let user =
-                pods.first().map_or("a container".to_owned(), |pod| format!("pod {}", text(pod, "/metadata/name")));
-            anyhow::ensure!(started.elapsed() < STOP_TIMEOUT, "{user} still uses the volume after {STOP_TIMEOUT:?}");
-            std::thread::sleep(POLL_INTERVAL);
-        }
-    }
-
-    fn evict(&self, pod: &Value) -> anyhow::Result<()> {
-        let name = text(pod, "/metadata/name");
-        let path = format!("/api/v1/namespaces/{}/pods/{name}", self.namespace);
-        let mut options = json!({"preconditions": {"uid": pod["metadata"]["uid"]}});
-
-        let sent = if self.is_deleted(text(pod, "/spec/nodeName"))? {
-            options["gracePeriodSeconds"] = json!(0);
-            self.cluster.send(Method::DELETE, &path, &options)
-        } else if pod["metadata"]["deletionTimestamp"].is_null() {
-            let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": options});
-            self.cluster.send(Method::POST, &format!("{path}/eviction"), &eviction)
-        } else {
-            return Ok(());
+            anyhow::Ok(())
         };
-        match sent {
-            Ok(_) | Err(CommandError::Server { code: 404 | 409, .. }) => Ok(()),
-            Err(error) => Err(error).with_context(|| format!("cannot evict pod {name}")),
+        dispose().with_context(|| format!("cannot clean up the former directory {}", copy.path))?;
+
+        let removal = annotations(&json!({OBSOLETE_COPY_ANNOTATION: null, TRANSACTION_ANNOTATION: null}));
+        self.update(&|object| Ok((object.volume.obsolete_copy.as_ref() == Some(copy)).then(|| removal.clone())))
+    }
+
+    /// Deletes the copies that interrupted commands have staged. A node that does not answer deletes its own later.
+    pub(super) fn delete_staged_copies(&self) {
+        for node in self.cluster.nodes().unwrap_or_default().iter().filter(|node| node.is_ready) {
+            self.delete_staged_copies_on(&node.name);
         }
+    }
+
+    /// The same on one node.
+    pub(super) fn delete_staged_copies_on(&self, node: &str) {
+        let session = self.cluster.node(node).ok().flatten().and_then(|node| copies_session(self.cluster, &node).ok());
+        if let Some(Err(error)) = session.map(|session| session.change_copies(CopyRequest::DeleteStaged(self.id()))) {
+            warn(&format!("cannot delete the staged copy of {} on node {node}: {error}", self.display_name()));
+        }
+    }
+
+    /// Notes that the command which restored the volume has finished, so that repeating it is a new restore.
+    pub(super) fn finish_restore(&self) -> anyhow::Result<()> {
+        self.update(&|object| Ok(object.unfinished_since.map(|_| annotations(&json!({UNFINISHED_ANNOTATION: null})))))
     }
 }
 
-fn has_controller(pod: &Value) -> bool {
-    items(pod, "/metadata/ownerReferences").iter().any(|owner| owner["controller"] == true)
-}
-
-/// Returns the patch that points a volume at the directory of its transfer.
-fn commit(
-    volume: &Volume,
-    transfer: &Transfer,
+/// Returns the patch that points a volume at the directory of its transfer. `former` is the state of its present one.
+fn switch_patch(
+    object: &VolumeObject,
+    transaction: &str,
     target: &StorageNode,
     record: &str,
-    former: &VolumeState,
-    backup: Option<&str>,
-) -> anyhow::Result<Value> {
-    anyhow::ensure!(volume.transfer.as_ref() == Some(transfer), "another command has taken over the volume");
-
+    former: Option<&VolumeState>,
+) -> Option<Value> {
+    let (transfer, participation) = object.pending_in(transaction)?;
+    let mut participation = Participation { phase: Phase::Committed, ..participation.clone() };
+    if former.is_none() {
+        participation.retention.seconds = participation.retention.seconds.max(UNKNOWN_KEEP_SECONDS);
+    }
     // The directory of a lost volume may hold the only copy of newer data, so it is never deleted.
-    let obsolete = match &volume.source {
-        VolumeSource::Local(path) if former.exists => {
-            Some(json!(Location { node: manager(volume).to_owned(), path: path.clone() }).to_string())
-        }
-        _ => None,
-    };
-    let mut changes: Value = volume.uses.keys().map(|node| (use_annotation(node), Value::Null)).collect();
+    let obsolete = Location { node: object.node().to_owned(), path: object.path().to_owned() };
+    let obsolete = former.is_none_or(|former| former.exists).then(|| encode(&obsolete));
+
+    let mut changes: Value = object.volume.uses.keys().map(|node| (use_annotation(node), Value::Null)).collect();
     changes[use_annotation(&target.name)] = json!(record);
     changes[TRANSFER_ANNOTATION] = Value::Null;
+    changes[TRANSACTION_ANNOTATION] = json!(obsolete.as_ref().map(|_| encode(&participation)));
     changes[OBSOLETE_COPY_ANNOTATION] = json!(obsolete);
-    if let Some(backup) = backup {
-        changes[RESTORED_FROM_ANNOTATION] = json!(backup);
+    if transfer.kind == api::storage::TransferKind::Restore {
+        changes[RESTORED_FROM_ANNOTATION] = json!(participation.backup);
+        changes[UNFINISHED_ANNOTATION] = json!(participation.backup.as_ref().map(|_| now_seconds().to_string()));
     }
 
-    Ok(json!({
+    Some(json!({
         "metadata": {"labels": {NODE_LABEL: target.name}, "annotations": changes},
         "spec": {"local": {"path": transfer.to.path}, "nodeAffinity": host_affinity(&target.hostname)},
     }))

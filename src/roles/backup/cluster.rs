@@ -9,6 +9,7 @@ use api_client::{empty_request, json_request};
 use cli::{Client, CommandError};
 use http::header::{CONNECTION, UPGRADE};
 use http::{HeaderValue, Method};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 use volume_transfer::{Connection, PROTOCOLS, Session};
@@ -88,6 +89,25 @@ impl Cluster {
     pub(crate) fn send(&self, method: Method, path: &str, body: &Value) -> Result<Value, CommandError> {
         let content_type = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
         self.wait(self.client.json(json_request(method, path, content_type, body)?))
+    }
+
+    /// Lists objects as a type that has the fields which the caller needs.
+    pub(crate) fn list_as<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Vec<T>> {
+        serde_json::from_value(self.list(path)?.into()).with_context(|| format!("unexpected objects at {path}"))
+    }
+
+    /// Sends a `POST` request without the client's retries, which would hide a refusal with status 429 for minutes.
+    pub(crate) fn post_once(&self, path: &str, body: &Value) -> Result<Value, CommandError> {
+        let request = json_request(Method::POST, path, "application/json", body)?.map(Into::into);
+        self.wait(async {
+            let (head, body) = self.client.forward(request).await?.into_parts();
+            let body = serde_json::from_slice(&body.collect_bytes().await?).unwrap_or_default();
+            if head.status.is_success() {
+                Ok(body)
+            } else {
+                Err(CommandError::from_status(head.status.as_u16(), &body))
+            }
+        })
     }
 
     pub(crate) fn nodes(&self) -> Result<Vec<StorageNode>, CommandError> {

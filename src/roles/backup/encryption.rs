@@ -80,6 +80,47 @@ impl Passphrase {
     }
 }
 
+/// The key of one file.
+pub(crate) struct FileKey(pub(crate) [u8; 32]);
+
+impl FileKey {
+    /// Derives the key of a file from its header and its passphrase.
+    pub(super) fn derive(mut file: impl Read, passphrase: &Passphrase) -> io::Result<Self> {
+        let (iterations, salt) = read_header(&mut file)?;
+        Self::from_salt(passphrase, iterations, &salt)
+    }
+
+    fn from_salt(passphrase: &Passphrase, iterations: u32, salt: &[u8]) -> io::Result<Self> {
+        let iterations = NonZeroU32::new(iterations).filter(|iterations| iterations.get() <= ITERATIONS_MAX);
+        let iterations = iterations.ok_or_else(|| invalid("its header is damaged"))?;
+        let mut key = [0; 32];
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, salt, &passphrase.0, &mut key);
+        Ok(Self(key))
+    }
+
+    /// Copies a file that has this key to one with a passphrase.
+    pub(crate) fn reencrypt(&self, mut file: impl Read, passphrase: &Passphrase, out: impl Write) -> io::Result<()> {
+        read_header(&mut file)?;
+        let mut writer = EncryptingWriter::new(out, passphrase)?;
+        io::copy(&mut DecryptingReader::after_header(file, self)?, &mut writer)?;
+        writer.finish()
+    }
+}
+
+/// Returns the number of iterations and the salt of a file.
+fn read_header(source: &mut dyn Read) -> io::Result<(u32, [u8; SALT_BYTES])> {
+    if read_array::<{ MAGIC.len() }>(source)? != MAGIC {
+        return Err(invalid("it is not an encrypted backup"));
+    }
+    let [version] = read_array(source)?;
+    if version != VERSION {
+        return Err(invalid(&format!(
+            "its encryption has version {version}, and this release reads {VERSION}: use the release that created it"
+        )));
+    }
+    Ok((u32::from_be_bytes(read_array(source)?), read_array(source)?))
+}
+
 /// The key of one file, and the index of its next chunk.
 struct StreamCipher {
     key: LessSafeKey,
@@ -87,12 +128,8 @@ struct StreamCipher {
 }
 
 impl StreamCipher {
-    fn derive(passphrase: &Passphrase, iterations: u32, salt: &[u8]) -> io::Result<Self> {
-        let iterations = NonZeroU32::new(iterations).filter(|iterations| iterations.get() <= ITERATIONS_MAX);
-        let iterations = iterations.ok_or_else(|| invalid("its header is damaged"))?;
-        let mut key = [0; 32];
-        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, salt, &passphrase.0, &mut key);
-        let key = UnboundKey::new(&AES_256_GCM, &key).map_err(|_| io::Error::other("cannot create the cipher"))?;
+    fn new(key: &FileKey) -> io::Result<Self> {
+        let key = UnboundKey::new(&AES_256_GCM, &key.0).map_err(|_| io::Error::other("cannot create the cipher"))?;
         Ok(Self { key: LessSafeKey::new(key), index: 0 })
     }
 
@@ -132,7 +169,8 @@ impl<W: Write> EncryptingWriter<W> {
         SystemRandom::new().fill(&mut salt).map_err(|_| io::Error::other("cannot generate a random salt"))?;
         out.write_all(&[MAGIC, &[VERSION], &ITERATIONS.to_be_bytes(), &salt].concat())?;
 
-        let mut writer = Self { out, cipher: StreamCipher::derive(passphrase, ITERATIONS, &salt)?, chunk: Vec::new() };
+        let cipher = StreamCipher::new(&FileKey::from_salt(passphrase, ITERATIONS, &salt)?)?;
+        let mut writer = Self { out, cipher, chunk: Vec::new() };
         writer.write_chunk(false)?;
         Ok(writer)
     }
@@ -175,18 +213,12 @@ pub(super) struct DecryptingReader<R> {
 
 impl<R: Read> DecryptingReader<R> {
     pub(super) fn new(mut source: R, passphrase: &Passphrase) -> io::Result<Self> {
-        if read_array::<{ MAGIC.len() }>(&mut source)? != MAGIC {
-            return Err(invalid("it is not an encrypted backup"));
-        }
-        let [version] = read_array(&mut source)?;
-        if version != VERSION {
-            return Err(invalid(&format!(
-                "its encryption has version {version}, and this release reads {VERSION}: use the release that created it"
-            )));
-        }
+        let key = FileKey::derive(&mut source, passphrase)?;
+        Self::after_header(source, &key)
+    }
 
-        let iterations = u32::from_be_bytes(read_array(&mut source)?);
-        let mut cipher = StreamCipher::derive(passphrase, iterations, &read_array::<SALT_BYTES>(&mut source)?)?;
+    fn after_header(mut source: R, key: &FileKey) -> io::Result<Self> {
+        let mut cipher = StreamCipher::new(key)?;
         let first = cipher.open(read_array::<MAX_TAG_LEN>(&mut source)?.to_vec(), false);
         let first = first.ok_or_else(|| invalid("the passphrase is wrong, or the file's header is damaged"))?;
         Ok(Self { source, cipher, chunk: Cursor::new(first), has_last_chunk: false })

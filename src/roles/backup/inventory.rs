@@ -4,14 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use api::json::{items, text};
-use api::storage::{DIRECTORY_PROVISIONER, NODE_LABEL, UseRecord, Volume, claims_of_pod};
+use api::storage::{
+    Claim, DIRECTORY_PROVISIONER, NODE_LABEL, PROVISIONER_ANNOTATIONS, UseRecord, Volume, claims_of_pod,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use volume_transfer::{DockerVolume, VolumeId};
 
+use super::lineage::Lineage;
+
 /// Names of the files beside the volumes: the inventory, and the full backup of the control plane.
 pub(crate) const INVENTORY_FILE: &str = "volumes.json";
 pub(crate) const CLUSTER_FILE: &str = "cluster.bak";
+/// Name of the file with the key of [`CLUSTER_FILE`], which still opens it after the repository's passphrase has changed.
+pub(crate) const CLUSTER_KEY_FILE: &str = "cluster.key";
 /// Version of the inventory.
 const VERSION: u32 = 1;
 /// Annotation of a PVC, or label of a Docker volume, that leaves it out if it is `true`.
@@ -47,6 +53,20 @@ pub(crate) struct SavedVolume {
     pub(crate) node: String,
     pub(crate) definition: Definition,
     pub(crate) outcome: Outcome,
+    /// The same for all volumes that were captured together. Release 0.2.0 did not record it.
+    #[serde(default)]
+    pub(crate) group: Option<usize>,
+}
+
+/// The content of [`INVENTORY_FILE`].
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(crate) struct Inventory {
+    pub(crate) volumes: Vec<SavedVolume>,
+    #[serde(default)]
+    pub(crate) lineage: Lineage,
+    /// Whether the backup has [`CLUSTER_KEY_FILE`].
+    #[serde(default, rename = "hasClusterKey")]
+    pub(crate) has_cluster_key: bool,
 }
 
 impl SavedVolume {
@@ -57,6 +77,7 @@ impl SavedVolume {
             node: node.to_owned(),
             definition: Definition::Docker { name: volume.name, labels: volume.labels },
             outcome,
+            group: None,
         }
     }
 
@@ -91,18 +112,19 @@ pub(crate) fn check_pattern(pattern: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub(super) fn encode(volumes: &[SavedVolume]) -> Vec<u8> {
-    serde_json::json!({"version": VERSION, "volumes": volumes}).to_string().into_bytes()
+pub(super) fn encode(volumes: &[SavedVolume], lineage: &Lineage) -> Vec<u8> {
+    let file = serde_json::json!({"version": VERSION, "volumes": volumes, "lineage": lineage, "hasClusterKey": true});
+    file.to_string().into_bytes()
 }
 
-pub(crate) fn decode(file: &[u8]) -> anyhow::Result<Vec<SavedVolume>> {
-    let mut file: Value = serde_json::from_slice(file).context("invalid list of volumes")?;
+pub(crate) fn decode(file: &[u8]) -> anyhow::Result<Inventory> {
+    let file: Value = serde_json::from_slice(file).context("invalid list of volumes")?;
     let version = &file["version"];
     anyhow::ensure!(
         *version == VERSION,
         "the list of volumes has version {version}, and this release reads {VERSION}: use the release that created it"
     );
-    serde_json::from_value(file["volumes"].take()).context("invalid list of volumes")
+    serde_json::from_value(file).context("invalid list of volumes")
 }
 
 /// The decision on which volumes a backup takes.
@@ -128,27 +150,28 @@ impl Plan {
 
         for claim in claims {
             let name = claim_name(text(claim, "/metadata/namespace"), text(claim, "/metadata/name"));
-            let Some(object) = volumes.get(text(claim, "/spec/volumeName")).copied() else { continue };
-            let volume = Volume::of(object);
+            let decoded = Claim::of(claim);
             // Any user can name a volume in a PVC, and must not get its data through a restore.
-            if volume.claim.as_ref().is_none_or(|bound| bound.uid != text(claim, "/metadata/uid")) {
+            let object = volumes.get(decoded.volume.as_str()).copied().filter(|it| Volume::of(it).is_for(&decoded));
+            let volume = object.map(Volume::of);
+            // A PVC that has never been bound has no data.
+            if volume.is_none() && (!decoded.is_bind_completed || decoded.is_deleting) {
                 continue;
             }
 
-            match reason_to_skip(&name, claim, &volume, excluded) {
-                Some(reason) => self.skipped.push((name, reason)),
-                None => {
-                    let is_unused = !volume.uses.is_empty() && volume.uses.values().all(|it| *it == UseRecord::Never);
-                    let users = users.remove(&name).unwrap_or_default();
-                    let saved = SavedVolume {
-                        name,
-                        node: volume.labels[NODE_LABEL].as_str().unwrap_or_default().to_owned(),
-                        definition: Definition::Claim { claim: claim.clone(), volume: object.clone() },
-                        outcome: if is_unused { Outcome::Unused } else { Outcome::Saved },
-                    };
-                    self.volumes.push((saved, users));
-                }
+            if let Some(reason) = reason_to_skip(&name, claim, volume.as_ref(), excluded) {
+                self.skipped.push((name, reason));
+                continue;
             }
+            let node = volume.as_ref().and_then(|volume| volume.labels[NODE_LABEL].as_str()).unwrap_or_default();
+            let outcome = match volume.as_ref().map(|volume| &volume.uses) {
+                None => Outcome::Missed(format!("it has lost its PersistentVolume {}", decoded.volume)),
+                Some(uses) if !uses.is_empty() && uses.values().all(|it| *it == UseRecord::Never) => Outcome::Unused,
+                Some(_) => Outcome::Saved,
+            };
+            let definition = Definition::Claim { claim: claim.clone(), volume: object.cloned().unwrap_or_default() };
+            let users = users.remove(&name).unwrap_or_default();
+            self.volumes.push((SavedVolume { name, node: node.to_owned(), definition, outcome, group: None }, users));
         }
 
         let is_retained = |volume: &Volume| volume.provisioner == DIRECTORY_PROVISIONER && volume.phase == "Released";
@@ -176,27 +199,51 @@ impl Plan {
 
     /// Returns the volumes in groups that are captured together, such as the data and the log of one database.
     pub(super) fn into_groups(self) -> Vec<Vec<SavedVolume>> {
-        let mut groups: Vec<(Vec<SavedVolume>, BTreeSet<String>)> = Vec::new();
-        for (volume, mut users) in self.volumes {
-            let mut members = Vec::new();
-            let is_related = |(others, theirs): &mut (Vec<SavedVolume>, BTreeSet<String>)| {
-                others.iter().any(|other| other.node == volume.node) && !theirs.is_disjoint(&users)
-            };
-            for (others, theirs) in groups.extract_if(.., is_related).collect::<Vec<_>>() {
-                members.extend(others);
-                users.extend(theirs);
-            }
-            members.push(volume);
-            groups.push((members, users));
+        let mut groups = group_by_users(self.volumes);
+        for (number, group) in groups.iter_mut().enumerate() {
+            group.iter_mut().for_each(|volume| volume.group = Some(number));
         }
-        groups.into_iter().map(|(members, _)| members).collect()
+
+        // A pod whose volumes are on different nodes cannot run, and a volume without a PersistentVolume has no node.
+        let by_node = |group: Vec<SavedVolume>| {
+            let nodes: Vec<BTreeSet<String>> = group.iter().map(|volume| [volume.node.clone()].into()).collect();
+            group_by_users(group.into_iter().zip(nodes))
+        };
+        groups.into_iter().flat_map(by_node).collect()
     }
 }
 
-fn reason_to_skip(name: &str, claim: &Value, volume: &Volume, excluded: &[String]) -> Option<&'static str> {
+/// Puts items that have a user in common, directly or through other items, into one group. Their order is kept.
+pub(crate) fn group_by_users<T>(items: impl IntoIterator<Item = (T, BTreeSet<String>)>) -> Vec<Vec<T>> {
+    let (items, users): (Vec<T>, Vec<BTreeSet<String>>) = items.into_iter().unzip();
+    let mut positions: BTreeMap<&String, Vec<usize>> = BTreeMap::new();
+    for (position, user) in
+        users.iter().enumerate().flat_map(|(position, all)| all.iter().map(move |it| (position, it)))
+    {
+        positions.entry(user).or_default().push(position);
+    }
+
+    let mut items: Vec<Option<T>> = items.into_iter().map(Some).collect();
+    let mut groups = Vec::new();
+    for first in 0..items.len() {
+        let (mut members, mut pending) = (BTreeMap::new(), vec![first]);
+        while let Some(position) = pending.pop() {
+            members.extend(items[position].take().map(|item| (position, item)));
+            pending.extend(users[position].iter().filter_map(|user| positions.remove(user)).flatten());
+        }
+        groups.extend((!members.is_empty()).then(|| members.into_values().collect()));
+    }
+    groups
+}
+
+fn reason_to_skip(name: &str, claim: &Value, volume: Option<&Volume>, excluded: &[String]) -> Option<&'static str> {
+    // Without its volume, a PVC counts as a local-path one unless it names another provisioner.
+    let named = claim["metadata"]["annotations"][PROVISIONER_ANNOTATIONS[0]].as_str().unwrap_or(DIRECTORY_PROVISIONER);
+    let provisioner = volume.map_or(named, |volume| volume.provisioner.as_str());
+
     if claim["metadata"]["annotations"][EXCLUDE] == "true" || excluded.iter().any(|pattern| matches(pattern, name)) {
         Some("it is excluded")
-    } else if volume.provisioner != DIRECTORY_PROVISIONER {
+    } else if provisioner != DIRECTORY_PROVISIONER {
         Some("it is not a local-path volume")
     } else {
         let is_ephemeral = items(claim, "/metadata/ownerReferences").iter().any(|owner| owner["kind"] == "Pod");
@@ -217,7 +264,7 @@ mod tests {
 
     fn volume(name: &str, provisioner: &str) -> Value {
         let metadata = json!({"name": name, "labels": {NODE_LABEL: "a"}, "annotations": {PROVISIONED_BY: provisioner}});
-        json!({"metadata": metadata, "spec": {"claimRef": {"uid": name}}})
+        json!({"metadata": metadata, "spec": {"claimRef": {"namespace": "shop", "name": name, "uid": name}}})
     }
 
     fn pod(uid: &str, claims: [&str; 2]) -> Value {
@@ -241,6 +288,21 @@ mod tests {
         assert_eq!(plan.skipped, skipped.map(|(name, reason)| (name.to_owned(), reason)));
         let names = |group: Vec<SavedVolume>| group.into_iter().map(|it| it.name).collect::<Vec<_>>().join(" ");
         let groups: Vec<String> = plan.into_groups().into_iter().map(names).collect();
-        assert_eq!(groups, ["pvc/shop/alone", "pvc/shop/data pvc/shop/log pvc/shop/shared"]);
+        assert_eq!(groups, ["pvc/shop/data pvc/shop/log pvc/shop/shared", "pvc/shop/alone"]);
+    }
+
+    #[test]
+    fn a_bound_claim_without_its_volume_is_missed() {
+        let mut claims = [claim("deleted", "gone"), claim("taken", "data")];
+        claims.iter_mut().for_each(|it| it["metadata"]["annotations"] = json!({api::storage::BIND_COMPLETED: "yes"}));
+
+        let mut plan = Plan::default();
+        plan.add_claims(&claims, &[volume("data", DIRECTORY_PROVISIONER)], &[], &[]);
+
+        let outcomes: Vec<Outcome> = plan.volumes.into_iter().map(|(volume, _)| volume.outcome).collect();
+        assert_eq!(
+            outcomes,
+            ["gone", "data"].map(|it| Outcome::Missed(format!("it has lost its PersistentVolume {it}")))
+        );
     }
 }

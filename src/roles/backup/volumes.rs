@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 use volume_transfer::{DockerVolume, Session};
 
 use super::cluster::{Cluster, StorageNode};
-use super::encryption::Passphrase;
-use super::in_memory::InMemoryBackup;
-use super::inventory::{self, CLUSTER_FILE, Definition, INVENTORY_FILE, Outcome, Plan, SavedVolume};
+use super::encryption::{FileKey, Passphrase};
+use super::inventory::{self, CLUSTER_FILE, CLUSTER_KEY_FILE, Definition, INVENTORY_FILE, Outcome, Plan, SavedVolume};
+use super::lineage;
 use super::location::RepositoryLocation;
 
 /// A live pass that takes longer than this is repeated, so that fewer changes are left for the freeze.
@@ -44,10 +44,10 @@ impl VolumeBackup {
         // Both derive a key from the passphrase, which is slow by design.
         let (objects, repository) = std::thread::scope(|scope| {
             let opening = scope.spawn(|| Repository::open_or_create(storage, secret));
-            let objects = cluster.runtime.block_on(InMemoryBackup::download(&cluster.client, Some(&passphrase)));
+            let objects = lineage::download_objects(cluster, &passphrase, progress);
             (objects, opening.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         });
-        let (objects, mut repository) = (objects?, repository?);
+        let ((objects, lineage), mut repository) = (objects?, repository?);
 
         let nodes = cluster.nodes()?;
         let plan = self.plan(cluster, &nodes)?;
@@ -60,12 +60,14 @@ impl VolumeBackup {
         }
 
         let missed = missed_lines(&volumes);
-        let (file, inventory) = (File::open(objects.path())?, inventory::encode(&volumes));
+        let (file, inventory) = (File::open(objects.path())?, inventory::encode(&volumes, &lineage));
+        let key = FileKey::derive(File::open(objects.path())?, &passphrase)?.0;
         let files: Vec<(&str, u64, Box<dyn Read + Send>)> = vec![
             (CLUSTER_FILE, file.metadata()?.len(), Box::new(file)),
+            (CLUSTER_KEY_FILE, key.len() as u64, Box::new(Cursor::new(key))),
             (INVENTORY_FILE, inventory.len() as u64, Box::new(Cursor::new(inventory))),
         ];
-        let cluster_id = format!("{:032x}", objects.manifest.cluster);
+        let cluster_id = lineage::cluster_id(&objects.manifest);
         let id = writer.commit(&cluster_id, missed.len(), files)?;
 
         let name = format!("backup {id} in {}", repository.location());

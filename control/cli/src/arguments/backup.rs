@@ -42,6 +42,9 @@ pub struct Restore {
     /// ID of the backup in the repository [default: the newest]
     #[arg(long, value_name = "ID")]
     pub backup: Option<String>,
+    /// ID of the cluster to restore, if the repository has the backups of several
+    #[arg(long, value_name = "ID")]
+    pub from_cluster: Option<String>,
     /// Key file for encryption at rest; if it does not exist, it is created from a backup that includes keys
     #[arg(long, value_name = "FILE", env = "BIREME_KEY_FILE")]
     pub key_file: Option<PathBuf>,

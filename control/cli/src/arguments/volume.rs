@@ -1,6 +1,7 @@
 //! Arguments of `volume`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 
@@ -13,13 +14,24 @@ pub enum VolumeCommand {
     Backups(ListBackups),
     /// Restore volumes from a backup into a running cluster
     ///
-    /// Missing PVCs are created. A volume that has data is replaced only with --overwrite, which restarts its pods.
+    /// Missing PVCs are created. A volume that has data is replaced only with --overwrite, which restarts its pods. The
+    /// volumes of a workload change together, or not at all.
     Restore(RestoreVolumes),
+    /// List the data that restores have replaced, and that nodes still keep
+    Replaced(ListReplaced),
+    /// Put back the data that a restore has replaced
+    ///
+    /// The present data of the volumes is kept in turn, under a new ID.
+    Undo(UndoRestore),
+    /// Delete the data that a restore has replaced, before it expires
+    Confirm(ConfirmRestore),
     /// Move the volumes of PVCs to another node
     ///
     /// Their pods are stopped during the copy. If the command is interrupted, repeat it or run `bireme volume cancel`.
     Move(MoveVolume),
     /// End an interrupted move or restore, so that the pods of a PVC start again
+    ///
+    /// All volumes that change together keep their former data. If some have been switched already, the others follow.
     Cancel(CancelTransfer),
     /// Let the pods of a PVC start without the data that its volume has lost
     ///
@@ -66,12 +78,96 @@ pub struct RestoreVolumes {
     /// ID of the backup [default: the newest that has the volumes]
     #[arg(long, value_name = "ID")]
     pub backup: Option<String>,
+    /// Use the backups of the cluster with this ID [default: this cluster, or the only one in the repository]
+    #[arg(long, value_name = "ID")]
+    pub from_cluster: Option<String>,
+    /// Restore into this namespace, and leave the original one alone
+    #[arg(long, value_name = "NAMESPACE", conflicts_with = "all_namespaces")]
+    pub to_namespace: Option<String>,
+    /// Restore one volume under this name, and leave the original one alone
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["all", "all_namespaces"])]
+    pub to_name: Option<String>,
+    /// Print what would change, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
     /// Node for the volumes, or for those of one former node; can be repeated [default: their own node if it exists]
     #[arg(long, value_name = "[OLD=]NEW")]
     pub node: Vec<String>,
     /// Replace the files of volumes that have data
     #[arg(long)]
     pub overwrite: bool,
+    /// Options for the pods and the replaced data
+    #[command(flatten)]
+    pub replacement: Replacement,
+    /// Cluster
+    #[command(flatten)]
+    pub target: Target,
+    /// Context
+    #[command(flatten)]
+    pub context: KubeContext,
+}
+
+/// Options of the commands that replace the data of volumes.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Replacement {
+    /// Keep the replaced data for this long, so that `bireme volume undo` can put it back; 0 deletes it at once
+    #[arg(long, value_name = "DURATION", default_value = "72h", value_parser = retention_period)]
+    pub keep_replaced: Duration,
+    /// Delete the pods instead of evicting them, which ignores PodDisruptionBudgets
+    #[arg(long)]
+    pub disable_eviction: bool,
+}
+
+/// An invalid value of `--keep-replaced`.
+#[derive(Debug, thiserror::Error)]
+#[error("expected 0, or a duration from 1s to 8760h, such as 90m or 168h")]
+struct InvalidPeriod;
+
+fn retention_period(text: &str) -> Result<Duration, InvalidPeriod> {
+    let is_valid = |it: &Duration| it.is_zero() || (Duration::from_secs(1)..=Duration::from_hours(8760)).contains(it);
+    api::duration::parse(text).ok().and_then(|period| period.try_into().ok()).filter(is_valid).ok_or(InvalidPeriod)
+}
+
+/// Options of `volume replaced`.
+#[derive(Clone, Debug, Args)]
+pub struct ListReplaced {
+    /// Cluster
+    #[command(flatten)]
+    pub target: Target,
+    /// Context
+    #[command(flatten)]
+    pub context: KubeContext,
+}
+
+/// Options of `volume undo`.
+#[derive(Clone, Debug, Args)]
+pub struct UndoRestore {
+    /// ID of the replaced data, as the restore or `bireme volume replaced` prints it
+    pub id: String,
+    /// Continue although only some of the volumes that changed together have their former data
+    #[arg(long)]
+    pub partial: bool,
+    /// Options for the pods and the replaced data
+    #[command(flatten)]
+    pub replacement: Replacement,
+    /// Cluster
+    #[command(flatten)]
+    pub target: Target,
+    /// Context
+    #[command(flatten)]
+    pub context: KubeContext,
+}
+
+/// Options of `volume confirm`.
+#[derive(Clone, Debug, Args)]
+#[command(group(ArgGroup::new("selection").required(true).args(["ids", "all"])))]
+pub struct ConfirmRestore {
+    /// IDs of the replaced data, as the restore or `bireme volume replaced` prints them
+    #[arg(value_name = "ID")]
+    pub ids: Vec<String>,
+    /// Delete all replaced data of the cluster
+    #[arg(long, conflicts_with = "namespace")]
+    pub all: bool,
     /// Cluster
     #[command(flatten)]
     pub target: Target,
@@ -89,6 +185,9 @@ pub struct MoveVolume {
     /// Node to move them to
     #[arg(long, value_name = "NODE")]
     pub to: String,
+    /// Delete the pods instead of evicting them, which ignores PodDisruptionBudgets
+    #[arg(long)]
+    pub disable_eviction: bool,
     /// Cluster
     #[command(flatten)]
     pub target: Target,

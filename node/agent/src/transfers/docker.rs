@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
@@ -43,11 +43,12 @@ pub trait DockerVolumeStore: Debug + Send + Sync {
     /// Describes all containers for the node's endpoint, without anything that may hold a secret.
     fn container_summaries(&self) -> Vec<serde_json::Value>;
 
-    /// Creates a directory for the new files of a volume, if [`DockerVolumeStore::install`] would accept them now.
-    async fn stage(&self, name: &str, overwrite: bool) -> io::Result<PathBuf>;
+    /// Creates a directory for the new files of a volume, on the file system of the volumes.
+    async fn stage(&self, name: &str) -> io::Result<PathBuf>;
 
-    /// Creates a volume if necessary, and exchanges its directory with the staged one.
-    async fn install(&self, volume: &DockerVolume, staged: &Path, overwrite: bool) -> io::Result<()>;
+    /// Creates volumes if necessary, and exchanges the directory of each with the one beside it. After an error, none is
+    /// exchanged. Without `overwrite`, the volumes must be empty.
+    async fn install(&self, volumes: &[(DockerVolume, PathBuf)], overwrite: bool) -> io::Result<()>;
 }
 
 /// A handle to the engine, which starts after the agent.

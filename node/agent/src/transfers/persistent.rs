@@ -1,25 +1,22 @@
 //! The directories of provisioned volumes in a transfer.
 //!
-//! The node reads each PersistentVolume from the API itself, and fills or deletes only a directory that the volume's
+//! The node reads each PersistentVolume from the API itself, and renames or deletes only a directory that the volume's
 //! annotations name. So a command that is slow, or was replaced by another one, cannot touch the data in use.
 
-use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::{fs, io};
 
-use api::storage::{DIRECTORY_PROVISIONER, NODE_LABEL, TransferKind, UseRecord, Volume, VolumeSource};
-use file_io::file_tree::remove_tree;
-use volume_transfer::VolumeState;
+use api::storage::{DIRECTORY_PROVISIONER, NODE_LABEL, UseRecord, Volume, VolumeSource};
+use volume_transfer::{CopyState, Retention, TransferProgress, VolumeId, VolumeState};
 
+use super::copies::{self, CopyRecord, CopyRecords};
 use super::users::VolumeReference;
 use super::{Result, SessionError, mounts_dir};
 use crate::context::Context;
 use crate::steps::blocking;
 use crate::volumes::backing::Backing;
+use crate::volumes::identity::{Storage, next_record};
 use crate::volumes::mounts;
-
-/// Maximum time to wait for another session that fills a directory of the same volume.
-const LOCK_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The files of a volume. An image that holds them stays mounted until this is dropped, which blocks.
 #[derive(Debug)]
@@ -56,7 +53,7 @@ fn refused(volume: &str, why: &str) -> SessionError {
     SessionError::Refused(format!("PersistentVolume {volume} {why}"))
 }
 
-async fn provisioned(context: &Context, name: &str) -> Result<Volume> {
+pub(super) async fn provisioned(context: &Context, name: &str) -> Result<Volume> {
     let volume = context.cluster.volume(name).await?.ok_or_else(|| refused(name, "has been deleted"))?;
     let is_provisioned = volume.provisioner == DIRECTORY_PROVISIONER && matches!(volume.source, VolumeSource::Local(_));
     if is_provisioned { Ok(volume) } else { Err(refused(name, "is not a local-path volume")) }
@@ -73,6 +70,21 @@ pub(super) async fn find(context: &Context, name: &str) -> Result<(Backing, Volu
     let claim = volume.claim.map(|claim| (claim.namespace, claim.name));
     let reference = VolumeReference { path: backing.path.clone(), claim, docker_name: None };
     Ok((backing, reference))
+}
+
+/// Refuses to read volumes of one pod while a transaction may have switched only some of them.
+pub(super) async fn check_same_generation(context: &Context, volumes: &[VolumeId]) -> Result<()> {
+    let (mut pending, mut has_settled) = (None, false);
+    for volume in volumes.iter().filter(|_| volumes.len() > 1) {
+        let VolumeId::Persistent(name) = volume else { continue };
+        match provisioned(context, name).await?.transfer {
+            Some(_) => pending = Some(name),
+            None => has_settled = true,
+        }
+    }
+
+    let why = "is being moved or restored: finish that, or run `bireme volume cancel`";
+    pending.filter(|_| has_settled).map_or(Ok(()), |name| Err(refused(name, why)))
 }
 
 /// Returns the state of a volume's storage, without that of its users.
@@ -99,51 +111,103 @@ pub(super) async fn open(context: &Context, backing: Backing) -> Result<VolumeFi
     }
 }
 
-/// Runs work while no other session fills or deletes a directory of the volume.
-pub(super) async fn exclusively<T>(context: &Context, name: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
-    let guard = context.seam.timeout(LOCK_TIMEOUT, context.transfers.locks.lock(&name.to_owned())).await;
-    let _guard = guard.map_err(|_| refused(name, "is still being written by another command: stop that one"))?;
-    work.await
-}
-
-/// Creates the new directory of a volume's transfer. Returns its files, and the record that identifies it.
-pub(super) async fn create(context: &Context, name: &str, path: &str) -> Result<(VolumeFiles, UseRecord)> {
-    let (volume, node) = (provisioned(context, name).await?, &context.facts.name);
-    let transfer = volume.transfer.as_ref().filter(|transfer| (&transfer.to.node, &*transfer.to.path) == (node, path));
-    let kind = transfer.ok_or_else(|| refused(name, "is no longer being transferred by this command"))?.kind;
-
-    let path = PathBuf::from(path);
-    if path.parent() != Some(&context.volume_root.0) || !is_spare_directory(&volume, node, &path) || path.exists() {
-        return Err(refused(name, &format!("cannot get the directory {}", path.display())));
+/// Creates a directory for new files of a volume. Returns them, and the record that identifies the directory.
+pub(super) async fn create(
+    context: &Context,
+    volume: &Volume,
+    path: PathBuf,
+    is_restore: bool,
+) -> Result<(VolumeFiles, UseRecord)> {
+    let node = &context.facts.name;
+    if path.parent() != Some(&context.volume_root.0) || !is_spare_directory(volume, node, &path) || path.exists() {
+        return Err(refused(&volume.name, &format!("cannot get the directory {}", path.display())));
     }
 
-    let (backing, root) = (Backing::of(&volume, node)?.unused_at(path), context.volume_root.clone());
+    let (backing, root) = (Backing::of(volume, node)?.unused_at(path), context.volume_root.clone());
     let created = backing.clone();
     // A restore is also the way to continue on a disk that has replaced a lost one.
-    let record = blocking(move || match kind {
-        TransferKind::Move => created.open(&root),
-        TransferKind::Restore => created.put_to_use(None, &root),
-    });
+    let record = blocking(move || if is_restore { created.put_to_use(None, &root) } else { created.open(&root) });
     let record = record.await?;
     Ok((VolumeFiles::of(context, backing).await?, record))
 }
 
-/// Deletes the obsolete copy of a volume.
-pub(super) async fn discard(context: &Context, name: &str) -> Result<()> {
-    let (volume, node) = (provisioned(context, name).await?, &context.facts.name);
-    let Some(copy) = volume.obsolete_copy.as_ref().filter(|copy| copy.node == *node) else { return Ok(()) };
+/// Returns the path that a volume's transfer names on this node.
+pub(super) fn transfer_path(context: &Context, volume: &Volume) -> Result<PathBuf> {
+    let node = &context.facts.name;
+    let target = volume.transfer.as_ref().filter(|transfer| transfer.to.node == *node);
+    let path = target.map(|transfer| PathBuf::from(&transfer.to.path));
+    path.filter(|path| is_spare_directory(volume, node, path))
+        .ok_or_else(|| refused(&volume.name, "is no longer being transferred by this command"))
+}
 
-    let (path, root) = (PathBuf::from(&copy.path), context.volume_root.clone());
-    if !is_spare_directory(&volume, node, &path) {
-        return Err(refused(name, &format!("does not have the obsolete copy {}", path.display())));
-    }
-
+/// Returns the progress of a volume's transfer, which uses the copy with this ID.
+pub(super) async fn progress(context: &Context, name: &str, copy: &str) -> Result<TransferProgress> {
+    let path = transfer_path(context, &provisioned(context, name).await?)?;
+    let copy = CopyRecords::of(context).find_complete(copy, &VolumeId::Persistent(name.to_owned())).await?;
     blocking(move || {
-        let existed = path.exists();
-        let removed = remove_tree(&path).and_then(|()| if existed { root.forget_if_empty() } else { Ok(()) });
-        Ok(removed.map_err(|cause| io::Error::new(cause.kind(), format!("remove {}: {cause}", path.display())))?)
+        Ok(match copy {
+            _ if path.try_exists()? => TransferProgress::Active,
+            Some(_) => TransferProgress::Staged,
+            None => TransferProgress::Pending,
+        })
     })
     .await
+}
+
+/// Renames a copy to the path of its volume's transfer, unless that has been done. Returns the record that identifies it.
+pub(super) async fn activate(context: &Context, name: &str, copy: &str) -> Result<UseRecord> {
+    let (path, records) = (transfer_path(context, &provisioned(context, name).await?)?, CopyRecords::of(context));
+    let record = records.find_complete(copy, &VolumeId::Persistent(name.to_owned())).await?;
+
+    let (source, name) = (record.as_ref().map(CopyRecord::path), name.to_owned());
+    let found = blocking(move || {
+        if let Some(source) = source.filter(|_| !path.exists()) {
+            rename(&source, &path)?;
+        }
+        Storage::at(&path)?.ok_or_else(|| refused(&name, "has lost the copy that was staged for it"))
+    });
+    let found = found.await?;
+    if let Some(record) = record {
+        records.forget(&record).await?;
+    }
+    Ok(next_record(None, found))
+}
+
+/// Returns the obsolete copy that a volume has on this node.
+async fn obsolete_copy(context: &Context, name: &str) -> Result<Option<PathBuf>> {
+    let (volume, node) = (provisioned(context, name).await?, &context.facts.name);
+    match volume.obsolete_copy.as_ref().filter(|copy| copy.node == *node).map(|copy| PathBuf::from(&copy.path)) {
+        Some(path) if !is_spare_directory(&volume, node, &path) => {
+            Err(refused(name, &format!("does not have the obsolete copy {}", path.display())))
+        }
+        path => Ok(path),
+    }
+}
+
+/// Deletes the obsolete copy of a volume.
+pub(super) async fn discard(context: &Context, name: &str) -> Result<()> {
+    let Some(path) = obsolete_copy(context, name).await? else { return Ok(()) };
+    let root = context.volume_root.clone();
+    blocking(move || Ok(copies::remove_directory(&path, &root)?)).await
+}
+
+/// Keeps the obsolete copy of a volume as a replaced one.
+///
+/// It gets another name, so that a control plane from an older backup finds the volume lost instead of using outdated files.
+pub(super) async fn retain(context: &Context, name: &str, retention: Retention) -> Result<()> {
+    let Some(path) = obsolete_copy(context, name).await?.filter(|path| path.exists()) else { return Ok(()) };
+    let id = copies::new_id(context);
+    let kept = path.with_file_name(format!("{name}_{id}.replaced"));
+
+    let state = CopyState::Replaced(retention);
+    let record = CopyRecord::new(context, id, VolumeId::Persistent(name.to_owned()), &kept, state);
+    CopyRecords::of(context).save(&record).await?;
+    blocking(move || Ok(rename(&path, &kept)?)).await
+}
+
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    let renamed = fs::rename(from, to).and_then(|()| file_io::sync_parent(to));
+    renamed.map_err(|cause| io::Error::new(cause.kind(), format!("rename {}: {cause}", from.display())))
 }
 
 /// Whether a path on a node is named after a volume, and is not the directory that the volume uses.

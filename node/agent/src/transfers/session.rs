@@ -1,16 +1,18 @@
 //! Answers the requests of one connection.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use file_io::file_tree::remove_tree;
+use api::storage::TransferKind;
 use volume_transfer::{
-    CaptureReport, Connection, Destination, DockerVolume, Reply, Request, Source, Time, TransferError, VolumeId,
+    CaptureReport, Connection, CopyRequest, CopyState, Destination, DockerVolume, Reply, Request, Retention, Source,
+    Staging, Time, TransferError, VolumeId, VolumeState,
 };
 
+use super::copies::{self, CopyRecord, CopyRecords};
 use super::persistent::{self, VolumeFiles};
 use super::users::{self, VolumeReference};
-use super::{Result, SessionError, docker, freeze};
+use super::{Result, SessionError, docker, docker_copies, freeze, lock_volumes};
 use crate::context::Context;
 use crate::pods::Pods;
 use crate::steps::blocking;
@@ -83,16 +85,20 @@ impl Session<'_> {
             Request::Inspect(name) => self.inspect(&name).await?,
             Request::Open(volumes) => self.open(volumes).await?,
             Request::Capture => Reply::Captured(self.capture().await?),
-            Request::Receive(Destination::Persistent { name, path }) => {
-                persistent::exclusively(context, &name, self.receive_persistent(&name, &path)).await?
+            Request::Receive(Destination::Staged(staging)) => {
+                self.stage(staging).await?;
+                Reply::Received(String::new())
             }
+            Request::Receive(Destination::Persistent { name, path }) => self.receive_in_place(&name, &path).await?,
             Request::Receive(Destination::Docker { volume, overwrite }) => {
-                self.receive_docker(&volume, overwrite).await?
+                self.receive_docker(volume, overwrite).await?
             }
             Request::Discard(name) => {
-                persistent::exclusively(context, &name, persistent::discard(context, &name)).await?;
+                let _lock = lock_volumes(context, &[VolumeId::Persistent(name.clone())]).await?;
+                persistent::discard(context, &name).await?;
                 Reply::Done
             }
+            Request::Copies(request) => Box::pin(self.answer_about_copies(request)).await?,
             Request::Scan(volume) => return self.scan(volume).await,
             Request::List(volume) => {
                 return self.with_source(volume, |source, connection| source.send_listing(connection)).await;
@@ -102,6 +108,36 @@ impl Session<'_> {
             }
         };
         self.run(move |resources| resources.connection.send(&reply)).await
+    }
+
+    async fn answer_about_copies(&self, request: CopyRequest) -> Result<Reply> {
+        let (context, records) = (self.context, CopyRecords::of(self.context));
+        let lock = async |name: &str| lock_volumes(context, &[VolumeId::Persistent(name.to_owned())]).await;
+        match request {
+            CopyRequest::List => return Ok(Reply::Copies(records.list_existing().await?)),
+            CopyRequest::Inspect { volume, copy } => {
+                let _lock = lock(&volume).await?;
+                return Ok(Reply::Progress(persistent::progress(context, &volume, &copy).await?));
+            }
+            CopyRequest::InspectDocker(name) => return self.inspect_docker_volume(&name).await.map(Reply::State),
+            CopyRequest::Activate { volume, copy } => {
+                let _lock = lock(&volume).await?;
+                return Ok(Reply::Received(persistent::activate(context, &volume, &copy).await?.to_string()));
+            }
+            CopyRequest::Retain(volume, retention) => {
+                let _lock = lock(&volume).await?;
+                persistent::retain(context, &volume, retention).await?;
+            }
+            CopyRequest::Install { volumes, retention } => {
+                for (volume, _) in &volumes {
+                    self.check_docker_volume_is_unused(&volume.name).await?;
+                }
+                docker_copies::install(context, volumes, retention).await?;
+            }
+            CopyRequest::DeleteStaged(volume) => records.delete_staged(&volume).await?,
+            CopyRequest::DeleteReplaced(id) => records.delete_replaced(&id).await?,
+        }
+        Ok(Reply::Done)
     }
 
     async fn with_source(
@@ -125,6 +161,7 @@ impl Session<'_> {
             return Err(SessionError::Refused(format!("more than {OPEN_VOLUMES_MAX} volumes share their users")));
         }
 
+        persistent::check_same_generation(self.context, &volumes).await?;
         for volume in volumes {
             let (files, reference) = match volume {
                 VolumeId::Persistent(name) => {
@@ -183,39 +220,89 @@ impl Session<'_> {
         .await
     }
 
-    /// After a failure, the command deletes the directory as an obsolete copy.
-    async fn receive_persistent(&self, name: &str, path: &str) -> Result<Reply> {
-        let (files, record) = persistent::create(self.context, name, path).await?;
+    /// Receives a spare copy. An incomplete one is deleted.
+    async fn stage(&self, Staging { id, volume, is_restore }: Staging) -> Result<()> {
+        let (context, records) = (self.context, CopyRecords::of(self.context));
+        let _lock = lock_volumes(context, std::slice::from_ref(&volume)).await?;
+        if records.find(&id).await?.is_some() {
+            return Err(SessionError::Refused(format!("the copy {id} exists already")));
+        }
+
+        let path = match &volume {
+            VolumeId::Persistent(name) => context.volume_root.0.join(format!("{name}_{id}.staged")),
+            VolumeId::Docker(name) => {
+                self.check_docker_volume_is_unused(name).await?;
+                docker::store(context)?.stage(name).await?
+            }
+        };
+        let record = CopyRecord::new(context, id.clone(), volume.clone(), &path, CopyState::Incomplete);
+        records.save(&record).await?;
+
+        let filled = async {
+            let files = match &volume {
+                VolumeId::Persistent(name) => {
+                    let object = persistent::provisioned(context, name).await?;
+                    persistent::create(context, &object, path.clone(), is_restore).await?.0
+                }
+                VolumeId::Docker(_) => VolumeFiles::plain(path.clone()),
+            };
+            self.receive(files).await?;
+            records.save(&CopyRecord::new(context, id, volume.clone(), &path, CopyState::Staged)).await
+        };
+        let filled = filled.await;
+        if filled.is_err()
+            && let Err(error) = records.delete(&record).await
+        {
+            tracing::warn!(error = error.describe(), "cannot delete an incomplete copy of a volume; retrying later");
+        }
+        filled
+    }
+
+    /// Serves a command of release 0.2.0, which deletes the directory as an obsolete copy after a failure.
+    async fn receive_in_place(&self, name: &str, path: &str) -> Result<Reply> {
+        let _lock = lock_volumes(self.context, &[VolumeId::Persistent(name.to_owned())]).await?;
+        let volume = persistent::provisioned(self.context, name).await?;
+        if persistent::transfer_path(self.context, &volume)? != Path::new(path) {
+            return Err(SessionError::Refused(format!("another command has taken over PersistentVolume {name}")));
+        }
+
+        let is_restore = volume.transfer.as_ref().is_some_and(|transfer| transfer.kind == TransferKind::Restore);
+        let (files, record) = persistent::create(self.context, &volume, path.into(), is_restore).await?;
         self.receive(files).await?;
         Ok(Reply::Received(record.to_string()))
     }
 
-    async fn receive_docker(&self, volume: &DockerVolume, overwrite: bool) -> Result<Reply> {
-        let store = docker::store(self.context)?;
-        self.check_docker_volume_is_unused(&volume.name).await?;
-        let staged = store.stage(&volume.name, overwrite).await?;
+    /// Serves a command of release 0.2.0, which does not keep the replaced files.
+    async fn receive_docker(&self, volume: DockerVolume, overwrite: bool) -> Result<Reply> {
+        let (id, target) = (copies::new_id(self.context), VolumeId::Docker(volume.name.clone()));
+        self.stage(Staging { id: id.clone(), volume: target.clone(), is_restore: true }).await?;
 
-        let installed = async {
-            self.receive(VolumeFiles::plain(staged.clone())).await?;
-            self.check_docker_volume_is_unused(&volume.name).await?;
-            Ok::<_, SessionError>(store.install(volume, &staged, overwrite).await?)
-        };
-        let installed = installed.await;
-
-        // The directory now has either the former files, or an incomplete copy.
-        let removed = blocking(move || remove_tree(staged)).await;
-        installed.and(removed.map_err(Into::into)).map(|()| Reply::Received(String::new()))
+        let retention = overwrite.then(|| Retention { transaction: id.clone(), volumes: 1, seconds: 0 });
+        let install = CopyRequest::Install { volumes: vec![(volume, id)], retention };
+        let installed = Box::pin(self.answer_about_copies(install)).await;
+        let deleted = CopyRecords::of(self.context).delete_staged(&target).await;
+        installed.and(deleted).map(|()| Reply::Received(String::new()))
     }
 
-    /// Unlike the engine, this also sees the pods of services.
-    async fn check_docker_volume_is_unused(&self, name: &str) -> Result<()> {
-        // The engine reports a damaged volume when it is asked to replace it.
-        let Ok(Some(path)) = docker::store(self.context)?.directory(name).await else { return Ok(()) };
-        let reference = VolumeReference { path, claim: None, docker_name: Some(name.to_owned()) };
+    async fn inspect_docker_volume(&self, name: &str) -> Result<VolumeState> {
+        let Some((path, user)) = self.find_docker_volume(name).await? else { return Ok(VolumeState::default()) };
+        let has_data = blocking(move || std::fs::read_dir(path).map(|mut entries| entries.next().is_some())).await?;
+        Ok(VolumeState { exists: true, has_data, loss: None, is_in_use: user.is_some() })
+    }
 
-        match users::find(self.context, self.pods, &[reference]).await?.first() {
-            Some(user) => Err(SessionError::Refused(format!("{} uses the volume: stop it first", user.owner))),
-            None => Ok(()),
+    async fn check_docker_volume_is_unused(&self, name: &str) -> Result<()> {
+        match self.find_docker_volume(name).await? {
+            Some((_, Some(user))) => Err(SessionError::Refused(format!("{user} uses the volume: stop it first"))),
+            _ => Ok(()),
         }
+    }
+
+    /// Returns the directory of a volume, and one of its users. Unlike the engine, this also sees the pods of services.
+    async fn find_docker_volume(&self, name: &str) -> Result<Option<(PathBuf, Option<String>)>> {
+        // The engine reports a damaged volume when it is asked to replace it.
+        let Ok(Some(path)) = docker::store(self.context)?.directory(name).await else { return Ok(None) };
+        let reference = VolumeReference { path: path.clone(), claim: None, docker_name: Some(name.to_owned()) };
+        let users = users::find(self.context, self.pods, &[reference]).await?;
+        Ok(Some((path, users.into_iter().next().map(|user| user.owner))))
     }
 }

@@ -1,5 +1,6 @@
 //! The engine's part in backups and restores of its volumes.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use super::is_empty;
 use super::shared::EngineVolumes;
 use crate::containers::Phase;
 use crate::engine::Engine;
-use crate::error::{Error, Result, blocking};
+use crate::error::{Error, Result, blocking, log_failure};
 use crate::model::{Labels, VolumeSpec};
 use crate::spec;
 use crate::spec::volumes::Storage;
@@ -42,6 +43,17 @@ pub struct VolumeUser {
     pub volumes: Vec<String>,
     /// Whether it is paused.
     pub is_paused: bool,
+}
+
+/// New files for a volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VolumeReplacement {
+    /// Name of the volume.
+    pub name: String,
+    /// Its labels, if it has to be created.
+    pub labels: Labels,
+    /// The directory with the files.
+    pub copy: PathBuf,
 }
 
 impl EngineVolumes {
@@ -83,33 +95,36 @@ impl EngineVolumes {
         self.0.containers().iter().filter_map(user).collect()
     }
 
-    /// Creates a directory for the restored files of a volume. The engine's next start deletes it.
+    /// Creates a directory for the restored files of a volume. The caller deletes it.
     ///
     /// # Errors
-    /// The files of the volume may not be replaced.
-    pub async fn stage_restore(&self, name: &str, overwrite: bool) -> Result<PathBuf> {
+    /// The files of the volume are not the engine's.
+    pub async fn stage_restore(&self, name: &str) -> Result<PathBuf> {
         spec::check_name("volume", name)?;
         let (engine, name) = (Arc::clone(&self.0), name.to_owned());
         blocking(move || {
-            engine.check_replaceable(&name, overwrite)?;
-            let staged = engine.volume_files.scratch(&engine.new_id());
+            engine.check_replaceable(&name, true)?;
+            let staged = engine.volume_files.spare(&engine.new_id());
             private_directory(&staged).map_err(Error::system(format!("create {}", staged.display())))?;
             Ok(staged)
         })
         .await
     }
 
-    /// Creates a volume if necessary, and exchanges its directory with the staged one.
+    /// Creates volumes if necessary, and exchanges the directories of all with their copies, or of none.
     ///
     /// # Errors
-    /// The files of the volume may not be replaced, or a container runs with them.
-    pub async fn finish_restore(&self, name: &str, labels: Labels, staged: &Path, overwrite: bool) -> Result<()> {
+    /// The files of a volume may not be replaced, or a container runs with them.
+    pub async fn finish_restore(&self, volumes: Vec<VolumeReplacement>, overwrite: bool) -> Result<()> {
         let engine = Arc::clone(&self.0);
         let in_use = |id: &str| Error::Conflict(format!("container {id} uses the volume: stop it first"));
-        engine.check_volume_name_is_free(name).await?;
+        let list_users = || volumes.iter().flat_map(|it| engine.volume_users(&it.name)).collect::<BTreeSet<_>>();
+        for volume in &volumes {
+            engine.check_volume_name_is_free(&volume.name).await?;
+        }
 
-        // With their locks, the volume's containers cannot start during the exchange.
-        let (users, mut locks) = (engine.volume_users(name), Vec::new());
+        // With their locks, the containers of the volumes cannot start during the exchange.
+        let (users, mut locks) = (list_users(), Vec::new());
         for id in &users {
             let container = engine.container(id)?;
             locks.push(container.lock().await?);
@@ -118,23 +133,35 @@ impl EngineVolumes {
             }
         }
         let _volumes = self.0.volume_lock.lock().await;
-        if let Some(id) = engine.volume_users(name).iter().find(|id| !users.contains(id)) {
+        if let Some(id) = list_users().difference(&users).next() {
             return Err(in_use(id));
         }
 
-        let (spec, staged) = (VolumeSpec { name: name.to_owned(), labels, ..VolumeSpec::default() }, staged.to_owned());
         blocking(move || {
-            engine.check_replaceable(&spec.name, overwrite)?;
-            let data = engine.volume_source(&*engine.ensure_volume(spec, false)?);
+            volumes.iter().try_for_each(|volume| engine.check_replaceable(&volume.name, overwrite))?;
+            let mut pairs = Vec::new();
+            for VolumeReplacement { name, labels, copy } in volumes {
+                let spec = VolumeSpec { name, labels, ..VolumeSpec::default() };
+                pairs.push((copy, engine.volume_source(&*engine.ensure_volume(spec, false)?)));
+            }
 
-            let flags = if data.exists() { RenameFlags::RENAME_EXCHANGE } else { RenameFlags::RENAME_NOREPLACE };
-            let renamed = renameat2(AT_FDCWD, &staged, AT_FDCWD, &data, flags).map_err(Into::into);
-            renamed
-                .and_then(|()| file_io::sync_parent(&data))
-                .map_err(Error::system(format!("replace {}", data.display())))
+            for (position, (copy, data)) in pairs.iter().enumerate() {
+                exchange(copy, data).inspect_err(|_| {
+                    pairs[..position].iter().for_each(|(copy, data)| log_failure(exchange(data, copy)));
+                })?;
+            }
+            let mut paths = pairs.iter().flat_map(|(copy, data)| [copy, data]);
+            paths.try_for_each(|path| file_io::sync_parent(path)).map_err(Error::system("sync the volumes"))
         })
         .await
     }
+}
+
+/// Moves a directory to a path, and the one that was there, if any, in the other direction.
+fn exchange(from: &Path, to: &Path) -> Result<()> {
+    let flags = if to.exists() { RenameFlags::RENAME_EXCHANGE } else { RenameFlags::RENAME_NOREPLACE };
+    let renamed: std::io::Result<()> = renameat2(AT_FDCWD, from, AT_FDCWD, to, flags).map_err(Into::into);
+    renamed.map_err(Error::system(format!("replace {}", to.display())))
 }
 
 impl Engine {

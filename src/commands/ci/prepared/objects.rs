@@ -22,6 +22,7 @@ use crate::commands::ci::readiness::Readiness;
 use crate::commands::ci::report::Report;
 use crate::commands::ci::waiting::{self, Patience};
 use crate::commands::volume::objects::{PREREQUISITES, collection_path, is_obsolete, prepare};
+use crate::roles::backup::lineage;
 
 /// Built-in resources that describe the machines, addresses and keys of one cluster.
 const OF_ONE_CLUSTER: [&str; 9] = [
@@ -36,12 +37,13 @@ const OF_ONE_CLUSTER: [&str; 9] = [
     "volumeattachments",
 ];
 /// Namespaces and names of further such objects. An empty namespace stands for all.
-const NAMED_OF_ONE_CLUSTER: [(&str, &str); 6] = [
+const NAMED_OF_ONE_CLUSTER: [(&str, &str); 7] = [
     ("", "kube-root-ca.crt"),
     ("default", "kubernetes"),
     ("kube-public", "cluster-info"),
     ("kube-system", "extension-apiserver-authentication"),
     ("kube-system", "kube-dns"),
+    (lineage::NAMESPACE, lineage::NAME),
     (api::pod_cidr::NAMESPACE, api::pod_cidr::NAME),
 ];
 /// Labels of the objects that every server creates and maintains.
@@ -132,9 +134,7 @@ impl SavedObject {
         let is_of_one_cluster = matches!(resource, "configmaps" | "services" | "endpoints" | "endpointslices")
             && NAMED_OF_ONE_CLUSTER.iter().any(has_name);
         let is_built_in = BUILT_IN_LABELS.iter().any(|label| !metadata["labels"][label].is_null());
-        // A token's Secret is saved without its token.
-        let is_obsolete = is_obsolete(if resource == "secrets" { "" } else { resource }, &self.object);
-        !(is_recreated || is_of_one_cluster || is_built_in || is_obsolete)
+        !(is_recreated || is_of_one_cluster || is_built_in || is_obsolete(resource, &self.object))
     }
 
     /// Returns the object to create.
@@ -144,10 +144,6 @@ impl SavedObject {
         manifest["metadata"]["managedFields"] = self.object["metadata"]["managedFields"].clone();
 
         match self.built_in() {
-            "secrets" if manifest["type"] == "kubernetes.io/service-account-token" => {
-                manifest["data"] = Value::Null;
-                manifest["metadata"]["annotations"]["kubernetes.io/service-account.uid"] = "".into();
-            }
             "persistentvolumes" if manifest["spec"]["claimRef"].is_object() => {
                 manifest["spec"]["claimRef"]["uid"] = Value::Null;
             }

@@ -1,0 +1,170 @@
+//! Decides which volumes a restore takes from which backups, where they go, and which of them change together.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use backup_repository::Backup;
+use cli::arguments::RestoreVolumes;
+use volume_transfer::DockerVolume;
+
+use crate::commands::volume::catalog::Catalog;
+use crate::commands::volume::groups::{COMPOSE_PROJECT, Users};
+use crate::commands::volume::placement::Placement;
+use crate::commands::volume::selection::{self, Selected};
+use crate::commands::volume::warn;
+use crate::roles::backup::cluster::Cluster;
+use crate::roles::backup::inventory::{Definition, claim_name, group_by_users};
+
+/// The volume that gets the files.
+#[derive(Clone, Debug)]
+pub(super) enum Target {
+    Claim { namespace: String, name: String },
+    Docker { node: String, volume: DockerVolume },
+}
+
+/// A saved volume with its destination.
+#[derive(Clone, Debug)]
+pub(super) struct Item {
+    pub(super) saved: Selected,
+    pub(super) target: Target,
+}
+
+impl Item {
+    fn new(saved: Selected, options: &RestoreVolumes, placement: &Placement) -> anyhow::Result<Self> {
+        let rename = |name: &str| options.to_name.as_deref().unwrap_or(name).to_owned();
+        let target = match &saved.volume.definition {
+            Definition::Claim { claim, .. } => {
+                let claim = api::storage::Claim::of(claim);
+                let namespace = options.to_namespace.clone().unwrap_or(claim.namespace);
+                Target::Claim { namespace, name: rename(&claim.name) }
+            }
+            Definition::Docker { name, labels } => {
+                anyhow::ensure!(options.to_namespace.is_none(), "Docker volumes have no namespace: use --to-name");
+                let mut volume = DockerVolume { name: rename(name), labels: labels.clone(), ..DockerVolume::default() };
+                // `docker compose down --volumes` would delete a copy that has the project's label.
+                volume.labels.retain(|label, _| options.to_name.is_none() || label != COMPOSE_PROJECT);
+                // Without a suitable node, only this volume's workload fails later.
+                let node = placement.choose(&saved.volume.node, None, &saved.nodes, true);
+                Target::Docker { node: node.map_or(&saved.volume.node, |node| &node.name).clone(), volume }
+            }
+        };
+        Ok(Self { saved, target })
+    }
+
+    /// Returns the name of the destination, in the form that backups use.
+    pub(super) fn name(&self) -> String {
+        match &self.target {
+            Target::Claim { namespace, name } => claim_name(namespace, name),
+            Target::Docker { node, volume } => format!("docker/{node}/{}", volume.name),
+        }
+    }
+}
+
+/// Returns the volumes to restore, in groups that change together.
+pub(super) fn workloads(
+    options: &RestoreVolumes,
+    cluster: &Cluster,
+    placement: &Placement,
+    catalog: &mut Catalog,
+    backups: &[Backup],
+) -> anyhow::Result<Vec<Vec<Item>>> {
+    let selected = select(options, &cluster.client.namespace, catalog, backups)?;
+    anyhow::ensure!(options.to_name.is_none() || selected.len() == 1, "--to-name needs exactly one volume");
+    let items = selected.into_iter().map(|saved| Item::new(saved, options, placement));
+    let mut items = items.collect::<anyhow::Result<Vec<_>>>()?;
+
+    let mut sources = BTreeMap::new();
+    for item in &items {
+        if let Some(other) = sources.insert(item.name(), &item.saved.volume.name) {
+            anyhow::bail!(
+                "both {other} and {} would be restored to {}: use --node or --to-name",
+                item.saved.volume.name,
+                item.name()
+            );
+        }
+    }
+    let users = find_users(cluster, &items)?;
+    for (other, user) in users.left_out(&sources.keys().map(String::as_str).collect()) {
+        warn(&format!("{user} also uses {other}, which is not restored"));
+    }
+
+    // Volumes count as those of one pod if they are now, or were in the backups in which they were found.
+    let saved_groups = saved_groups(&items, catalog)?;
+    let keys_of = |item: &Item| {
+        &users.direct(&item.name()) | &saved_groups.get(&item.saved.volume.name).cloned().unwrap_or_default()
+    };
+    let captures: Vec<BTreeSet<String>> = items.iter().map(keys_of).collect();
+    for mut group in group_by_users(items.iter_mut().map(|item| &mut item.saved).zip(captures.clone())) {
+        selection::align(backups, &mut |backup| catalog.inventory(backup), &mut group)?;
+    }
+
+    let keys: Vec<BTreeSet<String>> =
+        items.iter().zip(captures).map(|(item, keys)| &keys | &users.all(&item.name())).collect();
+    Ok(group_by_users(items.into_iter().zip(keys)))
+}
+
+/// Returns, for each volume in the backups of these items, keys for the groups in which it was captured.
+fn saved_groups(items: &[Item], catalog: &mut Catalog) -> anyhow::Result<BTreeMap<String, BTreeSet<String>>> {
+    let backups: BTreeMap<&str, &Backup> =
+        items.iter().map(|it| (it.saved.backup.id.as_str(), &*it.saved.backup)).collect();
+    let mut keys: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (id, backup) in backups {
+        for volume in &catalog.inventory(backup)?.volumes {
+            keys.entry(volume.name.clone())
+                .or_default()
+                .extend(volume.group.map(|group| format!("capture {id}/{group}")));
+        }
+    }
+    Ok(keys)
+}
+
+fn select(
+    options: &RestoreVolumes,
+    namespace: &str,
+    catalog: &mut Catalog,
+    backups: &[Backup],
+) -> anyhow::Result<Vec<Selected>> {
+    let qualify = |name: &String| if name.contains('/') { name.clone() } else { claim_name(namespace, name) };
+    let patterns = match (options.all_namespaces, options.all) {
+        (true, _) => vec!["*".to_owned()],
+        (false, true) => vec![claim_name(namespace, "*")],
+        (false, false) => options.names.iter().map(qualify).collect(),
+    };
+
+    let mut selected = BTreeMap::new();
+    for pattern in patterns {
+        let found = selection::select(backups, &mut |backup| catalog.inventory(backup), &pattern)?;
+        let has_others = options.backup.is_none() && backups.len() < catalog.backups.len();
+        let others = if has_others { ", and --from-cluster ID chooses the backups of another cluster" } else { "" };
+        anyhow::ensure!(
+            !found.is_empty() || options.objects || options.all_namespaces,
+            "no backup has {pattern}: `bireme volume backups --backup ID` lists the volumes of one{others}"
+        );
+        selected.extend(found.into_iter().map(|found| (found.volume.name.clone(), found)));
+    }
+    Ok(selected.into_values().collect())
+}
+
+/// Finds the present users of the destinations.
+fn find_users(cluster: &Cluster, items: &[Item]) -> anyhow::Result<Users> {
+    let (mut users, mut nodes) = (Users::default(), BTreeSet::new());
+    let mut claims: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for item in items {
+        match &item.target {
+            Target::Claim { namespace, name } => claims.entry(namespace).or_default().push(name),
+            Target::Docker { node, volume } => {
+                users.add_docker_volume(node, volume);
+                nodes.insert(node);
+            }
+        }
+    }
+
+    for (namespace, claims) in claims {
+        users.add_namespace(cluster, namespace, &claims)?;
+    }
+    // A node that does not answer fails its volumes later.
+    for node in nodes.into_iter().filter_map(|node| cluster.node(node).ok().flatten()) {
+        let volumes = cluster.session(&node).ok().and_then(|session| session.docker_volumes().ok());
+        volumes.iter().flatten().for_each(|volume| users.add_docker_volume(&node.name, volume));
+    }
+    Ok(users)
+}

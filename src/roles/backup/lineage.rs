@@ -1,0 +1,90 @@
+//! The clusters whose backups count as a cluster's own: itself, and those from which it was restored.
+//!
+//! A restored control plane has a new ID. So each cluster adds its ID to a ConfigMap at its first backup with volumes, and a
+//! restore carries the ConfigMap over like any other object.
+
+use std::collections::BTreeMap;
+
+use api::meta::Timestamp;
+use cli::CommandError;
+use cli::progress::Progress;
+use http::Method;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use store::backup::Manifest;
+
+use super::cluster::Cluster;
+use super::encryption::Passphrase;
+use super::in_memory::InMemoryBackup;
+
+/// Namespace and name of the ConfigMap.
+pub(crate) const NAMESPACE: &str = "kube-system";
+pub(crate) const NAME: &str = "bireme-backup-lineage";
+
+/// The time of the first backup of each cluster, by its ID.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Lineage(pub(crate) BTreeMap<String, String>);
+
+fn config_maps() -> String {
+    format!("/api/v1/namespaces/{NAMESPACE}/configmaps")
+}
+
+impl Lineage {
+    fn read(cluster: &Cluster) -> Result<Self, CommandError> {
+        let mut object = cluster.find(&format!("{}/{NAME}", config_maps()))?.unwrap_or_default();
+        Ok(serde_json::from_value(object["data"].take()).unwrap_or_default())
+    }
+
+    fn write(&self, cluster: &Cluster) -> Result<(), CommandError> {
+        let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": NAME}, "data": self});
+        match cluster.send(Method::POST, &config_maps(), &object) {
+            Err(CommandError::Server { code: 409, .. }) => {
+                cluster.send(Method::PATCH, &format!("{}/{NAME}", config_maps()), &object).map(drop)
+            }
+            created => created.map(drop),
+        }
+    }
+
+    /// Returns the time of a cluster's first backup, if the cluster is in the lineage.
+    pub(crate) fn start(&self, cluster: &str) -> Option<Timestamp> {
+        self.0.get(cluster)?.parse().ok()
+    }
+}
+
+/// Returns the ID by which a repository knows the cluster of a backup.
+pub(super) fn cluster_id(manifest: &Manifest) -> String {
+    format!("{:032x}", manifest.cluster)
+}
+
+/// Returns the ID of a running cluster, followed by those of its ancestors with the nearest first.
+pub(crate) fn cluster_and_ancestors(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
+    let own = cluster_id(&cluster.runtime.block_on(InMemoryBackup::download(&cluster.client, None))?.manifest);
+    let lineage = Lineage::read(cluster)?;
+
+    let mut ancestors: Vec<String> = lineage.0.keys().filter(|id| **id != own).cloned().collect();
+    ancestors.sort_by_key(|id| std::cmp::Reverse(lineage.start(id)));
+    Ok([vec![own], ancestors].concat())
+}
+
+/// Downloads the objects of a cluster, which then include its own entry in the lineage.
+pub(super) fn download_objects(
+    cluster: &Cluster,
+    passphrase: &Passphrase,
+    progress: &Progress,
+) -> anyhow::Result<(InMemoryBackup, Lineage)> {
+    let download = || cluster.runtime.block_on(InMemoryBackup::download(&cluster.client, Some(passphrase)));
+    let (mut lineage, objects) = (Lineage::read(cluster)?, download()?);
+    let id = cluster_id(&objects.manifest);
+    if lineage.start(&id).is_some() {
+        return Ok((objects, lineage));
+    }
+
+    lineage.0.insert(id, seam::Seam::real().now().to_string());
+    if let Err(error) = lineage.write(cluster) {
+        // A cluster that refuses writes needs its backup most.
+        progress.print_line(&format!("warning: cannot write the ConfigMap {NAMESPACE}/{NAME}: {error}"));
+        return Ok((objects, lineage));
+    }
+    drop(objects);
+    Ok((download()?, lineage))
+}
