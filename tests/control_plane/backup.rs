@@ -1,6 +1,7 @@
 //! Backup of a cluster, and its restoration after the state is lost.
 
 mod bucket;
+mod model;
 mod rebuild;
 mod single_node;
 mod volumes;

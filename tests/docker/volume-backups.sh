@@ -54,7 +54,18 @@ END
     claim cache
     k annotate pvc cache backup.bireme.dev/exclude=true
     k create secret generic door --from-literal key=open
-    k create service clusterip web --tcp 80
+    k create service nodeport web --tcp 80
+    k create ingress web --rule 'shop.test/*=web:80'
+    k label namespace shop pod-security.kubernetes.io/enforce=baseline
+    k create quota pods --hard pods=5
+    k create rolebinding user --clusterrole edit --user user
+    k patch serviceaccount default -p '{"imagePullSecrets": [{"name": "registry"}], "automountServiceAccountToken": false}'
+    k apply -f - <<END
+{apiVersion: v1, kind: LimitRange, metadata: {name: limits}, spec: {limits: [{type: Container, default: {memory: 1Gi}}]}}
+---
+{apiVersion: v1, kind: Secret, type: kubernetes.io/service-account-token,
+ metadata: {name: token, annotations: {kubernetes.io/service-account.name: default}}}
+END
     workload app '' 'sleep 9999' data sized cache
     k exec app-0 -- sh -ec 'echo sized > /sized/file; cd /data; mkdir -p a/b empty; echo one > a/b/file; ln a/b/file link
         ln -s /etc outside; mkfifo pipe; chown 405:100 a/b; chmod 4750 link; chmod 3770 a; truncate -s 64M sparse
@@ -73,17 +84,31 @@ END
     restic restore latest --path /pvc/shop/data --tag "bireme-backup=$first" --target by-restic
     is "$(cat expected)" describe by-restic/pvc/shop/data
 
-    # Data is replaced only on request, and the old directory is deleted.
+    # Data is replaced only on request.
     k exec app-0 -- sh -c 'echo two > /data/link; echo later > /data/later'
     uid=$(k get pod app-0 -o 'jsonpath={.metadata.uid}') old=$(directory_of data)
     refused 'pvc/shop/data: the volume has data: pass --overwrite' restore data
     is "$uid" k get pod app-0 -o 'jsonpath={.metadata.uid}'
     refused 'no backup has pvc/shop/other' restore other
-    restore data --overwrite
+    has 'data would be replaced on node node, .*files: 0 added, 2 changed, 1 removed' restore data --overwrite --dry-run
+    k create pdb budget --selector app=app --min-available 1
+    eventually '^1$' k get pdb budget -o 'jsonpath={.status.currentHealthy}'
+    refused 'the PodDisruptionBudget budget does not allow stopping app-0' restore data --overwrite
+    is "$uid" k get pod app-0 -o 'jsonpath={.metadata.uid}'
+    restore data --overwrite --disable-eviction 2> log
+    has 'Pod shop/app-0 also uses pvc/shop/sized, which is not restored' cat log
+    k delete pdb budget
     eventually '^one$' k exec app-0 -- cat /data/link
     is "$(cat expected)" describe "$(directory_of data)"
     [ ! -e "$old" ]
     [ "$(du -k "$(directory_of data)/sparse" | cut -f1)" -lt 1000 ]
+
+    # The replaced data stays until the user confirms the restore.
+    read -r id _ _ _ _ kept < <(bireme volume replaced | tail -n 1)
+    is later cat "$kept/later"
+    bireme volume confirm "$id"
+    [ ! -e "$kept" ]
+    refused 'no replaced data has the ID' bireme volume undo "$id"
 
     # A lost volume fails the backup by name, and comes back from the backup before.
     rm -r "$(directory_of data)"
@@ -91,14 +116,27 @@ END
     has "from backup $first" restore data
     eventually '^one$' k exec app-0 -- cat /data/link
 
-    k delete namespace shop --timeout 3m
-    restore --all --objects --backup "$first"
+    # A rehearsal leaves the original alone, and takes none of its traffic.
+    uid=$(k get pod app-0 -o 'jsonpath={.metadata.uid}')
+    restore --all --objects --to-namespace rehearsal --backup "$first" > log
+    has 'skipping ingresses/web' cat log
+    is ClusterIP k get service web -n rehearsal -o 'jsonpath={.spec.type}'
+    eventually '^one$' k exec -n rehearsal app-0 -- cat /data/link
+    is "$uid" k get pod app-0 -o 'jsonpath={.metadata.uid}'
+
+    # The labels come back with the volumes, and the other restrictions before the workloads.
+    k delete namespace shop rehearsal --timeout 3m
+    restore --all --backup "$first"
+    is baseline k get namespace shop -o 'jsonpath={.metadata.labels.pod-security\.kubernetes\.io/enforce}'
+    restore --all --objects --backup "$first" > log
     is b3Blbg== k get secret door -o 'jsonpath={.data.key}'
     k get service web
-    # An excluded volume is not replaced by an empty one unless the user says so.
-    is Pending k get pvc cache -o 'jsonpath={.status.phase}'
-    k delete pvc cache
-    claim cache
+    version() { k get "$1" -o 'jsonpath={.metadata.resourceVersion}'; }
+    [ "$(version limitrange/limits)" -lt "$(version rolebinding/user)" ]
+    k get resourcequota pods
+    is 'registry false' k get serviceaccount default -o 'jsonpath={.imagePullSecrets[0].name} {.automountServiceAccountToken}'
+    eventually . k get secret token -o 'jsonpath={.data.token}'
+    has 'persistentvolumeclaims/cache gets a new, empty volume' cat log
     eventually '^sized$' k exec app-0 -- cat /sized/file
     is "$(cat expected)" describe "$(directory_of data)"
     refused 'No space left' k exec app-0 -- dd if=/dev/zero of=/sized/large bs=1M count=40
@@ -107,6 +145,11 @@ END
     back_up --keep 1
     [ "$(backups | wc -l)" = 2 ]
     has 'no errors were found' restic check
+
+    # The new passphrase of the repository also opens the objects of earlier backups.
+    echo 'another passphrase' > changed
+    restic key passwd --new-password-file changed
+    has 'restored [0-9]+ objects' bireme restore repository --passphrase-file changed --data-dir "$PWD/rebuilt"
 }
 
 restore_docker_volumes() {
@@ -134,8 +177,16 @@ restore_docker_volumes() {
 
     echo newer > "$(mountpoint_of files)/dump"
     refused 'docker/node/files: the volume has data' restore docker/node/files
+    restore docker/node/files --to-name rehearsal
+    is dumped cat "$(mountpoint_of rehearsal)/dump"
+    docker volume rm rehearsal
     restore docker/node/files --overwrite
     is dumped cat "$(mountpoint_of files)/dump"
+
+    # An undo keeps the data that it replaces in turn, until that expires.
+    bireme volume undo "$(bireme volume replaced | awk 'NR == 2 { print $1 }')" --keep-replaced 1s
+    is newer cat "$(mountpoint_of files)/dump"
+    eventually '^1$' sh -c 'bireme volume replaced | wc -l'
 
     docker run --detach --name failing --volume files:/files --label 'backup.bireme.dev/before=echo no dump; exit 3' \
         --label 'backup.bireme.dev/after=touch /files/after' box sleep 9999
@@ -159,6 +210,12 @@ capture_one_moment() {
     ahead=$(restic dump latest --path /pvc/default/first /pvc/default/first/z | wc -l)
     behind=$(restic dump latest --path /pvc/default/second /pvc/default/second/a | wc -l)
     [ "$behind" -ge "$before" ] && [ $((ahead - behind)) -ge 0 ] && [ $((ahead - behind)) -le 1 ] || fail "$before $ahead $behind"
+
+    # If one volume of a pod cannot be restored, the other one keeps its data too.
+    local directory; directory=$(directory_of first)
+    restic forget "$(restic snapshots --path /pvc/default/second --json | sed -E 's/.*"short_id":"([0-9a-f]+)".*/\1/')"
+    refused 'pvc/default/first, pvc/default/second: pvc/default/second: .* has missed it' restore first second --overwrite
+    is "$directory" directory_of first
 
     # A freeze that reaches its limit fails the volume, and the pod continues.
     k annotate pod writer-0 backup.bireme.dev/freeze=1ns

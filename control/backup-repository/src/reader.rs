@@ -60,6 +60,18 @@ impl Repository {
         Ok(())
     }
 
+    /// Lists the entries of a volume, without reading their content.
+    ///
+    /// # Errors
+    /// If the volume is missing or damaged.
+    pub fn list_volume(&mut self, backup: &Backup, name: &str) -> Result<Vec<volume_transfer::Entry>> {
+        let (index, snapshot) = (self.indexed()?, self.snapshot(backup, name)?);
+        let root = index.node_from_path(snapshot.tree, Path::new(name));
+        let nodes =
+            root.and_then(|root| index.ls(&root, &LsOptions::default())?.collect::<std::result::Result<Vec<_>, _>>());
+        Ok(self.check("read the backup", nodes)?.iter().filter_map(|(path, node)| node::to_entry(path, node)).collect())
+    }
+
     fn read_content(
         &self,
         index: &Indexed,

@@ -23,7 +23,7 @@ impl FileChanges {
             match present.remove(&*entry.path) {
                 None => changes.added += 1,
                 Some(it) if (&it.kind, it.size, it.modified) != (&entry.kind, entry.size, entry.modified) => {
-                    changes.changed += 1
+                    changes.changed += 1;
                 }
                 Some(_) => {}
             }

@@ -171,13 +171,15 @@ impl Transaction<'_> {
         })
     }
 
-    /// Deletes the copies that were staged before any volume had an annotation.
+    /// Cleans up what the annotations of this transaction do not cover, because it failed before it had set them.
     fn release_after_failure(&self) {
-        for member in &self.members {
-            let is_busy = member.volume.read().is_ok_and(|object| object.volume.transfer.is_some());
-            if !is_busy {
-                member.volume.delete_staged_copies_on(&member.target.name);
+        for Member { volume, target, .. } in &self.members {
+            let was_taken_over =
+                volume.read().is_ok_and(|it| it.participation.is_some_and(|it| it.phase == Phase::Aborted));
+            if was_taken_over && let Err(error) = resolve(volume, Intent::Cancel) {
+                warn(&format!("cannot release {}: {error:#}", volume.display_name()));
             }
+            volume.delete_staged_copies_on(&target.name);
         }
     }
 
