@@ -17,7 +17,7 @@ use cli::output;
 use cli::progress::{Progress, Step, format_bytes};
 use runtime_contract::privileges::Privileges;
 use tokio::runtime::Handle;
-use volume_transfer::{Chunk, Entry, Item, Kind, Session, Time, TransferError, VolumeId, VolumeState};
+use volume_transfer::{Entry, Item, Session, Time, VolumeId, VolumeState};
 
 pub(crate) use self::restore::restore;
 use self::transfer::ClaimVolume;
@@ -151,7 +151,7 @@ fn move_volume(
         }
         let from = cluster.session(&source)?;
         from.open(vec![VolumeId::Persistent(volume.name.clone())])?;
-        size = relay(&from, to, step)?;
+        size = volume_transfer::relay(&from, to, &|done, total| step.gauge().set_bytes(done, total))?;
         Ok(())
     })?;
     Ok(format!("{} from node {from}", format_bytes(size)))
@@ -161,30 +161,4 @@ fn move_volume(
 fn send_empty_volume(to: &Session) -> anyhow::Result<()> {
     let now = Time { seconds: seam::Seam::real().now().as_second(), nanoseconds: 0 };
     Ok(to.upload(&Item::Entry(Entry::empty_root(now)))?)
-}
-
-/// Passes the files of an open volume from one node to another. Returns their size.
-fn relay(from: &Session, to: &Session, step: &Step) -> volume_transfer::Result<u64> {
-    let listing = from.scan(0)?;
-    let files = (0..).zip(&listing).filter(|(_, entry)| entry.kind == Kind::File);
-    from.request_files(0, files.map(|(position, _)| position).collect())?;
-
-    let (gauge, total, mut done) = (step.gauge(), listing.iter().map(|entry| entry.size).sum(), 0);
-    for entry in listing {
-        let (mut has_content, path) = (entry.kind == Kind::File, entry.path().to_owned());
-        to.upload(&Item::Entry(entry))?;
-
-        while has_content {
-            match from.next_chunk()? {
-                Chunk::Data(data) => {
-                    done += data.len() as u64;
-                    gauge.set_bytes(done, total);
-                    to.upload(&Item::Data(data))?;
-                }
-                Chunk::End { is_intact: true } => has_content = false,
-                Chunk::End { is_intact: false } => return Err(TransferError::Changed(path)),
-            }
-        }
-    }
-    Ok(total)
 }

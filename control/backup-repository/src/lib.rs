@@ -9,7 +9,9 @@
 
 mod backend;
 mod error;
+mod holes;
 mod node;
+mod packs;
 mod reader;
 mod repository;
 mod retention;

@@ -55,7 +55,7 @@ pub(crate) fn from_entry(name: &OsStr, entry: &Entry, now: Timestamp) -> Node {
         gid: Some(entry.gid),
         inode: entry.inode,
         // The number can change at a reboot, which would change every tree.
-        device_id: if entry.kind == Kind::File && entry.links > 1 { entry.device } else { 0 },
+        device_id: if entry.kind != Kind::Directory && entry.links > 1 { entry.device } else { 0 },
         size: entry.size,
         links: entry.links,
         ..Metadata::default()

@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use rustic_core::{ReadSource, ReadSourceEntry, RusticResult};
 use volume_transfer::{Chunk, Entry, Session, TransferError};
 
+use crate::holes::{Hole, Holes};
 use crate::{ProgressCallback, node};
 
 /// The stream of requested files.
@@ -23,6 +24,8 @@ pub(crate) struct Stream {
     advanced: Condvar,
     progress: ProgressCallback,
     total: u64,
+    /// The length by which holes are shortened, as often as leaves at least that length.
+    hole_unit: u64,
 }
 
 #[derive(Default)]
@@ -32,20 +35,29 @@ struct StreamState {
     bytes: u64,
     is_broken: bool,
     error: Option<TransferError>,
+    holes: Holes,
 }
 
 impl Stream {
-    pub(crate) fn new(session: Session, is_strict: bool, progress: ProgressCallback, total: u64) -> Self {
-        Self { session, is_strict, state: Mutex::default(), advanced: Condvar::new(), progress, total }
+    pub(crate) fn new(
+        session: Session,
+        is_strict: bool,
+        progress: ProgressCallback,
+        total: u64,
+        hole_unit: u64,
+    ) -> Self {
+        Self { session, is_strict, state: Mutex::default(), advanced: Condvar::new(), progress, total, hole_unit }
     }
 
     fn state(&self) -> MutexGuard<'_, StreamState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the error that broke the stream. The archiver itself only logs it, and leaves the file out.
-    pub(crate) fn take_error(&self) -> volume_transfer::Result<()> {
-        self.state().error.take().map_or(Ok(()), Err)
+    /// Returns the holes that were shortened, or the error that broke the stream. The archiver itself only logs that, and
+    /// leaves the file out.
+    pub(crate) fn finish(&self) -> volume_transfer::Result<Holes> {
+        let mut state = self.state();
+        state.error.take().map_or_else(|| Ok(std::mem::take(&mut state.holes)), Err)
     }
 }
 
@@ -55,7 +67,13 @@ pub(crate) struct FileReader {
     /// Its position among the requested files.
     turn: usize,
     path: PathBuf,
+    /// The part of its listed size that the node has not sent yet.
+    remaining: u64,
+    /// Number of bytes that have been read.
+    offset: u64,
+    /// The next bytes: either data, or a number of zeros.
     buffered: Bytes,
+    zeros: u64,
     is_finished: bool,
 }
 
@@ -68,34 +86,61 @@ impl FileReader {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
 
-        match stream.session.next_chunk() {
-            Ok(Chunk::Data(data)) => {
-                state.bytes += data.len() as u64;
-                (stream.progress)(state.bytes, stream.total);
+        let length = match stream.session.next_chunk() {
+            Ok(Chunk::Data(data)) if data.len() as u64 <= self.remaining => {
                 self.buffered = data;
+                self.buffered.len() as u64
+            }
+            Ok(Chunk::Hole(length)) if length <= self.remaining => {
+                let omitted = (length / stream.hole_unit).saturating_sub(1) * stream.hole_unit;
+                self.zeros = length - omitted;
+                if omitted > 0 {
+                    let hole = Hole { stored: self.offset..self.offset + self.zeros, omitted };
+                    state.holes.entry(self.path.clone()).or_default().push(hole);
+                }
+                length
             }
             Ok(Chunk::End { is_intact }) if is_intact || !stream.is_strict => {
                 state.finished += 1;
                 self.is_finished = true;
                 stream.advanced.notify_all();
+                return Ok(());
             }
             other => {
-                state.error = Some(other.err().unwrap_or_else(|| TransferError::Changed(self.path.clone())));
+                state.error = Some(match other {
+                    Ok(Chunk::End { .. }) => TransferError::Changed(self.path.clone()),
+                    Ok(_) => TransferError::Protocol("a file exceeds its listed size"),
+                    Err(error) => error,
+                });
                 return Err(io::ErrorKind::BrokenPipe.into());
             }
-        }
+        };
+
+        self.remaining -= length;
+        state.bytes += length;
+        (stream.progress)(state.bytes, stream.total);
         Ok(())
     }
 }
 
 impl Read for FileReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.buffered.is_empty() && !self.is_finished {
+        while self.buffered.is_empty() && self.zeros == 0 && !self.is_finished {
             self.fill()?;
         }
-        let part = self.buffered.split_to(buffer.len().min(self.buffered.len()));
-        buffer[..part.len()].copy_from_slice(&part);
-        Ok(part.len())
+
+        let length = if self.zeros > 0 {
+            let length = buffer.len().min(usize::try_from(self.zeros).unwrap_or(usize::MAX));
+            buffer[..length].fill(0);
+            self.zeros -= length as u64;
+            length
+        } else {
+            let part = self.buffered.split_to(buffer.len().min(self.buffered.len()));
+            buffer[..part.len()].copy_from_slice(&part);
+            part.len()
+        };
+        self.offset += length as u64;
+        Ok(length)
     }
 }
 
@@ -155,7 +200,10 @@ pub(crate) fn with_readers(
             stream: Arc::clone(&stream),
             turn,
             path: entry.path().to_owned(),
+            remaining: entry.size,
+            offset: 0,
             buffered: Bytes::new(),
+            zeros: 0,
             is_finished: false,
         });
         (entry, reader)

@@ -1,5 +1,7 @@
 //! Backups of a directory that a thread serves like a node.
 
+mod sparse_files;
+
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, Cursor};

@@ -9,8 +9,9 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use rustic_core::repofile::{Node, SnapshotFile};
 use rustic_core::{BackupOptions, Id, LsOptions, ParentOptions, RusticResult, StringList};
-use volume_transfer::{Entry, Kind, Session, Time};
+use volume_transfer::{Entry, Kind, Session, Time, TransferError, total_size};
 
+use crate::holes::{self, VOLUME_TIB_MAX};
 use crate::repository::{self, BACKUP_TAG, CLUSTER, CLUSTER_TAG, Indexed, MISSED_TAG, PARTIAL_TAG};
 use crate::source::{Entries, Stream, with_readers};
 use crate::{ProgressCallback, Repository, RepositoryError, Result, node};
@@ -92,6 +93,10 @@ impl BackupWriter<'_> {
         pass: Pass,
         progress: ProgressCallback,
     ) -> Result<()> {
+        if total_size(&listing) > (VOLUME_TIB_MAX as u64) << 40 {
+            let what = "TiB in its files, including the holes of sparse files";
+            return Err(TransferError::TooLarge { limit: VOLUME_TIB_MAX, what }.into());
+        }
         // The index must include what an earlier pass has added.
         if volume.partial.last().and_then(|last| last.summary.as_ref()).is_some_and(|sum| sum.data_added > 0) {
             self.repository.forget_index();
@@ -110,12 +115,17 @@ impl BackupWriter<'_> {
         let entries = (0..).zip(listing).filter(|(_, entry)| is_included(entry));
         let entries: Vec<_> = entries.map(|(position, entry)| (is_requested(position, &entry), entry)).collect();
         let expected = Totals::of(entries.iter().map(|(_, entry)| entry), pass);
-        let stream = Arc::new(Stream::new(session.clone(), pass == Pass::Captured, progress, sizes.iter().sum()));
+        let (total, unit) = (sizes.iter().sum(), holes::unit(self.repository.open.config()));
+        let stream = Arc::new(Stream::new(session.clone(), pass == Pass::Captured, progress, total, unit));
 
         let entries = with_readers(entries, Arc::clone(&stream));
-        let archived = self.archive(&volume.name, entries, volume.parent.as_ref(), expected);
-        stream.take_error()?;
-        volume.partial.push(volume.parent.insert(archived?).clone());
+        let archived = self.archive(&volume.name, entries, volume.parent.as_ref(), Totals { bytes: None, ..expected });
+        let holes = stream.finish()?;
+        let snapshot = self.repository.add_holes(archived?, holes)?;
+        if !expected.are_reached_by(&snapshot) {
+            return Err(RepositoryError::Incomplete(volume.name.clone()));
+        }
+        volume.partial.push(volume.parent.insert(snapshot).clone());
         Ok(())
     }
 
@@ -182,11 +192,11 @@ impl BackupWriter<'_> {
         let snapshot = self.repository.indexed()?.archive(&options, &source, snapshot, &[root]);
         let snapshot = self.repository.check("store the files", snapshot)?;
 
-        let is_complete = snapshot.summary.as_ref().is_some_and(|summary| {
-            summary.total_files_processed == expected.files
-                && expected.bytes.is_none_or(|bytes| bytes == summary.total_bytes_processed)
-        });
-        if is_complete { Ok(snapshot) } else { Err(RepositoryError::Incomplete(name.to_owned())) }
+        if expected.are_reached_by(&snapshot) {
+            Ok(snapshot)
+        } else {
+            Err(RepositoryError::Incomplete(name.to_owned()))
+        }
     }
 
     /// Replaces partial snapshots with a copy of the last one that belongs to the backup.
@@ -220,6 +230,13 @@ impl Totals {
     fn of<'a>(entries: impl Iterator<Item = &'a Entry> + Clone, pass: Pass) -> Self {
         let files = entries.clone().filter(|entry| entry.kind != Kind::Directory).count() as u64;
         Self { files, bytes: (pass == Pass::Captured).then(|| entries.map(|entry| entry.size).sum()) }
+    }
+
+    fn are_reached_by(self, snapshot: &SnapshotFile) -> bool {
+        snapshot.summary.as_ref().is_some_and(|summary| {
+            summary.total_files_processed == self.files
+                && self.bytes.is_none_or(|bytes| bytes == summary.total_bytes_processed)
+        })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -21,6 +21,8 @@ pub struct Connection {
     reader: BufReader<UnixStream>,
     writer: BufWriter<UnixStream>,
     version: u32,
+    /// The time after which no message is received.
+    pub(crate) deadline: Option<Instant>,
 }
 
 impl Connection {
@@ -32,7 +34,12 @@ impl Connection {
         socket.set_read_timeout(Some(IDLE_TIMEOUT))?;
         socket.set_write_timeout(Some(IDLE_TIMEOUT))?;
         let reader = BufReader::with_capacity(CHUNK_SIZE, socket.try_clone()?);
-        Ok(Self { reader, writer: BufWriter::with_capacity(CHUNK_SIZE, socket), version: PROTOCOLS[0].0 })
+        Ok(Self {
+            reader,
+            writer: BufWriter::with_capacity(CHUNK_SIZE, socket),
+            version: PROTOCOLS[0].0,
+            deadline: None,
+        })
     }
 
     /// Sets the version of the protocol that both ends have agreed on.
@@ -82,6 +89,8 @@ impl Connection {
     /// # Errors
     /// If the connection ends, or the message is invalid.
     pub fn receive<T: DeserializeOwned>(&mut self) -> Result<T> {
+        self.apply_deadline().map_err(TransferError::Connection)?;
+
         let mut length = [0; 4];
         self.writer.flush().and_then(|()| self.reader.read_exact(&mut length)).map_err(TransferError::Connection)?;
         let length = u32::from_le_bytes(length);
@@ -92,6 +101,14 @@ impl Connection {
         let mut bytes = vec![0; length as usize];
         self.reader.read_exact(&mut bytes).map_err(TransferError::Connection)?;
         postcard::from_bytes(&bytes).map_err(|_| TransferError::Protocol("a message cannot be decoded"))
+    }
+
+    fn apply_deadline(&self) -> io::Result<()> {
+        match self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())) {
+            Some(Duration::ZERO) => Err(io::ErrorKind::TimedOut.into()),
+            Some(left) => self.reader.get_ref().set_read_timeout(Some(left.min(IDLE_TIMEOUT))),
+            None => Ok(()),
+        }
     }
 
     /// Whether the peer has sent something, or has closed the connection.

@@ -83,3 +83,9 @@ impl Entry {
         self.kind == other.kind && version(self) == version(other)
     }
 }
+
+/// Returns the size of all files of a listing, including their holes. Sparse files can reach the maximum of the type.
+#[must_use]
+pub fn total_size(listing: &[Entry]) -> u64 {
+    listing.iter().fold(0, |sum, entry| entry.size.saturating_add(sum))
+}

@@ -23,7 +23,7 @@ mod walk;
 mod tests;
 
 pub use connection::Connection;
-pub use entry::{Entry, Kind, Time};
+pub use entry::{Entry, Kind, Time, total_size};
 pub use error::{Result, TransferError};
 pub use protocol::{
     CHUNK_SIZE, CaptureReport, Chunk, Destination, DockerVolume, Item, PATH, PROTOCOLS, Reply, Request, VolumeId,

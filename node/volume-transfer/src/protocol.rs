@@ -12,6 +12,8 @@ use crate::Entry;
 pub const PATH: &str = "/volumes/transfer";
 /// The supported versions, the newest first, each with its value of the header `Upgrade`.
 pub const PROTOCOLS: [(u32, &str); 2] = [(2, "bireme-volume-transfer/2"), (1, "bireme-volume-transfer/1")];
+/// The first version that has [`Chunk::Hole`] and [`Item::Hole`].
+pub(crate) const HOLES_VERSION: u32 = 2;
 /// Maximum number of bytes of a file in one message.
 pub const CHUNK_SIZE: usize = 256 << 10;
 
@@ -132,6 +134,8 @@ pub enum Chunk {
         /// Whether the bytes are those of the listed version of the file.
         is_intact: bool,
     },
+    /// The next bytes are a hole of this length. Since version 2.
+    Hole(u64),
 }
 
 /// Part of a volume that a node receives.
@@ -143,4 +147,6 @@ pub enum Item {
     Data(Bytes),
     /// The volume is complete.
     End,
+    /// The next bytes of that file are this many zeros. Since version 2.
+    Hole(u64),
 }

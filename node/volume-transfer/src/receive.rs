@@ -5,19 +5,20 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{self, AtFlags, FileType, Gid, Mode, OFlags, Timespec, Timestamps, Uid, XattrFlags};
 
 use crate::error::failed;
-use crate::walk::DIRECTORY;
+use crate::walk::{DIRECTORY, descriptor_path};
 use crate::{Connection, Entry, Item, Kind, Result, TransferError};
 
-/// Size of the blocks that become holes if they contain only zeros.
-const HOLE_SIZE: usize = 64 << 10;
-static ZEROS: [u8; HOLE_SIZE] = [0; HOLE_SIZE];
+/// Range of the size of the blocks that become holes if they contain only zeros. Within it, the file system decides.
+const BLOCK_MIN: usize = 512;
+const BLOCK_MAX: usize = 4096;
+static ZEROS: [u8; BLOCK_MAX] = [0; BLOCK_MAX];
 
 const WRONG_SIZE: TransferError = TransferError::Protocol("a file does not have its listed size");
 
@@ -29,12 +30,14 @@ pub fn receive(connection: &mut Connection, directory: &Path) -> Result<()> {
     let root = fs::open(directory, DIRECTORY, Mode::empty()).map_err(failed("open", directory))?;
     // The caller has created the directory. A node without root cannot give files away.
     let sets_owners = fs::fstat(&root).map_err(failed("inspect", directory))?.st_uid == 0;
-    let mut writer = Writer { root, sets_owners, parents: Parents::default(), links: HashMap::new() };
+    let block_size = fs::fstatvfs(&root).map_err(failed("inspect", directory))?.f_bsize;
+    let block_size = block_size.clamp(BLOCK_MIN as u64, BLOCK_MAX as u64);
+    let mut writer = Writer { root, sets_owners, block_size, parents: Parents::default(), links: HashMap::new() };
 
     loop {
         match connection.receive()? {
             Item::Entry(entry) => writer.add(&entry, connection)?,
-            Item::Data(_) => return Err(WRONG_SIZE),
+            Item::Data(_) | Item::Hole(_) => return Err(WRONG_SIZE),
             Item::End => return writer.finish(),
         }
     }
@@ -88,9 +91,10 @@ impl Parents {
 struct Writer {
     root: OwnedFd,
     sets_owners: bool,
+    block_size: u64,
     parents: Parents,
-    /// The first path of each file with several links, by its device and inode at the source.
-    links: HashMap<(u64, u64), PathBuf>,
+    /// The type and first path of each file with several links, by its device and inode at the source.
+    links: HashMap<(u64, u64), (Kind, PathBuf)>,
 }
 
 impl Writer {
@@ -98,6 +102,15 @@ impl Writer {
         self.parents.enter(entry)?.iter().try_for_each(|directory| self.finish_directory(directory))?;
 
         let (root, path) = (&self.root, entry.path());
+        if entry.links > 1 && entry.kind != Kind::Directory {
+            let identity = (entry.device, entry.inode);
+            if let Some((_, first)) = self.links.get(&identity).filter(|(kind, _)| *kind == entry.kind) {
+                fs::linkat(root, first, root, path, AtFlags::empty()).map_err(failed("link", path))?;
+                return receive_content(entry, connection, |_, _| Ok(()));
+            }
+            self.links.insert(identity, (entry.kind.clone(), path.to_owned()));
+        }
+
         let node = |kind, device| fs::mknodat(root, path, kind, Mode::empty(), device);
         let created = match &entry.kind {
             Kind::File => return self.add_file(entry, connection),
@@ -112,22 +125,13 @@ impl Writer {
         self.set_metadata(entry, None)
     }
 
-    fn add_file(&mut self, entry: &Entry, connection: &mut Connection) -> Result<()> {
-        let (path, identity) = (entry.path(), (entry.device, entry.inode));
-        if let Some(first) = self.links.get(&identity).filter(|_| entry.links > 1) {
-            fs::linkat(&self.root, first, &self.root, path, AtFlags::empty()).map_err(failed("link", path))?;
-            return receive_content(entry, connection, |_, _| Ok(()));
-        }
-
+    fn add_file(&self, entry: &Entry, connection: &mut Connection) -> Result<()> {
+        let path = entry.path();
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let file = fs::openat(&self.root, path, flags, Mode::RUSR | Mode::WUSR).map_err(failed("create", path))?;
         let file = File::from(file);
-        receive_content(entry, connection, |data, offset| write_sparsely(&file, data, offset))?;
+        receive_content(entry, connection, |data, offset| write_sparsely(&file, data, offset, self.block_size))?;
         file.set_len(entry.size).map_err(failed("write", path))?;
-
-        if entry.links > 1 {
-            self.links.insert(identity, path.to_owned());
-        }
         self.set_metadata(entry, Some(&file.into()))
     }
 
@@ -146,10 +150,14 @@ impl Writer {
                 .map_err(failed("set the owner of", path))?;
         }
 
-        if let Some(open) = open {
-            for (name, value) in &entry.attributes {
-                fs::fsetxattr(open, name, value, XattrFlags::empty()).map_err(failed("set an attribute of", path))?;
-            }
+        for (name, value) in &entry.attributes {
+            let set = match open {
+                Some(open) => fs::fsetxattr(open, name, value, XattrFlags::empty()),
+                // Links, pipes and devices cannot be opened for this. The descriptor's path leads to the link itself.
+                None => fs::openat(root, path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
+                    .and_then(|file| fs::setxattr(descriptor_path(file.as_fd()), name, value, XattrFlags::empty())),
+            };
+            set.map_err(failed("set an attribute of", path))?;
         }
 
         let time = Timespec { tv_sec: entry.modified.seconds, tv_nsec: entry.modified.nanoseconds.into() };
@@ -186,15 +194,25 @@ fn receive_content(
                 write(&data, offset).map_err(failed("write", entry.path()))?;
                 offset += data.len() as u64;
             }
+            Item::Hole(length) if length <= entry.size - offset => offset += length,
             _ => return Err(WRONG_SIZE),
         }
     }
     Ok(())
 }
 
-/// Skips blocks of zeros, so that a sparse file takes no more space than it did.
-fn write_sparsely(file: &File, data: &[u8], offset: u64) -> std::io::Result<()> {
-    let blocks = (offset..).step_by(HOLE_SIZE).zip(data.chunks(HOLE_SIZE));
-    let mut blocks = blocks.filter(|(_, block)| **block != ZEROS[..block.len()]);
-    blocks.try_for_each(|(offset, block)| file.write_all_at(block, offset))
+/// Skips the blocks that have only zeros, so that a sparse file takes no more space than it did.
+fn write_sparsely(file: &File, data: &[u8], offset: u64, block_size: u64) -> std::io::Result<()> {
+    // Adjacent blocks with data are written together, starting at `unwritten`.
+    let (mut unwritten, mut start) = (0, 0);
+    while start < data.len() {
+        let to_boundary = block_size - (offset + start as u64) % block_size;
+        let end = data.len().min(start + usize::try_from(to_boundary).unwrap_or(BLOCK_MAX));
+        if data[start..end] == ZEROS[..end - start] {
+            file.write_all_at(&data[unwritten..start], offset + unwritten as u64)?;
+            unwritten = end;
+        }
+        start = end;
+    }
+    file.write_all_at(&data[unwritten..], offset + unwritten as u64)
 }

@@ -1,6 +1,7 @@
 //! The client's side of the protocol.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use crate::walk::ENTRIES_MAX;
 use crate::{
@@ -28,6 +29,11 @@ impl Session {
     #[must_use]
     pub fn version(&self) -> u32 {
         self.connection().version()
+    }
+
+    /// Makes all calls fail from this time on, including one that is waiting for the node then.
+    pub fn set_deadline(&self, deadline: Instant) {
+        self.connection().deadline = Some(deadline);
     }
 
     fn connection(&self) -> MutexGuard<'_, Connection> {

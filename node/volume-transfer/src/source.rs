@@ -5,15 +5,17 @@
 //! All others go to a [`Spool`], from which the client reads them after the containers have resumed.
 
 use std::collections::{HashMap, HashSet};
-use std::io::Read;
+use std::fs::File;
 use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
 use rustix::fs::{self, Mode, OFlags};
 
 use crate::error::failed;
-use crate::spool::Spool;
+use crate::protocol::HOLES_VERSION;
+use crate::spool::{Spool, next_data};
 use crate::{CHUNK_SIZE, Chunk, Connection, Entry, Kind, Reply, Result, Time, TransferError, walk};
 
 /// Age in seconds below which a file is volatile. It exceeds the coarsest resolution of timestamps, which is one second.
@@ -146,9 +148,7 @@ impl Source {
             let entry = entry.ok_or(TransferError::Protocol("the listing has no such file"))?;
 
             let is_intact = match self.current.spool.as_ref().zip(self.current.offsets.get(&position)) {
-                Some((spool, offset)) => {
-                    send_content(spool.at(*offset).map_err(failed("read", entry.path()))?, entry, connection)?
-                }
+                Some((spool, offset)) => send_content(spool.file(), *offset, entry, connection)?,
                 None => self.send_live_file(entry, connection)?,
             };
             if !is_intact {
@@ -166,24 +166,38 @@ impl Source {
             return Ok(false);
         };
 
-        let is_complete = send_content(&file, entry, connection)?;
+        let is_complete = send_content(&file, 0, entry, connection)?;
         Ok(is_complete && walk::describe(file.as_fd()).map_err(failed("inspect", path))?.is_same_version(entry))
     }
 }
 
-/// Sends as many bytes as the entry has. Returns false if the file ends earlier.
-fn send_content(mut file: impl Read, entry: &Entry, connection: &mut Connection) -> Result<bool> {
-    let mut remaining = entry.size;
-    while remaining > 0 {
-        let mut chunk = vec![0; usize::try_from(remaining).map_or(CHUNK_SIZE, |length| length.min(CHUNK_SIZE))];
-        let length = file.read(&mut chunk).map_err(failed("read", entry.path()))?;
-        if length == 0 {
-            return Ok(false);
+/// Sends as many bytes as the entry has, from the offset `start` of a file. Returns false if its data ends earlier.
+fn send_content(file: &File, start: u64, entry: &Entry, connection: &mut Connection) -> Result<bool> {
+    let failed = failed("read", entry.path());
+    let (mut position, end) = (start, start + entry.size);
+
+    while position < end {
+        let (data_start, data_end) = if connection.version() >= HOLES_VERSION {
+            next_data(file, position, end).map_err(&failed)?.unwrap_or((end, end))
+        } else {
+            (position, end)
+        };
+        if data_start > position {
+            connection.send(&Reply::Chunk(Chunk::Hole(data_start - position)))?;
+            position = data_start;
         }
 
-        chunk.truncate(length);
-        remaining -= length as u64;
-        connection.send(&Reply::Chunk(Chunk::Data(chunk.into())))?;
+        while position < data_end {
+            let mut chunk = vec![0; usize::try_from(data_end - position).map_or(CHUNK_SIZE, |it| it.min(CHUNK_SIZE))];
+            let length = file.read_at(&mut chunk, position).map_err(&failed)?;
+            if length == 0 {
+                return Ok(false);
+            }
+
+            chunk.truncate(length);
+            position += length as u64;
+            connection.send(&Reply::Chunk(Chunk::Data(chunk.into())))?;
+        }
     }
     Ok(true)
 }

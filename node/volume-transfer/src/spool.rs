@@ -61,14 +61,13 @@ impl Spool {
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
-    /// Returns the spool's file, positioned at an offset.
-    pub(crate) fn at(&self, offset: u64) -> io::Result<&File> {
-        (&self.file).seek(SeekFrom::Start(offset)).map(|_| &self.file)
+    pub(crate) fn file(&self) -> &File {
+        &self.file
     }
 }
 
 /// Returns the start and end of the next part between `position` and `size` that is not a hole.
-fn next_data(file: &File, position: u64, size: u64) -> io::Result<Option<(u64, u64)>> {
+pub(crate) fn next_data(file: &File, position: u64, size: u64) -> io::Result<Option<(u64, u64)>> {
     let range = fs::seek(file, fs::SeekFrom::Data(position))
         .and_then(|start| Ok((start, fs::seek(file, fs::SeekFrom::Hole(start))?.min(size))));
     match range {

@@ -45,9 +45,10 @@ impl Volume {
     }
 }
 
-/// Returns the current listing of a source, with the content of each file and whether it was intact.
-fn read_all(source: &mut Source) -> Vec<(Entry, Vec<u8>, bool)> {
-    let (client, mut node) = pair();
+/// Runs a client while a thread serves the current listing of a source, in a version of the protocol.
+fn with_session<T>(source: &mut Source, version: u32, run: impl FnOnce(Session) -> T) -> T {
+    let (client, node) = pair();
+    let mut node = node.with_version(version);
     thread::scope(|scope| {
         scope.spawn(move || {
             while let Ok(request) = node.receive() {
@@ -57,8 +58,14 @@ fn read_all(source: &mut Source) -> Vec<(Entry, Vec<u8>, bool)> {
                 }
             }
         });
+        run(Session::new(client))
+    })
+}
 
-        let session = Session::new(client);
+/// Returns the current listing of a source, with the content of each file and whether it was intact. It reads like a
+/// command of version 1, which knows no holes.
+fn read_all(source: &mut Source) -> Vec<(Entry, Vec<u8>, bool)> {
+    with_session(source, 1, |session| {
         let read = |(position, entry): (u32, Entry)| {
             let mut content = Vec::new();
             if entry.kind != Kind::File {
@@ -69,6 +76,7 @@ fn read_all(source: &mut Source) -> Vec<(Entry, Vec<u8>, bool)> {
                 match session.next_chunk().unwrap() {
                     Chunk::Data(data) => content.extend(data),
                     Chunk::End { is_intact } => return (entry, content, is_intact),
+                    Chunk::Hole(_) => panic!("version 1 has no holes"),
                 }
             }
         };
@@ -128,6 +136,88 @@ fn a_copy_has_the_content_and_metadata_of_the_original() {
     assert!(copy.into_iter().map(comparable).eq(original.into_iter().map(comparable)));
     assert_eq!(fs::read(to.path.join("sparse")).unwrap(), fs::read(from.path.join("sparse")).unwrap());
     assert!(fs::metadata(to.path.join("sparse")).unwrap().blocks() < 1000);
+}
+
+fn relay_to(source: &mut Source, directory: &Path) {
+    let (client, mut node) = pair();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            receive(&mut node, directory).and_then(|()| node.send(&Reply::Received(String::new()))).unwrap();
+        });
+        let to = Session::new(client);
+        with_session(source, 2, |from| relay(&from, &to, &|_, _| ())).unwrap();
+        to.finish_upload().unwrap();
+    });
+}
+
+#[test]
+fn holes_are_not_read_and_stay_as_small_as_a_block() {
+    const SIZE: u64 = 1 << 40;
+    let from = Volume::new();
+    let offsets = (0..100).map(|block| block * (64 << 10) + 5000).chain([SIZE / 2]);
+    let image = File::create(from.path.join("image")).unwrap();
+    // These zeros are sent as data.
+    image.write_all_at(&vec![0; 100 * (64 << 10)], 0).and_then(|()| image.set_len(SIZE)).unwrap();
+    offsets.clone().for_each(|offset| image.write_all_at(b"data", offset).unwrap());
+    from.write("before", "the first file of the spool");
+
+    for now in [LATER, Time::default()] {
+        let (mut source, to) = (from.scanned(now), Volume::new());
+        capture(&mut source);
+        relay_to(&mut source, &to.path);
+
+        let copy = File::open(to.path.join("image")).unwrap();
+        for offset in offsets.clone() {
+            let mut found = [1; 6];
+            copy.read_exact_at(&mut found, offset - 1).unwrap();
+            assert_eq!(&found, b"\0data\0");
+        }
+        let metadata = copy.metadata().unwrap();
+        assert_eq!(metadata.len(), SIZE);
+        assert!(metadata.blocks() * 512 < 2 * 101 * 4096, "{metadata:?}");
+    }
+}
+
+#[test]
+fn special_files_keep_their_attributes_and_hard_links() {
+    use rustix::fs::{CWD, FileType, Mode, XattrFlags, lsetxattr, mknodat};
+    // Version 2, and the permissions of the owner, user 405, the group, the mask and others.
+    let entries = [[1, 6, 0, 0], [2, 4, 405, 0], [4, 0, 0, 0], [0x10, 4, 0, 0], [0x20, 0, 0, 0]];
+    let acl: Vec<u8> = [2, 0].into_iter().chain(entries.concat()).flat_map(u16::to_le_bytes).collect();
+
+    let (from, to) = (Volume::new(), Volume::new());
+    mknodat(CWD, from.path.join("pipe"), FileType::Fifo, Mode::RUSR, 0).unwrap();
+    lsetxattr(from.path.join("pipe"), "system.posix_acl_access", &acl, XattrFlags::empty()).unwrap();
+    symlink("pipe", from.path.join("link")).unwrap();
+    let mut names = vec!["pipe", "link"];
+    // Only root can create a device, or give a link an attribute.
+    if mknodat(CWD, from.path.join("null"), FileType::CharacterDevice, Mode::RUSR, 0x103).is_ok() {
+        lsetxattr(from.path.join("link"), "trusted.note", b"kept", XattrFlags::empty()).unwrap();
+        names.push("null");
+    }
+    for name in &names {
+        fs::hard_link(from.path.join(name), from.path.join(format!("{name}-2"))).unwrap();
+    }
+
+    relay_to(&mut from.scanned(LATER), &to.path);
+
+    let describe = |volume: &Volume| -> Vec<Entry> {
+        let entries = read_all(&mut volume.scanned(LATER)).into_iter();
+        entries.map(|(entry, ..)| Entry { inode: 0, changed: Time::default(), ..entry }).collect()
+    };
+    let copy = describe(&to);
+    assert_eq!(copy, describe(&from));
+    assert_eq!(copy.iter().filter(|entry| !entry.attributes.is_empty()).count(), 2 * (names.len() - 1));
+    assert!(copy[1..].iter().all(|entry| entry.links == 2));
+}
+
+#[test]
+fn a_deadline_ends_the_wait_for_a_node() {
+    let (client, _silent_node) = pair();
+    let session = Session::new(client);
+    session.set_deadline(std::time::Instant::now() + std::time::Duration::from_millis(20));
+
+    assert!(matches!(session.capture(), Err(TransferError::Connection(_))));
 }
 
 #[test]
@@ -199,6 +289,7 @@ fn entries_that_leave_the_volume_or_end_early_are_refused() {
         vec![root(), root(), Item::End],
         vec![entry("file", Kind::File), Item::End],
         vec![Item::End],
+        vec![root(), short.clone(), Item::Hole(3), Item::End],
         vec![root(), short, Item::Data("1".into()), Item::End],
         vec![root(), entry("file", Kind::File)],
     ];

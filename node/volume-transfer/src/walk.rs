@@ -112,10 +112,7 @@ impl Walk<'_> {
         let known = self.known.get(path.as_os_str().as_bytes());
         entry.attributes = match known.filter(|known| entry.kind == Kind::File && known.is_same_version(&entry)) {
             Some(known) => known.attributes.clone(),
-            None if matches!(entry.kind, Kind::Directory | Kind::File) => {
-                self.attributes(&descriptor_path(parent).join(name))?
-            }
-            None => Vec::new(),
+            None => self.attributes(&descriptor_path(parent).join(name))?,
         };
         let directory = (entry.kind == Kind::Directory).then(|| fs::openat(parent, name, DIRECTORY, Mode::empty()));
         Ok(Some((entry, directory.transpose()?)))
@@ -157,7 +154,7 @@ fn sorted_names(directory: &OwnedFd) -> rustix::io::Result<Vec<CString>> {
     Ok(names)
 }
 
-fn descriptor_path(descriptor: BorrowedFd<'_>) -> PathBuf {
+pub(crate) fn descriptor_path(descriptor: BorrowedFd<'_>) -> PathBuf {
     format!("/proc/self/fd/{}", descriptor.as_raw_fd()).into()
 }
 

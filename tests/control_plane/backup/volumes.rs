@@ -205,9 +205,10 @@ fn a_volume_leaves_a_drained_node_however_often_its_move_is_killed() {
         process.kill().and_then(|()| process.wait()).unwrap();
     };
 
-    // Killed during the copy, and cancelled. A huge sparse file keeps the copy from ending first.
+    // Killed during the copy, and cancelled. Each hard link is sent with its content, so the copy does not end first.
     let endless = Path::new(&field(&kubectl, &volume, ".spec.local.path")).join("endless");
-    File::create(&endless).unwrap().set_len(1 << 40).unwrap();
+    fs::create_dir(&endless).and_then(|()| fs::write(endless.join("0"), vec![1; 32 << 20])).unwrap();
+    (1..10_000).try_for_each(|link| fs::hard_link(endless.join("0"), endless.join(link.to_string()))).unwrap();
     kill_move_when("node0", &|| copies()[0] == 1);
     why("bireme volume cancel data-app-0 -n default");
     check_output(&member.bireme(&["volume", "cancel", "data-app-0"]), true, "");
@@ -215,7 +216,7 @@ fn a_volume_leaves_a_drained_node_however_often_its_move_is_killed() {
 
     // Killed during the copy, and after the switch. Repeating the command finishes it.
     kill_move_when("node0", &|| copies()[0] == 1);
-    fs::remove_file(endless).unwrap();
+    fs::remove_dir_all(endless).unwrap();
     let (api, node) = (kubectl.api(), ".spec.nodeAffinity.required.nodeSelectorTerms[0].matchExpressions[0].values[0]");
     kill_move_when("node0", &|| api.field(&volume, node, "").unwrap() == "node0");
     check_output(&member.bireme(&["volume", "move", "data-app-0", "--to", "node0"]), true, "");
