@@ -13,6 +13,7 @@ mod retention;
 mod s3;
 pub(crate) mod schedule;
 pub(crate) mod settings;
+mod time_limits;
 pub(crate) mod volume_schedule;
 pub(crate) mod volumes;
 

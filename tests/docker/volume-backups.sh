@@ -145,6 +145,25 @@ restore_docker_volumes() {
     docker volume rm files large memory
 }
 
+# The hook of the first namespace still runs on the node while the volume of the second one is captured.
+isolate_namespaces() {
+    claim data
+    workload app '' 'sleep 9999' data
+    k exec app-0 -- sh -c 'truncate -s 1024G /data/disk.img; echo end >> /data/disk.img'
+    k create namespace a-team
+    k annotate namespace a-team backup.bireme.dev/timeout=2s
+    k config set-context --current --namespace a-team
+    claim data
+    workload app 'backup.bireme.dev/before: sleep 9999' 'sleep 9999' data
+
+    refused 'pvc/a-team/data: the volumes and hooks of namespace a-team took longer than 2s' back_up
+    k config set-context --current --namespace default
+    rm "$(directory_of data)/disk.img"
+    restore data --overwrite
+    is end tail -c 4 "$(directory_of data)/disk.img"
+    is $(((1 << 40) + 4)) stat -c %s "$(directory_of data)/disk.img"
+}
+
 # A writer appends each number to a file in one volume, and then to a file in another one.
 capture_one_moment() {
     claim first

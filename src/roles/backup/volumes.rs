@@ -19,6 +19,7 @@ use super::encryption::Passphrase;
 use super::in_memory::InMemoryBackup;
 use super::inventory::{self, CLUSTER_FILE, Definition, INVENTORY_FILE, Outcome, Plan, SavedVolume};
 use super::location::RepositoryLocation;
+use super::time_limits::TimeLimits;
 
 /// A live pass that takes longer than this is repeated, so that fewer changes are left for the freeze.
 const SHORT_PASS: Duration = Duration::from_secs(30);
@@ -54,10 +55,7 @@ impl VolumeBackup {
         plan.skipped.iter().for_each(|(name, reason)| progress.print_line(&format!("skipping {name}: {reason}")));
 
         let mut writer = repository.begin_backup();
-        let mut volumes = Vec::new();
-        for group in plan.into_groups() {
-            volumes.extend(save_group(cluster, &nodes, &mut writer, group, progress));
-        }
+        let volumes = save_groups(cluster, &nodes, &mut writer, plan.into_groups(), progress)?;
 
         let missed = missed_lines(&volumes);
         let (file, inventory) = (File::open(objects.path())?, inventory::encode(&volumes));
@@ -118,12 +116,28 @@ pub(crate) fn report_to(step: &Step) -> ProgressCallback {
     Arc::new(move |done, total| gauge.set_bytes(done, total))
 }
 
+/// Saves each group within the time limit of its namespace, and returns all volumes with their outcomes.
+fn save_groups(
+    cluster: &Cluster,
+    nodes: &[StorageNode],
+    writer: &mut BackupWriter<'_>,
+    groups: Vec<Vec<SavedVolume>>,
+    progress: &Progress,
+) -> anyhow::Result<Vec<SavedVolume>> {
+    let namespaces = serde_json::from_value(cluster.list("/api/v1/namespaces")?.into()).context("invalid namespace")?;
+    let due = groups.iter().flatten().filter(|volume| volume.outcome == Outcome::Saved);
+    let mut limits = TimeLimits::new(namespaces, due.map(|volume| volume.name.as_str()));
+
+    Ok(groups.into_iter().flat_map(|group| save_group(cluster, nodes, writer, group, &mut limits, progress)).collect())
+}
+
 /// Saves volumes that share their users, and returns them with their outcomes.
 fn save_group(
     cluster: &Cluster,
     nodes: &[StorageNode],
     writer: &mut BackupWriter<'_>,
     group: Vec<SavedVolume>,
+    limits: &mut TimeLimits,
     progress: &Progress,
 ) -> Vec<SavedVolume> {
     let (mut due, others): (Vec<_>, Vec<_>) = group.into_iter().partition(|volume| volume.outcome == Outcome::Saved);
@@ -132,12 +146,23 @@ fn save_group(
         let step = progress.step(&due.iter().map(|volume| volume.name.as_str()).collect::<Vec<_>>().join(", "));
         let node = nodes.iter().find(|node| node.name == first.node);
         let node = node.with_context(|| format!("its node {} has been deleted", first.node));
-        let error = match node.and_then(|node| copy_volumes(&cluster.session(node)?, writer, &due, &step)) {
+        let started = Instant::now();
+        let copied = limits.remaining(&first.name).and_then(|remaining| {
+            let session = cluster.session(node?)?;
+            if let Some(deadline) = remaining.and_then(|remaining| started.checked_add(remaining)) {
+                session.set_deadline(deadline);
+            }
+            copy_volumes(&session, writer, &due, &step)
+        });
+        limits.spend(&first.name, started.elapsed());
+
+        let error = match copied {
             Ok(summary) => {
                 step.done(&summary);
                 break;
             }
-            Err(error) => error,
+            // The end of the time looks like a broken connection.
+            Err(error) => limits.remaining(&first.name).err().unwrap_or(error),
         };
         step.failed();
 

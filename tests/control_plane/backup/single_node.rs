@@ -29,6 +29,11 @@ fn docker_volumes_are_restored_and_volumes_of_one_pod_are_from_one_moment() {
 }
 
 #[test]
+fn slow_hooks_and_sparse_files_do_not_hold_up_other_namespaces() {
+    run_steps(&mut start(|_| String::new()), "prepare; isolate_namespaces");
+}
+
+#[test]
 fn a_node_that_was_killed_during_a_freeze_resumes_its_containers_and_runs_their_hooks() {
     let mut cluster = start(|_| String::new());
     // The hook changes so many files that the freeze is long enough to be noticed.

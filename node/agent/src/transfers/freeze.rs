@@ -2,14 +2,16 @@
 //!
 //! The node does all of this within one request, so a client that disconnects cannot leave anything frozen. A file lists
 //! the containers meanwhile, so that an agent that was killed resumes them at its next start.
+//!
+//! Sessions wait for each other only if they concern the same namespace, so one tenant's hooks delay no other tenant.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use runtime_contract::{ContainerId, RuntimeError};
+use runtime_contract::{ContainerId, KeyedLocks, RuntimeError};
 use seam::{Moment, Task};
 use volume_transfer::{TransferError, Writers};
 
@@ -26,30 +28,62 @@ const UNFROZEN_TIMEOUT: Duration = Duration::from_mins(10);
 /// Maximum number of attempts, if containers start or files change during a capture, and the delay between them.
 const ATTEMPTS_MAX: usize = 3;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Time for which the end of a freeze is remembered. It exceeds the timeout of any reasonable probe.
+const FREEZE_MEMORY: Duration = Duration::from_hours(1);
 
 /// The freezes of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Freezer {
-    /// Held during a freeze, so that one session does not resume the containers of another.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    /// Locks by namespace, held during hooks and freezes, so that one session does not resume the containers of another.
+    /// Locks by container would not do, because the dense pods of a namespace are frozen together.
+    turns: KeyedLocks<String>,
     /// Set when the agent stops.
     is_closed: AtomicBool,
-    latest: Mutex<LatestFreeze>,
+    /// The end of each container's latest freeze; `None` while it lasts.
+    ends: Mutex<BTreeMap<ContainerId, Option<Moment>>>,
+    /// The participants of all sessions, as the record has them.
+    recorded: Mutex<Vec<Participant>>,
 }
 
-#[derive(Debug, Default)]
-struct LatestFreeze {
-    containers: BTreeSet<ContainerId>,
-    /// `None` while it lasts.
-    end: Option<Moment>,
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Freezer {
-    fn latest(&self) -> MutexGuard<'_, LatestFreeze> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Waits for the turn of each namespace. All sessions do so in the same order.
+    async fn take_turns(&self, participants: &[Participant]) -> Vec<impl Send + use<>> {
+        let namespaces: BTreeSet<&String> = participants.iter().map(|participant| &participant.namespace).collect();
+        let mut turns = Vec::new();
+        for namespace in namespaces {
+            turns.push(self.turns.lock(namespace).await);
+        }
+        turns
     }
 
-    /// Ends a freeze that is in progress, and refuses further ones, because the agent stops.
+    /// Changes the record. It need not be durable, because no container outlives a power failure.
+    fn update_record(&self, context: &Context, change: impl FnOnce(&mut Vec<Participant>)) -> std::io::Result<()> {
+        let mut recorded = lock(&self.recorded);
+        change(&mut recorded);
+        if recorded.is_empty() {
+            return std::fs::remove_file(record_path(context));
+        }
+        file_io::write_atomically(&record_path(context), &serde_json::to_vec(&*recorded)?, file_io::OWNER_ONLY)
+    }
+
+    fn remove_from_record(&self, context: &Context, participants: &[Participant]) -> std::io::Result<()> {
+        self.update_record(context, |recorded| recorded.retain(|it| !participants.contains(it)))
+    }
+
+    /// Notes that a freeze of containers has begun, or has ended.
+    fn set_end(&self, frozen: &[&Participant], end: Option<Moment>) {
+        let mut ends = lock(&self.ends);
+        if let Some(now) = end {
+            ends.retain(|_, earlier| earlier.is_none_or(|earlier| now.since(earlier) < FREEZE_MEMORY));
+        }
+        ends.extend(frozen.iter().map(|participant| (participant.id.clone(), end)));
+    }
+
+    /// Ends the freezes that are in progress, and refuses further ones, because the agent stops.
     pub(crate) async fn close(&self, context: &Context) {
         self.is_closed.store(true, Ordering::SeqCst);
         resume_recorded(context).await;
@@ -62,8 +96,7 @@ impl Freezer {
 
     /// Whether a container has been frozen since a moment. A probe that failed then says nothing about its health.
     pub(crate) fn was_frozen_since(&self, container: &ContainerId, moment: Moment) -> bool {
-        let latest = self.latest();
-        latest.containers.contains(container) && latest.end.is_none_or(|end| end >= moment)
+        lock(&self.ends).get(container).is_some_and(|end| end.is_none_or(|end| end >= moment))
     }
 }
 
@@ -78,14 +111,14 @@ pub(super) async fn with_users_stopped<T: Send + 'static>(
     volumes: &[VolumeReference],
     work: impl Fn(Writers, &AtomicBool) -> volume_transfer::Result<T> + Clone + Send + 'static,
 ) -> Result<(T, Option<Duration>)> {
-    let _turn = context.transfers.freezer.turn.lock().await;
-
     let mut attempts = 1;
     loop {
         let users = users::find(context, pods, volumes).await?;
         let active = users.iter().filter(|user| !user.is_paused);
         let participants = active.map(User::participant).collect::<Result<Vec<_>>>()?;
+        let turns = context.transfers.freezer.take_turns(&participants).await;
         let outcome = attempt(context, &participants, work.clone()).await;
+        drop(turns);
 
         // A container that has started meanwhile was not frozen, and one that has exited cannot be.
         let now = users::find(context, pods, volumes).await?;
@@ -108,9 +141,14 @@ async fn attempt<T: Send + 'static>(
     participants: &[Participant],
     work: impl FnOnce(Writers, &AtomicBool) -> volume_transfer::Result<T> + Send + 'static,
 ) -> Result<(T, Option<Duration>)> {
-    // The record need not be durable, because no container outlives a power failure.
-    let record = serde_json::to_vec(participants).map_err(std::io::Error::from)?;
-    file_io::write_atomically(&record_path(context), &record, file_io::OWNER_ONLY)?;
+    let freezer = &context.transfers.freezer;
+    if participants.is_empty() {
+        return freeze_during(context, participants, work).await;
+    }
+    if let Err(error) = freezer.update_record(context, |recorded| recorded.extend_from_slice(participants)) {
+        lock(&freezer.recorded).retain(|it| !participants.contains(it));
+        return Err(error.into());
+    }
 
     let mut outcome = Ok(());
     for participant in participants {
@@ -122,7 +160,7 @@ async fn attempt<T: Send + 'static>(
     };
 
     let finished = run_after_hooks(context, participants).await;
-    std::fs::remove_file(record_path(context))?;
+    freezer.remove_from_record(context, participants)?;
     outcome.and_then(|outcome| finished.map(|()| outcome))
 }
 
@@ -136,8 +174,7 @@ async fn freeze_during<T: Send + 'static>(
     let limit = strictest.and_then(|participant| participant.freeze).unwrap_or(UNFROZEN_TIMEOUT);
     let writers = if frozen.len() == participants.len() { Writers::Stopped } else { Writers::Running };
 
-    let containers = frozen.iter().map(|participant| participant.id.clone()).collect();
-    *context.transfers.freezer.latest() = LatestFreeze { containers, end: None };
+    context.transfers.freezer.set_end(&frozen, None);
     let started = context.seam.moment();
 
     let outcome = async {
@@ -158,7 +195,7 @@ async fn freeze_during<T: Send + 'static>(
 
     let resumed = resume(context, participants).await;
     let end = context.seam.moment();
-    context.transfers.freezer.latest().end = Some(end);
+    context.transfers.freezer.set_end(&frozen, Some(end));
     resumed.and(outcome).map(|result| (result, strictest.map(|_| end.since(started))))
 }
 
@@ -220,17 +257,31 @@ async fn resume_recorded(context: &Context) -> Option<Vec<Participant>> {
     Some(participants)
 }
 
-/// Finishes the freeze of an earlier process. The hooks run in a task, so that they do not delay the node's start.
+/// Finishes the freezes of an earlier process. The hooks run in a task, so that they do not delay the node's start.
 pub(super) async fn recover(context: &Arc<Context>) -> Option<Task> {
     let participants = resume_recorded(context).await?;
-    let turn = Arc::clone(&context.transfers.freezer.turn).lock_owned().await;
+    lock(&context.transfers.freezer.recorded).clone_from(&participants);
+
+    let mut namespaces: BTreeMap<String, Vec<Participant>> = BTreeMap::new();
+    for participant in participants {
+        namespaces.entry(participant.namespace.clone()).or_default().push(participant);
+    }
+    let mut interrupted = Vec::new();
+    for participants in namespaces.into_values() {
+        interrupted.push((context.transfers.freezer.take_turns(&participants).await, participants));
+    }
 
     let own = Arc::clone(context);
     Some(context.seam.spawn("hooks of an interrupted backup", async move {
-        let finished = run_after_hooks(&own, &participants).await;
-        if let Err(error) = finished.and(std::fs::remove_file(record_path(&own)).map_err(Into::into)) {
-            tracing::warn!(%error, "cannot finish an interrupted backup");
-        }
-        drop(turn);
+        let finishing = interrupted.into_iter().map(|(turns, participants)| finish(&own, participants, turns));
+        futures::future::join_all(finishing).await;
     }))
+}
+
+async fn finish(context: &Context, participants: Vec<Participant>, _turns: impl Send) {
+    let finished = run_after_hooks(context, &participants).await;
+    let removed = context.transfers.freezer.remove_from_record(context, &participants);
+    if let Err(error) = finished.and(removed.map_err(Into::into)) {
+        tracing::warn!(%error, "cannot finish an interrupted backup");
+    }
 }

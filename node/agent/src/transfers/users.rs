@@ -38,6 +38,8 @@ pub(super) struct User {
     pub id: ContainerId,
     /// Its pod, or the Docker container itself, for messages.
     pub owner: String,
+    /// Namespace of its pod; empty for other containers.
+    namespace: String,
     /// Annotations of its pod, or its labels.
     settings: BTreeMap<String, String>,
     /// Whether the hooks of its pod run in it.
@@ -50,6 +52,9 @@ pub(super) struct User {
 pub(super) struct Participant {
     pub id: ContainerId,
     pub owner: String,
+    /// Namespace of its pod; empty for other containers.
+    #[serde(default)]
+    pub namespace: String,
     /// Maximum duration of its freeze; `None` if it keeps running.
     pub freeze: Option<Duration>,
     pub before: Option<Vec<String>>,
@@ -85,6 +90,7 @@ pub(super) async fn find(context: &Context, pods: &Pods, volumes: &[VolumeRefere
             let user = User {
                 id: id.clone(),
                 owner,
+                namespace: String::new(),
                 settings: container.labels,
                 runs_hooks: true,
                 is_paused: container.is_paused,
@@ -96,7 +102,8 @@ pub(super) async fn find(context: &Context, pods: &Pods, volumes: &[VolumeRefere
     // Containers of other clients of the runtime, and of pods that the agent does not know yet.
     for id in running.iter().map(|container| &container.id).filter(|id| mounting.contains(id)) {
         let owner = format!("container {}", id.0);
-        let user = User { id: id.clone(), owner, settings: BTreeMap::new(), runs_hooks: false, is_paused: false };
+        let (namespace, settings) = (String::new(), BTreeMap::new());
+        let user = User { id: id.clone(), owner, namespace, settings, runs_hooks: false, is_paused: false };
         users.entry(id.clone()).or_insert(user);
     }
     Ok(users.into_values().collect())
@@ -131,7 +138,8 @@ impl User {
 
         let (owner, runs_hooks) =
             (format!("pod {}/{}", pod::namespace(pod), pod::name(pod)), hook_container == Some(&container.name));
-        Self { id: container.id.clone(), owner, settings, runs_hooks, is_paused: false }
+        let namespace = pod::namespace(pod).to_owned();
+        Self { id: container.id.clone(), owner, namespace, settings, runs_hooks, is_paused: false }
     }
 
     /// Applies the owner's settings.
@@ -157,6 +165,7 @@ impl User {
         Ok(Participant {
             id: self.id.clone(),
             owner: self.owner.clone(),
+            namespace: self.namespace.clone(),
             freeze,
             before: hook(BEFORE)?,
             after: hook(AFTER)?,
@@ -179,8 +188,8 @@ mod tests {
 
     fn participant(settings: &[(&str, &str)]) -> Result<Participant> {
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        User { id: ContainerId("a".into()), owner: "pod a/b".into(), settings, runs_hooks: true, is_paused: false }
-            .participant()
+        let (id, owner, namespace) = (ContainerId("a".into()), "pod a/b".into(), "a".into());
+        User { id, owner, namespace, settings, runs_hooks: true, is_paused: false }.participant()
     }
 
     #[test]
