@@ -96,7 +96,7 @@ pub(crate) async fn run(client: &Client, options: &Why, privileges: Privileges) 
     Ok(report.lines.iter().try_for_each(|line| output::line(line))?)
 }
 
-/// Explains the namespace's default store if it has no node. Its users stay ready meanwhile, but their requests fail.
+/// Explains the namespace's default store if it or its node is not ready. Its users stay ready meanwhile, but their requests fail.
 async fn append_default_store(
     report: &mut Report,
     client: &Client,
@@ -104,9 +104,14 @@ async fn append_default_store(
     privileges: Privileges,
 ) -> Result<(), CommandError> {
     let store = look_up(client, &format!("/api/v1/namespaces/{}/pods/{STORE_NAME}-0", client.namespace)).await?;
-    let Some(store) = store.filter(|pod| pod.is_object() && text(pod, "/spec/nodeName").is_empty()) else {
-        return Ok(());
-    };
+    let Some(store) = store.filter(Value::is_object) else { return Ok(()) };
+    // A pod can stay ready after its node has stopped reporting.
+    if workload::is_ready(&store) {
+        let node = look_up(client, &format!("/api/v1/nodes/{}", text(&store, "/spec/nodeName"))).await?;
+        if node.is_none_or(|node| workload::is_ready(&node)) {
+            return Ok(());
+        }
+    }
 
     let mut explanation = explain_pod(client, &store, options, privileges).await?;
     explanation.lines.insert(0, "The default store of this namespace is not running:".to_owned());

@@ -75,6 +75,15 @@ impl Counters {
         self.client.increment(&self.run(name, &manifest))
     }
 
+    /// Runs a command that must succeed, and returns its output.
+    #[track_caller]
+    fn bireme(&self, arguments: &[&str]) -> String {
+        let output =
+            Command::new(BIREME).args(arguments).env("KUBECONFIG", self.cluster.kubeconfig()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
     /// Waits until the output of kubectl contains `part`, and returns it.
     #[track_caller]
     fn expect_output(&self, arguments: &[&str], part: &str) -> String {
@@ -91,7 +100,7 @@ fn rollouts_keep_their_data_and_its_loss_must_be_accepted() {
     assert_eq!([0, 1, 2, 2].map(|pod| counters.client.increment(&old[pod])), ["1", "1", "1", "2"]);
 
     counters.upgrade();
-    let Counters { client, kubectl, cluster, .. } = &counters;
+    let Counters { client, kubectl, .. } = &counters;
     let web = counters.run_revision("web-7f8d9c4b5", ARGO_LABEL);
     assert_eq!([&web, &old[0], &old[2]].map(|pod| client.increment(pod)), ["2", "3", "3"]);
 
@@ -106,13 +115,22 @@ fn rollouts_keep_their_data_and_its_loss_must_be_accepted() {
     kubectl.ok(&["exec", STORE, "--", "accept-loss", "rollout.web"]);
     assert_eq!([client.increment(&web), client.increment(&cart)], ["1", "5"]);
 
-    counters.expect_output(&["describe", "secret", "bireme-store"], "bireme.dev/store-volume");
+    // The volume is emptied, and the store starts again.
+    counters.expect_output(&["describe", "secret", "bireme-store"], "bireme.dev/store-started-on");
+    fs::read_dir(&volume).unwrap().try_for_each(|entry| fs::remove_dir_all(entry?.path())).unwrap();
+    kubectl.ok(&["delete", STORE, TIMEOUT]);
+    counters.expect_output(&["get", "pods", "--field-selector=status.phase=Running"], "bireme-store-0");
+    wait_for(kubectl, STORE, ".status.containerStatuses[0].ready", |ready| ready == "true");
+    client.expect_error(&cart, "bireme volume accept-loss");
+    counters.bireme(&["volume", "accept-loss", CLAIM]);
+    assert_eq!(client.increment(&cart), "1");
+
     kubectl.ok(&["delete", &format!("pvc/{CLAIM}"), STORE, "--wait=false"]);
     counters.expect_output(&["get", "events", "--field-selector=reason=FailedMount"], "bireme volume accept-loss");
     client.expect_error(&cart, "the default store");
-    let accepted =
-        Command::new(BIREME).args(["volume", "accept-loss", CLAIM]).env("KUBECONFIG", cluster.kubeconfig()).output();
-    assert!(accepted.as_ref().unwrap().status.success(), "{accepted:?}");
+    let explanation = counters.bireme(&["why", "replicaset/cart-7f8d9c4b5"]);
+    assert!(explanation.contains("The default store of this namespace is not running"), "{explanation}");
+    counters.bireme(&["volume", "accept-loss", CLAIM]);
     assert_eq!(client.increment(&cart), "1");
 }
 
@@ -124,7 +142,7 @@ fn data_in_the_default_store_is_not_hidden_by_a_path() {
     fs::set_permissions(&volume, fs::Permissions::from_mode(0o777)).unwrap();
     let config = "--from-literal=toml=key_value_store.default = {type = 'spin', path = '/data/shop.db'}";
     counters.kubectl.ok(&["create", "secret", "generic", "config", config]);
-    assert_eq!(counters.count_with_path("shop", "wasm", ""), "1");
+    assert_eq!(counters.count_with_path("shop", "wasm", "ignore"), "1");
 
     counters.upgrade();
     assert_eq!(counters.count_with_path("shop", "wasm", ""), "2");
@@ -135,8 +153,10 @@ fn data_in_the_default_store_is_not_hidden_by_a_path() {
     let log = counters.expect_output(&["logs", "shop"], "both /data/shop.db and the default store have data");
     assert!(log.contains("BIREME_STORE_FILES=use"), "{log}");
 
-    // Each worker has its own user, and `hostPath` has no `fsGroup`.
-    fs::set_permissions(volume.join("shop.db"), fs::Permissions::from_mode(0o666)).unwrap();
     assert_eq!(counters.count_with_path("new", "wasm-dense", ""), "2");
     assert_eq!(counters.count_with_path("new", "wasm-dense", "ignore"), "1");
+
+    // Without any data, the file is created. Each worker has its own user, and `hostPath` has no `fsGroup`.
+    fs::remove_file(volume.join("shop.db")).unwrap();
+    assert_eq!(["blue", "green"].map(|name| counters.count_with_path(name, "wasm", "")), ["1", "2"]);
 }

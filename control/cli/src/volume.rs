@@ -18,6 +18,9 @@ use serde_json::{Value, json};
 use crate::arguments::AcceptLoss;
 use crate::output;
 
+/// Annotation of the default store's Secret with the volume on which the store has run.
+const STORE_STARTED_ANNOTATION: &str = "bireme.dev/store-started-on";
+
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of polls for the node's answer or for a deletion: one minute.
 const POLLS_MAX: usize = 300;
@@ -64,6 +67,9 @@ pub fn accept_loss<'a>(client: &'a Client, options: &'a AcceptLoss) -> LocalBoxF
         if forget_store_volume(client, name, text(&claim, "/spec/volumeName")).await? {
             return report(client, name, "the default store starts on its new volume");
         }
+        if name == STORE_CLAIM && ask_store(client).await? {
+            return report(client, name, "the stores that have not been restored start empty");
+        }
         if claim["status"]["phase"] != "Bound" {
             return Err(Refusal::Unused.into());
         }
@@ -85,7 +91,12 @@ pub fn accept_loss<'a>(client: &'a Client, options: &'a AcceptLoss) -> LocalBoxF
             }
             object => {
                 check_node(&object?, &pods, name)?;
-                ask_node(client, &volume, node).await?;
+                // A default store starts as soon as the node agrees, and must not take its new directory for an emptied one.
+                let started = replace_store_start(client, name, &Value::Null).await?;
+                if let Err(error) = ask_node(client, &volume, node).await {
+                    replace_store_start(client, name, &started).await?;
+                    return Err(error);
+                }
                 format!("its pods start on node {node} without the lost data")
             }
         };
@@ -100,22 +111,57 @@ fn report(client: &Client, claim: &str, outcome: &str) -> Result<()> {
 /// If `claim` is that of a default store which expects another volume than `current`, lets it start on any volume.
 /// Returns whether it did.
 async fn forget_store_volume(client: &Client, claim: &str, current: &str) -> Result<bool> {
-    if claim != STORE_CLAIM {
-        return Ok(false);
-    }
-    let path = format!("/api/v1/namespaces/{}/secrets/{STORE_NAME}", client.namespace);
-    let metadata = match client.get(&path).await {
-        Err(error) if error.is_not_found() => return Ok(false),
-        secret => secret?["metadata"].take(),
-    };
+    let Some(metadata) = store_secret(client, claim).await? else { return Ok(false) };
     if metadata["annotations"][STORE_VOLUME_ANNOTATION].as_str().is_none_or(|recorded| recorded == current) {
         return Ok(false);
     }
 
-    let change =
-        json!({"resourceVersion": metadata["resourceVersion"], "annotations": {STORE_VOLUME_ANNOTATION: null}});
-    let request = json_request(Method::PATCH, &path, "application/merge-patch+json", &json!({"metadata": change}))?;
-    client.json(request).await.map(|_: Value| true)
+    annotate_store(client, &metadata, STORE_VOLUME_ANNOTATION, &Value::Null).await.map(|()| true)
+}
+
+/// If `claim` is that of a default store, replaces the record that the store has run. Returns the former one.
+async fn replace_store_start(client: &Client, claim: &str, record: &Value) -> Result<Value> {
+    let Some(metadata) = store_secret(client, claim).await? else { return Ok(Value::Null) };
+    annotate_store(client, &metadata, STORE_STARTED_ANNOTATION, record).await?;
+    Ok(metadata["annotations"][STORE_STARTED_ANNOTATION].clone())
+}
+
+fn store_secret_path(client: &Client) -> String {
+    format!("/api/v1/namespaces/{}/secrets/{STORE_NAME}", client.namespace)
+}
+
+/// Returns the metadata of the default store's Secret, if `claim` is the store's.
+async fn store_secret(client: &Client, claim: &str) -> Result<Option<Value>> {
+    if claim != STORE_CLAIM {
+        return Ok(None);
+    }
+    match client.get(&store_secret_path(client)).await {
+        Err(error) if error.is_not_found() => Ok(None),
+        secret => Ok(Some(secret?["metadata"].take())),
+    }
+}
+
+async fn annotate_store(client: &Client, metadata: &Value, name: &str, value: &Value) -> Result<()> {
+    let patch = json!({"metadata": {"resourceVersion": metadata["resourceVersion"], "annotations": {name: value}}});
+    let request = json_request(Method::PATCH, &store_secret_path(client), "application/merge-patch+json", &patch)?;
+    client.json(request).await.map(|_: Value| ())
+}
+
+/// Asks a running default store to accept that its volume was emptied, which only it can tell. Returns whether it did.
+async fn ask_store(client: &Client) -> Result<bool> {
+    let name = format!("{STORE_NAME}-0");
+    match client.get(&format!("/api/v1/namespaces/{}/pods/{name}", client.namespace)).await {
+        Ok(pod) if crate::workload::is_ready(&pod) => {}
+        Err(error) if !error.is_not_found() => return Err(error),
+        _ => return Ok(false),
+    }
+
+    let null = || std::fs::File::options().read(true).write(true).open("/dev/null").map_err(CommandError::Output);
+    match client.exec((&name, "store"), &["accept-loss".to_owned()], null()?, null()?).await {
+        Err(error @ CommandError::Server { code: 403, .. }) => Err(error),
+        // The caller's checks explain why the store cannot be reached.
+        outcome => Ok(outcome.is_ok_and(|(code, _)| code == 0)),
+    }
 }
 
 fn claims_path(client: &Client) -> String {

@@ -1,7 +1,7 @@
 //! The default store of Wasm containers: one pod per namespace, created when a node reports that a pod needs it.
 //!
-//! Only missing objects are created. Users can edit existing ones: the only change to them is an annotation of the Secret,
-//! by which nodes notice that the store's PVC was replaced.
+//! Only missing objects are created. Users can edit existing ones: the only changes to them are annotations of the Secret,
+//! by which nodes notice that the store's PVC was replaced, or that its volume was emptied.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -23,6 +23,12 @@ const LABEL: &str = "app.kubernetes.io/name";
 
 /// Condition by which a node says that a pod needs the store.
 pub(crate) const CONDITION: &str = "bireme.dev/UsesDefaultStore";
+
+/// Name of the store's pod.
+const POD: &str = "bireme-store-0";
+
+/// Annotation of the Secret with the volume on which the store has run. The store leaves files on it when it starts.
+const STARTED_ANNOTATION: &str = "bireme.dev/store-started-on";
 
 /// `type` of the Secret. The API server adds the key.
 const SECRET_TYPE: &str = "bireme.dev/store-key";
@@ -46,7 +52,7 @@ const RESOURCES: [(&str, &str); 3] = [("", "secrets"), ("", "services"), ("apps"
 pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
     let Some(key) = event.key() else { return Vec::new() };
     let is_due = match (&event.before, &event.after) {
-        _ if [NAME, STORE_CLAIM].contains(&key.name()) => true,
+        _ if [NAME, POD, STORE_CLAIM].contains(&key.name()) => true,
         (Some(before), Some(pod)) => is_active(before) && mentions_condition(pod),
         _ => false,
     };
@@ -107,19 +113,25 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
     Ok(decision)
 }
 
-/// Records the store's volume in its Secret, unless that already names one.
+/// Records the store's volume in its Secret, unless that already names one, and then that the store has run on it.
 fn record_volume(view: &View, secret: &Record, decision: &mut Decision) -> Result<(), DecodeError> {
     let claim = view.find("", "persistentvolumeclaims", secret.key.namespace(), STORE_CLAIM);
     let Some(claim) = claim.filter(|claim| claim.header.deletion.is_none()) else { return Ok(()) };
     let (claim, object): (_, Value) = (Claim::of(&claim.decode()?), secret.decode()?);
 
-    if claim.phase == "Bound" && object["metadata"]["annotations"][STORE_VOLUME_ANNOTATION].is_null() {
-        decision.change(patch(
-            secret,
-            None,
-            json!({"metadata": {"annotations": {STORE_VOLUME_ANNOTATION: claim.volume}}}),
-        ));
-    }
+    let pod = view.find("", "pods", secret.key.namespace(), POD).filter(|pod| is_active(pod));
+    let is_running = pod.and_then(|pod| pod.header.facts.pod()).is_some_and(|facts| facts.ready);
+
+    let annotations = &object["metadata"]["annotations"];
+    let due = match annotations[STORE_VOLUME_ANNOTATION].as_str() {
+        _ if claim.phase != "Bound" => return Ok(()),
+        None => STORE_VOLUME_ANNOTATION,
+        Some(volume) if is_running && claim.volume == volume && annotations[STARTED_ANNOTATION] != volume => {
+            STARTED_ANNOTATION
+        }
+        Some(_) => return Ok(()),
+    };
+    decision.change(patch(secret, None, json!({"metadata": {"annotations": {due: claim.volume}}})));
     Ok(())
 }
 

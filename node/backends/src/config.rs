@@ -184,6 +184,14 @@ pub struct ConfigError {
 }
 
 impl RuntimeConfig {
+    /// Whether it names a file for a key-value store or a database.
+    #[must_use]
+    pub fn names_files(&self) -> bool {
+        self.state_dir.is_some()
+            || self.key_value_store.values().any(|store| matches!(store, KeyValueConfig::Default { path: Some(_) }))
+            || self.sqlite_database.values().any(|SqliteConfig::Default { path }| path.is_some())
+    }
+
     /// Parses a runtime configuration in TOML.
     ///
     /// # Errors

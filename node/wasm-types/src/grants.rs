@@ -172,6 +172,12 @@ pub struct BackendSettings {
     /// Newest protocol version of that server; `None` for version 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store_protocol: Option<u32>,
+    /// Whether that server has run on its volume before, so that an empty volume has lost its files.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub store_has_run: bool,
+    /// Names of the volumes that outlive the pod, by their mount paths.
+    #[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub durable_volumes: std::collections::BTreeMap<String, String>,
     /// Directory of the runtime configuration, if its paths are those of the host and not of a container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config_directory: Option<std::path::PathBuf>,

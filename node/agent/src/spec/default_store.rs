@@ -1,13 +1,15 @@
 //! The workload of a pod, and the name and the quota of its default store. Pure.
 
-use k8s_openapi::api::core::v1::Pod;
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{Container, Pod, Volume, VolumeMount};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use runtime_contract::default_store::{DEFAULT_QUOTA, MAX_NAME};
 use sha2::{Digest, Sha256};
 
 use super::ConfigError;
 use crate::pod_conditions::default_store_owner;
-use crate::{pod, quantity};
+use crate::{dense, pod, quantity};
 
 /// Annotation with the name of a store that several workloads of a namespace share.
 const STORE_NAME: &str = "wasm.bireme.dev/store-name";
@@ -110,6 +112,27 @@ pub(crate) fn quota(pod: &Pod) -> Result<u64, ConfigError> {
     })
 }
 
+/// Returns the mount paths of a container's volumes that outlive its pod, each with a name that tells the volumes of
+/// replicas apart. A dense pod has none, because its worker cannot give files other permissions than its neighbors'.
+pub(crate) fn durable_volumes(pod: &Pod, container: &Container) -> BTreeMap<String, String> {
+    let Some(spec) = pod.spec.as_ref().filter(|spec| !dense::is_dense(spec)) else { return BTreeMap::new() };
+    let name_of = |volume: &Volume| match volume {
+        Volume { persistent_volume_claim: Some(source), .. } => Some(format!("pvc/{}", source.claim_name)),
+        Volume { host_path: Some(_), .. } if owner(pod).starts_with("daemonset.") => {
+            Some(format!("node/{}", spec.node_name.as_deref()?))
+        }
+        // Any other pod that moves to another node must miss its file.
+        Volume { host_path: Some(_), .. } | Volume { nfs: Some(_), .. } => Some("host".to_owned()),
+        _ => None,
+    };
+
+    let named = |mount: &VolumeMount| {
+        let volume = spec.volumes.iter().flatten().find(|volume| volume.name == mount.name)?;
+        Some((mount.mount_path.clone(), name_of(volume)?))
+    };
+    container.volume_mounts.iter().flatten().filter_map(named).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -159,6 +182,17 @@ mod tests {
             pod.metadata.labels.as_mut().unwrap().insert(label.to_owned(), value.to_owned());
             assert_eq!(workload_of_revision(&pod).as_deref(), expected, "{name}");
         }
+    }
+
+    #[test]
+    fn an_empty_dir_is_not_durable() {
+        let volumes =
+            json!([{"name": "a", "emptyDir": {}}, {"name": "b", "persistentVolumeClaim": {"claimName": "data"}}]);
+        let mounts = ["a", "b"].map(|name| json!({"name": name, "mountPath": format!("/{name}")}));
+        let container = serde_json::from_value(json!({"name": "c", "volumeMounts": mounts})).unwrap();
+        let pod = serde_json::from_value(json!({"spec": {"containers": [], "volumes": volumes}})).unwrap();
+
+        assert_eq!(durable_volumes(&pod, &container), [("/b".to_owned(), "pvc/data".to_owned())].into());
     }
 
     #[test]

@@ -25,6 +25,9 @@ const PORT: u16 = 7420;
 /// Maximum time for which a pod's containers wait for the store to become ready. Then they start, and get errors.
 const READY_WAIT: Duration = Duration::from_secs(60);
 
+/// Annotation of the store's Secret with the volume on which the store has run.
+const STORE_STARTED_ANNOTATION: &str = "bireme.dev/store-started-on";
+
 /// Export of the components that Spin's cron triggers run.
 const CRON_EXPORT: &str = "handle-cron-event";
 
@@ -44,8 +47,9 @@ impl StepRunner {
         settings.serves_default_store = container.image.as_deref() == Some(STORE_IMAGE);
         if settings.serves_default_store {
             settings.store_protocol = Some(protocol::VERSION);
-            self.check_store_volume().await?;
+            settings.store_has_run = self.check_store_volume().await?;
         }
+        settings.durable_volumes = default_store::durable_volumes(&self.pod, container);
 
         let has_cron = image.uses_stores && image.exports.iter().any(|export| export == CRON_EXPORT);
         if has_cron || settings.needs_default_store(&config.grants, image.uses_stores) {
@@ -55,19 +59,21 @@ impl StepRunner {
     }
 
     /// Keeps the store from starting on the empty volume that its StatefulSet creates after the PVC was deleted.
-    async fn check_store_volume(&self) -> Result<(), StepFailure> {
+    /// Returns whether the store has run on its volume before.
+    async fn check_store_volume(&self) -> Result<bool, StepFailure> {
         const REASON: &str = "ContainerCreating";
         let mut claims = self.spec().volumes.iter().flatten().filter_map(|it| it.persistent_volume_claim.as_ref());
         if !claims.any(|claim| claim.claim_name == STORE_CLAIM) {
-            return Ok(());
+            return Ok(false);
         }
 
         let (cluster, namespace) = (&self.context.cluster, pod::namespace(&self.pod));
         let read = futures::try_join!(cluster.secret(namespace, NAME), cluster.claim(namespace, STORE_CLAIM));
         let (secret, claim) = read.map_err(|error| step_failure(REASON, error))?;
-        let recorded = secret.as_ref().and_then(|it| it.metadata.annotations.as_ref()?.get(STORE_VOLUME_ANNOTATION));
-        let Some(lost) = recorded.filter(|volume| claim.is_none_or(|claim| claim.volume != **volume)) else {
-            return Ok(());
+        let recorded = |name: &str| secret.as_ref().and_then(|it| it.metadata.annotations.as_ref()?.get(name));
+        let is_current = |volume: &String| claim.as_ref().is_some_and(|claim| claim.volume == *volume);
+        let Some(lost) = recorded(STORE_VOLUME_ANNOTATION).filter(|volume| !is_current(volume)) else {
+            return Ok(recorded(STORE_STARTED_ANNOTATION).is_some_and(is_current));
         };
 
         let message = format!(

@@ -1,7 +1,8 @@
 //! Chooses between the default store and the file that Spin's `path` or `state_dir` names for a label.
 //!
 //! Release 1cf32583 ignored these settings, so either place can have the data. Once one has, the choice is recorded in the
-//! default store: a lost file must not lead to the empty store, nor an emptied store to an old file.
+//! default store: a lost file must not lead to the empty store, nor an emptied store to an old file. If neither has data,
+//! the file is created, as in Spin, unless it would be lost sooner than the default store.
 
 mod key_value;
 
@@ -48,6 +49,10 @@ pub trait ContainerFiles: Send + Sync {
 
     /// Whether the default store is removed with the container, so that a volume is the safer place for new data.
     fn has_temporary_store(&self) -> bool;
+
+    /// Returns a name for the volume of a path, if that volume outlives the container's pod. Replicas that each have
+    /// their own volume get different names.
+    fn durable_volume(&self, path: &Path) -> Option<String>;
 
     /// Writes to the container's log.
     fn warn(&self, message: &str);
@@ -137,11 +142,26 @@ impl StoreFiles {
     ) -> Result<Option<ExternalDatabase>> {
         let (name, choices) = (section.name(), store.key_value(CHOICES).await?);
         let store_has_data = section.has_data_in_store(store).await?;
-        let mut choice = choices.get(&name).await?;
 
-        let prefers_file = choice.is_none() && !store_has_data && self.container.has_temporary_store();
-        let file =
-            self.find(path.to_owned(), if prefers_file { Create::OnWritableVolume } else { Create::Never }).await;
+        // A file that is created here is recorded for its volume alone, so that other replicas do not miss theirs.
+        let on_volume = self.container.durable_volume(path).map(|volume| format!("{name}@{volume}"));
+        let mut choice = match &on_volume {
+            Some(key) if choices.exists(key).await? => Some(FILE.to_vec()),
+            _ => choices.get(&name).await?,
+        };
+
+        let mut file = self.find(path.to_owned(), Create::Never).await;
+        if choice.is_none() && !store_has_data && matches!(file, Ok(None)) {
+            if self.container.has_temporary_store() {
+                file = self.find(path.to_owned(), Create::OnWritableVolume).await;
+            } else if let Some(key) = &on_volume
+                // The default store is a safe place too, if the container may not write to the volume.
+                && let Ok(Some(created)) = self.find(path.to_owned(), Create::OnWritableVolume).await
+            {
+                choices.set(key, FILE.to_vec(), None).await?;
+                (file, choice) = (Ok(Some(created)), Some(FILE.to_vec()));
+            }
+        }
         // A file that cannot be read may have data.
         let file_has_data = !matches!(file, Ok(None));
 

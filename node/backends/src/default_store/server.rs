@@ -82,15 +82,22 @@ impl std::fmt::Debug for Server {
 
 impl Server {
     /// Creates a server. It reads `key_file` for each connection, so the key can be replaced. `log` gets lines for the
-    /// administrator.
-    pub fn new(directory: PathBuf, key_file: PathBuf, log: impl Fn(String) + Send + Sync + 'static) -> Arc<Self> {
+    /// administrator. If a server `has_run` in this directory before, an empty directory is an error for all stores.
+    pub async fn start(
+        directory: PathBuf,
+        key_file: PathBuf,
+        has_run: bool,
+        log: impl Fn(String) + Send + Sync + 'static,
+    ) -> Arc<Self> {
         admin::remove_leftovers(&directory);
 
         let log: Log = Arc::new(log);
+        let stores = Stores::new(directory.clone(), Arc::clone(&log));
+        stores.start(has_run).await;
         Arc::new(Self {
-            volume: directory.clone(),
+            volume: directory,
             key_file,
-            stores: Mutex::new(Stores::new(directory, Arc::clone(&log))),
+            stores: Mutex::new(stores),
             log,
             connections: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
             request_memory: Arc::new(Semaphore::new(REQUEST_MEMORY)),
@@ -105,6 +112,7 @@ impl Server {
             let is_valid = words.iter().all(|word| credential::is_valid_name(word));
             let mut stores = self.stores.lock().await;
             match words[..] {
+                ["accept-loss"] => stores.accept_volume_loss().await,
                 ["accept-loss", name] if is_valid => stores.accept_loss(name).await,
                 ["choose", name, directory] if is_valid => stores.choose(name, directory).await,
                 _ => Err(Error::InvalidArgument("expected `accept-loss STORE` or `choose STORE DIRECTORY`".to_owned())),
@@ -149,7 +157,7 @@ impl Server {
 
         let mut stores = self.stores.lock().await;
         if !create && !stores.names().await?.iter().any(|known| known == name) {
-            return Ok(None);
+            return stores.check_records().await.map(|()| None);
         }
         stores.open(name).await.map(Some)
     }
@@ -161,8 +169,6 @@ impl Server {
 
     /// Serves clients. Dropping the future closes their connections.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) -> Infallible {
-        self.stores.lock().await.record_existing().await;
-
         let mut connections = JoinSet::new();
         loop {
             let slot = Arc::clone(&self.connections).acquire_owned().await;
@@ -311,7 +317,9 @@ impl Server {
 
 /// Makes an error about lost data name the command that accepts the loss.
 fn with_remedy(mut error: Error, store: &str) -> Error {
-    if let Error::Damaged { remedy, .. } = &mut error {
+    if !records::is_volume_lost(&error)
+        && let Error::Damaged { remedy, .. } = &mut error
+    {
         *remedy = format!("run `{EXEC} accept-loss {store}` in this namespace");
     }
     error

@@ -59,7 +59,8 @@ impl TestServer {
     async fn start(&mut self) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         self.network.0.store(listener.local_addr().unwrap().port(), Ordering::Relaxed);
-        let server = Server::new(self.directory.path().join("data"), self.directory.path().join("key"), drop);
+        let (data, key) = (self.directory.path().join("data"), self.directory.path().join("key"));
+        let server = Server::start(data, key, self.server.is_some(), drop).await;
         self.server = Some(Arc::clone(&server));
         self.task = Some(tokio::spawn(server.serve(listener)));
     }

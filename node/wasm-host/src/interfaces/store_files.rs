@@ -1,14 +1,16 @@
 //! Gives backends the files that `path` and `state_dir` in the runtime configuration name.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use backends::Backends;
 use backends::default_store::{ContainerFiles, FILES_VARIABLE};
+use backends::{Backends, RuntimeConfig};
 use nix::fcntl::OFlag;
-use nix::sys::stat::Mode;
+use nix::sys::stat::{Mode, umask};
 use wasm_types::{Preopen, WorkerExit, WorkerSpec};
 
 use crate::files::{GuestFiles, ResolvedPath};
@@ -17,6 +19,8 @@ use crate::output::Output;
 /// The volumes of a container, or for `wasm run` the host's files.
 struct Volumes {
     preopens: Vec<Preopen>,
+    /// Names of the volumes that outlive the pod, by their mount paths.
+    durable: BTreeMap<String, String>,
     config_directory: Option<PathBuf>,
     workload: String,
     output: Output,
@@ -24,9 +28,7 @@ struct Volumes {
 
 /// Enables the files, unless the container's environment says to ignore them.
 pub(super) fn enable(backends: Backends, spec: &WorkerSpec, output: &Output) -> Result<Backends, WorkerExit> {
-    if spec.backends.runtime_config.is_none() {
-        return Ok(backends);
-    }
+    let Some(config) = &spec.backends.runtime_config else { return Ok(backends) };
     let always = match spec.env.iter().rfind(|(name, _)| name == FILES_VARIABLE).map(|(_, value)| value.as_str()) {
         None | Some("") => false,
         Some("use") => true,
@@ -38,14 +40,31 @@ pub(super) fn enable(backends: Backends, spec: &WorkerSpec, output: &Output) -> 
 
     let volumes = Volumes {
         preopens: spec.preopens.clone(),
+        durable: spec.backends.durable_volumes.clone(),
         config_directory: spec.backends.config_directory.clone(),
         workload: spec.backends.workload.clone(),
         output: output.clone(),
     };
+    if RuntimeConfig::parse(&String::from_utf8_lossy(config.reveal())).is_ok_and(|config| config.names_files()) {
+        volumes.share_new_files();
+    }
     Ok(backends.with_files(Arc::new(volumes), always))
 }
 
 impl Volumes {
+    /// Lets everybody who may write to the durable volumes also write to the files that the worker creates. The next pod
+    /// runs as another user, and needs the database and its journal.
+    fn share_new_files(&self) {
+        const STICKY: u32 = 0o1000;
+        let writable = self.preopens.iter().filter(|it| !it.read_only && self.durable.contains_key(&it.guest));
+        let modes = writable.map(|volume| std::fs::metadata(&volume.host).map_or(0, |metadata| metadata.mode()));
+
+        let common = modes.map(|mode| if mode & STICKY == 0 { mode } else { 0 }).reduce(|common, mode| common & mode);
+        if let Some(common) = common.filter(|common| common & 0o022 != 0) {
+            umask(Mode::from_bits_truncate(0o022 & !common));
+        }
+    }
+
     /// Of the containers that have a default store, only those of Docker belong to no workload.
     fn is_docker_container(&self) -> bool {
         self.workload.is_empty()
@@ -78,6 +97,15 @@ impl ContainerFiles for Volumes {
 
     fn has_temporary_store(&self) -> bool {
         self.is_docker_container()
+    }
+
+    fn durable_volume(&self, path: &Path) -> Option<String> {
+        if self.config_directory.is_some() {
+            return Some("host".to_owned());
+        }
+        let path = Path::new("/").join(path);
+        let mounts = self.preopens.iter().map(|volume| &volume.guest).filter(|mount| path.starts_with(mount));
+        self.durable.get(mounts.max_by_key(|mount| mount.len())?).cloned()
     }
 
     fn warn(&self, message: &str) {

@@ -48,7 +48,8 @@ pub(super) async fn run(
         let stores = Arc::new(StoreFactory::new(spec, &output)?);
         let placeholder = code.module(preloaded)?;
         let log = output.clone();
-        let server = Server::new(directory, key_file, move |line| log.write_message(&line));
+        let has_run = spec.backends.store_has_run;
+        let server = Server::start(directory, key_file, has_run, move |line| log.write_message(&line)).await;
         export_calls.serve_with(LinkedProgram::Module(placeholder), stores, Some(Arc::clone(&server)));
         Ok((server, listeners))
     };

@@ -12,6 +12,8 @@ use crate::{Error, Result};
 
 const DIRECTORY: &str = ".stores";
 const SUFFIX: &str = ".dir";
+/// File beside that directory. It says that the records have been lost, and that only some stores have one again.
+const INCOMPLETE: &str = ".stores-lost";
 
 /// The records of a volume.
 pub(super) struct Records(PathBuf);
@@ -30,13 +32,41 @@ impl Records {
         .await
     }
 
-    /// Checks that the directory of the records exists. Without it, a lost store looks like a new one.
+    /// Checks that the directory of the records exists.
     pub(super) async fn check(&self) -> Result<()> {
-        fs::metadata(&self.0).await.map(drop).map_err(|error| {
-            let advice =
-                "the volume is lost or full: restore it or free space, and only then delete pod bireme-store-0";
-            Error::failed(format!("read {}", self.0.display()), format!("{error}; {advice}"))
+        fs::metadata(&self.0).await.map(drop).map_err(|error| self.lost(format!("{error}; the volume is lost or full")))
+    }
+
+    /// Checks that each store that has been used has a record. Otherwise, a lost store looks like a new one.
+    pub(super) async fn check_complete(&self) -> Result<()> {
+        self.check().await?;
+        if fs::try_exists(self.0.with_file_name(INCOMPLETE)).await.map_err(failed)? {
+            return Err(self.lost("the volume was emptied, and this store has not been restored since".to_owned()));
+        }
+        Ok(())
+    }
+
+    fn lost(&self, cause: String) -> Error {
+        let remedy = "run `bireme volume accept-loss data-bireme-store-0` in this namespace".to_owned();
+        Error::Damaged { file: self.0.clone(), cause, remedy }
+    }
+
+    /// Creates the directory again after its loss. Stores without a record stay lost until [`Self::set_complete`].
+    pub(super) async fn create_incomplete(&self) -> Result<()> {
+        let marker = self.0.with_file_name(INCOMPLETE);
+        blocking(move || file_io::write_durably(&marker, b"", file_io::OWNER_ONLY).map_err(failed)).await?;
+        self.create().await
+    }
+
+    /// Declares that all stores without a record are new.
+    pub(super) async fn set_complete(&self) -> Result<()> {
+        self.create().await?;
+        let marker = self.0.with_file_name(INCOMPLETE);
+        blocking(move || match std::fs::remove_file(&marker) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(failed(error)),
+            _ => file_io::sync_parent(&marker).map_err(failed),
         })
+        .await
     }
 
     /// Returns the directory of a store that has been used.
@@ -71,6 +101,11 @@ impl Records {
     fn file(&self, name: &str) -> PathBuf {
         self.0.join(format!("{name}{SUFFIX}"))
     }
+}
+
+/// Whether an error is about the records of the whole volume, and not about one store.
+pub(super) fn is_volume_lost(error: &Error) -> bool {
+    matches!(error, Error::Damaged { file, .. } if file.ends_with(DIRECTORY))
 }
 
 /// Returns the names in a directory.

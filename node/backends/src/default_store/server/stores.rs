@@ -26,8 +26,39 @@ impl Stores {
         Self { records: Records::new(&volume), volume, open: HashMap::new(), log }
     }
 
+    /// Prepares the volume. If a server `has_run` on it before and it has no store, it stays empty, and counts as lost.
+    pub(super) async fn start(&self, has_run: bool) {
+        match self.records.check().await {
+            Err(error) if has_run && !self.has_any_store().await => (self.log)(error.to_string()),
+            _ => self.record_existing().await,
+        }
+    }
+
+    async fn has_any_store(&self) -> bool {
+        for name in records::list(&self.volume).await.unwrap_or_default() {
+            if is_valid_name(&name) && self.require(&name).await.is_ok() {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Checks that a store without a record has never been used.
+    pub(super) async fn check_records(&self) -> Result<()> {
+        self.records.check_complete().await
+    }
+
+    /// Lets all stores that were lost with the volume's files start empty. Returns a message for the administrator.
+    pub(super) async fn accept_volume_loss(&self) -> Result<String> {
+        if self.check_records().await.is_ok() {
+            return Err(Error::failed("accept the loss of the volume", "it has not been emptied; name a store"));
+        }
+        self.records.set_complete().await?;
+        Ok("All stores that have not been restored start empty.".to_owned())
+    }
+
     /// Records the stores that an earlier release created. A failure is only logged, so that a full volume stays readable.
-    pub(super) async fn record_existing(&self) {
+    async fn record_existing(&self) {
         let recorded = async {
             self.records.create().await?;
             let (directories, known) = (records::list(&self.volume).await?, self.records.names().await?);
@@ -60,7 +91,7 @@ impl Stores {
             return self.open_directory(name).await;
         }
 
-        self.records.check().await?;
+        self.check_records().await?;
         let store = self.open_directory(name).await?;
         self.records.set(name, name).await?;
         Ok(store)
@@ -78,6 +109,7 @@ impl Stores {
             return Ok(workload.to_owned());
         }
 
+        self.records.check().await?;
         let mut candidates = records::list(&self.volume).await?;
         candidates.extend(self.records.names().await?);
         candidates.retain(|name| name == revision || name == workload || is_revision_of(name, workload));
@@ -110,6 +142,7 @@ impl Stores {
         if self.records.get(name).await?.is_some() || self.require(name).await.is_ok() {
             return Ok(name.to_owned());
         }
+        self.records.check().await?;
         let workload = self.records.names().await?.into_iter().find(|workload| is_revision_of(name, workload));
         Ok(workload.unwrap_or_else(|| name.to_owned()))
     }
@@ -129,7 +162,12 @@ impl Stores {
         let directory = match self.records.get(name).await {
             Ok(Some(directory)) => directory,
             Ok(None) if records::list(&self.volume).await?.contains(name) => name.to_owned(),
-            Ok(None) => return Err(Error::NotFound(format!("the store {name}"))),
+            Ok(None) if self.check_records().await.is_ok() => return Err(Error::NotFound(format!("the store {name}"))),
+            Ok(None) => {
+                self.records.create_incomplete().await?;
+                self.open_directory(name).await?;
+                return self.records.set(name, name).await.map(|()| format!("The store {name} starts empty."));
+            }
             Err(_) => {
                 return self.records.remove(name).await.map(|()| format!("Removed the damaged record of {name}."));
             }

@@ -8,13 +8,11 @@ use crate::default_store::admin::{ItemOperation, Operation, Request, Target, pre
 
 impl TestServer {
     /// Runs an operation whose input lacks `missing` bytes.
-    async fn send(&self, store: &str, operation: Operation, input: &[u8], missing: u64) -> Result<Vec<u8>> {
+    pub(super) async fn send(&self, store: &str, operation: Operation, input: &[u8], missing: u64) -> Result<Vec<u8>> {
         let [source, output] = [(); 2].map(|()| tempfile::NamedTempFile::new().unwrap());
         fs::write(&source, input).unwrap();
         let request = Request { operation, create: true, json: true, input_length: input.len() as u64 + missing };
 
-        // The server's task must have created its records.
-        self.bucket("other").await.get("").await?;
         let target = Target::Served(self.server.clone().unwrap(), store.to_owned());
         target.run(request, source.reopen().unwrap(), output.reopen().unwrap()).await?;
         Ok(fs::read(output).unwrap())

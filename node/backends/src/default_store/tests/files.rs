@@ -7,8 +7,8 @@ use std::sync::Mutex;
 use super::*;
 use crate::Backends;
 
-/// A container with its files, its default store and its log.
-struct Container(TempDir, Mutex<String>);
+/// A container with its files, its default store, its log, and the name of its volume if that is durable.
+struct Container(TempDir, Mutex<String>, Mutex<Option<&'static str>>);
 
 impl ContainerFiles for Container {
     fn open_directory(&self, path: &Path) -> io::Result<(File, bool)> {
@@ -23,6 +23,10 @@ impl ContainerFiles for Container {
         false
     }
 
+    fn durable_volume(&self, _: &Path) -> Option<String> {
+        self.2.lock().unwrap().map(str::to_owned)
+    }
+
     fn warn(&self, message: &str) {
         message.clone_into(&mut self.1.lock().unwrap());
     }
@@ -30,7 +34,7 @@ impl ContainerFiles for Container {
 
 impl Container {
     fn new() -> Arc<Self> {
-        Arc::new(Self(TempDir::new().unwrap(), Mutex::default()))
+        Arc::new(Self(TempDir::new().unwrap(), Mutex::default(), Mutex::default()))
     }
 
     fn start(self: &Arc<Self>, config: &str, always: bool) -> Backends {
@@ -72,10 +76,29 @@ async fn an_existing_file_is_used_and_its_loss_is_an_error() {
 }
 
 #[tokio::test]
+async fn each_durable_volume_gets_its_own_file_if_there_is_no_data_yet() {
+    for setting in SETTINGS {
+        let container = Container::new();
+        *container.2.lock().unwrap() = Some("data-0");
+        assert_eq!(container.count(setting, false).await.unwrap(), 1);
+        assert_eq!(container.count(setting, false).await.unwrap(), 2);
+        assert_eq!(*container.1.lock().unwrap(), "");
+
+        fs::remove_file(container.0.path().join(setting.1)).unwrap();
+        assert_fails_with(container.count(setting, false).await, "missing or empty");
+
+        *container.2.lock().unwrap() = Some("data-1");
+        assert_eq!(container.count(setting, false).await.unwrap(), 1);
+        assert!(container.0.path().join(setting.1).exists());
+    }
+}
+
+#[tokio::test]
 async fn data_in_the_default_store_stays_visible_with_a_warning() {
     for setting in SETTINGS {
         let container = Container::new();
         container.count(setting, false).await.unwrap();
+        *container.2.lock().unwrap() = Some("data");
         assert_eq!(container.count(setting, false).await.unwrap(), 2);
         assert!(container.1.lock().unwrap().contains(&format!("{} is missing", setting.1)));
 

@@ -3,6 +3,7 @@
 use std::fs;
 
 use super::*;
+use crate::default_store::admin::Operation;
 
 impl TestServer {
     pub(super) fn path(&self, path: &str) -> PathBuf {
@@ -67,6 +68,44 @@ async fn a_volume_that_vanishes_is_an_error_until_it_returns() {
 
     fs::rename(away, server.path("")).unwrap();
     assert_eq!(server.increment("a").await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn an_emptied_volume_is_an_error_for_each_store_until_it_is_restored_or_its_loss_is_accepted() {
+    const REMEDY: &str = "bireme volume accept-loss data-bireme-store-0";
+    let mut server = TestServer::new().await;
+    // A server that nobody has used starts again.
+    server.stop().await;
+    server.start().await;
+    assert_eq!([server.increment("a").await.unwrap(), server.increment("b").await.unwrap()], [1, 1]);
+    let backup = server.send("a", Operation::Backup, b"", 0).await.unwrap();
+    assert_fails_with(server.command("accept-loss").await, "has not been emptied");
+
+    server.stop().await;
+    fs::remove_dir_all(server.path("")).and_then(|()| fs::create_dir(server.path(""))).unwrap();
+    server.start().await;
+    assert_fails_with(server.increment("a").await, REMEDY);
+    assert_eq!(fs::read_dir(server.path("")).unwrap().count(), 0, "a restore of the volume would need --overwrite");
+
+    server.send("a", Operation::Restore, &backup, 0).await.unwrap();
+    server.stop().await;
+    server.start().await;
+    assert_eq!(server.increment("a").await.unwrap(), 2);
+    assert_fails_with(server.increment("b").await, REMEDY);
+
+    server.command("accept-loss").await.unwrap();
+    assert_eq!([server.increment("a").await.unwrap(), server.increment("b").await.unwrap()], [3, 1]);
+}
+
+#[tokio::test]
+async fn stores_of_a_release_without_records_stay_visible() {
+    let mut server = TestServer::new().await;
+    server.increment("a").await.unwrap();
+    server.stop().await;
+    fs::remove_dir_all(server.path(".stores")).unwrap();
+
+    server.start().await;
+    assert_eq!([server.increment("a").await.unwrap(), server.increment("new").await.unwrap()], [2, 1]);
 }
 
 #[tokio::test]

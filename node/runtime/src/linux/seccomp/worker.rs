@@ -65,7 +65,7 @@ const PROCESS: &[&str] = &[
 ];
 
 /// Files below preopened directories, and descriptors of all kinds. System calls that change an owner or a mode are
-/// missing, because WASI has no such functions.
+/// missing, because WASI has no such functions. `umask` only affects new files, such as databases that later pods share.
 const FILES: &[&str] = &[
     "access",
     "close",
@@ -126,6 +126,7 @@ const FILES: &[&str] = &[
     "statx",
     "symlinkat",
     "sync_file_range",
+    "umask",
     "unlink",
     "unlinkat",
     "utimensat",
