@@ -4,12 +4,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Namespace;
+use serde::Deserialize;
 
 /// Annotation of a Namespace with its limit.
 const TIMEOUT: &str = "backup.bireme.dev/timeout";
 /// The limit of other namespaces. It allows for both hooks of a pod.
 const TIMEOUT_DEFAULT: Duration = Duration::from_mins(30);
+
+/// The part of a Namespace that has its limit.
+#[derive(Debug, Deserialize)]
+pub(super) struct Namespace {
+    metadata: Metadata,
+}
+
+#[derive(Debug, Deserialize)]
+struct Metadata {
+    name: String,
+    annotations: Option<BTreeMap<String, String>>,
+}
 
 /// The limits of namespaces, and the time that each has used.
 #[derive(Debug)]
@@ -29,7 +41,7 @@ fn namespace_of(volume: &str) -> Option<&str> {
 impl TimeLimits {
     /// Creates the limits for a backup of the volumes with these names.
     pub(super) fn new<'a>(namespaces: Vec<Namespace>, volumes: impl Iterator<Item = &'a str>) -> Self {
-        let annotation = |it: Namespace| Some((it.metadata.name?, it.metadata.annotations?.remove(TIMEOUT)?));
+        let annotation = |it: Namespace| Some((it.metadata.name, it.metadata.annotations?.remove(TIMEOUT)?));
         let owners: BTreeSet<Option<&str>> = volumes.map(namespace_of).collect();
         Self {
             annotations: namespaces.into_iter().filter_map(annotation).collect(),
