@@ -25,7 +25,7 @@ mod tests;
 
 pub use connection::Connection;
 pub use copies::{CopyRequest, CopyState, Retention, SpareCopy, Staging, TransferProgress};
-pub use entry::{Entry, Kind, Time};
+pub use entry::{Entry, Kind, Time, total_size};
 pub use error::{Result, TransferError};
 pub use protocol::{
     CHUNK_SIZE, CaptureReport, Chunk, Destination, DockerVolume, Item, PATH, PROTOCOLS, Reply, Request, VolumeId,
