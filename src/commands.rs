@@ -11,6 +11,7 @@ pub(crate) mod user;
 pub(crate) mod certs;
 pub(crate) mod backup;
 pub(crate) mod volume;
+pub(crate) mod repository;
 pub(crate) mod upgrade;
 pub(crate) mod recover;
 pub(crate) mod doctor;

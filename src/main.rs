@@ -127,6 +127,8 @@ fn run_plugin(plugin: &Plugin, privileges: Privileges) -> anyhow::Result<ExitCod
 fn run_volume(command: &VolumeCommand, privileges: Privileges) -> anyhow::Result<()> {
     match command {
         VolumeCommand::Backups(options) => commands::volume::list_backups(options),
+        VolumeCommand::Check(options) => commands::repository::check(options),
+        VolumeCommand::Forget(options) => commands::repository::forget(options),
         VolumeCommand::Restore(options) => commands::volume::restore(options, privileges),
         VolumeCommand::Move(options) => commands::volume::move_volumes(options, privileges),
         VolumeCommand::Cancel(options) => commands::volume::cancel(options, privileges),

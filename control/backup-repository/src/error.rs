@@ -17,9 +17,31 @@ pub enum RepositoryError {
     /// The location has data of a repository, but not its configuration.
     #[error("the repository {0} has lost its file `config`: restore that file, or choose another location")]
     ConfigMissing(String),
-    /// Another command has created the repository at the same time.
-    #[error("another command is creating the repository {0}: delete it, and run only one of them")]
-    CreatedTwice(String),
+    /// The passphrase opens a key, but no key opens the configuration.
+    #[error("the file `config` of the repository {0} is damaged: restore that file, or choose another location")]
+    ConfigDamaged(String),
+    /// The location has a configuration, but no intact key.
+    #[error("the repository {0} lists no intact file in `keys`: check the location, or restore that directory")]
+    KeysMissing(String),
+    /// The listing of the keys never showed that this command is the only one that creates the repository.
+    #[error(
+        "cannot create the repository {0}: other commands keep trying the same, or the storage does not list new files"
+    )]
+    NotCreated(String),
+    /// Another process holds a conflicting lock.
+    #[error("the repository {location} is locked by {holder}: try again when that process has finished")]
+    Locked {
+        /// Location of the repository.
+        location: String,
+        /// Description of the process and its lock.
+        holder: String,
+    },
+    /// The lock could not be written or refreshed, or was deleted.
+    #[error("cannot change the repository {0}, because this command could not write or keep its lock there")]
+    LockLost(String),
+    /// No snapshot belongs to a backup with this ID.
+    #[error("the repository has no backup {0}: `bireme volume backups` lists the IDs")]
+    UnknownBackup(String),
     /// No key of the repository matches.
     #[error("the passphrase does not open the repository {0}")]
     WrongPassphrase(String),
@@ -32,7 +54,7 @@ pub enum RepositoryError {
         name: String,
     },
     /// Data is missing or does not have its recorded size.
-    #[error("{0} is incomplete in the repository: run `restic check` on it")]
+    #[error("{0} is incomplete in the repository: run `bireme volume check`")]
     Incomplete(String),
     /// The storage, or a local file, failed.
     #[error(transparent)]
@@ -41,7 +63,7 @@ pub enum RepositoryError {
     #[error(transparent)]
     Transfer(#[from] TransferError),
     /// The library failed. Its own message has many lines and a backtrace, so it is not exposed as the source.
-    #[error("cannot {attempt}: {}", .cause.display_log())]
+    #[error("cannot {attempt}: {}; `bireme volume check` shows whether the repository is damaged", .cause.display_log())]
     Library {
         /// The operation.
         attempt: &'static str,

@@ -1,27 +1,39 @@
 //! Backups with volumes, in a repository of restic's format. `rustic_core` chunks, compresses and encrypts the data.
 //!
 //! A backup is a set of snapshots that share a tag: one for each volume, and a last one with the cluster's own files, which
-//! makes the backup visible. Like rustic, this crate takes no locks. Unused data is first marked, and deleted a day later.
+//! makes the backup visible. An open repository holds one of restic's locks. Earlier releases and rustic take none, so unused
+//! data is first marked, and deleted a day later.
 //!
 //! All calls block. This crate knows no Kubernetes object, and reaches storage only through [`Storage`].
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert"))]
 
 mod backend;
+mod check;
+mod cipher;
 mod error;
+mod index;
+mod keys;
+mod lock;
 mod node;
+mod pack;
 mod reader;
+mod repair;
 mod repository;
 mod retention;
 mod source;
 mod storage;
+mod sys;
+mod verification;
 mod writer;
 
 #[cfg(test)]
 mod tests;
 
+pub use check::CheckReport;
 pub use error::{RepositoryError, Result};
-pub use repository::{Backup, Repository};
+pub use repository::{Access, Backup, Repository};
+pub use retention::RetentionReport;
 pub use storage::{Directory, Storage};
 pub use writer::{BackupWriter, Pass, VolumeCopy};
 

@@ -25,7 +25,8 @@ impl Repository {
     /// If it is missing or damaged, or cannot be written.
     pub fn read_file(&mut self, backup: &Backup, name: &str, out: &mut dyn Write) -> Result<()> {
         let (index, path) = (self.indexed()?, Path::new(CLUSTER).join(name));
-        let node = self.check("read the backup", index.node_from_path(self.snapshot(backup, CLUSTER)?.tree, &path))?;
+        let node =
+            self.explain("read the backup", index.node_from_path(self.snapshot(backup, CLUSTER)?.tree, &path))?;
         self.read_content(&index, &path, &node, &mut |blob| Ok(out.write_all(&blob)?))
     }
 
@@ -42,12 +43,12 @@ impl Repository {
     ) -> Result<()> {
         let (index, snapshot) = (self.indexed()?, self.snapshot(backup, name)?);
         let total = snapshot.summary.as_ref().map_or(0, |summary| summary.total_bytes_processed);
-        let root = self.check("read the backup", index.node_from_path(snapshot.tree, Path::new(name)))?;
-        let below = self.check("read the backup", index.ls(&root, &LsOptions::default()))?;
+        let root = self.explain("read the backup", index.node_from_path(snapshot.tree, Path::new(name)))?;
+        let below = self.explain("read the backup", index.ls(&root, &LsOptions::default()))?;
 
         let mut done = 0;
         for item in [Ok((PathBuf::new(), root))].into_iter().chain(below) {
-            let (path, node) = self.check("read the backup", item)?;
+            let (path, node) = self.explain("read the backup", item)?;
             let Some(entry) = node::to_entry(&path, &node) else { continue };
             send(Item::Entry(entry))?;
 
@@ -70,7 +71,7 @@ impl Repository {
         let mut size = 0;
         for id in node.content.iter().flatten() {
             let blob =
-                self.check("read a file of the backup", index.get_blob_cached(&BlobId::from(**id), BlobType::Data))?;
+                self.explain("read a file of the backup", index.get_blob_cached(&BlobId::from(**id), BlobType::Data))?;
             size += blob.len() as u64;
             out(blob)?;
         }

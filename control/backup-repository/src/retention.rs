@@ -1,16 +1,48 @@
 //! Deletes old backups, and the data that only they have used.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
 use jiff::{SignedDuration, Timestamp};
 use rustic_core::PruneOptions;
 use rustic_core::repofile::{SnapshotFile, SnapshotId};
 
-use crate::repository::{BACKUP_TAG, CLUSTER, PARTIAL_TAG, name, tag};
-use crate::{Backup, Repository, Result};
+use crate::lock::Mode;
+use crate::repository::{
+    BACKUP_TAG, CLUSTER, CLUSTER_TAG, MISSED_TAG, PARTIAL_TAG, REDUCED_TAG, VOLUMES_TAG, name, tag,
+};
+use crate::verification::Condition;
+use crate::writer::tags;
+use crate::{Backup, Repository, RepositoryError, Result};
 
 /// Age at which the snapshots of a backup that never finished are deleted.
 const ABANDONED_AGE: SignedDuration = SignedDuration::from_hours(7 * 24);
+
+/// The result of deleting backups.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RetentionReport {
+    /// Number of backups that were deleted completely.
+    pub deleted: usize,
+    /// IDs of the expired backups that remain, each with the volumes of which it has the last intact copy.
+    pub last_copies: BTreeMap<String, BTreeSet<String>>,
+    /// The work that was left for a later time, and the reason.
+    pub postponed: Option<String>,
+}
+
+impl RetentionReport {
+    /// Returns a line for each thing that was kept.
+    #[must_use]
+    pub fn notes(&self) -> Vec<String> {
+        let describe = |(id, volumes): (&String, &BTreeSet<String>)| {
+            let volumes = Vec::from_iter(volumes.iter().map(String::as_str)).join(", ");
+            format!(
+                "keeping the last copy of {volumes} in the expired backup {id}: \
+                 to delete it, run `bireme volume forget --backup {id}`"
+            )
+        };
+        self.last_copies.iter().map(describe).chain(self.postponed.clone()).collect()
+    }
+}
 
 /// Returns the backups to delete, among those of one cluster with the newest first.
 ///
@@ -26,46 +58,168 @@ fn expired<'a>(backups: impl Iterator<Item = &'a Backup>, keep: NonZeroUsize, no
     expired
 }
 
+/// Returns the IDs of the expired backups that have the newest intact copy of a volume, each with those volumes.
+///
+/// The backups are sorted with the newest first. If all copies of a volume are damaged, the newest one counts.
+fn last_copies(
+    backups: &[Backup],
+    expired: &[&Backup],
+    is_intact: &mut dyn FnMut(&Backup, &str) -> Result<bool>,
+) -> Result<BTreeMap<String, BTreeSet<String>>> {
+    let volumes: BTreeSet<&String> = expired.iter().flat_map(|backup| &backup.volumes).map(|(name, _)| name).collect();
+    let mut last_copies: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+
+    for volume in volumes {
+        let copies = || backups.iter().filter(|backup| backup.volumes.iter().any(|(name, _)| name == volume));
+        let intact = copies().find_map(|backup| is_intact(backup, volume).map(|it| it.then_some(backup)).transpose());
+        let last = intact.transpose()?.or_else(|| copies().next());
+        if let Some(last) = last.filter(|last| expired.iter().any(|backup| backup.id == last.id)) {
+            last_copies.entry(last.id.clone()).or_default().insert(volume.clone());
+        }
+    }
+    Ok(last_copies)
+}
+
 impl Repository {
-    /// Keeps the newest backups of a cluster, and deletes its others. Returns their number.
+    /// Keeps the newest backups of a cluster and the last copy of each of its volumes, and deletes the rest.
+    ///
+    /// Work that another lock or damage prevents is left for the next call, and named in the report.
     ///
     /// # Errors
-    /// If the storage fails, or the repository is damaged.
-    pub fn expire(&mut self, cluster: &str, keep: NonZeroUsize) -> Result<usize> {
-        let (backups, now) = (self.backups(), Timestamp::now());
-        let expired = expired(backups.iter().filter(|backup| backup.cluster == cluster), keep, now);
-
-        let is_obsolete = |snapshot: &&SnapshotFile| {
-            let is_abandoned = now.duration_since(snapshot.time.timestamp()) > ABANDONED_AGE;
-            match tag(snapshot, BACKUP_TAG) {
-                Some(id) if backups.iter().any(|backup| backup.id == id) => {
-                    expired.iter().any(|backup| backup.id == id)
-                }
-                Some(_) => is_abandoned,
-                None => is_abandoned && snapshot.tags.contains(PARTIAL_TAG),
-            }
+    /// If the storage fails, or the lock was lost.
+    pub fn expire(&mut self, cluster: &str, keep: NonZeroUsize) -> Result<RetentionReport> {
+        let Some(holder) = self.lock.try_upgrade()? else {
+            return self.then_downgrade(|repository| {
+                repository.repair_index()?;
+                let report = repository.delete_expired(cluster, keep)?;
+                repository.delete_abandoned()?;
+                Ok(RetentionReport { postponed: repository.prune()?, ..report })
+            });
         };
-        let (last, volumes): (Vec<_>, Vec<_>) =
-            self.snapshots.iter().filter(is_obsolete).partition(|it| name(it) == CLUSTER);
 
-        // A backup becomes invisible before it loses a volume.
-        for snapshots in [&last, &volumes] {
-            let ids: Vec<SnapshotId> = snapshots.iter().map(|snapshot| snapshot.id).collect();
-            self.check("delete old backups", self.open.delete_snapshots(&ids))?;
-        }
-        if !(last.is_empty() && volumes.is_empty()) {
-            self.prune()?;
+        // Bireme's commands do not mind if a snapshot vanishes. Otherwise, a cluster whose backups always end during those of
+        // another one could never delete any.
+        let (report, skipped) = if holder.is_bireme() {
             self.reload()?;
+            (self.delete_expired(cluster, keep)?, "unused data")
+        } else {
+            (RetentionReport::default(), "old backups and unused data")
+        };
+        let postponed =
+            format!("leaving {skipped} for a later backup to prune, because the repository is locked by {holder}");
+        Ok(RetentionReport { postponed: Some(postponed), ..report })
+    }
+
+    /// Deletes a backup of any cluster, even an unfinished one, and prunes the repository. If it has to wait for the
+    /// exclusive lock, `on_wait` gets a message that names the holder.
+    ///
+    /// # Errors
+    /// If there is no such backup, the repository stays locked, or the storage fails.
+    pub fn forget(&mut self, id: &str, on_wait: &dyn Fn(&str)) -> Result<RetentionReport> {
+        if self.snapshots_of(id).next().is_none() {
+            return Err(RepositoryError::UnknownBackup(id.to_owned()));
         }
-        Ok(expired.len())
+
+        self.lock.acquire(Mode::Exclusive, on_wait)?;
+        self.then_downgrade(|repository| {
+            repository.delete_snapshots(repository.snapshots_of(id))?;
+            repository.repair_index()?;
+            Ok(RetentionReport { deleted: 1, postponed: repository.prune()?, ..RetentionReport::default() })
+        })
+    }
+
+    fn delete_expired(&mut self, cluster: &str, keep: NonZeroUsize) -> Result<RetentionReport> {
+        let (mut backups, now) = (self.backups(), Timestamp::now());
+        backups.retain(|backup| backup.cluster == cluster && backup.time <= now);
+        let expired = expired(backups.iter(), keep, now);
+        if expired.is_empty() {
+            return Ok(RetentionReport::default());
+        }
+
+        // A restore needs the backup's list of volumes as well.
+        let mut walker = self.walker()?;
+        let mut is_intact = |backup: &Backup, volume: &str| {
+            let mut parts = self.snapshots_of(&backup.id).filter(|it| name(it) == volume || name(it) == CLUSTER);
+            parts.try_fold(true, |is_intact, snapshot| Ok(is_intact && walker.walk(snapshot)? == Condition::Intact))
+        };
+        let last_copies = last_copies(&backups, &expired, &mut is_intact)?;
+
+        for backup in &expired {
+            match last_copies.get(&backup.id) {
+                Some(volumes) => self.reduce(backup, volumes)?,
+                None => self.delete_snapshots(self.snapshots_of(&backup.id))?,
+            }
+        }
+        self.reload()?;
+        Ok(RetentionReport { deleted: expired.len() - last_copies.len(), last_copies, postponed: None })
+    }
+
+    /// Deletes the other volumes of a backup. They then count as missed, so that no release takes the backup for complete.
+    fn reduce(&self, backup: &Backup, kept: &BTreeSet<String>) -> Result<()> {
+        let last = self.snapshots_of(&backup.id).find(|snapshot| name(snapshot) == CLUSTER);
+        let Some(last) = last.filter(|_| kept.len() < backup.volumes.len()) else { return Ok(()) };
+
+        let tags = tags([
+            format!("{BACKUP_TAG}{}", backup.id),
+            format!("{CLUSTER_TAG}{}", backup.cluster),
+            format!("{MISSED_TAG}{}", backup.missed + backup.volumes.len() - kept.len()),
+            format!("{VOLUMES_TAG}{}", kept.len()),
+            REDUCED_TAG.to_owned(),
+        ]);
+        self.explain("reduce an old backup", self.open.save_snapshots(vec![SnapshotFile { tags, ..last.clone() }]))?;
+        self.delete_snapshots(self.snapshots_of(&backup.id).filter(|snapshot| !kept.contains(name(snapshot))))
+    }
+
+    /// Deletes the old snapshots of backups that never finished.
+    fn delete_abandoned(&self) -> Result<()> {
+        // An unreadable snapshot may be the one that finishes a backup.
+        if !self.unreadable_snapshots.is_empty() {
+            return Ok(());
+        }
+
+        let (backups, now) = (self.backups(), Timestamp::now());
+        let is_unfinished = |snapshot: &&SnapshotFile| match tag(snapshot, BACKUP_TAG) {
+            Some(id) => backups.iter().all(|backup| backup.id != id),
+            None => snapshot.tags.contains(PARTIAL_TAG),
+        };
+        let old = self.snapshots.iter().filter(|it| now.duration_since(it.time.timestamp()) > ABANDONED_AGE);
+        self.delete_snapshots(old.filter(is_unfinished))
+    }
+
+    fn delete_snapshots<'a>(&self, snapshots: impl Iterator<Item = &'a SnapshotFile>) -> Result<()> {
+        let (last, volumes): (Vec<_>, Vec<_>) = snapshots.partition(|snapshot| name(snapshot) == CLUSTER);
+        // A backup becomes invisible before it loses a volume.
+        for snapshots in [last, volumes] {
+            let ids: Vec<SnapshotId> = snapshots.iter().map(|snapshot| snapshot.id).collect();
+            self.explain("delete old backups", self.open.delete_snapshots(&ids))?;
+        }
+        Ok(())
     }
 
     /// Marks unused data, deletes what was marked at least 23 hours ago, and recovers marked data that is in use again.
-    pub(crate) fn prune(&mut self) -> Result<()> {
+    /// Needs the exclusive lock. If damage hides which data is in use, it changes nothing and returns the reason.
+    pub(crate) fn prune(&mut self) -> Result<Option<String>> {
+        self.reload()?;
+        if !self.unreadable_snapshots.is_empty() {
+            return Ok(Some("not pruning unused data, because a snapshot is unreadable".to_owned()));
+        }
+
+        // The library's threads panic if it meets a missing tree.
+        let mut walker = self.walker()?;
+        for snapshot in &self.snapshots {
+            if walker.walk(snapshot)? != Condition::Intact {
+                return Ok(Some(
+                    "not pruning unused data, because a backup is damaged: run `bireme volume check`".to_owned(),
+                ));
+            }
+        }
+        drop(walker);
         self.forget_index();
+
         let options = PruneOptions::default();
-        let plan = self.check("find unused data", self.open.prune_plan(&options))?;
-        self.check("delete unused data", self.open.prune(&options, plan))
+        let plan = self.explain("find unused data", self.open.prune_plan(&options))?;
+        self.lock.confirm()?;
+        self.explain("delete unused data", self.open.prune(&options, plan)).map(|()| None)
     }
 }
 

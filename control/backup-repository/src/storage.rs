@@ -18,7 +18,7 @@ pub trait Storage: Debug + Send + Sync + 'static {
     /// Lists the names and sizes of the file with this name, or of all files below this directory.
     fn list(&self, name: &str) -> io::Result<Vec<(String, u64)>>;
 
-    /// Reads a file, or the part of it that lies in a range.
+    /// Reads a file, or the part of it that lies in a range. The error for a missing file has the kind `NotFound`.
     fn read(&self, name: &str, range: Option<Range<u64>>) -> io::Result<Bytes>;
 
     /// Writes a file atomically and durably.

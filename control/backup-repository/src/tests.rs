@@ -17,6 +17,12 @@ use volume_transfer::{CaptureReport, Connection, Entry, Item, Kind, Reply, Reque
 
 use super::*;
 
+mod creation;
+mod damage;
+mod locks;
+mod retention;
+mod site;
+
 const PASSPHRASE: &str = "correct horse battery";
 const VOLUME: &str = "pvc/shop/data";
 
@@ -182,8 +188,8 @@ fn a_backup_has_the_captured_state_and_fetches_only_changes() {
     assert_eq!(fixture.back_up(&mut repository, || ()).unwrap(), 0);
     assert_eq!(repository.snapshots.len(), 6, "no partial snapshot is left");
 
-    assert_eq!(repository.expire("other-cluster", 1.try_into().unwrap()).unwrap(), 0);
-    assert_eq!(repository.expire("cluster-1", 1.try_into().unwrap()).unwrap(), 2);
+    assert_eq!(repository.expire("other-cluster", 1.try_into().unwrap()).unwrap().deleted, 0);
+    assert_eq!(repository.expire("cluster-1", 1.try_into().unwrap()).unwrap().deleted, 2);
     assert_eq!(repository.snapshots.len(), 2);
     assert_eq!(newest_files(&mut repository), "appears=3 kept=first shrinks=2");
 }
@@ -207,23 +213,6 @@ fn exchanged_directories_with_files_of_the_same_size_and_times_are_read_again() 
     }
     fixture.back_up(&mut repository, || ()).unwrap();
     assert_eq!(newest_files(&mut repository), "a/f=2 b/f=1");
-}
-
-#[test]
-fn a_backup_recovers_data_that_another_process_has_just_pruned() {
-    let fixture = Fixture::new();
-    let mut pruning = fixture.repository();
-    for content in ["old", "new"] {
-        fixture.write("file", content);
-        fixture.back_up(&mut pruning, || ()).unwrap();
-    }
-
-    let mut slow = fixture.repository();
-    slow.indexed().unwrap();
-    fixture.write("file", "old");
-    fixture.back_up(&mut slow, || assert_eq!(pruning.expire("cluster-1", 1.try_into().unwrap()).unwrap(), 1)).unwrap();
-
-    assert_eq!(newest_files(&mut fixture.repository()), "file=old");
 }
 
 #[test]

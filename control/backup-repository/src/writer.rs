@@ -1,6 +1,6 @@
 //! Adds a backup to a repository.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use rustic_core::repofile::{Node, SnapshotFile};
 use rustic_core::{BackupOptions, Id, LsOptions, ParentOptions, RusticResult, StringList};
 use volume_transfer::{Entry, Kind, Session, Time};
 
-use crate::repository::{self, BACKUP_TAG, CLUSTER, CLUSTER_TAG, Indexed, MISSED_TAG, PARTIAL_TAG};
+use crate::index::View;
+use crate::repository::{self, BACKUP_TAG, CLUSTER, CLUSTER_TAG, Indexed, MISSED_TAG, PARTIAL_TAG, VOLUMES_TAG};
 use crate::source::{Entries, Stream, with_readers};
 use crate::{ProgressCallback, Repository, RepositoryError, Result, node};
 
@@ -57,15 +58,19 @@ pub struct BackupWriter<'a> {
     repository: &'a mut Repository,
     id: String,
     started: Timestamp,
+    /// Names of the volumes that have been added.
+    finished: BTreeSet<String>,
 }
 
 impl Repository {
     /// Starts a backup.
     pub fn begin_backup(&mut self) -> BackupWriter<'_> {
+        self.set_view(View::Writing);
         BackupWriter {
             repository: self,
             id: Id::random().to_hex().as_str()[..ID_LENGTH].to_owned(),
             started: Timestamp::now(),
+            finished: BTreeSet::new(),
         }
     }
 }
@@ -73,11 +78,14 @@ impl Repository {
 impl BackupWriter<'_> {
     /// Starts the copy of a volume. Its name is a relative path.
     #[must_use]
-    pub fn begin_volume(&self, name: &str, position: usize) -> VolumeCopy {
+    pub fn begin_volume(&mut self, name: &str, position: usize) -> VolumeCopy {
         let is_earlier = |it: &&SnapshotFile| repository::name(it) == name && repository::tag(it, BACKUP_TAG).is_some();
         let parent =
             self.repository.snapshots.iter().filter(is_earlier).max_by_key(|snapshot| snapshot.time.timestamp());
-        VolumeCopy { name: name.to_owned(), position, parent: parent.cloned(), partial: Vec::new() }
+
+        // A parent only saves work. If the storage keeps failing, the copy reports it.
+        let parent = parent.cloned().filter(|parent| self.repository.is_usable_parent(parent).unwrap_or(false));
+        VolumeCopy { name: name.to_owned(), position, parent, partial: Vec::new() }
     }
 
     /// Stores a listing, and fetches the files that have changed since the last pass or backup.
@@ -98,7 +106,7 @@ impl BackupWriter<'_> {
         }
         let index = self.repository.indexed()?;
         let stored = volume.parent.as_ref().map(|parent| stored_files(&index, parent, &volume.name, &listing));
-        let stored = self.repository.check("read the previous backup", stored.transpose())?.unwrap_or_default();
+        let stored = self.repository.explain("read the previous backup", stored.transpose())?.unwrap_or_default();
 
         let is_included = |entry: &Entry| pass == Pass::Captured || !entry.is_volatile;
         let is_requested = |position, entry: &Entry| entry.kind == Kind::File && !stored.contains(&position);
@@ -124,13 +132,15 @@ impl BackupWriter<'_> {
     /// # Errors
     /// If the storage fails.
     pub fn finish_volume(&mut self, volume: &VolumeCopy) -> Result<()> {
-        self.publish(&volume.name, &volume.partial, &[])
+        self.publish(&volume.name, &volume.partial, &[])?;
+        self.finished.insert(volume.name.clone());
+        Ok(())
     }
 
     /// Stores the cluster's own files, each with its name and size, and makes the backup visible. Returns its ID.
     ///
     /// # Errors
-    /// If a file cannot be read, or the storage fails.
+    /// If a file cannot be read, the repository lacks data of the backup, the lock was lost, or the storage fails.
     pub fn commit(
         mut self,
         cluster: &str,
@@ -147,11 +157,20 @@ impl BackupWriter<'_> {
 
         let expected = Totals::of(entries.iter().map(|(entry, _)| entry), Pass::Captured);
         let snapshot = self.archive(CLUSTER, entries.into_iter(), None, expected)?;
-        self.publish(CLUSTER, &[snapshot], &[format!("{CLUSTER_TAG}{cluster}"), format!("{MISSED_TAG}{missed}")])?;
+        let state = self.repository.verify_backup(&self.id, &self.finished, &snapshot)?;
+        self.repository.repair_if_unlocked(&state)?;
 
-        // This backup may need data that the other process has marked for deletion. Pruning again brings it back.
+        self.repository.lock.confirm()?;
+        let tags = [
+            format!("{CLUSTER_TAG}{cluster}"),
+            format!("{MISSED_TAG}{missed}"),
+            format!("{VOLUMES_TAG}{}", self.finished.len()),
+        ];
+        self.publish(CLUSTER, std::slice::from_ref(&snapshot), &tags)?;
+
+        // A client that takes no locks may have marked data of this backup for deletion in the meantime.
         if self.repository.was_pruned()? {
-            self.repository.prune()?;
+            self.repository.verify_backup(&self.id, &self.finished, &snapshot)?;
         }
         self.repository.reload()?;
         Ok(self.id)
@@ -180,7 +199,7 @@ impl BackupWriter<'_> {
         let root = PathBuf::from(format!("/{name}"));
         let source = Entries::new(root.clone(), entries, Timestamp::now());
         let snapshot = self.repository.indexed()?.archive(&options, &source, snapshot, &[root]);
-        let snapshot = self.repository.check("store the files", snapshot)?;
+        let snapshot = self.repository.explain("store the files", snapshot)?;
 
         let is_complete = snapshot.summary.as_ref().is_some_and(|summary| {
             summary.total_files_processed == expected.files
@@ -197,11 +216,11 @@ impl BackupWriter<'_> {
 
         let (open, ids) = (&self.repository.open, partial.iter().map(|snapshot| snapshot.id).collect::<Vec<_>>());
         let saved = open.save_snapshots(vec![snapshot]).and_then(|()| open.delete_snapshots(&ids));
-        self.repository.check("save the snapshot", saved)
+        self.repository.explain("save the snapshot", saved)
     }
 }
 
-fn tags(tags: impl IntoIterator<Item = String>) -> StringList {
+pub(crate) fn tags(tags: impl IntoIterator<Item = String>) -> StringList {
     let mut list = StringList::default();
     tags.into_iter().for_each(|tag| list.add(tag));
     list

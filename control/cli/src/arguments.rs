@@ -22,6 +22,7 @@ mod kubectl;
 mod net;
 mod plugin;
 mod recover;
+mod repository;
 mod resources;
 mod token;
 mod user;
@@ -42,6 +43,7 @@ pub use image::{Export, Image, ImageCommand, Import, InspectImage, Login, Ls, Pu
 pub use net::{Net, NetCommand, NetworkKind, NetworkObject, TraceConnection};
 pub use plugin::{BenchPlugin, NewPlugin, Plugin, PluginCommand, PluginKind, ReplayPlugin, TestPlugin};
 pub use recover::{Recover, RecoverCommand};
+pub use repository::{CheckRepository, ForgetBackup};
 pub use resources::{
     Apply, Cascade, Delete, DryRun, Get, GetFormat, KubeContext, Logs, OutputFormat, PrintLogs, Selection,
 };

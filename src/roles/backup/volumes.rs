@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use api::json::text;
-use backup_repository::{BackupWriter, Pass, ProgressCallback, Repository, VolumeCopy};
+use backup_repository::{Access, BackupWriter, Pass, ProgressCallback, Repository, RetentionReport, VolumeCopy};
 use cli::progress::{Progress, Step, format_bytes};
 use serde::{Deserialize, Serialize};
 use volume_transfer::{DockerVolume, Session};
@@ -36,14 +36,16 @@ pub(crate) struct VolumeBackup {
 }
 
 impl VolumeBackup {
-    /// Takes the backup, and returns a line that describes it. One that misses a volume is stored, but is an error.
+    /// Takes the backup, and returns its warnings and a last line that describes it. One that misses a volume is stored, but
+    /// is an error.
     pub(crate) fn run(&self, cluster: &Cluster, progress: &Progress) -> anyhow::Result<String> {
         let passphrase = Passphrase::read(&self.passphrase_file)?;
         let (storage, secret) = (self.location.storage(cluster.runtime.handle())?, passphrase.text()?);
 
         // Both derive a key from the passphrase, which is slow by design.
         let (objects, repository) = std::thread::scope(|scope| {
-            let opening = scope.spawn(|| Repository::open_or_create(storage, secret));
+            let on_wait = |line: &str| progress.print_line(line);
+            let opening = scope.spawn(move || Repository::open_with(storage, secret, Access::Create, &on_wait));
             let objects = cluster.runtime.block_on(InMemoryBackup::download(&cluster.client, Some(&passphrase)));
             (objects, opening.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         });
@@ -70,11 +72,15 @@ impl VolumeBackup {
 
         let name = format!("backup {id} in {}", repository.location());
         let expired = self.retention.map(|keep| repository.expire(&cluster_id, keep)).transpose();
+        let notes = note_lines(&repository, expired.as_ref().ok().and_then(Option::as_ref));
+        if !missed.is_empty() || expired.is_err() {
+            notes.lines().for_each(|line| progress.print_line(line));
+        }
         anyhow::ensure!(missed.is_empty(), "{name} is incomplete, because it lacks these volumes:{}", missed.concat());
         expired.with_context(|| format!("{name} is complete, but old backups were not deleted"))?;
 
         let plural = if volumes.len() == 1 { "" } else { "s" };
-        Ok(format!("{name}: {} volume{plural} and {}", volumes.len(), super::describe(&objects.manifest)))
+        Ok(format!("{notes}{name}: {} volume{plural} and {}", volumes.len(), super::describe(&objects.manifest)))
     }
 
     fn plan(&self, cluster: &Cluster, nodes: &[StorageNode]) -> anyhow::Result<Plan> {
@@ -102,6 +108,12 @@ impl VolumeBackup {
         }
         Ok(plan)
     }
+}
+
+/// Returns a line for each warning about the repository, and for each thing that retention has kept.
+fn note_lines(repository: &Repository, retention: Option<&RetentionReport>) -> String {
+    let warnings = repository.warnings().into_iter().map(|warning| format!("warning: {warning}"));
+    warnings.chain(retention.into_iter().flat_map(RetentionReport::notes)).map(|line| line + "\n").collect()
 }
 
 fn missed_lines(volumes: &[SavedVolume]) -> Vec<String> {

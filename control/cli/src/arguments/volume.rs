@@ -4,13 +4,22 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::{KubeContext, Target};
+use super::{CheckRepository, ForgetBackup, KubeContext, Target};
 
 /// Commands about volumes.
 #[derive(Clone, Debug, Subcommand)]
 pub enum VolumeCommand {
     /// List the backups in a repository, or the volumes of one backup
     Backups(ListBackups),
+    /// Check that a repository has all the data of its backups
+    ///
+    /// It names the damaged files and the affected backups and volumes, and fails if there are any. Without --read-data or
+    /// --read-data-subset, it does not read the content of the volumes' files.
+    Check(CheckRepository),
+    /// Delete a backup from a repository, and prune the data that no other backup uses
+    ///
+    /// The backup can belong to any cluster, and is deleted even if it has the last copy of a volume.
+    Forget(ForgetBackup),
     /// Restore volumes from a backup into a running cluster
     ///
     /// Missing PVCs are created. A volume that has data is replaced only with --overwrite, which restarts its pods.
