@@ -1,13 +1,12 @@
 //! The encryption of restic's files, for those that the library cannot read or write.
 
-use std::io::{self, Read};
+use std::io;
 
 use aes256ctr_poly1305aes::aead::Aead;
 use aes256ctr_poly1305aes::{Aes256CtrPoly1305Aes, Key, Nonce};
 use bytes::Bytes;
 use rustic_core::Id;
 use rustic_core::repofile::MasterKey;
-use ruzstd::decoding::StreamingDecoder;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
@@ -16,9 +15,9 @@ const NONCE_SIZE: usize = 16;
 /// First byte of a JSON file that is compressed with Zstandard.
 const COMPRESSED: u8 = 2;
 /// Maximum size of a decompressed file. Only locks are read this way.
-const DECOMPRESSED_MAX: u64 = 1 << 20;
+const DECOMPRESSED_MAX: usize = 1 << 20;
 
-/// Returns the ID of a file with this content.
+/// Returns the ID of a blob or file with this content.
 pub(crate) fn hash(content: &[u8]) -> Id {
     Id::new(Sha256::digest(content).into())
 }
@@ -63,9 +62,7 @@ impl Cipher {
     pub(crate) fn decode<T: DeserializeOwned>(&self, content: &[u8]) -> Option<T> {
         let plain = self.decrypt(content)?;
         match plain.split_first()? {
-            (&COMPRESSED, frame) => {
-                serde_json::from_reader(StreamingDecoder::new(frame).ok()?.take(DECOMPRESSED_MAX)).ok()
-            }
+            (&COMPRESSED, frame) => serde_json::from_slice(&zstd::bulk::decompress(frame, DECOMPRESSED_MAX).ok()?).ok(),
             _ => serde_json::from_slice(&plain).ok(),
         }
     }

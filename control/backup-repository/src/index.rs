@@ -8,7 +8,7 @@ use rustic_core::{FileType, Id};
 
 use crate::backend::{IndexOverlay, in_parallel, name};
 use crate::cipher::{Cipher, hash};
-use crate::{Repository, pack};
+use crate::{Repository, packs};
 
 /// The blobs that the loaded index offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl IndexState {
 
         let listed: HashSet<PackId> = state.packs().iter().map(|pack| pack.id).collect();
         let others: Vec<_> = state.sizes.iter().filter(|(id, _)| !listed.contains(*id)).collect();
-        let headers = in_parallel(&others, |(id, size)| pack::read_header(backend, cipher, **id, **size))?;
+        let headers = in_parallel(&others, |(id, size)| packs::read_header(backend, cipher, **id, **size))?;
         state.unindexed = headers.into_iter().flatten().collect();
         Ok(state)
     }

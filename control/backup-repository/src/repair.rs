@@ -7,7 +7,7 @@ use rustic_core::repofile::{IndexFile, IndexPack};
 use crate::cipher::hash;
 use crate::index::{Fault, IndexState, View};
 use crate::lock::Mode;
-use crate::{CheckReport, Repository, RepositoryError, Result, pack};
+use crate::{CheckReport, Repository, RepositoryError, Result};
 
 /// Number of blobs at which an index file is full, as in restic.
 const INDEX_BLOBS_MAX: usize = 50_000;
@@ -75,7 +75,7 @@ impl Repository {
                 // The listing or the earlier read was wrong.
                 added.push(pack.clone());
             } else {
-                added.extend(pack::salvage(&self.backend, &self.cipher, pack, &content)?);
+                added.extend(self.salvage(pack, &content)?);
                 replaced.push(pack.id);
             }
         }

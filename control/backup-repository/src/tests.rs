@@ -22,6 +22,7 @@ mod damage;
 mod locks;
 mod retention;
 mod site;
+mod sparse_files;
 
 const PASSPHRASE: &str = "correct horse battery";
 const VOLUME: &str = "pvc/shop/data";

@@ -9,8 +9,9 @@ use rustic_core::{FileType, TreeId};
 use crate::backend::{Backend, if_present, in_parallel};
 use crate::cipher::hash;
 use crate::index::{IndexState, View};
+use crate::packs::intact_blobs;
 use crate::repository::{CLUSTER, Indexed, name};
-use crate::{Repository, RepositoryError, Result, pack};
+use crate::{Repository, RepositoryError, Result};
 
 /// The state of a snapshot, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,7 +79,7 @@ impl Repository {
         let (backend, cipher) = (&self.backend, &self.cipher);
         let damaged = in_parallel(packs, |pack| {
             let content = if_present(backend.read(FileType::Pack, &pack.id))?.filter(|it| hash(it) != *pack.id);
-            Ok(content.map(|content| (pack.id, pack::intact_blobs(cipher, pack, &content))))
+            Ok(content.map(|content| (pack.id, intact_blobs(cipher, pack, &content))))
         })?;
         self.corrupt_packs.extend(damaged.into_iter().flatten());
         Ok(())

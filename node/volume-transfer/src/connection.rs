@@ -2,13 +2,13 @@
 
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::{CHUNK_SIZE, Reply, Result, TransferError};
+use crate::{CHUNK_SIZE, PROTOCOLS, Reply, Result, TransferError};
 
 /// Maximum length of a message in bytes. The longest one asks for all files of a volume.
 const MESSAGE_MAX: u32 = 32 << 20;
@@ -20,10 +20,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 pub struct Connection {
     reader: BufReader<UnixStream>,
     writer: BufWriter<UnixStream>,
+    version: u32,
+    /// The time after which no message is received.
+    pub(crate) deadline: Option<Instant>,
 }
 
 impl Connection {
-    /// Uses a connected socket.
+    /// Uses a connected socket, with the newest version of the protocol.
     ///
     /// # Errors
     /// If the socket cannot be configured.
@@ -31,7 +34,24 @@ impl Connection {
         socket.set_read_timeout(Some(IDLE_TIMEOUT))?;
         socket.set_write_timeout(Some(IDLE_TIMEOUT))?;
         let reader = BufReader::with_capacity(CHUNK_SIZE, socket.try_clone()?);
-        Ok(Self { reader, writer: BufWriter::with_capacity(CHUNK_SIZE, socket) })
+        Ok(Self {
+            reader,
+            writer: BufWriter::with_capacity(CHUNK_SIZE, socket),
+            version: PROTOCOLS[0].0,
+            deadline: None,
+        })
+    }
+
+    /// Sets the version of the protocol that both ends have agreed on.
+    #[must_use]
+    pub fn with_version(self, version: u32) -> Self {
+        Self { version, ..self }
+    }
+
+    /// The version of the protocol. The peer understands no message of a later one.
+    #[must_use]
+    pub fn version(&self) -> u32 {
+        self.version
     }
 
     /// Connects to an asynchronous stream. The caller runs the returned future; dropping it breaks the connection.
@@ -69,6 +89,8 @@ impl Connection {
     /// # Errors
     /// If the connection ends, or the message is invalid.
     pub fn receive<T: DeserializeOwned>(&mut self) -> Result<T> {
+        self.apply_deadline().map_err(TransferError::Connection)?;
+
         let mut length = [0; 4];
         self.writer.flush().and_then(|()| self.reader.read_exact(&mut length)).map_err(TransferError::Connection)?;
         let length = u32::from_le_bytes(length);
@@ -79,6 +101,14 @@ impl Connection {
         let mut bytes = vec![0; length as usize];
         self.reader.read_exact(&mut bytes).map_err(TransferError::Connection)?;
         postcard::from_bytes(&bytes).map_err(|_| TransferError::Protocol("a message cannot be decoded"))
+    }
+
+    fn apply_deadline(&self) -> io::Result<()> {
+        match self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())) {
+            Some(Duration::ZERO) => Err(io::ErrorKind::TimedOut.into()),
+            Some(left) => self.reader.get_ref().set_read_timeout(Some(left.min(IDLE_TIMEOUT))),
+            None => Ok(()),
+        }
     }
 
     /// Whether the peer has sent something, or has closed the connection.

@@ -1,6 +1,7 @@
 //! The client's side of the protocol.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use crate::walk::ENTRIES_MAX;
 use crate::{
@@ -22,6 +23,17 @@ impl Session {
     #[must_use]
     pub fn new(connection: Connection) -> Self {
         Self(Arc::new(Mutex::new(connection)))
+    }
+
+    /// The version of the protocol. The node understands no request of a later one.
+    #[must_use]
+    pub fn version(&self) -> u32 {
+        self.connection().version()
+    }
+
+    /// Makes all calls fail from this time on, including one that is waiting for the node then.
+    pub fn set_deadline(&self, deadline: Instant) {
+        self.connection().deadline = Some(deadline);
     }
 
     fn connection(&self) -> MutexGuard<'_, Connection> {
