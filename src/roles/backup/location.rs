@@ -3,18 +3,19 @@
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::Arc;
 
 use anyhow::Context;
+use backends::blobs::s3::protocol::content_md5;
 use backup_repository::{Directory, Storage};
 use hyper::body::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
-use super::s3::{S3Client, S3Settings};
+use super::s3::{RequestError, S3Client, S3Settings};
 
-/// Delays before the retries of a request whose connection has failed. One lost request must not end a long backup.
-const RETRY_DELAYS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(3), Duration::from_secs(15)];
+/// Starts of the names that show a repository, even one that has lost some of its files.
+const REPOSITORY_NAMES: [&str; 3] = ["config", "keys/", "snapshots/"];
 
 /// The location of a repository.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,13 +46,24 @@ impl RepositoryLocation {
     pub(crate) fn storage(&self, runtime: &Handle) -> anyhow::Result<Box<dyn Storage>> {
         Ok(match self {
             Self::Directory(path) => Box::new(Directory(path.clone())),
-            Self::Bucket(settings) => Box::new(Bucket { client: S3Client::new(settings)?, runtime: runtime.clone() }),
+            Self::Bucket(settings) => {
+                let client = Arc::new(runtime.block_on(S3Client::open(settings, &REPOSITORY_NAMES))?);
+                Box::new(Bucket { client, runtime: runtime.clone() })
+            }
         })
+    }
+
+    /// Returns the argument that names this location.
+    pub(super) fn argument(&self) -> String {
+        match self {
+            Self::Directory(path) => path.display().to_string(),
+            Self::Bucket(settings) => settings.url(),
+        }
     }
 }
 
 struct Bucket {
-    client: S3Client,
+    client: Arc<S3Client>,
     runtime: Handle,
 }
 
@@ -62,19 +74,19 @@ impl std::fmt::Debug for Bucket {
 }
 
 impl Bucket {
-    /// Runs a request. All of them are idempotent.
-    fn run<T>(&self, request: impl AsyncFn() -> anyhow::Result<T>) -> io::Result<T> {
-        let mut delays = RETRY_DELAYS.into_iter();
-        loop {
-            let error = match self.runtime.block_on(request()) {
-                Ok(value) => return Ok(value),
-                Err(error) => error,
-            };
-            match delays.next().filter(|_| error.is::<reqwest::Error>()) {
-                Some(delay) => std::thread::sleep(delay),
-                None => return Err(io::Error::other(format!("{error:#}"))),
-            }
-        }
+    /// Runs a request as a task. The library's threads can outlive the runtime after a failure; a task is then cancelled,
+    /// whereas a timer that such a thread polled itself would panic.
+    fn run<T: Send + 'static>(
+        &self,
+        request: impl Future<Output = anyhow::Result<T>> + Send + 'static,
+    ) -> io::Result<T> {
+        self.runtime.block_on(self.runtime.spawn(request))?.map_err(|error| {
+            let is_missing = error.downcast_ref().is_some_and(RequestError::is_missing_object);
+            io::Error::new(
+                if is_missing { io::ErrorKind::NotFound } else { io::ErrorKind::Other },
+                format!("{error:#}"),
+            )
+        })
     }
 }
 
@@ -84,18 +96,26 @@ impl Storage for Bucket {
     }
 
     fn list(&self, name: &str) -> io::Result<Vec<(String, u64)>> {
-        self.run(async || self.client.list_with_sizes(name).await)
+        let (client, start) = (Arc::clone(&self.client), name.to_owned());
+        let mut objects = self.run(async move { client.list_with_sizes(&start).await })?;
+        objects.retain(|(found, _)| Path::new(found).starts_with(name));
+        Ok(objects)
     }
 
     fn read(&self, name: &str, range: Option<Range<u64>>) -> io::Result<Bytes> {
-        self.run(async || self.client.download(name, range.clone()).await)
+        let (client, name) = (Arc::clone(&self.client), name.to_owned());
+        self.run(async move { client.download(&name, range).await })
     }
 
     fn write(&self, name: &str, content: Bytes) -> io::Result<()> {
-        self.run(async || self.client.upload_bytes(name, &content).await)
+        // The runtime has one thread for all transfers, so the caller's thread computes this.
+        let checksum = self.runtime.block_on(content_md5(&content[..]))?;
+        let (client, name) = (Arc::clone(&self.client), name.to_owned());
+        self.run(async move { client.upload_bytes(&name, content, &checksum).await })
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.run(async || self.client.delete(name).await)
+        let (client, name) = (Arc::clone(&self.client), name.to_owned());
+        self.run(async move { client.delete(&name).await })
     }
 }
