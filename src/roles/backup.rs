@@ -4,15 +4,18 @@
 //! inside the [`encryption`] of a passphrase. A backup with [`volumes`] puts such a file into a repository, beside them.
 
 pub(crate) mod cluster;
+mod destination;
 pub(crate) mod encryption;
 mod in_memory;
 pub(crate) mod inventory;
 pub(crate) mod location;
 pub(crate) mod metrics;
+pub(crate) mod reporter;
 mod retention;
 mod s3;
 pub(crate) mod schedule;
 pub(crate) mod settings;
+pub(crate) mod status;
 pub(crate) mod volume_schedule;
 pub(crate) mod volumes;
 

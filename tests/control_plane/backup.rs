@@ -1,6 +1,7 @@
 //! Backup of a cluster, and its restoration after the state is lost.
 
 mod bucket;
+mod failures;
 mod rebuild;
 mod single_node;
 mod volumes;

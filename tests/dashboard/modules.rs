@@ -12,6 +12,7 @@ pub(super) fn check(page: &mut Page) {
     check_ages(page);
     check_audit(page);
     check_routes(page);
+    check_backups(page);
 }
 
 /// Evaluates an expression in which `m` is a module. An exception becomes its message.
@@ -96,6 +97,18 @@ fn check_routes(page: &mut Page) {
     let problems = format!("new m.Routing({objects}, '').problems(r.HTTP_ROUTES, {route})");
     let found = call(page, "routing", &format!("import('/resources.js').then((r) => {problems})"));
     assert_eq!(found, json!(["Service gone does not exist", "Service web has no port 81"]));
+}
+
+/// The page itself finds that a backup is overdue, because a node that is down does not say so.
+fn check_backups(page: &mut Page) {
+    let task = json!({"location": "/mnt", "since": 0, "intervalSeconds": 3600, "lastSuccess": 100, "failure": null});
+    let status = json!({"version": 1, "host": "one", "tasks": {"volumes": task}});
+    let map = json!({"data": {"status.json": status.to_string()}});
+    let mut problems = |now: u32| call(page, "backups", &format!("m.backupProblems({map}, {now})"));
+
+    assert_eq!(problems(7300), json!([]));
+    let overdue = "On one, the scheduled backup of volumes to /mnt is overdue: none has succeeded for 2h";
+    assert_eq!(problems(7301), json!([overdue]));
 }
 
 fn check_audit(page: &mut Page) {

@@ -36,6 +36,8 @@ const PIDS_WANTED: u64 = 16_384;
 const NO_MODULE_LIST: &str = "not loaded, and /lib/modules does not list the modules of this kernel";
 /// Name of the only check that depends on a setting instead of the machine.
 pub(super) const PORT: &str = "port";
+/// Name of the check of scheduled backups.
+pub(super) const BACKUPS: &str = "backups";
 
 /// Result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,6 +104,7 @@ const CHECKS: &[Check] = &[
     ("processes", processes),
     ("virtualization", virtualization),
     ("deleted clusters", deleted_clusters),
+    (BACKUPS, backups),
 ];
 
 /// Runs all checks.
@@ -437,6 +440,22 @@ fn deleted_clusters(facts: &Facts) -> (String, Outcome) {
         }
         Err(why) => for_linux(facts, format!("unknown: {why}"), Outcome::Unchecked),
     }
+}
+
+fn backups(facts: &Facts) -> (String, Outcome) {
+    let problems = match &facts.backups {
+        Ok(Some(status)) => status.problems(facts.since_1970.as_secs().try_into().unwrap_or(i64::MAX)),
+        Ok(None) => return ("none are scheduled on this machine".to_owned(), Outcome::Fine),
+        Err(why) => return (format!("unknown: {why}"), Outcome::Unchecked),
+    };
+    if problems.is_empty() {
+        return ("no scheduled backup has failed or is overdue".to_owned(), Outcome::Fine);
+    }
+
+    let messages: Vec<String> = problems.into_iter().map(|problem| problem.message).collect();
+    let remedy =
+        "fix the cause, which the output of `bireme up` shows; the schedule tries again by itself, and after a restart";
+    (messages.join("; "), limited("a restore may lose recent data, or fail", remedy))
 }
 
 #[cfg(test)]

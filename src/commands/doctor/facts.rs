@@ -12,6 +12,7 @@ use runtime_contract::privileges::Privileges;
 
 use super::sysctls::{self, SysctlState};
 use super::{firewall, port};
+use crate::roles::backup::status::ScheduleStatus;
 use crate::roles::leftovers;
 
 /// Number of measured writes; their median counts.
@@ -68,6 +69,8 @@ pub(super) struct Facts {
     pub(super) wasm: Result<(), String>,
     /// Remains of deleted clusters, or why they are unknown. Only root can see them.
     pub(super) leftovers: Result<Vec<String>, String>,
+    /// Results of the backup schedule of the data directory if it has one, or why they are unknown.
+    pub(super) backups: Result<Option<ScheduleStatus>, String>,
 }
 
 impl Facts {
@@ -110,6 +113,7 @@ impl Facts {
             available_memory: fs::read_to_string("/proc/meminfo").ok().and_then(|text| available(&text)),
             wasm: wasm::PreloadedEngines::new().map(drop).map_err(|error| error.to_string()),
             leftovers: leftovers(privileges, data),
+            backups: ScheduleStatus::read(data).map_err(|error| format!("{error:#}")),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::checks::{Finding, Outcome, PORT};
+use super::checks::{BACKUPS, Finding, Outcome, PORT};
 
 const TITLES: [&str; 3] = ["CHECK", "STATE", "FOUND"];
 
@@ -42,6 +42,8 @@ fn conclusion(findings: &[Finding]) -> &'static str {
         "A cluster cannot run on this machine until the checks marked as missing are fixed."
     } else if any(|finding| !finding.outcome.can_run()) {
         "A new cluster cannot use this port. No other check found an obstacle."
+    } else if any(|finding| finding.name == BACKUPS && matches!(finding.outcome, Outcome::Limited(_))) {
+        "A cluster can run on this machine, but its scheduled backups need attention."
     } else if any(|finding| finding.outcome == Outcome::Unchecked) {
         "No check found an obstacle, but those marked as unchecked could not be made."
     } else if any(|finding| finding.outcome != Outcome::Fine) {

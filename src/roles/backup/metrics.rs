@@ -12,10 +12,12 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use serde::{Deserialize, Serialize};
 
-/// Name of the file in the server's directory. Each start rewrites it, so its format has no version.
-const FILE: &str = "backup-status.json";
+use super::status::Task;
 
-/// Results by destination.
+/// Name of the file in the server's directory. Each start rewrites it, so its format has no version.
+pub(super) const FILE: &str = "backup-status.json";
+
+/// Results by the name of their [`Task`].
 pub(super) type BackupStatus = BTreeMap<String, DestinationStatus>;
 
 /// Results of the backups to one destination.
@@ -39,7 +41,22 @@ pub(crate) struct BackupCollector;
 impl Collector for BackupCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let status = fs::read(FILE).ok().and_then(|text| serde_json::from_slice::<BackupStatus>(&text).ok());
-        let Some(status) = status else { return Ok(()) };
+        let Some(mut status) = status else { return Ok(()) };
+
+        // A check has its own interval, so an alert on the age of backups must not match it.
+        if let Some(check) = status.remove(Task::Check.name()) {
+            let name = "bireme_backup_check_last_success_timestamp_seconds";
+            let help = "Time of the newest scheduled check that found no damage, in seconds since 1970";
+            encoder.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&check.last_success)?;
+
+            let (name, help) = ("bireme_backup_check_failures", "Number of scheduled checks that failed");
+            ConstCounter::new(check.failures).encode(encoder.encode_descriptor(
+                name,
+                help,
+                None,
+                MetricType::Counter,
+            )?)?;
+        }
 
         let name = "bireme_backup_last_success_timestamp_seconds";
         let help = "Time of the newest scheduled backup, in seconds since 1970";

@@ -31,6 +31,16 @@ impl BackupNames {
         format!("{}{}{EXTENSION}", self.prefix, time.strftime(TIME_FORMAT))
     }
 
+    /// Returns the name of the repository for backups with volumes.
+    pub(super) fn repository(&self) -> &str {
+        self.prefix.trim_end_matches('-')
+    }
+
+    /// Whether a name is that of a backup or of the repository of this instance.
+    pub(super) fn is_own(&self, name: &str) -> bool {
+        name == self.repository() || self.time(name).is_some()
+    }
+
     /// Returns the time of a backup; `None` if this instance would not have chosen the name.
     pub(super) fn time(&self, name: &str) -> Option<Timestamp> {
         let time = name.strip_prefix(&self.prefix)?.strip_suffix(EXTENSION)?.parse().ok()?;

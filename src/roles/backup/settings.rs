@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::encryption::Passphrase;
 use super::inventory::check_pattern;
 use super::location::RepositoryLocation;
+use super::retention::BackupNames;
 use super::s3::S3Settings;
 use super::volumes::VolumeBackup;
 
@@ -20,6 +21,8 @@ const INTERVAL: Duration = Duration::from_hours(12);
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Default number of backups that are kept.
 const RETENTION: usize = 10;
+/// Default time between two checks of the repository.
+const CHECK_INTERVAL: Duration = Duration::from_hours(7 * 24);
 
 /// The section as it is written. Without it, no backups are scheduled.
 #[derive(Clone, Debug, Deserialize)]
@@ -34,6 +37,39 @@ pub(crate) struct BackupSettings {
     volumes: bool,
     #[serde(default)]
     exclude_volumes: Vec<String>,
+    check: Option<CheckSettings>,
+}
+
+/// Section `backup.check`. Without it, the repository is not checked.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct CheckSettings {
+    interval: Option<String>,
+    #[serde(default)]
+    read_data_percent: u8,
+}
+
+/// A validated schedule of checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct CheckSchedule {
+    pub(super) interval: Duration,
+    /// Share of the data that each check reads; with zero, it checks only the structure.
+    pub(super) data_percent: u8,
+}
+
+impl CheckSettings {
+    fn resolve(&self) -> anyhow::Result<CheckSchedule> {
+        anyhow::ensure!(self.read_data_percent <= 100, "readDataPercent: expected a number from 0 to 100");
+        let interval = parse_interval(self.interval.as_deref(), CHECK_INTERVAL)?;
+        Ok(CheckSchedule { interval, data_percent: self.read_data_percent })
+    }
+}
+
+fn parse_interval(text: Option<&str>, default: Duration) -> anyhow::Result<Duration> {
+    let Some(text) = text else { return Ok(default) };
+    let interval = api::duration::parse(text).ok().and_then(|interval| Duration::try_from(interval).ok());
+    let interval = interval.filter(|interval| *interval >= INTERVAL_MIN);
+    interval.with_context(|| format!("interval: {text:?} is not a duration of at least 1s: use one such as 12h"))
 }
 
 /// A validated schedule. Its paths are absolute.
@@ -49,14 +85,15 @@ pub(crate) struct BackupSchedule {
     pub(super) s3: Option<S3Settings>,
     /// If volumes are backed up too, the patterns of those that are left out.
     excluded_volumes: Option<Vec<String>>,
+    pub(super) check: Option<CheckSchedule>,
 }
 
 impl BackupSchedule {
     /// Returns the settings of the backups with volumes, if there are any. Each instance has its own repository.
-    pub(super) fn volume_backup(&self, instance: &str) -> Option<VolumeBackup> {
-        let name = format!("bireme-{instance}");
+    pub(super) fn volume_backup(&self, names: &BackupNames) -> Option<VolumeBackup> {
+        let name = names.repository();
         let location = match &self.s3 {
-            Some(bucket) => RepositoryLocation::Bucket(bucket.directory(&name)),
+            Some(bucket) => RepositoryLocation::Bucket(bucket.directory(name)),
             None => RepositoryLocation::Directory(self.directory.join(name)),
         };
         Some(VolumeBackup {
@@ -71,13 +108,7 @@ impl BackupSchedule {
 impl BackupSettings {
     /// Validates the section, and applies its defaults.
     pub(crate) fn resolve(&self, data_dir: &Path) -> anyhow::Result<BackupSchedule> {
-        let interval = self.interval.as_deref().map(|text| {
-            let interval = api::duration::parse(text).ok().and_then(|interval| Duration::try_from(interval).ok());
-            let interval = interval.filter(|interval| *interval >= INTERVAL_MIN);
-            interval
-                .with_context(|| format!("interval: {text:?} is not a duration of at least 1s: use one such as 12h"))
-        });
-        let interval = interval.transpose()?.unwrap_or(INTERVAL);
+        let interval = parse_interval(self.interval.as_deref(), INTERVAL)?;
         let passphrase = self.passphrase_file.as_deref().map(Passphrase::read).transpose().context("passphraseFile")?;
         if self.volumes {
             passphrase
@@ -86,6 +117,10 @@ impl BackupSettings {
                 .context("passphraseFile")?;
         }
         anyhow::ensure!(self.volumes || self.exclude_volumes.is_empty(), "excludeVolumes: set volumes to true");
+        anyhow::ensure!(
+            self.volumes || self.check.is_none(),
+            "check: set volumes to true, because only they are in a repository"
+        );
         self.exclude_volumes.iter().try_for_each(|pattern| check_pattern(pattern)).context("excludeVolumes")?;
 
         let directory = self.directory.clone().unwrap_or_else(|| data_dir.join(DIRECTORY));
@@ -96,6 +131,7 @@ impl BackupSettings {
             passphrase_file: self.passphrase_file.as_deref().map(std::path::absolute).transpose()?,
             s3: self.s3.as_ref().map(S3Settings::resolve).transpose().context("s3")?,
             excluded_volumes: self.volumes.then(|| self.exclude_volumes.clone()),
+            check: self.check.as_ref().map(CheckSettings::resolve).transpose().context("check")?,
         })
     }
 }
@@ -130,11 +166,19 @@ mod tests {
             ("retention: 0", "nonzero"),
             ("volumes: true", "volumes: set passphraseFile"),
             ("excludeVolumes: [pvc/a/b]", "excludeVolumes: set volumes to true"),
+            ("check: {}", "check: set volumes to true"),
             ("passphraseFile: missing", "passphraseFile: cannot read missing"),
             ("s3: {endpoint: 'localhost:9000', bucket: a}", "s3: endpoint: expected a URL"),
         ] {
             let error = format!("{:#}", resolve(text).unwrap_err());
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn a_check_reads_no_data_by_default_and_at_most_all() {
+        let check = |text: &str| api_wire::yaml::read_config::<CheckSettings>(text.as_bytes()).unwrap().resolve();
+        assert_eq!(check("{}").unwrap(), CheckSchedule { interval: CHECK_INTERVAL, data_percent: 0 });
+        assert!(check("readDataPercent: 101").is_err() && check("interval: 7d").is_err());
     }
 }

@@ -1,71 +1,103 @@
-//! Scheduled backups with volumes. Each runs in a child process, which returns its memory and threads when it exits.
+//! Scheduled backups with volumes, and checks of their repository. Each runs in a child process, which returns its memory
+//! and threads when it exits.
 
-use std::fs;
-use std::io::{self, BufRead, Read, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::Context;
-use api::meta::Timestamp;
-use cli::Client;
+use backup_repository::Repository;
 use cli::progress::Progress;
+use hyper::body::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::cluster::Cluster;
-use super::location::RepositoryLocation;
+use super::cluster::{Cluster, background_runtime};
+use super::destination::DestinationRecord;
+use super::encryption::Passphrase;
+use super::reporter::connect;
 use super::volumes::VolumeBackup;
 use crate::roles::child::OWN_BINARY;
 use crate::roles::launch;
 
-/// Name of the file in the data directory with the [`LastSuccess`].
-pub(super) const STATE_FILE: &str = "last-volume-backup.json";
+/// Start of the line with which the child's error begins.
+const ERROR_PREFIX: &str = "error: ";
 
-/// The first line of the child's standard input.
-#[derive(Serialize, Deserialize)]
-struct Job {
-    backup: VolumeBackup,
-    kubeconfig: PathBuf,
+/// The work of a child, which is the first line of its standard input.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Job {
+    pub(super) backup: VolumeBackup,
+    pub(super) kubeconfig: PathBuf,
+    pub(super) record: DestinationRecord,
+    /// To check the repository instead of taking a backup, the percentage of its data to read.
+    pub(super) check: Option<u8>,
 }
 
-/// The newest complete backup. Without this record, the next one is due at once.
-#[derive(Serialize, Deserialize)]
-struct LastSuccess {
-    location: RepositoryLocation,
-    /// Seconds since 1970.
-    started: i64,
-}
+impl Job {
+    /// Runs the job in a child, and prints its lines as they come, because they say why it waits.
+    pub(super) fn run_in_child(&self, progress: &Progress) -> anyhow::Result<()> {
+        let job = serde_json::to_string(self)?;
+        let mut command = Command::new(OWN_BINARY);
+        command.arg(launch::VOLUME_BACKUP).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut child = command.spawn().context("cannot start a process")?;
 
-/// Returns the start of the newest complete backup to the present location.
-pub(super) fn last_success(state_file: &Path, backup: &VolumeBackup) -> Option<Timestamp> {
-    let last: LastSuccess = serde_json::from_slice(&fs::read(state_file).ok()?).ok()?;
-    Timestamp::from_second(last.started).ok().filter(|_| last.location == backup.location)
-}
+        // The child stops when this end closes, so it stays open until the child has exited.
+        let (mut input, output) = child.stdin.take().zip(child.stderr.take()).context("the child has no pipes")?;
+        let sent = writeln!(input, "{job}");
+        let mut error = Vec::new();
+        for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
+            let line = String::from_utf8_lossy(&line);
+            match line.strip_prefix(ERROR_PREFIX) {
+                None if error.is_empty() => progress.print_line(&line),
+                text => error.push(text.unwrap_or(&line).to_owned()),
+            }
+        }
 
-pub(super) fn record_success(state_file: &Path, backup: &VolumeBackup, started: Timestamp) -> anyhow::Result<()> {
-    let last = serde_json::to_vec(&LastSuccess { location: backup.location.clone(), started: started.as_second() })?;
-    let written = file_io::write_atomically(state_file, &last, file_io::OWNER_ONLY);
-    written.with_context(|| format!("cannot write {}", state_file.display()))
-}
-
-/// Takes a backup in a child, and returns the line that describes it.
-pub(super) fn run_in_child(backup: &VolumeBackup, kubeconfig: &Path) -> anyhow::Result<String> {
-    let job = serde_json::to_string(&Job { backup: backup.clone(), kubeconfig: kubeconfig.to_owned() })?;
-    let mut command = Command::new(OWN_BINARY);
-    command.arg(launch::VOLUME_BACKUP).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().context("cannot start the backup of the volumes")?;
-
-    // The child stops when this end closes, so it stays open until the child has exited.
-    let mut input = child.stdin.take().context("the child has no standard input")?;
-    let sent = writeln!(input, "{job}");
-    let output = child.wait_with_output().context("cannot wait for the backup of the volumes")?;
-
-    let message = String::from_utf8_lossy(&output.stderr);
-    match message.trim().strip_prefix("error: ") {
-        _ if output.status.success() => sent.context("cannot send the settings of the backup")?,
-        Some(error) => anyhow::bail!("{error}"),
-        None => anyhow::bail!("the backup of the volumes ended with {}: {message}", output.status),
+        let status = child.wait().context("cannot wait for the process")?;
+        anyhow::ensure!(error.is_empty(), "{}", error.join("\n"));
+        anyhow::ensure!(status.success(), "its process ended with {status}");
+        sent.context("cannot send the settings of the backup")
     }
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+
+    /// Returns the file `config` of the repository, which identifies it; `None` if it is yet to be created.
+    fn find_repository(&self) -> anyhow::Result<Option<Bytes>> {
+        let runtime = background_runtime()?;
+        let config = match self.backup.location.storage(runtime.handle())?.read("config", None) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            config => Some(config?),
+        };
+        self.record.confirm_repository(config.is_some())?;
+        Ok(config)
+    }
+
+    fn take_backup(&self) -> anyhow::Result<String> {
+        let runtime = background_runtime()?;
+        let cluster = Cluster { client: runtime.block_on(connect(&self.kubeconfig))?, runtime };
+        let before = self.find_repository()?;
+        let summary = self.backup.run(&cluster, &Progress::silent());
+        if summary.is_err() && before.is_some() {
+            return summary;
+        }
+
+        // Even a backup that has failed may have created the repository. And its disk can be unmounted at any time.
+        let after = self.find_repository();
+        let (summary, after) = (summary?, after?);
+        let is_same = after.is_some() && (before.is_none() || before == after);
+        anyhow::ensure!(is_same, "{} was replaced during the backup: check its disk", self.backup.location.argument());
+        Ok(summary)
+    }
+
+    fn check_repository(&self, data_percent: u8) -> anyhow::Result<String> {
+        self.find_repository()?;
+        let (runtime, passphrase) = (background_runtime()?, Passphrase::read(&self.backup.passphrase_file)?);
+        let mut repository = Repository::open(self.backup.location.storage(runtime.handle())?, passphrase.text()?)?;
+
+        // Another random share could miss the damage that the last check found, and so end the alert.
+        let damage = self.record.damage();
+        let report = repository.check(if data_percent > 0 && damage.exists()? { 100 } else { data_percent })?;
+        damage.set(!report.is_ok())?;
+        anyhow::ensure!(report.is_ok(), "{report}");
+        Ok(format!("check of {}: {report}", repository.location()))
+    }
 }
 
 /// The child's entry point.
@@ -80,8 +112,10 @@ pub(crate) fn run() -> anyhow::Result<()> {
         std::process::exit(1);
     });
 
-    let kubeconfig = fs::read_to_string(&job.kubeconfig);
-    let kubeconfig = kubeconfig.with_context(|| format!("cannot read {}", job.kubeconfig.display()))?;
-    let cluster = Cluster::connect(async { Client::from_kubeconfig(&kubeconfig).await?.without_proxy() })?;
-    Ok(cli::output::line(&job.backup.run(&cluster, &Progress::silent())?)?)
+    let summary = match job.check {
+        Some(data_percent) => job.check_repository(data_percent)?,
+        None => job.take_backup()?,
+    };
+    Progress::new().print_line(summary.trim_end());
+    Ok(())
 }

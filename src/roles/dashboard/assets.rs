@@ -12,6 +12,7 @@ const MODULES: &[(&str, &str)] = embed![
     "ansi.js",
     "api.js",
     "app.js",
+    "backups.js",
     "chart.js",
     "columns.js",
     "containers.js",

@@ -4,6 +4,7 @@ use cli::progress::Progress;
 
 use super::welcome::welcome;
 use super::{Cluster, Signals, StopReason, renewal};
+use crate::roles::backup::reporter::withdraw_status;
 use crate::roles::backup::schedule::BackupRunner;
 use crate::roles::settings::Settings;
 use crate::roles::systemd;
@@ -31,9 +32,12 @@ pub(super) async fn run(
     welcome(cluster, settings, progress);
     systemd::notify_ready(progress);
 
-    if let Some(schedule) = settings.backup.as_ref().filter(|_| cluster.server.is_some())
-        && let Err(error) = BackupRunner::spawn(schedule, &cluster.instance, &cluster.kubeconfig)
-    {
+    let backups = match &settings.backup {
+        _ if cluster.server.is_none() => Ok(()),
+        Some(schedule) => BackupRunner::spawn(schedule, &cluster.instance, &cluster.kubeconfig),
+        None => withdraw_status(&cluster.instance, &cluster.kubeconfig),
+    };
+    if let Err(error) = backups {
         return StopReason::ChildFailed(error);
     }
     renewal::run_until_stopped(cluster, settings, progress, signals).await

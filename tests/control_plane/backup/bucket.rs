@@ -11,6 +11,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
 use tokio::runtime::Runtime;
 
+use super::failures::{wait_for_doctor, wait_for_warning};
 use super::rebuild::wait_for_metric;
 use super::{bireme, check_output};
 use crate::support::control_plane::Member;
@@ -68,10 +69,13 @@ fn an_overloaded_bucket_gets_a_backup_although_the_directory_fails() {
 }
 
 #[test]
-fn the_directory_gets_backups_while_the_bucket_hangs() {
+fn the_directory_gets_backups_while_the_bucket_hangs_and_becomes_overdue() {
     let dir = tempfile::tempdir().unwrap();
     let (_runtime, member) = start(Router::new().fallback(std::future::pending::<()>), dir.path(), "1s");
 
     let fifth_file = wait::poll(LIMIT, || fs::read_dir(dir.path().join("backups")).ok()?.nth(4));
     assert!(fifth_file.is_some(), "{}", member.logs());
+
+    wait_for_warning(&member, "BackupOverdue", "/test/ is overdue");
+    wait_for_doctor(&member, "limited", "/test/ is overdue");
 }

@@ -38,6 +38,7 @@ fn machine() -> Facts {
         available_memory: Some(1 << 34),
         wasm: Ok(()),
         leftovers: Ok(Vec::new()),
+        backups: Ok(None),
     }
 }
 

@@ -1,6 +1,7 @@
 // The overview: health, usage, and what is failing and why, for the cluster or one namespace.
 
 import { hasStatus, list } from './api.js';
+import { BACKUP_NAMESPACE, backupProblems, listBackupStatuses } from './backups.js';
 import { card, element, errorNote, fill, note, span, table, update } from './dom.js';
 import { eventTable, newestFirst } from './events.js';
 import { conditionsOf, health, isReady, problems, sandboxesOf } from './health.js';
@@ -9,7 +10,7 @@ import { findWasmImages } from './node-items.js';
 import { live, poll } from './poll.js';
 import { DAEMON_SETS, DEPLOYMENTS, EVENTS, JOBS, NODES, PLUGINS, PODS, STATEFUL_SETS } from './resources.js';
 import { ENDPOINT_SLICES, GRPC_ROUTES, HTTP_ROUTES, INGRESSES, SERVICES } from './resources.js';
-import { collectionPath, keyOf, resourceOf, titleOf } from './resources.js';
+import { CONFIG_MAPS, collectionPath, keyOf, resourceOf, titleOf } from './resources.js';
 import { listLink, objectLink } from './route.js';
 import { Routing } from './routing.js';
 import { Rows } from './rows.js';
@@ -56,18 +57,22 @@ function failures(pods, objects, routing) {
   const ofPods = [...pods.byKey.values()]
     .filter(({ object }) => !isReady(object) && !object.metadata.deletionTimestamp && conditionsOf(object).length > 0)
     .map(({ object }) => ({ resource: PODS, object, reasons: problems(object) }));
+  const ofBackups = (objects.get(CONFIG_MAPS) ?? []).flatMap((object) =>
+    backupProblems(object).map((problem) => ({ resource: CONFIG_MAPS, object, reasons: [problem] })),
+  );
 
   // Causes come before their effects: a node or Plugin breaks pods, and pods break workloads and routing.
   const [nodes, plugins, ...effects] = [...CHECKED, ...ROUTING].map(ofResource);
-  return [...nodes, ...plugins, ...ofPods, ...effects.flat()].filter(({ reasons }) => reasons.length > 0);
+  return [...nodes, ...ofBackups, ...plugins, ...ofPods, ...effects.flat()].filter(({ reasons }) => reasons.length > 0);
 }
 
 /** @param {Failure[]} failing */
 function failureTable(failing) {
   const rows = [...Map.groupBy(failing, ({ resource }) => resource)].flatMap(([resource, group]) => {
-    const hasWhy = resource.namespaced && !ROUTES.includes(resource);
+    const hasWhy = resource.namespaced && ![...ROUTES, CONFIG_MAPS].includes(resource);
+    const kind = resource === CONFIG_MAPS ? 'Backups' : resource.kind;
     const shown = group.slice(0, FAILURES_MAX).map(({ object: { metadata }, reasons }) => [
-      [span('faint', `${resource.kind} `), objectLink(resource, metadata, keyOf(metadata))],
+      [span('faint', `${kind} `), objectLink(resource, metadata, keyOf(metadata))],
       [reasons.join('; '), ' ', hasWhy && objectLink(resource, metadata, 'Why?', 'why')],
     ]);
     const rest = [listLink(resource.id, titleOf(resource)), span('faint', `and ${group.length - FAILURES_MAX} more`)];
@@ -135,7 +140,8 @@ class Overview {
     const usage = live(signal, () => this.#usage(), USAGE_INTERVAL);
     const warnings = live(signal, () => this.#warnings(), LIST_INTERVAL);
     fill(root, this.#tiles, usage, this.#failures, this.#nodes, warnings);
-    LISTED.forEach((resource) => poll(signal, LIST_INTERVAL, () => this.#list(resource)));
+    this.listed = ['', BACKUP_NAMESPACE].includes(namespace) ? [...LISTED, CONFIG_MAPS] : LISTED;
+    this.listed.forEach((resource) => poll(signal, LIST_INTERVAL, () => this.#list(resource)));
     poll(signal, LIST_INTERVAL, () => this.#findWasmImages());
     poll(signal, DRAW_INTERVAL, async () => this.#draw());
   }
@@ -144,7 +150,9 @@ class Overview {
   async #list(resource) {
     try {
       const limit = CHECKED.includes(resource) ? 0 : ROUTING_OBJECTS_MAX;
-      const objects = await list(collectionPath(resource, this.namespace), { limit: String(limit) }, this.signal);
+      const objects = await (resource === CONFIG_MAPS
+        ? listBackupStatuses(this.signal)
+        : list(collectionPath(resource, this.namespace), { limit: String(limit) }, this.signal));
       // With a part of the list, the missing objects would be reported as failures.
       if (objects.length === ROUTING_OBJECTS_MAX && limit > 0) {
         throw new Error(`There are too many ${titleOf(resource)} to check their routing. Select a namespace.`);
@@ -200,7 +208,7 @@ class Overview {
   /** Lists the failures, and says what could not be checked. */
   #verdict() {
     // A Service would appear to be broken until its endpoints and workloads are known.
-    const isListed = LISTED.every((resource) => this.#objects.has(resource) || this.#errors.has(resource));
+    const isListed = this.listed.every((resource) => this.#objects.has(resource) || this.#errors.has(resource));
     const failing = failures(
       this.pods,
       this.#objects,
@@ -208,7 +216,7 @@ class Overview {
     );
     const denied = [...this.#errors]
       .filter(([resource, error]) => hasStatus(error, 403, 404) && (!ROUTES.includes(resource) || resourceOf(resource)))
-      .map(([{ plural }]) => plural);
+      .map(([resource]) => (resource === CONFIG_MAPS ? 'the status of backups' : resource.plural));
     const error = this.pods.error || [...this.#errors.values()].find((one) => !hasStatus(one, 403, 404));
     const isChecked = this.pods.isComplete && isListed;
 

@@ -24,6 +24,7 @@ function define(apiVersion, plural, kind, namespaced = true, canWatch = true) {
 export const PODS = define('v1', 'pods', 'Pod');
 export const NODES = define('v1', 'nodes', 'Node', false);
 export const EVENTS = define('v1', 'events', 'Event');
+export const CONFIG_MAPS = define('v1', 'configmaps', 'ConfigMap');
 export const SERVICES = define('v1', 'services', 'Service');
 export const DEPLOYMENTS = define('apps/v1', 'deployments', 'Deployment');
 export const STATEFUL_SETS = define('apps/v1', 'statefulsets', 'StatefulSet');
@@ -53,7 +54,7 @@ export const SECTIONS = {
   Cluster: [NODES, define('v1', 'namespaces', 'Namespace', false), EVENTS, PLUGINS],
   Workloads: [PODS, DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, JOBS, CRON_JOBS],
   Network: [SERVICES, INGRESSES, define('networking.k8s.io/v1', 'networkpolicies', 'NetworkPolicy')],
-  'Config and storage': [define('v1', 'configmaps', 'ConfigMap'), define('v1', 'secrets', 'Secret'), CLAIMS],
+  'Config and storage': [CONFIG_MAPS, define('v1', 'secrets', 'Secret'), CLAIMS],
 };
 export const COMMON = Object.values(SECTIONS).flat();
 
