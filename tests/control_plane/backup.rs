@@ -3,6 +3,7 @@
 mod bucket;
 mod failures;
 mod rebuild;
+mod repository;
 mod single_node;
 mod volumes;
 
