@@ -63,7 +63,7 @@ pub enum RepositoryError {
     #[error(transparent)]
     Transfer(#[from] TransferError),
     /// The library failed. Its own message has many lines and a backtrace, so it is not exposed as the source.
-    #[error("cannot {attempt}: {}; `bireme volume check` shows whether the repository is damaged", .cause.display_log())]
+    #[error("cannot {attempt}: {}; `bireme volume check --read-data` shows whether the repository is damaged", .cause.display_log())]
     Library {
         /// The operation.
         attempt: &'static str,

@@ -186,7 +186,7 @@ impl Repository {
         self.delete_snapshots(old.filter(is_unfinished))
     }
 
-    fn delete_snapshots<'a>(&self, snapshots: impl Iterator<Item = &'a SnapshotFile>) -> Result<()> {
+    pub(crate) fn delete_snapshots<'a>(&self, snapshots: impl Iterator<Item = &'a SnapshotFile>) -> Result<()> {
         let (last, volumes): (Vec<_>, Vec<_>) = snapshots.partition(|snapshot| name(snapshot) == CLUSTER);
         // A backup becomes invisible before it loses a volume.
         for snapshots in [last, volumes] {

@@ -116,7 +116,7 @@ impl Fixture {
             writer.copy(&mut volume, &session, session.list(0)?, Pass::Captured, Arc::new(|_, _| ()))?;
         }
 
-        writer.finish_volume(&volume)?;
+        writer.finish_volumes(&[volume])?;
         writer.commit("cluster-1", 0, vec![("note", 5, Box::new(Cursor::new("hello")))])?;
         Ok(fetched.load(Ordering::Relaxed))
     }

@@ -1,6 +1,6 @@
 //! Verifies that the repository has all data to which a snapshot refers.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use rustic_core::repofile::{BlobType, IndexPack, PackId, SnapshotFile};
@@ -107,17 +107,21 @@ impl Repository {
     pub(crate) fn verify_backup(
         &mut self,
         id: &str,
-        volumes: &BTreeSet<String>,
+        volumes: &BTreeMap<String, TreeId>,
         last: &SnapshotFile,
     ) -> Result<IndexState> {
+        // Retention must not take the remains of a failed attempt for a copy of its volume.
         self.reload()?;
+        let is_left_over = |it: &&SnapshotFile| name(it) != CLUSTER && volumes.get(name(it)) != Some(&it.tree);
+        self.delete_snapshots(self.snapshots_of(id).filter(is_left_over))?;
+
         let state = self.survey()?;
         let mut walker = self.walker()?;
         let damaged: Vec<PackId> =
             state.packs().into_iter().filter(|it| state.fault(it).is_some()).map(|it| it.id).collect();
 
-        let find = |volume: &str| self.snapshots_of(id).find(|snapshot| name(snapshot) == volume);
-        let snapshots = volumes.iter().map(|volume| (volume.as_str(), find(volume)));
+        let find = |volume: &str| self.snapshots_of(id).find(|it| name(it) == volume && !is_left_over(it));
+        let snapshots = volumes.keys().map(|volume| (volume.as_str(), find(volume)));
         for (volume, snapshot) in snapshots.chain([(CLUSTER, Some(last))]) {
             let condition = snapshot.map(|snapshot| walker.walk(snapshot)).transpose()?;
             if condition != Some(Condition::Intact) || damaged.iter().any(|pack| walker.used_packs.contains(pack)) {

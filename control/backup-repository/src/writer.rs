@@ -1,6 +1,6 @@
 //! Adds a backup to a repository.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use rustic_core::repofile::{Node, SnapshotFile};
-use rustic_core::{BackupOptions, Id, LsOptions, ParentOptions, RusticResult, StringList};
+use rustic_core::{BackupOptions, Id, LsOptions, ParentOptions, RusticResult, StringList, TreeId};
 use volume_transfer::{Entry, Kind, Session, Time, TransferError, total_size};
 
 use crate::holes::{self, VOLUME_TIB_MAX};
@@ -59,8 +59,8 @@ pub struct BackupWriter<'a> {
     repository: &'a mut Repository,
     id: String,
     started: Timestamp,
-    /// Names of the volumes that have been added.
-    finished: BTreeSet<String>,
+    /// The volumes that have been added, each with the top tree of its snapshot.
+    finished: BTreeMap<String, TreeId>,
 }
 
 impl Repository {
@@ -71,7 +71,7 @@ impl Repository {
             repository: self,
             id: Id::random().to_hex().as_str()[..ID_LENGTH].to_owned(),
             started: Timestamp::now(),
-            finished: BTreeSet::new(),
+            finished: BTreeMap::new(),
         }
     }
 }
@@ -137,13 +137,14 @@ impl BackupWriter<'_> {
         Ok(())
     }
 
-    /// Adds the result of a volume's last pass to the backup.
+    /// Adds the results of the last passes of volumes to the backup: all of them, or none.
     ///
     /// # Errors
     /// If the storage fails.
-    pub fn finish_volume(&mut self, volume: &VolumeCopy) -> Result<()> {
-        self.publish(&volume.name, &volume.partial, &[])?;
-        self.finished.insert(volume.name.clone());
+    pub fn finish_volumes(&mut self, volumes: &[VolumeCopy]) -> Result<()> {
+        volumes.iter().try_for_each(|volume| self.publish(&volume.name, &volume.partial, &[]))?;
+        self.finished
+            .extend(volumes.iter().filter_map(|volume| Some((volume.name.clone(), volume.partial.last()?.tree))));
         Ok(())
     }
 

@@ -230,7 +230,7 @@ fn copy_volumes(
             writer.copy(copy, session, session.list(position)?, Pass::Captured, report_to(step))?;
         }
     }
-    copies.iter().try_for_each(|copy| writer.finish_volume(copy))?;
+    writer.finish_volumes(&copies)?;
 
     let (size, added) = copies.iter().map(VolumeCopy::sizes).fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
     let freeze = report.frozen_ms.map(|duration| format!(", frozen for {duration} ms")).unwrap_or_default();

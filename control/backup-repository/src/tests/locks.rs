@@ -188,13 +188,14 @@ fn a_backup_recovers_data_that_a_client_without_locks_has_just_pruned() {
 
     let mut slow = site.open();
     let mut writer = slow.begin_backup();
-    let mut copy = writer.begin_volume("a", 0);
+    let copy = writer.begin_volume("a", 0);
     let old = site.open();
     old.open.delete_snapshots(&old.snapshots_of(&first).map(|it| it.id).collect::<Vec<_>>()).unwrap();
     let options = PruneOptions::default();
     old.open.prune(&options, old.open.prune_plan(&options).unwrap()).unwrap();
 
-    site.copy(&mut writer, &mut copy, "a");
+    let copy = site.copy(&mut writer, copy, "a");
+    writer.finish_volumes(&[copy]).unwrap();
     commit(writer, "one").unwrap();
     drop((slow, old));
     assert_eq!(site.contents(), "a1 | a2");

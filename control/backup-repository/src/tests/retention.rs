@@ -87,6 +87,23 @@ fn a_backup_that_has_lost_a_snapshot_is_incomplete() {
 }
 
 #[test]
+fn a_volume_whose_attempt_has_failed_is_no_copy() {
+    let site = Site::new();
+    first_backup(&site);
+    let mut repository = site.open();
+    let mut writer = site.begin(&mut repository, "a");
+    let copy = writer.begin_volume("b", 0);
+    let copy = site.copy(&mut writer, copy, "b");
+
+    site.refuse(Some("remove snapshots/"));
+    writer.finish_volumes(&[copy]).unwrap_err();
+    site.refuse(None);
+    commit(writer, "one").unwrap();
+    site.keep(1);
+    assert_eq!(site.contents(), "a2 | b1");
+}
+
+#[test]
 fn a_backup_of_any_cluster_is_forgotten_under_the_exclusive_lock() {
     let site = Site::new();
     site.back_up("a");

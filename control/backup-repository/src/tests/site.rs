@@ -137,16 +137,17 @@ impl Site {
     pub(super) fn begin<'a>(&self, repository: &'a mut Repository, volumes: &str) -> BackupWriter<'a> {
         let mut writer = repository.begin_backup();
         for name in volumes.split_whitespace() {
-            let mut copy = writer.begin_volume(name, 0);
-            self.copy(&mut writer, &mut copy, name);
+            let copy = writer.begin_volume(name, 0);
+            let copy = self.copy(&mut writer, copy, name);
+            writer.finish_volumes(&[copy]).unwrap();
         }
         writer
     }
 
-    pub(super) fn copy(&self, writer: &mut BackupWriter<'_>, copy: &mut VolumeCopy, volume: &str) {
+    pub(super) fn copy(&self, writer: &mut BackupWriter<'_>, mut copy: VolumeCopy, volume: &str) -> VolumeCopy {
         let session = self.volumes[volume].session();
-        writer.copy(copy, &session, session.scan(0).unwrap(), Pass::Live, Arc::new(|_, _| ())).unwrap();
-        writer.finish_volume(copy).unwrap();
+        writer.copy(&mut copy, &session, session.scan(0).unwrap(), Pass::Live, Arc::new(|_, _| ())).unwrap();
+        copy
     }
 
     /// Takes a backup of the cluster `one`, and returns its ID.
