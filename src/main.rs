@@ -127,6 +127,8 @@ fn run_plugin(plugin: &Plugin, privileges: Privileges) -> anyhow::Result<ExitCod
 fn run_volume(command: &VolumeCommand, privileges: Privileges) -> anyhow::Result<()> {
     match command {
         VolumeCommand::Backups(options) => commands::volume::list_backups(options),
+        VolumeCommand::Check(options) => commands::repository::check(options),
+        VolumeCommand::Forget(options) => commands::repository::forget(options),
         VolumeCommand::Restore(options) => commands::volume::restore(options, privileges),
         VolumeCommand::Replaced(options) => commands::volume::list_replaced(options, privileges),
         VolumeCommand::Undo(options) => commands::volume::undo(options, privileges),

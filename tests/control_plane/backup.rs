@@ -2,7 +2,9 @@
 
 mod bucket;
 mod model;
+mod failures;
 mod rebuild;
+mod repository;
 mod single_node;
 mod volumes;
 

@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use rustic_core::repofile::{BlobType, ConfigFile, SnapshotFile};
 use rustic_core::{DataId, TreeId};
 
-use crate::packs::{Pack, id_of};
+use crate::cipher::hash;
+use crate::packs::Pack;
 use crate::repository::{self, Indexed};
 use crate::{Repository, RepositoryError, Result};
 
@@ -55,7 +56,7 @@ impl Repository {
         let (index, mut data) = (self.indexed()?, Pack::new(BlobType::Data));
         let mut zero_blob = |size: u32| {
             let zeros = vec![0; size as usize];
-            let id = DataId::from(id_of(&zeros));
+            let id = DataId::from(hash(&zeros));
             if index.get_index_entry(&id).is_ok() { Ok(id) } else { data.add(self, &zeros).map(|()| id) }
         };
         let (large, small) = (zero_blob(LARGE_BLOB)?, zero_blob(SMALL_BLOB)?);
@@ -71,7 +72,7 @@ impl Repository {
 
         self.write_packs([data, trees])?;
         let snapshot = self.write_snapshot(snapshot)?;
-        self.check("save the snapshot", self.open.delete_snapshots(&[shortened.id]))?;
+        self.explain("save the snapshot", self.open.delete_snapshots(&[shortened.id]))?;
         Ok(snapshot)
     }
 }
@@ -95,7 +96,7 @@ struct TreeEditor<'a> {
 impl TreeEditor<'_> {
     /// Returns the tree that replaces that of a directory.
     fn edit(&mut self, id: TreeId, directory: &Path) -> Result<TreeId> {
-        let mut tree = self.repository.check("read the new snapshot", self.index.get_tree(&id))?;
+        let mut tree = self.repository.explain("read the new snapshot", self.index.get_tree(&id))?;
         for node in &mut tree.nodes {
             let path = directory.join(node.name());
             if let Some(holes) = self.holes.remove(&path) {

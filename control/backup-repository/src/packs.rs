@@ -1,112 +1,165 @@
-//! Writes blobs and snapshots that the library has not produced itself. It has no public function for that.
+//! Reads and writes pack files, for which the library has no public functions.
+//!
+//! A pack has encrypted blobs, then an encrypted header that lists them, and then the header's length.
 
 use std::collections::HashSet;
 use std::io;
 
-use aes256ctr_poly1305aes::aead::Aead;
-use aes256ctr_poly1305aes::{Aes256CtrPoly1305Aes, Key, Nonce};
-use rustic_core::repofile::{BlobType, SnapshotFile, SnapshotId};
-use rustic_core::{FileType, Id, WriteBackend};
-use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
+use rustic_core::repofile::{BlobType, IndexBlob, IndexPack, PackId, SnapshotFile, SnapshotId};
+use rustic_core::{FileType, Id};
 
+use crate::backend::{Backend, if_present, name};
+use crate::cipher::{Cipher, hash};
 use crate::{Repository, Result};
 
 /// The first version of the repository format that has compression.
 const COMPRESSION_VERSION: u32 = 2;
-
-/// Returns the ID of a blob or file.
-pub(crate) fn id_of(content: &[u8]) -> Id {
-    Id::new(Sha256::digest(content).into())
-}
+/// Size of the header's length.
+const LENGTH_SIZE: u64 = 4;
+/// Bits in the first byte of a header entry.
+const TREE: u8 = 1;
+const COMPRESSED: u8 = 2;
 
 /// A pack that is being filled with blobs of one type.
 pub(crate) struct Pack {
     kind: BlobType,
     content: Vec<u8>,
-    header: Vec<u8>,
-    /// The entries of the blobs in an index file.
-    blobs: Vec<Value>,
-    ids: HashSet<[u8; 32]>,
+    blobs: Vec<IndexBlob>,
+    ids: HashSet<Id>,
 }
 
 impl Pack {
     pub(crate) fn new(kind: BlobType) -> Self {
-        Self { kind, content: Vec::new(), header: Vec::new(), blobs: Vec::new(), ids: HashSet::new() }
+        Self { kind, content: Vec::new(), blobs: Vec::new(), ids: HashSet::new() }
     }
 
     /// Adds a blob, unless the pack has it.
     pub(crate) fn add(&mut self, repository: &Repository, blob: &[u8]) -> io::Result<()> {
-        let id: [u8; 32] = Sha256::digest(blob).into();
+        let id = hash(blob);
         if !self.ids.insert(id) {
             return Ok(());
         }
 
         let is_compressed = repository.open.config().version >= COMPRESSION_VERSION;
         let stored = if is_compressed {
-            repository.encrypt(&zstd::bulk::compress(blob, zstd::DEFAULT_COMPRESSION_LEVEL)?)?
+            repository.cipher.encrypt(&zstd::bulk::compress(blob, zstd::DEFAULT_COMPRESSION_LEVEL)?)?
         } else {
-            repository.encrypt(blob)?
+            repository.cipher.encrypt(blob)?
         };
-        let mut entry =
-            json!({"id": Id::new(id), "type": self.kind, "offset": self.content.len(), "length": stored.len()});
+        let uncompressed_length = is_compressed.then(|| length_of(blob)).transpose()?;
+        self.push(index_blob(id, self.kind, 0, length_of(&stored)?, uncompressed_length)?, &stored)
+    }
 
-        self.header.push(u8::from(self.kind == BlobType::Tree) | (u8::from(is_compressed) << 1));
-        self.header.extend(length_field(&stored)?);
-        if is_compressed {
-            self.header.extend(length_field(blob)?);
-            entry["uncompressed_length"] = blob.len().into();
-        }
-        self.header.extend(id);
-        self.blobs.push(entry);
-        self.content.extend(stored);
+    /// Appends a blob that is already encrypted.
+    fn push(&mut self, mut blob: IndexBlob, stored: &[u8]) -> io::Result<()> {
+        blob.location.offset = length_of(&self.content)?;
+        self.blobs.push(blob);
+        self.content.extend_from_slice(stored);
         Ok(())
+    }
+
+    /// Writes the pack unless it is empty, and returns its entry for an index file.
+    fn write(self, repository: &Repository) -> io::Result<Option<IndexPack>> {
+        let (Self { mut content, blobs, .. }, mut header) = (self, Vec::new());
+        if blobs.is_empty() {
+            return Ok(None);
+        }
+
+        for IndexBlob { id, tpe, location } in &blobs {
+            let flags = if *tpe == BlobType::Tree { TREE } else { 0 };
+            header.push(if location.uncompressed_length.is_some() { flags | COMPRESSED } else { flags });
+            header.extend(location.length.to_le_bytes());
+            header.extend(location.uncompressed_length.iter().flat_map(|length| length.get().to_le_bytes()));
+            header.extend(hex::decode(id.to_hex().as_str()).map_err(io::Error::other)?);
+        }
+
+        let header = repository.cipher.encrypt(&header)?;
+        content.extend_from_slice(&header);
+        content.extend(length_of(&header)?.to_le_bytes());
+        let id = repository.backend.add(FileType::Pack, content.into())?;
+        Ok(Some(IndexPack { id: id.into(), blobs, ..IndexPack::default() }))
     }
 }
 
-fn length_field(bytes: &[u8]) -> io::Result<[u8; 4]> {
-    u32::try_from(bytes.len()).map(u32::to_le_bytes).map_err(io::Error::other)
+fn length_of(bytes: &[u8]) -> io::Result<u32> {
+    u32::try_from(bytes.len()).map_err(io::Error::other)
+}
+
+/// Goes through JSON, because the library does not export the type of a blob's location.
+fn index_blob(id: Id, kind: BlobType, offset: u32, length: u32, uncompressed: Option<u32>) -> io::Result<IndexBlob> {
+    let blob = serde_json::json!({
+        "id": id, "type": kind, "offset": offset, "length": length, "uncompressed_length": uncompressed,
+    });
+    Ok(serde_json::from_value(blob)?)
+}
+
+/// Reads the list of blobs from a pack of this size. Returns `None` if the pack is gone, or its header is damaged.
+pub(crate) fn read_header(backend: &Backend, cipher: &Cipher, id: PackId, size: u32) -> io::Result<Option<IndexPack>> {
+    let read = |range| if_present(backend.storage.read(&name(FileType::Pack, &id), Some(range)));
+    let Some(end) = u64::from(size).checked_sub(LENGTH_SIZE) else { return Ok(None) };
+    let length = read(end..end + LENGTH_SIZE)?.and_then(|bytes| take_number(&mut &bytes[..]));
+    let start = length.and_then(|length| end.checked_sub(length.into())).filter(|start| *start < end);
+    let Some(start) = start else { return Ok(None) };
+
+    let blobs = read(start..end)?.and_then(|header| parse_header(&cipher.decrypt(&header)?));
+    Ok(blobs.map(|blobs| IndexPack { id, blobs, ..IndexPack::default() }).filter(|pack| pack.pack_size() == size))
+}
+
+fn take_number(bytes: &mut &[u8]) -> Option<u32> {
+    let (number, rest) = bytes.split_first_chunk()?;
+    *bytes = rest;
+    Some(u32::from_le_bytes(*number))
+}
+
+fn parse_header(mut header: &[u8]) -> Option<Vec<IndexBlob>> {
+    let (mut blobs, mut offset) = (Vec::new(), 0_u32);
+    while let Some((&flags, mut rest)) = header.split_first() {
+        let length = take_number(&mut rest)?;
+        let uncompressed_length = if flags & COMPRESSED == 0 { None } else { Some(take_number(&mut rest)?) };
+        let (id, rest) = rest.split_first_chunk::<32>()?;
+
+        let kind = if flags & TREE == 0 { BlobType::Data } else { BlobType::Tree };
+        blobs.push(index_blob(Id::new(*id), kind, offset, length, uncompressed_length).ok()?);
+        (header, offset) = (rest, offset.checked_add(length)?);
+    }
+    Some(blobs)
+}
+
+fn encrypted_blob<'a>(content: &'a [u8], blob: &IndexBlob) -> Option<&'a [u8]> {
+    content.get(blob.location.offset as usize..)?.get(..blob.location.length as usize)
+}
+
+/// Returns the blobs of a damaged pack that are still authentic.
+pub(crate) fn intact_blobs(cipher: &Cipher, pack: &IndexPack, content: &[u8]) -> Vec<IndexBlob> {
+    let is_intact = |blob: &&IndexBlob| encrypted_blob(content, blob).and_then(|it| cipher.decrypt(it)).is_some();
+    pack.blobs.iter().filter(is_intact).copied().collect()
 }
 
 impl Repository {
     /// Writes packs, and then the index file that makes their blobs known.
     pub(crate) fn write_packs(&mut self, packs: impl IntoIterator<Item = Pack>) -> Result<()> {
-        let mut listed = Vec::new();
-        for Pack { mut content, header, blobs, .. } in packs.into_iter().filter(|pack| !pack.blobs.is_empty()) {
-            let header = self.encrypt(&header)?;
-            content.extend(&header);
-            content.extend(length_field(&header)?);
-            listed.push(json!({"id": self.write_file(FileType::Pack, content)?, "blobs": blobs}));
-        }
-
+        let listed = packs.into_iter().filter_map(|pack| pack.write(self).transpose());
+        let listed = listed.collect::<io::Result<Vec<_>>>()?;
         if !listed.is_empty() {
-            self.write_file(FileType::Index, self.encrypt(json!({"packs": listed}).to_string().as_bytes())?)?;
+            self.add_to_index(listed)?;
             self.forget_index();
         }
         Ok(())
     }
 
+    /// Writes the intact blobs of a damaged pack to a new one. Returns `None` if there are none.
+    pub(crate) fn salvage(&self, damaged: &IndexPack, content: &[u8]) -> io::Result<Option<IndexPack>> {
+        let mut pack = Pack::new(damaged.blob_type());
+        for blob in intact_blobs(&self.cipher, damaged, content) {
+            pack.push(blob, encrypted_blob(content, &blob).unwrap_or_default())?;
+        }
+        pack.write(self)
+    }
+
     /// Writes a new snapshot, and returns it with its ID.
     pub(crate) fn write_snapshot(&self, mut snapshot: SnapshotFile) -> Result<SnapshotFile> {
         snapshot.id = SnapshotId::default();
-        let content = self.encrypt(&serde_json::to_vec(&snapshot).map_err(io::Error::from)?)?;
-        snapshot.id = self.write_file(FileType::Snapshot, content)?.into();
+        snapshot.id = self.backend.add(FileType::Snapshot, self.cipher.encode(&snapshot)?)?.into();
         Ok(snapshot)
-    }
-
-    fn write_file(&self, kind: FileType, content: Vec<u8>) -> Result<Id> {
-        let id = id_of(&content);
-        self.check("store the files", self.backend.write_bytes(kind, &id, false, content.into())).map(|()| id)
-    }
-
-    /// Returns a random nonce, the ciphertext and its tag.
-    fn encrypt(&self, plain: &[u8]) -> io::Result<Vec<u8>> {
-        let master = self.open.key();
-        let key = Key::from_exact_iter([master.encrypt, master.mac.k, master.mac.r].concat());
-        let cipher = Aes256CtrPoly1305Aes::new(&key.ok_or_else(|| io::Error::other("the master key is invalid"))?);
-
-        let nonce: [u8; 16] = rand::random();
-        let encrypted = cipher.encrypt(&Nonce::from(nonce), plain).map_err(io::Error::other)?;
-        Ok([&nonce[..], &encrypted].concat())
     }
 }

@@ -32,7 +32,8 @@ impl Repository {
     /// If it is missing or damaged, or cannot be written.
     pub fn read_file(&mut self, backup: &Backup, name: &str, out: &mut dyn Write) -> Result<()> {
         let (index, path) = (self.indexed()?, Path::new(CLUSTER).join(name));
-        let node = self.check("read the backup", index.node_from_path(self.snapshot(backup, CLUSTER)?.tree, &path))?;
+        let node =
+            self.explain("read the backup", index.node_from_path(self.snapshot(backup, CLUSTER)?.tree, &path))?;
         self.read_content(&index, &path, &node, &mut ZeroBlobs::new(), &mut |item, length| match item {
             Item::Data(data) => Ok(out.write_all(&data)?),
             _ => Ok(io::copy(&mut io::repeat(0).take(length), out).map(drop)?),
@@ -52,12 +53,12 @@ impl Repository {
     ) -> Result<()> {
         let (index, snapshot) = (self.indexed()?, self.snapshot(backup, name)?);
         let total = snapshot.summary.as_ref().map_or(0, |summary| summary.total_bytes_processed);
-        let root = self.check("read the backup", index.node_from_path(snapshot.tree, Path::new(name)))?;
-        let below = self.check("read the backup", index.ls(&root, &LsOptions::default()))?;
+        let root = self.explain("read the backup", index.node_from_path(snapshot.tree, Path::new(name)))?;
+        let below = self.explain("read the backup", index.ls(&root, &LsOptions::default()))?;
 
         let (mut done, mut zero_blobs) = (0, ZeroBlobs::new());
         for item in [Ok((PathBuf::new(), root))].into_iter().chain(below) {
-            let (path, node) = self.check("read the backup", item)?;
+            let (path, node) = self.explain("read the backup", item)?;
             let Some(entry) = node::to_entry(&path, &node) else { continue };
             send(Item::Entry(entry))?;
 
@@ -103,7 +104,7 @@ impl Repository {
             }
 
             let blob =
-                self.check("read a file of the backup", index.get_blob_cached(&BlobId::from(**id), BlobType::Data))?;
+                self.explain("read a file of the backup", index.get_blob_cached(&BlobId::from(**id), BlobType::Data))?;
             let length = blob.len() as u64;
             size += length;
             if blob.chunks(ZEROS.len()).all(|part| *part == ZEROS[..part.len()]) {

@@ -1,7 +1,5 @@
 //! Backups of a directory that a thread serves like a node.
 
-mod sparse_files;
-
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, Cursor};
@@ -18,6 +16,13 @@ use tempfile::TempDir;
 use volume_transfer::{CaptureReport, Connection, Entry, Item, Kind, Reply, Request, Session, Source, Time, Writers};
 
 use super::*;
+
+mod creation;
+mod damage;
+mod locks;
+mod retention;
+mod site;
+mod sparse_files;
 
 const PASSPHRASE: &str = "correct horse battery";
 const VOLUME: &str = "pvc/shop/data";
@@ -111,7 +116,7 @@ impl Fixture {
             writer.copy(&mut volume, &session, session.list(0)?, Pass::Captured, Arc::new(|_, _| ()))?;
         }
 
-        writer.finish_volume(&volume)?;
+        writer.finish_volumes(&[volume])?;
         writer.commit("cluster-1", 0, vec![("note", 5, Box::new(Cursor::new("hello")))])?;
         Ok(fetched.load(Ordering::Relaxed))
     }
@@ -184,8 +189,8 @@ fn a_backup_has_the_captured_state_and_fetches_only_changes() {
     assert_eq!(fixture.back_up(&mut repository, || ()).unwrap(), 0);
     assert_eq!(repository.snapshots.len(), 6, "no partial snapshot is left");
 
-    assert_eq!(repository.expire("other-cluster", 1.try_into().unwrap()).unwrap(), 0);
-    assert_eq!(repository.expire("cluster-1", 1.try_into().unwrap()).unwrap(), 2);
+    assert_eq!(repository.expire("other-cluster", 1.try_into().unwrap()).unwrap().deleted, 0);
+    assert_eq!(repository.expire("cluster-1", 1.try_into().unwrap()).unwrap().deleted, 2);
     assert_eq!(repository.snapshots.len(), 2);
     assert_eq!(newest_files(&mut repository), "appears=3 kept=first shrinks=2");
 }
@@ -209,23 +214,6 @@ fn exchanged_directories_with_files_of_the_same_size_and_times_are_read_again() 
     }
     fixture.back_up(&mut repository, || ()).unwrap();
     assert_eq!(newest_files(&mut repository), "a/f=2 b/f=1");
-}
-
-#[test]
-fn a_backup_recovers_data_that_another_process_has_just_pruned() {
-    let fixture = Fixture::new();
-    let mut pruning = fixture.repository();
-    for content in ["old", "new"] {
-        fixture.write("file", content);
-        fixture.back_up(&mut pruning, || ()).unwrap();
-    }
-
-    let mut slow = fixture.repository();
-    slow.indexed().unwrap();
-    fixture.write("file", "old");
-    fixture.back_up(&mut slow, || assert_eq!(pruning.expire("cluster-1", 1.try_into().unwrap()).unwrap(), 1)).unwrap();
-
-    assert_eq!(newest_files(&mut fixture.repository()), "file=old");
 }
 
 #[test]

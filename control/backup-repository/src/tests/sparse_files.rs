@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
 
-use rustic_core::{CheckOptions, ConfigOptions, Credentials, KeyOptions, RepositoryBackends, RepositoryOptions};
+use rustic_core::{CheckOptions, ConfigOptions, Credentials, KeyOptions};
 
 use super::*;
 
@@ -75,8 +75,9 @@ fn holes_are_stored_and_restored_without_reading_them() {
 #[test]
 fn holes_are_stored_in_a_repository_with_the_chunker_of_restic() {
     let fixture = Fixture::new();
-    let backends = RepositoryBackends::new(Arc::new(crate::backend::Backend::new(fixture.storage())), None);
-    let new = rustic_core::Repository::new(&RepositoryOptions::default().no_cache(true), &backends).unwrap();
+    let backend = Arc::new(crate::backend::Backend::new(fixture.storage().into()));
+    backend.lease.extend_to(jiff::Timestamp::MAX);
+    let new = crate::repository::unopened(&backend).unwrap();
     new.init(&Credentials::password(PASSPHRASE), &KeyOptions::default(), &ConfigOptions::default()).unwrap();
 
     check_round_trip(&fixture, 1024 * MIB);
