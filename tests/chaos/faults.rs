@@ -252,7 +252,7 @@ impl Injector<'_> {
         }
         self.applications.follow(self.machines);
 
-        // As in docs/recovery.md: machines that all have new addresses are told that of the first one.
+        // As in docs/operations/recovery.md: machines that all have new addresses are told that of the first one.
         let first = self.machines.bireme(victims[0]).address.clone();
         let join = ["--join", &first];
         self.start(victims, if changes_address { &join } else { &[] });

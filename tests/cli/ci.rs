@@ -206,7 +206,7 @@ fn the_recipes_work_as_written() {
     };
     let guest = repository("samples/fixtures/http-cases.wasm");
     run(&format!("bireme ci --image app:v1={} -- bireme image export app:v1 -o app.tar", guest.display()));
-    let page = std::fs::read_to_string(repository("docs/ci.md")).unwrap();
+    let page = std::fs::read_to_string(repository("docs/ci/pipelines.md")).unwrap();
     let commands = page.lines().map(|line| line.trim_start_matches([' ', '-']).trim_start_matches("run: "));
     let recipes: Vec<&str> = commands.filter(|line| line.contains("bireme ci --image")).collect();
     assert_eq!(recipes.len(), 3);

@@ -1,4 +1,4 @@
-//! Logs and metrics, as docs/monitoring.md describes them.
+//! Logs and metrics, as docs/operations/monitoring.md describes them.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use crate::support::kubectl::Kubectl;
 use crate::support::objects;
 use crate::support::wait::{self, LIMIT};
 
-const PAGE: &str = include_str!("../../docs/monitoring.md");
+const PAGE: &str = include_str!("../../docs/operations/monitoring.md");
 const SERVER: &str = "/metrics";
 const NODE: &str = "/api/v1/nodes/node/proxy/metrics";
 const CONTAINERS: &str = "/api/v1/nodes/node/proxy/metrics/cadvisor";

@@ -8,8 +8,8 @@ use std::process::Command;
 use crate::support::control_plane::{ControlPlane, Member};
 use crate::support::wait::{self, LIMIT};
 
-const RUNBOOK: &str = include_str!("../../docs/recovery.md");
-const RULES: &str = include_str!("../../docs/data-directory.md");
+const RUNBOOK: &str = include_str!("../../docs/operations/recovery.md");
+const RULES: &str = include_str!("../../docs/reference/data-directory.md");
 
 /// Runs the commands below a heading of the runbook on a member, with `peer` as another member's address.
 #[track_caller]
@@ -124,7 +124,7 @@ fn refusals(name: &str) -> [bool; 2] {
     };
     let mut rows = RULES.lines().filter(|line| line.starts_with("| `")).map(|row| row.split(" | ").collect::<Vec<_>>());
     let row = rows.find(|cells| cells[0].split('`').skip(1).step_by(2).any(matches));
-    let row = row.unwrap_or_else(|| panic!("docs/data-directory.md has no rule for {name}"));
+    let row = row.unwrap_or_else(|| panic!("docs/reference/data-directory.md has no rule for {name}"));
     [row[2], row[3]].map(|cell| cell.starts_with("Refused"))
 }
 

@@ -7,7 +7,7 @@ REPORT='cd /sys/fs/cgroup
 for file in $(find . -maxdepth 1 -type f -perm -200 | grep -vE "procs|threads|pressure|kill|reclaim|peak" | sort); do echo "$file" $(cat $file); done
 cut -d" " -f5,6 /proc/self/mountinfo | sed s/,relatime// | sort -u
 cat /proc/self/limits /proc/self/oom_score_adj; grep -E "^(Cap|NoNewPrivs|Seccomp:|Umask)" /proc/self/status'
-# The differences that docs/docker.md lists, and limits that depend on the unit of Docker's daemon.
+# The differences that docs/docker/containers.md lists, and limits that depend on the unit of Docker's daemon.
 KNOWN='^< /dev/[^ ]+ rw,nosuid$|^. (/etc/(hostname|hosts|resolv.conf)|/proc/(acpi|interrupts)|/sys/(firmware|kernel/security)) '
 KNOWN+='|^. (./(misc|rdma)\.|./cpu.weight|Max open files)'
 same_as_docker() {

@@ -1,4 +1,4 @@
-//! `docs/annotations.md` and the source of the product have the same keys.
+//! `docs/reference/annotations.md` and the source of the product have the same keys.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -7,7 +7,7 @@ use super::files_below;
 use super::markdown::code_spans;
 use crate::support::repository;
 
-const PAGE: &str = "docs/annotations.md";
+const PAGE: &str = "docs/reference/annotations.md";
 const DOMAIN: &str = "bireme.dev/";
 /// Directories with the source of the product.
 const SOURCES: [&str; 4] = ["src", "control", "node", "registry-client"];

@@ -41,7 +41,7 @@ mod extended {
     #[test]
     fn the_storage_examples_return_what_they_have_stored() {
         let author = Author::with_all_toolchains();
-        let projects = ["key-value", "sql", "blobs"].map(|page| project(&author, &format!("docs/wasm-{page}.md")));
+        let projects = ["key-value", "sql", "blobs"].map(|page| project(&author, &format!("docs/wasm/{page}.md")));
         let output = author.follow(&projects);
         assert_eq!(output.matches("hello").count(), projects.len(), "{output}");
     }
@@ -49,7 +49,7 @@ mod extended {
     #[test]
     fn the_messaging_example_publishes_an_invoice_for_an_order() {
         let (author, port) = (Author::with_all_toolchains(), unused_port());
-        let component = project(&author, "docs/wasm-messaging.md").component;
+        let component = project(&author, "docs/wasm/messaging.md").component;
         let mut nats = Command::new(tool("nats/nats-server"));
         nats.args(["--addr", "127.0.0.1", "--port", &port.to_string()]).stderr(Stdio::null());
         let _broker = WasmServer { process: nats.spawn().unwrap(), port };

@@ -1,4 +1,4 @@
-//! Follows `docs/tutorial.md` as a reader does. The page obeys these conventions:
+//! Follows `docs/start/tutorial.md` as a reader does. The page obeys these conventions:
 //!
 //! - In a `console` block, a line that begins with `$ ` is a command, which must succeed. The lines below it are its
 //!   whole output. If there are none, the output is not checked.
@@ -16,7 +16,7 @@ use crate::support::netns::Netns;
 use crate::support::wait::{self, LIMIT};
 use crate::support::{repository, rootless};
 
-const PAGE: &str = "docs/tutorial.md";
+const PAGE: &str = "docs/start/tutorial.md";
 const PROMPT: &str = "$ ";
 const WILDCARD: &str = "...";
 /// Beginnings of the commands that can be repeated.

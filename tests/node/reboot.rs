@@ -25,7 +25,7 @@ enum Rule {
     Refused,
 }
 
-/// The rules of "Files of a node" in docs/data-directory.md. `*` stands for a name, and a final `**` for all
+/// The rules of "Files of a node" in docs/reference/data-directory.md. `*` stands for a name, and a final `**` for all
 /// files in a directory.
 const RULES: &[(&str, Rule)] = &[
     ("place.json", Rule::Refused),
@@ -112,7 +112,7 @@ fn files_with(rule: Rule, data: &Path) -> Vec<PathBuf> {
             return false;
         }
         let found = RULES.iter().find(|(pattern, _)| matches(pattern, path));
-        let remedy = "decide what happens if it is damaged, and add it to RULES and docs/data-directory.md";
+        let remedy = "decide what happens if it is damaged, and add it to RULES and docs/reference/data-directory.md";
         found.unwrap_or_else(|| panic!("{} has no rule: {remedy}", path.display())).1 == rule
     };
     regular_files(data).filter(has_rule).collect()

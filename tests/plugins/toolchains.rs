@@ -106,7 +106,7 @@ mod extended {
         let registry = format!("127.0.0.1:{}", unused_port());
         let cluster = Cluster::configured(|_| format!("registry: {{listen: '{registry}'}}\n"));
 
-        let page = std::fs::read_to_string(repository("docs/plugins.md")).unwrap();
+        let page = std::fs::read_to_string(repository("docs/extending/plugins.md")).unwrap();
         let page = page.split("## Plugin types").next().unwrap();
         let blocks = page.split("```sh\n").skip(2).map(|block| block.split("```").next().unwrap());
         let script = blocks.collect::<String>().replace("127.0.0.1:5000", &registry);

@@ -23,7 +23,7 @@ const SKIPPED: &[&str] = &[
     "results_are_reproducible",
     // A port that is taken is on the host, and gets the warning that `node::rootless` checks.
     "events_name_who_has_a_port",
-    // They need cgroups, or features that `docs/rootless.md` lists as limits.
+    // They need cgroups, or features that `docs/start/rootless.md` lists as limits.
     "autoscaling::",
     "containers_run_with_their_options",
     "containers_survive_a_kill",

@@ -104,7 +104,7 @@ fn a_cluster_is_rebuilt_on_a_new_machine_as_the_runbook_says() {
         ("/var/lib/bireme", &*data),
         ("192.0.2.9:6443", NEW_ADDRESS),
     ];
-    let mut runbook = Runbook::read("backup", "Rebuild on new machines", &replacements);
+    let mut runbook = Runbook::read("operations/backup", "Rebuild on new machines", &replacements);
     check_output(&old.bireme(&words(&runbook.arguments("bireme"))), true, "with keys and settings");
 
     // The control plane is lost with its key file. A node that restarts meanwhile says why it is not ready.

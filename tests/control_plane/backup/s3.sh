@@ -6,7 +6,7 @@ set -eu
 [ -n "${IN_NAMESPACE:-}" ] || IN_NAMESPACE=1 exec unshare --net bash "$0" "$@"
 ip link set lo up
 unset HTTP_PROXY HTTPS_PROXY ALL_PROXY http_proxy https_proxy all_proxy
-bireme=$(realpath "$1") weed=$(realpath "$2") manual=$(realpath "$(dirname "$0")/../../../docs/backup.md")
+bireme=$(realpath "$1") weed=$(realpath "$2") manual=$(realpath "$(dirname "$0")/../../../docs/operations/backup.md")
 tools=${weed%/seaweedfs/*} directory=$PWD work=$(mktemp -d)
 cd "$work"
 

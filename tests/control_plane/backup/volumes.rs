@@ -99,7 +99,8 @@ fn a_database_and_a_default_store_survive_the_loss_of_every_machine() {
                 client.increment(&web);
             }
         });
-        let output = old.bireme(&words(&Runbook::read("volume-backups", "Take a backup", &paths).arguments("bireme")));
+        let output =
+            old.bireme(&words(&Runbook::read("storage/volume-backups", "Take a backup", &paths).arguments("bireme")));
         is_done.store(true, Ordering::Relaxed);
         output
     });
@@ -141,7 +142,7 @@ fn rebuild(testbed: &mut Testbed, paths: &[(&str, &str)]) -> (Member, Member) {
     let mut first = Member::launched_by(&words(&testbed.add_machine().1), ADDRESS.to_owned()).with_node("new1");
     let mut second = Member::launched_by(&words(&testbed.add_machine().1), String::new()).into_worker("new2");
     let replacements = [paths, &[("192.0.2.9:6443", ADDRESS)]].concat();
-    let mut runbook = Runbook::read("volume-backups", "Rebuild a cluster with its volumes", &replacements);
+    let mut runbook = Runbook::read("storage/volume-backups", "Rebuild a cluster with its volumes", &replacements);
 
     let (restore, data) = (runbook.arguments("bireme"), first.data().display().to_string());
     check_output(&bireme(&[&words(&restore)[..], &["--data-dir", &data]].concat()), true, "bireme volume restore");

@@ -195,7 +195,7 @@ const UNPACK_DOCUMENTS: [(&str, &str); 3] = [
 #[test]
 fn all_packages_contain_the_manual_and_the_licence_notices() {
     let documents: [(&str, &[&str]); 7] = [
-        ("docs/configuration.md", &["UpConfiguration"]),
+        ("docs/reference/configuration.md", &["UpConfiguration"]),
         ("NOTICE", &["roles.json", "wasi:logging", "wasmcloud:secrets", "glibc"]),
         ("licenses/kubernetes-schema.txt", &["The Kubernetes Authors", "Permission is hereby granted"]),
         ("licenses/wasi.txt", &["LLVM Exceptions"]),
