@@ -202,12 +202,12 @@ isolate_namespaces() {
     workload app '' 'sleep 9999' data
     k exec app-0 -- sh -c 'truncate -s 1024G /data/disk.img; echo end >> /data/disk.img'
     k create namespace a-team
-    k annotate namespace a-team backup.bireme.dev/timeout=2s
+    k annotate namespace a-team backup.bireme.dev/hook-timeout=2s
     k config set-context --current --namespace a-team
     claim data
     workload app 'backup.bireme.dev/before: sleep 9999' 'sleep 9999' data
 
-    refused 'pvc/a-team/data: the volumes and hooks of namespace a-team took longer than 2s' back_up
+    refused 'pvc/a-team/data: the hooks and freezes of namespace a-team took longer than 2s' back_up
     k config set-context --current --namespace default
     rm "$(directory_of data)/disk.img"
     restore data --overwrite

@@ -80,7 +80,11 @@ impl Repository {
         let root = index.node_from_path(snapshot.tree, Path::new(name));
         let nodes =
             root.and_then(|root| index.ls(&root, &LsOptions::default())?.collect::<std::result::Result<Vec<_>, _>>());
-        Ok(self.check("read the backup", nodes)?.iter().filter_map(|(path, node)| node::to_entry(path, node)).collect())
+        Ok(self
+            .explain("read the backup", nodes)?
+            .iter()
+            .filter_map(|(path, node)| node::to_entry(path, node))
+            .collect())
     }
 
     /// Passes the data and holes of a file to `out`, each with its length.

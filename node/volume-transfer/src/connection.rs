@@ -22,7 +22,7 @@ pub struct Connection {
     writer: BufWriter<UnixStream>,
     version: u32,
     /// The time after which no message is received.
-    pub(crate) deadline: Option<Instant>,
+    deadline: Option<Instant>,
 }
 
 impl Connection {
@@ -101,6 +101,11 @@ impl Connection {
         let mut bytes = vec![0; length as usize];
         self.reader.read_exact(&mut bytes).map_err(TransferError::Connection)?;
         postcard::from_bytes(&bytes).map_err(|_| TransferError::Protocol("a message cannot be decoded"))
+    }
+
+    pub(crate) fn set_deadline(&mut self, deadline: Option<Instant>) -> io::Result<()> {
+        self.deadline = deadline;
+        self.reader.get_ref().set_read_timeout(Some(IDLE_TIMEOUT))
     }
 
     fn apply_deadline(&self) -> io::Result<()> {

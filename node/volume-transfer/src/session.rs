@@ -31,9 +31,9 @@ impl Session {
         self.connection().version()
     }
 
-    /// Makes all calls fail from this time on, including one that is waiting for the node then.
-    pub fn set_deadline(&self, deadline: Instant) {
-        self.connection().deadline = Some(deadline);
+    /// Makes all calls fail from this time on, including one that is waiting for the node then. `None` removes the limit.
+    pub fn set_deadline(&self, deadline: Option<Instant>) -> Result<()> {
+        self.connection().set_deadline(deadline).map_err(TransferError::Connection)
     }
 
     fn connection(&self) -> MutexGuard<'_, Connection> {

@@ -215,7 +215,7 @@ fn special_files_keep_their_attributes_and_hard_links() {
 fn a_deadline_ends_the_wait_for_a_node() {
     let (client, _silent_node) = pair();
     let session = Session::new(client);
-    session.set_deadline(std::time::Instant::now() + std::time::Duration::from_millis(20));
+    session.set_deadline(Some(std::time::Instant::now() + std::time::Duration::from_millis(20))).unwrap();
 
     assert!(matches!(session.capture(), Err(TransferError::Connection(_))));
 }

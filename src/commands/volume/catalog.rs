@@ -6,7 +6,8 @@ use std::path::Path;
 use std::rc::Rc;
 
 use anyhow::Context;
-use backup_repository::{Backup, Repository};
+use backup_repository::{Access, Backup, Repository};
+use cli::progress::Progress;
 use tempfile::NamedTempFile;
 use tokio::runtime::Handle;
 
@@ -47,8 +48,10 @@ pub(crate) struct Catalog {
 impl Catalog {
     /// Opens the repository that an argument names. It must have a backup.
     pub(crate) fn open(argument: &Path, passphrase: &Passphrase, runtime: &Handle) -> anyhow::Result<Self> {
-        let repository = Repository::open(RepositoryLocation::parse(argument)?.storage(runtime)?, passphrase.text()?)?;
-        Vec::<String>::new().iter().for_each(|warning| warn(warning)); // TODOWARN
+        let (storage, on_wait) =
+            (RepositoryLocation::parse(argument)?.storage(runtime)?, |line: &str| Progress::new().print_line(line));
+        let repository = Repository::open_with(storage, passphrase.text()?, Access::Read, &on_wait)?;
+        repository.warnings().iter().for_each(|warning| warn(warning));
 
         let backups = repository.backups();
         anyhow::ensure!(!backups.is_empty(), "{} has no backup", repository.location());

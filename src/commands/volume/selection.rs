@@ -48,11 +48,11 @@ pub(super) fn select(backups: &[Backup], read: ReadInventory<'_>, pattern: &str)
             break;
         }
 
-        let is_first = selected.len() == missed.len();
+        let (is_first, has_none) = (selected.is_empty(), selected.len() == missed.len());
         for found in volumes_of(backup, &*read(backup)?, &|name| matches(pattern, name)) {
             let name = found.volume.name.clone();
             let replaced = missed.iter().find(|missed| !is_missed(&found.volume) && matches(missed, &name));
-            if replaced.is_some() || (is_first && !selected.contains_key(&name)) {
+            if is_first || replaced.is_some() || (has_none && !is_missed(&found.volume)) {
                 replaced.map(|replaced| selected.remove(replaced));
                 selected.insert(name, found);
             }

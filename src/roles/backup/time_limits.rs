@@ -1,5 +1,5 @@
-//! The time that a backup spends on each namespace. A backup appears only when it ends, so without a limit one namespace's
-//! hooks or volumes would keep all others from having one. Pure.
+//! The time that a backup spends on the hooks and freezes of each namespace. A backup appears only when it ends, so without
+//! a limit one namespace would keep all others from having one. Copying has no limit, because its time depends on the data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 /// Annotation of a Namespace with its limit.
-const TIMEOUT: &str = "backup.bireme.dev/timeout";
+const TIMEOUT: &str = "backup.bireme.dev/hook-timeout";
 /// The limit of other namespaces. It allows for both hooks of a pod.
 const TIMEOUT_DEFAULT: Duration = Duration::from_mins(30);
 
@@ -68,7 +68,7 @@ impl TimeLimits {
         let remaining = limit.saturating_sub(self.spent.get(namespace).copied().unwrap_or_default());
         anyhow::ensure!(
             !remaining.is_zero(),
-            "the volumes and hooks of namespace {namespace} took longer than {}: allow more with \
+            "the hooks and freezes of namespace {namespace} took longer than {}: allow more with \
              `kubectl annotate --overwrite namespace {namespace} {TIMEOUT}=DURATION`",
             api::duration::format(limit)
         );

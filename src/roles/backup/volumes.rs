@@ -12,7 +12,7 @@ use api::json::text;
 use backup_repository::{Access, BackupWriter, Pass, ProgressCallback, Repository, RetentionReport, VolumeCopy};
 use cli::progress::{Progress, Step, format_bytes};
 use serde::{Deserialize, Serialize};
-use volume_transfer::{DockerVolume, Session};
+use volume_transfer::{CaptureReport, DockerVolume, Session};
 
 use super::cluster::{Cluster, StorageNode};
 use super::encryption::{FileKey, Passphrase};
@@ -138,7 +138,7 @@ fn save_groups(
     groups: Vec<Vec<SavedVolume>>,
     progress: &Progress,
 ) -> anyhow::Result<Vec<SavedVolume>> {
-    let namespaces = serde_json::from_value(cluster.list("/api/v1/namespaces")?.into()).context("invalid namespace")?;
+    let namespaces = cluster.list_as("/api/v1/namespaces")?;
     let due = groups.iter().flatten().filter(|volume| volume.outcome == Outcome::Saved);
     let mut limits = TimeLimits::new(namespaces, due.map(|volume| volume.name.as_str()));
 
@@ -160,23 +160,24 @@ fn save_group(
         let step = progress.step(&due.iter().map(|volume| volume.name.as_str()).collect::<Vec<_>>().join(", "));
         let node = nodes.iter().find(|node| node.name == first.node);
         let node = node.with_context(|| format!("its node {} has been deleted", first.node));
-        let started = Instant::now();
-        let copied = limits.remaining(&first.name).and_then(|remaining| {
-            let session = cluster.session(node?)?;
-            if let Some(deadline) = remaining.and_then(|remaining| started.checked_add(remaining)) {
-                session.set_deadline(deadline);
-            }
-            copy_volumes(&session, writer, &due, &step)
-        });
-        limits.spend(&first.name, started.elapsed());
+        let mut capture = |session: &Session| {
+            let started = Instant::now();
+            session
+                .set_deadline(limits.remaining(&first.name)?.and_then(|remaining| started.checked_add(remaining)))?;
+            let report = session.capture();
+            limits.spend(&first.name, started.elapsed());
+            session.set_deadline(None)?;
+            // The end of the time looks like a broken connection.
+            report.map_err(|error| limits.remaining(&first.name).err().unwrap_or_else(|| error.into()))
+        };
+        let copied = node.and_then(|node| copy_volumes(&cluster.session(node)?, writer, &due, &mut capture, &step));
 
         let error = match copied {
             Ok(summary) => {
                 step.done(&summary);
                 break;
             }
-            // The end of the time looks like a broken connection.
-            Err(error) => limits.remaining(&first.name).err().unwrap_or(error),
+            Err(error) => error,
         };
         step.failed();
 
@@ -210,6 +211,7 @@ fn copy_volumes(
     session: &Session,
     writer: &mut BackupWriter<'_>,
     volumes: &[SavedVolume],
+    capture: &mut dyn FnMut(&Session) -> anyhow::Result<CaptureReport>,
     step: &Step,
 ) -> anyhow::Result<String> {
     session.open(volumes.iter().map(SavedVolume::id).collect())?;
@@ -226,7 +228,7 @@ fn copy_volumes(
         }
     }
 
-    let report = session.capture()?;
+    let report = capture(session)?;
     for (position, copy) in copies.iter_mut().enumerate() {
         if report.has_changes.get(position) != Some(&false) {
             writer.copy(copy, session, session.list(position)?, Pass::Captured, report_to(step))?;

@@ -5,6 +5,8 @@
 //!
 //! `BACKUP_SEED` and `BACKUP_STEPS` choose another run, and `BACKUP_BINARY` tests another release.
 
+#![allow(clippy::print_stdout, reason = "the steps explain a failure")]
+
 mod site;
 
 use std::collections::BTreeMap;

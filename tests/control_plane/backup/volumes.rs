@@ -142,7 +142,7 @@ fn rebuild(testbed: &mut Testbed, paths: &[(&str, &str)]) -> (Member, Member) {
     let mut first = Member::launched_by(&words(&testbed.add_machine().1), ADDRESS.to_owned()).with_node("new1");
     let mut second = Member::launched_by(&words(&testbed.add_machine().1), String::new()).into_worker("new2");
     let replacements = [paths, &[("192.0.2.9:6443", ADDRESS)]].concat();
-    let mut runbook = Runbook::read("storage/volume-backups", "Rebuild a cluster with its volumes", &replacements);
+    let mut runbook = Runbook::read("storage/restoring-volumes", "Rebuild a cluster with its volumes", &replacements);
 
     let (restore, data) = (runbook.arguments("bireme"), first.data().display().to_string());
     check_output(&bireme(&[&words(&restore)[..], &["--data-dir", &data]].concat()), true, "bireme volume restore");
@@ -238,4 +238,50 @@ fn a_volume_leaves_a_drained_node_however_often_its_move_is_killed() {
     // The new directory is deleted with its PVC, like any other.
     kubectl.ok(&["delete", "statefulset/app", "pvc/data-app-0", TIMEOUT]);
     assert!(wait::poll(LIMIT, || (copies() == [0, 0]).then_some(())).is_some());
+}
+
+#[test]
+fn a_restored_control_plane_finishes_the_restore_that_it_has_forgotten() {
+    let directory = tempfile::tempdir().unwrap();
+    let [backups, passphrase, during] =
+        ["backups", "passphrase", "during"].map(|name| directory.path().join(name).display().to_string());
+    fs::write(&passphrase, "correct horse battery\n").unwrap();
+    let mut testbed = Testbed::with_nodes(1);
+    testbed.import_busybox();
+    let member = &mut testbed.control_plane.members[0];
+    let kubectl = member.kubectl();
+    let in_pod = |script: &str| {
+        let run = || kubectl.run(&["exec", "app-0", "--", "sh", "-c", script]);
+        wait::until_ok(|| Some(run()).filter(|it| it.code == Some(0)).ok_or(script)).stdout
+    };
+
+    // The finalizer holds the restore at the point at which it waits for the pod.
+    kubectl.create(APPLICATION);
+    in_pod("echo old > /data/file");
+    check_output(&member.bireme(&["backup", &backups, "--volumes", "--passphrase-file", &passphrase]), true, "");
+    let set_finalizers = |list: &str| {
+        kubectl.ok(&["patch", "pod/app-0", "--type=merge", "-p", &format!("{{metadata: {{finalizers: {list}}}}}")])
+    };
+    set_finalizers("[example.com/hold]");
+    std::thread::scope(|scope| {
+        let arguments = ["volume", "restore", &backups, "--all", "--overwrite", "--passphrase-file", &passphrase];
+        let member = &*member;
+        let restore = scope.spawn(move || member.bireme(&arguments));
+        wait_for(&kubectl, "pod/app-0", ".metadata.deletionTimestamp", |time| !time.is_empty());
+        check_output(&member.bireme(&["backup", &during]), true, "");
+        set_finalizers("null");
+        check_output(&restore.join().unwrap(), true, "");
+    });
+    in_pod("echo precious > /data/file");
+
+    member.stop();
+    fs::remove_dir_all(member.data().join("server/store")).unwrap();
+    check_output(&bireme(&["restore", &during, "--data-dir", member.data().to_str().unwrap()]), true, "");
+    member.start(&[]);
+
+    let cancel = || Some(member.bireme(&["volume", "cancel", "data-app-0"])).filter(|it| it.status.success());
+    let output = String::from_utf8(wait::poll(LIMIT, cancel).unwrap().stdout).unwrap();
+    assert!(output.contains("with its new data"), "{output}");
+    set_finalizers("null");
+    assert_eq!(in_pod("busybox cat /data/file"), "precious\n");
 }
