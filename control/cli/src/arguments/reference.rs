@@ -1,4 +1,6 @@
-//! Generates the command reference, `docs/commands.md`, and checks that the committed page is up to date.
+//! Generates the command reference, `docs/reference/commands`, and checks that the committed pages are up to date.
+
+use std::collections::BTreeMap;
 
 use clap::builder::PossibleValue;
 use clap::{Arg, Command, CommandFactory};
@@ -8,9 +10,9 @@ use super::Arguments;
 const INTRODUCTION: &str = "\
 # Command reference
 
-This page lists every `bireme` command. `bireme COMMAND --help` prints the same information in a terminal.
+Each `bireme` command has a page, which includes its subcommands. `bireme COMMAND --help` prints the same information in a terminal.
 Every command also accepts `--help` and `--version`. A flag takes precedence over its environment variable.
-For the keys of the configuration file, see [Configuration](configuration.md).
+For the keys of the configuration file, see [Configuration](../configuration.md).
 
 <!-- Generated from control/cli/src/arguments.rs. To update: UPDATE_EXPECT=1 cargo xtask test -p cli command_reference -->
 ";
@@ -18,28 +20,42 @@ For the keys of the configuration file, see [Configuration](configuration.md).
 /// Beginning of a default that a help text states itself, because clap does not know it.
 const STATED_DEFAULT: &str = " [default: ";
 
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands");
+
 #[test]
 fn command_reference_is_up_to_date() {
-    expect_test::expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/commands.md")].assert_eq(&page());
+    let pages = pages();
+    for (name, text) in &pages {
+        expect_test::expect_file![format!("{DIRECTORY}/{name}")].assert_eq(text);
+    }
+
+    for entry in std::fs::read_dir(DIRECTORY).unwrap() {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        assert!(pages.contains_key(&name), "{DIRECTORY}/{name} describes no command: delete it");
+    }
 }
 
-/// Renders the whole page.
-fn page() -> String {
+/// Renders the index and one page for each top-level command, by file name.
+fn pages() -> BTreeMap<String, String> {
     // Building fills in usage lines, and copies global options to the subcommands.
     let mut root = Arguments::command();
     root.build();
-    let commands = visible_commands(&root, root.get_name());
 
-    let mut page = format!("{INTRODUCTION}\n| Command | Description |\n| --- | --- |\n");
-    for (name, command) in &commands {
+    let mut pages = BTreeMap::new();
+    let mut index = format!("{INTRODUCTION}\n| Command | Description |\n| --- | --- |\n");
+    for command in root.get_subcommands().filter(|command| !command.is_hide_set()) {
+        let name = format!("{} {}", root.get_name(), command.get_name());
+        let file_name = format!("{}.md", command.get_name());
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-        page += &row(&[format!("[{name}](#{})", name.replace(' ', "-")), about]);
+        index += &row(&[format!("[{name}]({file_name})"), about]);
+
+        let mut sections = vec![section(&name, command)];
+        sections.extend(visible_commands(command, &name).iter().map(|(name, command)| section(name, command)));
+        pages.insert(file_name, sections.join("\n"));
     }
 
-    for (name, command) in &commands {
-        page += &section(name, command);
-    }
-    page
+    pages.insert("README.md".to_owned(), index);
+    pages
 }
 
 /// Lists the visible commands below `parent` with their full names, each followed by its own subcommands.
@@ -56,7 +72,7 @@ fn visible_commands<'a>(parent: &'a Command, parent_name: &str) -> Vec<(String, 
 
 /// Renders the heading, description, usage and arguments of one command.
 fn section(name: &str, command: &Command) -> String {
-    let level = "#".repeat(name.split(' ').count());
+    let level = "#".repeat(name.matches(' ').count().max(1));
     let mut blocks = vec![format!("{level} {name}")];
 
     let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
@@ -77,7 +93,7 @@ fn section(name: &str, command: &Command) -> String {
         blocks.push(format!("| Argument | Description | Default |\n| --- | --- | --- |\n{}", rows.trim_end()));
     }
 
-    format!("\n{}\n", blocks.join("\n\n"))
+    format!("{}\n", blocks.join("\n\n"))
 }
 
 /// Renders the table row of an argument or option.
@@ -152,5 +168,5 @@ fn a_section_shows_usage_defaults_values_and_environment_variables() {
         | `-f`, `--format <format>` | Format. Values: `a`, `b`. | `a` |
         | `--quiet` | Print nothing. |  |
     "#]]
-    .assert_eq(section("tool", &command).trim_start());
+    .assert_eq(&section("tool", &command));
 }

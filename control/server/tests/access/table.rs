@@ -1,4 +1,4 @@
-//! The table in `docs/access.md` is true.
+//! The table in `docs/security/rbac.md` is true.
 
 use super::{RBAC, user};
 use crate::support::{Client, Cluster};
@@ -7,7 +7,7 @@ use api::requester::JOINING_MEMBERS;
 use http::Method;
 use serde_json::json;
 
-const DOCUMENT: &str = include_str!("../../../../docs/access.md");
+const DOCUMENT: &str = include_str!("../../../../docs/security/rbac.md");
 /// Status codes of refused requests.
 const REFUSED: [u16; 2] = [401, 403];
 
