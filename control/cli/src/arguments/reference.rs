@@ -49,29 +49,25 @@ fn pages() -> BTreeMap<String, String> {
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
         index += &row(&[format!("[{name}]({file_name})"), about]);
 
-        let mut sections = vec![section(&name, command)];
-        sections.extend(visible_commands(command, &name).iter().map(|(name, command)| section(name, command)));
-        pages.insert(file_name, sections.join("\n"));
+        pages.insert(file_name, sections(&name, command, &root));
     }
 
     pages.insert("README.md".to_owned(), index);
     pages
 }
 
-/// Lists the visible commands below `parent` with their full names, each followed by its own subcommands.
-fn visible_commands<'a>(parent: &'a Command, parent_name: &str) -> Vec<(String, &'a Command)> {
-    let mut commands = Vec::new();
-    for command in parent.get_subcommands().filter(|command| !command.is_hide_set()) {
-        let name = format!("{parent_name} {}", command.get_name());
-        let subcommands = visible_commands(command, &name);
-        commands.push((name, command));
-        commands.extend(subcommands);
+/// Renders a command, followed by its visible subcommands.
+fn sections(name: &str, command: &Command, parent: &Command) -> String {
+    let mut page = section(name, command, parent);
+    for subcommand in command.get_subcommands().filter(|command| !command.is_hide_set()) {
+        page += "\n";
+        page += &sections(&format!("{name} {}", subcommand.get_name()), subcommand, command);
     }
-    commands
+    page
 }
 
-/// Renders the heading, description, usage and arguments of one command.
-fn section(name: &str, command: &Command) -> String {
+/// Renders the heading, description, usage and arguments of one command. Options that its parent describes are only named.
+fn section(name: &str, command: &Command, parent: &Command) -> String {
     let level = "#".repeat(name.matches(' ').count().max(1));
     let mut blocks = vec![format!("{level} {name}")];
 
@@ -88,9 +84,19 @@ fn section(name: &str, command: &Command) -> String {
         |argument: &&Arg| !argument.is_hide_set() && !["help", "version"].contains(&argument.get_id().as_str());
     let arguments =
         command.get_positionals().chain(command.get_arguments().filter(|argument| !argument.is_positional()));
-    let rows: String = arguments.filter(is_listed).map(argument_row).collect();
+    let parent_rows: Vec<String> = parent.get_arguments().filter(is_listed).map(argument_row).collect();
+    let (inherited, own): (Vec<&Arg>, Vec<&Arg>) = arguments
+        .filter(is_listed)
+        .partition(|argument| argument.get_long().is_some() && parent_rows.contains(&argument_row(argument)));
+
+    let rows: String = own.into_iter().map(argument_row).collect();
     if !rows.is_empty() {
         blocks.push(format!("| Argument | Description | Default |\n| --- | --- | --- |\n{}", rows.trim_end()));
+    }
+    let names: Vec<String> =
+        inherited.into_iter().filter_map(Arg::get_long).map(|long| format!("`--{long}`")).collect();
+    if !names.is_empty() {
+        blocks.push(format!("Options of the parent command: {}.", names.join(", ")));
     }
 
     format!("{}\n", blocks.join("\n\n"))
@@ -168,5 +174,5 @@ fn a_section_shows_usage_defaults_values_and_environment_variables() {
         | `-f`, `--format <format>` | Format. Values: `a`, `b`. | `a` |
         | `--quiet` | Print nothing. |  |
     "#]]
-    .assert_eq(&section("tool", &command));
+    .assert_eq(&section("tool", &command, &Command::new("parent")));
 }
