@@ -28,7 +28,7 @@ mod extended {
         let shell = blocks.iter().position(|block| block.info == "sh").unwrap();
         for block in &blocks[..shell] {
             fs::write(format!("{dir}/{}", code_spans(block.introduction).last().unwrap()), &block.text).unwrap();
-            if let Some((_, link)) = block.introduction.split_once("](../") {
+            if let Some((_, link)) = block.introduction.split_once("](../../") {
                 fs::copy(repository(link.split(')').next().unwrap()), format!("{dir}/wit/deps/copied.wit")).unwrap();
             }
         }

@@ -74,6 +74,12 @@ impl Shell {
         chown(file, rootless::user(), rootless::user()).unwrap();
     }
 
+    /// Copies a directory into the session's current directory.
+    pub(super) fn copy_directory(&self, directory: &Path) {
+        let current = format!("/proc/{}/cwd/", self.bash.id());
+        assert!(Command::new("cp").arg("--recursive").arg(directory).arg(current).status().unwrap().success());
+    }
+
     /// Waits until only bash itself is running. Returns the command lines of other processes that remain.
     pub(super) fn remaining_processes(&self) -> Vec<String> {
         let others = || {

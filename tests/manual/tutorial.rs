@@ -6,6 +6,7 @@
 //!   amount of space between words does not matter.
 //! - Commands that only read ([`READ_ONLY`]) are repeated until they print that output, and the output of a background
 //!   job is awaited.
+//! - `npm install` is replaced by a copy of the same packages, because the test has no network.
 //! - Every other block is a file. Its name is the last code span in the line before the block.
 
 use nix::sched::{CloneFlags, unshare};
@@ -14,7 +15,7 @@ use super::markdown::{code_blocks, code_spans};
 use super::shell::Shell;
 use crate::support::netns::Netns;
 use crate::support::wait::{self, LIMIT};
-use crate::support::{repository, rootless};
+use crate::support::{repository, rootless, tool};
 
 const PAGE: &str = "docs/start/tutorial.md";
 const PROMPT: &str = "$ ";
@@ -32,8 +33,15 @@ struct Step<'a> {
     expected: Vec<&'a str>,
 }
 
-#[test]
-fn every_command_of_the_tutorial_prints_what_the_page_shows() {
+/// The component contains a JavaScript engine, which is slow to build and to compile.
+mod extended {
+    #[test]
+    fn every_command_of_the_tutorial_prints_what_the_page_shows() {
+        super::follow_the_page();
+    }
+}
+
+fn follow_the_page() {
     unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace needs root");
     Netns::of_thread().run("ip link set lo up");
     let page = std::fs::read_to_string(repository(PAGE)).unwrap();
@@ -76,6 +84,10 @@ fn steps(text: &str, first_line: usize) -> Vec<Step<'_>> {
 /// Runs a command and checks its output.
 fn follow(shell: &mut Shell, step: &Step<'_>) {
     let Step { line, command, expected } = step;
+    if *command == "npm install" {
+        return shell.copy_directory(&tool("tutorial/package.json").with_file_name("node_modules"));
+    }
+
     let is_expected = |shell: &Shell| expected.is_empty() || output_matches(expected, &shell.output());
 
     let passed = if READ_ONLY.iter().any(|beginning| command.starts_with(beginning)) {

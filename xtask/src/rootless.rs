@@ -4,10 +4,12 @@ use anyhow::Context;
 
 use crate::debug_build::{self, Scope};
 use crate::workspace::Workspace;
-use crate::{process, setup, test};
+use crate::{process, setup, test, tools};
 
 const MACHINE: &str = "tests/support/rootless-machine.sh";
-const TESTS: [&str; 4] = ["workloads::", "network::", "docker::", "manual::tutorial::"];
+const TESTS: [&str; 3] = ["workloads::", "network::", "docker::"];
+/// The only extended test of this suite.
+const TUTORIAL: &str = "manual::tutorial::extended::";
 /// Tests that cannot run on a rootless node.
 const SKIPPED: &[&str] = &[
     "extended::",
@@ -38,11 +40,20 @@ pub(crate) fn run(workspace: &Workspace, names: &[&str]) -> anyhow::Result<()> {
     setup::tools_for_gate(workspace)?;
     let programs = debug_build::compile(workspace, Scope::BINARY_TESTS)?.tests;
     let program = programs.iter().find(|program| program.target == test::END_TO_END);
+    let program = &program.context("cargo did not build the end-to-end tests")?.executable;
 
-    let mut tests = process::command("bash", &workspace.root);
-    tests.arg(MACHINE).arg(&program.context("cargo did not build the end-to-end tests")?.executable);
-    // All clusters publish their ports on the same loopback interface.
-    tests.arg("--test-threads=1").args(if names.is_empty() { &TESTS } else { names });
-    tests.args(SKIPPED.iter().map(|name| format!("--skip={name}")));
-    test::run_script("rootless", &mut tests)?.check()
+    let run = |names: &[&str], skipped: &[&str]| {
+        let mut tests = process::command("bash", &workspace.root);
+        // All clusters publish their ports on the same loopback interface.
+        tests.arg(MACHINE).arg(program).arg("--test-threads=1").args(names);
+        tests.args(skipped.iter().map(|name| format!("--skip={name}")));
+        test::run_script("rootless", &mut tests)
+    };
+
+    let mut tally = run(if names.is_empty() { &TESTS } else { names }, SKIPPED)?;
+    if names.is_empty() || names.iter().any(|name| TUTORIAL.contains(name)) {
+        tools::fetch_tutorial_packages(workspace)?;
+        tally += run(&[TUTORIAL], &[])?;
+    }
+    tally.check()
 }

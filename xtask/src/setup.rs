@@ -40,5 +40,6 @@ pub(crate) fn tools_for_tests(workspace: &Workspace) -> anyhow::Result<()> {
     tools_for_gate(workspace)?;
     tools::small_debian(workspace)?;
     tools::fetch_extended_servers(workspace)?;
+    tools::fetch_tutorial_packages(workspace)?;
     go::fetch(workspace).context("cannot fetch Go")
 }

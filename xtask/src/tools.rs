@@ -121,6 +121,11 @@ pub(crate) fn fetch_restic(workspace: &Workspace) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Installs the packages of the JavaScript template, which the tutorial's test cannot download in its network namespace.
+pub(crate) fn fetch_tutorial_packages(workspace: &Workspace) -> anyhow::Result<()> {
+    fetch_npm_packages(workspace, "tutorial", "samples/javascript/http/package.json", "tutorial-lock.json")
+}
+
 /// Downloads MariaDB, Mosquitto and PgBouncer, unless they are there.
 pub(crate) fn fetch_extended_servers(workspace: &Workspace) -> anyhow::Result<()> {
     let directory = workspace.tools().join("servers");
