@@ -16,7 +16,7 @@ jobs:
       fail-fast: false
       matrix:
         # A test of xtask compares this line with its list of suites.
-        suites: [gate, extended overhead, upgrade rootless, docker sdks, s3 release, host, arm64]
+        suites: [gate, extended docs overhead, upgrade rootless, docker sdks, s3 release, host, arm64]
     uses: ./.github/workflows/suites.yml
     with:
       suites: ${{ matrix.suites }}

@@ -31,12 +31,14 @@ pub(crate) const REQUIREMENTS: [Requirement; 8] = [
         is_installed: has_runtime,
     },
     Requirement { package: "nodejs", purpose: "builds guests in JavaScript", is_installed: || is_program("node") },
-    Requirement {
-        package: "npm",
-        purpose: "installs componentize-js and prettier",
-        is_installed: || is_program("npm"),
-    },
+    NPM,
 ];
+
+pub(crate) const NPM: Requirement = Requirement {
+    package: "npm",
+    purpose: "installs componentize-js, prettier and Mermaid",
+    is_installed: || is_program("npm"),
+};
 
 /// Path where a compiler expects the standard library of guests; `None` if it does not know their target.
 fn library(compiler: &str) -> Option<PathBuf> {

@@ -10,6 +10,7 @@ mod conda;
 mod tools;
 mod postgresql;
 mod docker;
+mod docs;
 mod go;
 mod redis;
 mod guests;
@@ -62,6 +63,7 @@ usage: cargo xtask <command>
                    install the package in an emulated Debian with systemd, cgroup v2, AppArmor and firewalls, and test it there
   test-arm64 [scenario...]
                    build a release for arm64, and test it in an emulated machine with 16 kB pages
+  docs             build the manual as a searchable site in target/manual/site, and check its links
   package [--target target] [binary]
                    make a tarball, a Debian package and a container image in target/package, of a dist build or of that binary
   bench [name] [--dist] [options]
@@ -109,6 +111,7 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         // A number alone is the time for all targets.
         ["fuzz", seconds] if seconds.parse::<u32>().is_ok() => fuzz::run(&workspace, None, Some(seconds))?,
         ["fuzz", rest @ ..] if rest.len() <= 2 => fuzz::run(&workspace, rest.first().copied(), rest.get(1).copied())?,
+        ["docs"] => docs::run(&workspace)?,
         ["pgo"] => pgo::run(&workspace)?,
         ["package", rest @ ..] => {
             let (architecture, binary) = parse_packaging(rest)?;

@@ -34,9 +34,10 @@ const FILES: [(&str, &str, bool); 9] = [
     ("firewall/bireme-nodeports.xml", "usr/lib/firewalld/services/bireme-nodeports.xml", false),
 ];
 /// Documents of the repository, and their paths below `usr/share/doc/bireme`. `NOTICE` refers to these paths.
-const DOCUMENTS: [(&str, &str); 7] = [
+const DOCUMENTS: [(&str, &str); 8] = [
     ("README.md", "README.md"),
     ("CHANGELOG.md", "CHANGELOG.md"),
+    ("changelogs/0.1.md", "changelogs/0.1.md"),
     ("LICENSE", "LICENSE"),
     ("NOTICE", "NOTICE"),
     ("control/api/src/schema/NOTICE", "licenses/kubernetes-schema.txt"),
@@ -214,7 +215,7 @@ fn install_documents(workspace: &Workspace, directory: &Path) -> anyhow::Result<
 }
 
 /// Copies a file with the permissions of a package.
-fn copy(source: &Path, target: &Path, is_program: bool) -> anyhow::Result<()> {
+pub(crate) fn copy(source: &Path, target: &Path, is_program: bool) -> anyhow::Result<()> {
     use std::os::unix::fs::PermissionsExt;
     let copied = target.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::copy(source, target));
     copied.with_context(|| format!("cannot copy {} to {}", source.display(), target.display()))?;

@@ -8,7 +8,7 @@ use anyhow::Context;
 use crate::debug_build::Scope;
 use crate::test::{self, Selection};
 use crate::workspace::Workspace;
-use crate::{arm64, docker, host, packages, release, report, rootless, s3, sdks, upgrade};
+use crate::{arm64, docker, docs, host, packages, release, report, rootless, s3, sdks, upgrade};
 
 /// The ignored test that measures the host interfaces of Wasm guests.
 pub(crate) const OVERHEAD_TEST: &str = "overhead::of_host_interfaces";
@@ -20,9 +20,10 @@ struct Suite {
     run: fn(&Workspace) -> anyhow::Result<()>,
 }
 
-const SUITES: [Suite; 11] = [
+const SUITES: [Suite; 12] = [
     Suite { name: "gate", run: |workspace| test::check(workspace, &Selection::default()) },
     Suite { name: "extended", run: |workspace| test::check(workspace, &Selection::extended()) },
+    Suite { name: "docs", run: docs::run },
     Suite {
         name: "overhead",
         run: |workspace| test::check(workspace, &Selection::ignored(Scope::Workspace, OVERHEAD_TEST)),
