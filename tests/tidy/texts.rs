@@ -26,6 +26,8 @@ const EXPECTED: [&str; 9] = [
     "Cargo.lock",
     "rust-toolchain.toml",
 ];
+/// Test data for file patterns, whose paths name no pages of the manual.
+const PATTERN_EXAMPLES: [&str; 2] = ["fuzz/seeds/", "node/dockerfile/tests/"];
 
 #[test]
 fn files_contain_no_registry_host_or_local_path() {
@@ -62,6 +64,48 @@ fn relative_links_lead_to_existing_files_and_headings() {
             if let Err(problem) = check_link(file, &target, all) {
                 findings.push(format!("{}:{line}: [..]({target}) {problem}", file.path));
             }
+        }
+    }
+    check(findings);
+}
+
+#[test]
+fn pages_that_source_files_name_exist() {
+    let mut findings = Vec::new();
+    for file in texts().iter().filter(|file| !PATTERN_EXAMPLES.iter().any(|path| file.path.starts_with(path))) {
+        for (index, line) in file.text.lines().enumerate() {
+            for page in named_pages(line).filter(|page| !root().join(page).is_file()) {
+                findings.push(format!("{}:{}: {page} does not exist: correct the path", file.path, index + 1));
+            }
+        }
+    }
+    check(findings);
+}
+
+/// Paths of the manual's pages in a line, without those in URLs.
+fn named_pages(line: &str) -> impl Iterator<Item = &str> {
+    let words = line.split(|letter: char| !letter.is_alphanumeric() && !"/._-:".contains(letter));
+    let paths = words.filter(|word| !word.contains("://")).filter_map(|word| Some(&word[word.find("docs/")?..]));
+    paths.filter_map(|path| Some(&path[..path.find(".md")? + ".md".len()]))
+}
+
+#[test]
+fn every_page_is_listed_in_its_section_and_in_the_index() {
+    let links_to = |list: &Path, page: &Path| {
+        let text = std::fs::read_to_string(root().join(list)).unwrap_or_default();
+        links(&text).iter().any(|(_, target)| list.with_file_name(target) == page)
+    };
+
+    let mut findings = Vec::new();
+    let index = Path::new("docs/README.md");
+    for file in texts().iter().filter(|file| file.path.starts_with("docs/") && file.path.ends_with(".md")) {
+        let page = Path::new(&file.path);
+        // The index leaves out the pages of single commands.
+        let is_command = page.starts_with("docs/reference/commands");
+        let section = page.with_file_name("README.md");
+        let lists = if is_command { vec![section.as_path()] } else { vec![section.as_path(), index] };
+        for list in lists.into_iter().filter(|list| *list != page && !links_to(list, page)) {
+            findings.push(format!("{}: {} does not link to it: add it there", file.path, list.display()));
         }
     }
     check(findings);
@@ -115,4 +159,11 @@ fn links_are_found_outside_code() {
     let text = "# Two words\nsee [a](x.md#b) and `[c](d)`, [e](https://f)\n```\n[g](h)\n```\n";
     assert_eq!(links(text), [(2, "x.md#b".to_owned())]);
     assert_eq!(headings(text).collect::<Vec<_>>(), ["two-words"]);
+}
+
+#[test]
+fn pages_are_found_in_messages_and_paths() {
+    let line =
+        r#"(see docs/README.md). include_str!("../docs/start/install.md") https://a/docs/start/tutorial.md docs/"#;
+    assert_eq!(named_pages(line).collect::<Vec<_>>(), ["docs/README.md", "docs/start/install.md"]);
 }
