@@ -77,7 +77,13 @@ impl Shell {
     /// Copies a directory into the session's current directory.
     pub(super) fn copy_directory(&self, directory: &Path) {
         let current = format!("/proc/{}/cwd/", self.bash.id());
-        assert!(Command::new("cp").arg("--recursive").arg(directory).arg(current).status().unwrap().success());
+        assert!(Command::new("cp").arg("--recursive").arg(directory).arg(&current).status().unwrap().success());
+        if let Some(user) = rootless::user() {
+            let copy = Path::new(&current).join(directory.file_name().unwrap());
+            assert!(
+                Command::new("chown").arg("--recursive").arg(user.to_string()).arg(copy).status().unwrap().success()
+            );
+        }
     }
 
     /// Waits until only bash itself is running. Returns the command lines of other processes that remain.

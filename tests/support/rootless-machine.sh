@@ -10,7 +10,9 @@ mount -t tmpfs tmpfs "$layers" && mkdir "$layers"/{upper,work}
 mount -t overlay overlay -o "lowerdir=/etc,upperdir=$layers/upper,workdir=$layers/work" /etc
 umount --lazy "$layers" && rmdir "$layers"
 
-echo "tester:x:$ROOTLESS_USER:$ROOTLESS_USER::/nonexistent:/bin/sh" >> /etc/passwd
+# The tutorial's build tools ignore HOME, and need a home directory for their cache. In the overlay, it leaves nothing behind.
+install --directory --owner "$ROOTLESS_USER" --group "$ROOTLESS_USER" /etc/tester
+echo "tester:x:$ROOTLESS_USER:$ROOTLESS_USER::/etc/tester:/bin/sh" >> /etc/passwd
 echo "tester:x:$ROOTLESS_USER:" >> /etc/group
 echo "tester:$((ROOTLESS_USER * 65536 % 1000000000 + 1000000)):65536" | tee /etc/subuid > /etc/subgid
 echo 'nameserver 127.0.0.53' > /etc/resolv.conf.new && mv /etc/resolv.conf.new /etc/resolv.conf
