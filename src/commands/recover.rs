@@ -106,7 +106,7 @@ fn check_quorum_lost(others: &[String]) -> anyhow::Result<()> {
     anyhow::ensure!(
         running.len() <= members / 2,
         "a majority of the control-plane nodes is still running ({}), and a reset would discard their newer writes: \
-         start this node as usual or let it rejoin (see docs/recovery.md); to reset anyway, pass --force",
+         start this node as usual or let it rejoin (see docs/operations/recovery.md); to reset anyway, pass --force",
         running.join(", "),
     );
     Ok(())

@@ -37,8 +37,8 @@ const VERSION: u32 = 1;
 /// Paths in the data directory that exist only after that file was written.
 const CLUSTER_STATE: [&str; 2] = ["server/store", "identity.json"];
 /// Advice for a lost or damaged file.
-const REMEDY: &str =
-    "restore it from a copy, or write it again as \"Recreating place.json\" in docs/data-directory.md describes";
+const REMEDY: &str = "restore it from a copy, or write it again as \"Recreating place.json\" in \
+                      docs/reference/data-directory.md describes";
 /// File with an id that the kernel chooses at each boot (random(4)).
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// Length and letters of an instance id.

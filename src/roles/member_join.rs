@@ -83,7 +83,7 @@ fn read_network_file() -> anyhow::Result<Option<Ranges>> {
         text => text.with_context(|| format!("cannot read {NETWORK}"))?,
     };
     let saved: SavedNetwork = serde_json::from_slice(&text).context(
-        "server/network.json is corrupt; delete it, and it is written again from place.json (see docs/recovery.md)",
+        "server/network.json is corrupt; delete it, and it is written again from place.json (see docs/operations/recovery.md)",
     )?;
     anyhow::ensure!(saved.version == VERSION, "{NETWORK} has version {}, this release reads {VERSION}", saved.version);
     Ok(Some(saved.ranges))

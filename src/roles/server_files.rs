@@ -47,13 +47,13 @@ impl Refusal {
         match self {
             Self::StoreMissing => {
                 "server/store is missing or empty, and this data directory has the keys of a cluster that it is not a \
-                 member of: pass --join to join that cluster, or restore a backup (see docs/recovery.md); to create a new \
-                 cluster instead, run `bireme down` and move the data directory away"
+                 member of: pass --join to join that cluster, or restore a backup (see docs/operations/recovery.md); to \
+                 create a new cluster instead, run `bireme down` and move the data directory away"
             }
             Self::KeysMissing => {
                 "server/pki is missing or empty, but this data directory has the state of a cluster: copy that directory \
                  from another control-plane node or from your own copy, or pass --join and --token to fetch the keys \
-                 (see docs/recovery.md)"
+                 (see docs/operations/recovery.md)"
             }
         }
     }

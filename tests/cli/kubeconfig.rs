@@ -19,7 +19,7 @@ fn a_user_who_may_not_read_the_kubeconfig_is_told_what_to_do() {
 
     let expected = format!(
         "error: cannot read the kubeconfig {}: permission denied; run this command with sudo, or use a kubeconfig that your \
-         user can read (see docs/kubectl.md)\n",
+         user can read (see docs/start/kubectl.md)\n",
         kubeconfig.path().display()
     );
     assert_eq!((output.status.code(), String::from_utf8(output.stderr).unwrap()), (Some(1), expected));

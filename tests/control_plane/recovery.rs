@@ -161,7 +161,7 @@ fn every_file_of_the_server_is_rebuilt_or_refused_as_the_manual_says() {
 
             damage(path, length);
             let file_name = name.rsplit('/').next().unwrap().trim_end_matches(".1");
-            check_refused(member, &[], &[file_name, "docs/recovery.md"]);
+            check_refused(member, &[], &[file_name, "docs/operations/recovery.md"]);
             fs::write(path, content).unwrap();
             chown(path, Some(metadata.uid()), Some(metadata.gid())).unwrap();
         }

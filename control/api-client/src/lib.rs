@@ -35,7 +35,7 @@ pub enum CommandError {
     /// The user may not read the kubeconfig, typically because root's `up` wrote it.
     #[error(
         "cannot read the kubeconfig {0}: permission denied; run this command with sudo, or use a kubeconfig that your user \
-         can read (see docs/kubectl.md)"
+         can read (see docs/start/kubectl.md)"
     )]
     KubeconfigDenied(PathBuf),
     /// The server answered with a failure.

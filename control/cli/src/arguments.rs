@@ -1,7 +1,7 @@
 //! Command line arguments.
 //!
 //! The doc comments of variants and fields are the `--help` text, so they are written for users. The man pages, the
-//! shell completions and `docs/commands.md` are generated from them too.
+//! shell completions and `docs/reference/commands` are generated from them too.
 //!
 //! Most flags of `up`, `server` and `node` are an `Option` with the default only in their help: a default of clap's
 //! could not be told from a typed value, and would override the configuration file.

@@ -79,7 +79,7 @@ pub enum PkiError {
     /// A file that all members share is missing or damaged.
     #[error(
         "{path} {problem}; copy it from server/pki of another control-plane node, or from your own copy of that directory \
-         (see docs/recovery.md)"
+         (see docs/operations/recovery.md)"
     )]
     Unusable {
         /// The file.

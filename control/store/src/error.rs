@@ -50,7 +50,7 @@ pub enum OpenError {
     /// A file is damaged or missing.
     #[error(
         "cannot open the store in {dir}: {file} is damaged: {what}; move the directory away, then join the \
-         cluster again with --join or restore a backup (see docs/recovery.md)",
+         cluster again with --join or restore a backup (see docs/operations/recovery.md)",
         dir = dir.display(),
     )]
     Damaged {
@@ -165,7 +165,7 @@ pub enum ChangeError {
     /// The healthy members are no majority. This is sent as `Undecided` too.
     #[error(
         "cannot remove member {id}: the cluster has lost its quorum; repair these members, or reset a survivor \
-         (see docs/recovery.md): {unhealthy}"
+         (see docs/operations/recovery.md): {unhealthy}"
     )]
     NoQuorum {
         /// The member to remove.

@@ -27,7 +27,7 @@ pub(crate) fn check_not_replacing(settings: &Settings) -> anyhow::Result<()> {
     anyhow::bail!(
         "{dir} belongs to a cluster, but {dir}/server is missing or empty. On a worker node, run `bireme node`. On a \
          control-plane node, mount the missing disk, pass --join and --token, or restore a backup (see \
-         docs/recovery.md). To create a new cluster, run `bireme down --data-dir {dir}` and move that directory away",
+         docs/operations/recovery.md). To create a new cluster, run `bireme down --data-dir {dir}` and move that directory away",
         dir = data.display(),
     )
 }

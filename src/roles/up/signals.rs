@@ -6,7 +6,7 @@ use tokio::signal::unix::{self, SignalKind, signal};
 
 /// Signal of an imminent shutdown of the machine. An init gets it when its power fails (signal(7)). Unlike an inhibitor
 /// lock of systemd-logind it needs no D-Bus, which a container host or a machine without systemd often lacks. A unit
-/// that is ordered before `shutdown.target` sends it in `ExecStop=` (docs/node.md).
+/// that is ordered before `shutdown.target` sends it in `ExecStop=` (docs/operations/nodes.md).
 const SHUTDOWN_SIGNAL: SignalKind = SignalKind::from_raw(Signal::SIGPWR as i32);
 
 /// Reason why a cluster stops.

@@ -1,4 +1,4 @@
-//! The fields that have a check. `docs/kubernetes-differences.md` lists the unsupported ones for users.
+//! The fields that have a check. `docs/reference/kubernetes-differences.md` lists the unsupported ones for users.
 
 use api::field::{Errors, Field};
 use api::name;

@@ -154,7 +154,7 @@ mod tests {
         });
         let table = format!("| --- | --- | --- | --- |\n{}\n", rows.collect::<String>());
 
-        let page = include_str!("../../../../docs/gateway-api.md");
-        assert!(page.contains(&table), "docs/gateway-api.md must contain:\n{table}");
+        let page = include_str!("../../../../docs/networking/gateway-api.md");
+        assert!(page.contains(&table), "docs/networking/gateway-api.md must contain:\n{table}");
     }
 }

@@ -125,7 +125,7 @@ async fn wait_for_majority(
         message: format!(
             "waiting for a majority of the control-plane nodes; calling {}. Start the others; if their addresses have \
              changed, pass one with --join; if they are lost, stop this one and run `bireme recover reset` (see \
-             docs/recovery.md)",
+             docs/operations/recovery.md)",
             announcer.describe()
         ),
         state: Some(LocalState::new(replica, log.clone(), config.keys.clone())),

@@ -367,11 +367,13 @@ async fn an_unusable_directory_is_rejected_with_a_remedy() {
     check_rejected(dir.path(), expected).await;
     std::fs::remove_file(&format).unwrap();
     let expected = "cannot open the store in DIR: format is damaged: it is missing, but state.redb exists; \
-                move the directory away, then join the cluster again with --join or restore a backup (see docs/recovery.md)";
+                move the directory away, then join the cluster again with --join or restore a backup \
+                (see docs/operations/recovery.md)";
     check_rejected(dir.path(), expected).await;
     std::fs::write(&format, "bireme store format 2\n").unwrap();
     std::fs::remove_file(dir.path().join("log.1")).unwrap();
     let expected = "cannot open the store in DIR: log is damaged: it is missing or empty, while the checkpoint ends at entry \
-                1; move the directory away, then join the cluster again with --join or restore a backup (see docs/recovery.md)";
+                1; move the directory away, then join the cluster again with --join or restore a backup \
+                (see docs/operations/recovery.md)";
     check_rejected(dir.path(), expected).await;
 }

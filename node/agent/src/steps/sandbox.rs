@@ -118,7 +118,8 @@ impl StepRunner {
         let is_unenforced = self.context.privileges == Privileges::Rootless && !self.context.runtime.features().limits;
         if is_unenforced && limits.any(|limits| limits.contains_key("cpu") || limits.contains_key("memory")) {
             let message = "CPU and memory limits are not enforced, because this rootless node has no cgroups. Start it in a \
-                           systemd login session with cgroup v2, and set Delegate=yes for user@.service (docs/rootless.md).";
+                           systemd login session with cgroup v2, and set Delegate=yes for user@.service \
+                           (docs/start/rootless.md).";
             self.record_event(None, EventType::Warning, "LimitsNotEnforced", message);
         }
     }

@@ -1,6 +1,6 @@
 //! Every annotation of ingress-nginx and Traefik, and what happens to an Ingress that has it.
 //!
-//! docs/ingress-annotations.md shows the same rows, which a test checks.
+//! docs/reference/ingress-annotations.md shows the same rows, which a test checks.
 
 use Support::{Enforced, Ignored, Implemented, Refused, Snippet};
 

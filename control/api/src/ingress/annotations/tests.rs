@@ -170,7 +170,8 @@ fn each_name_has_one_row_and_implemented_ones_are_read() {
 #[test]
 fn the_manual_shows_the_table() {
     let page =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/ingress-annotations.md")).unwrap();
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/ingress-annotations.md"))
+            .unwrap();
     let code = |words: &str| words.split(' ').map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ");
     let line = |row: &Row| {
         let support = match row.support {
@@ -197,7 +198,7 @@ fn the_manual_shows_the_table() {
     let lists = [table::RESTRICTING_WORDS, snippet::HARMLESS_DIRECTIVES, snippet::HARMLESS_HEADERS]
         .map(|words| format!(": {}.\n", code(words)));
     for text in tables.iter().chain(&lists) {
-        assert!(page.contains(text), "docs/ingress-annotations.md must contain:\n{text}");
+        assert!(page.contains(text), "docs/reference/ingress-annotations.md must contain:\n{text}");
     }
 }
 
