@@ -17,6 +17,8 @@ use super::metrics;
 use super::retention::BackupNames;
 use super::status::{Task, read_state, state_file, write_state};
 
+/// Name of the record of the repository.
+const REPOSITORY_FILE: &str = "repository.json";
 /// The file in which earlier releases recorded the last backup with volumes.
 const LEGACY_FILE: &str = "last-volume-backup.json";
 /// Maximum size in bytes of the file of metrics that an earlier release has left.
@@ -61,7 +63,7 @@ pub(super) struct DestinationRecord {
 
 impl DestinationRecord {
     pub(super) fn of_repository(data: &Path, location: &RepositoryLocation) -> Self {
-        Self { file: state_file(data, "repository.json"), location: location.argument() }
+        Self { file: state_file(data, REPOSITORY_FILE), location: location.argument() }
     }
 
     /// Returns the record that a check has found damage in this repository.
@@ -100,18 +102,18 @@ impl DestinationRecord {
     pub(super) fn confirm_repository(&self, exists: bool) -> anyhow::Result<()> {
         match (exists, self.exists()?) {
             (true, _) => self.write(None),
-            (false, true) => Err(self.lost("repository")),
+            (false, true) => Err(lost(&self.location, "repository", &[&self.file])),
             (false, false) => Ok(()),
         }
     }
+}
 
-    fn lost(&self, content: &str) -> anyhow::Error {
-        anyhow::anyhow!(
-            "{} no longer has the {content} that this schedule stored there: mount its disk, or delete {} to start anew",
-            self.location,
-            self.file.display(),
-        )
-    }
+fn lost(location: &str, content: &str, records: &[&Path]) -> anyhow::Error {
+    let records: Vec<String> = records.iter().map(|file| file.display().to_string()).collect();
+    anyhow::anyhow!(
+        "{location} no longer has the {content} that this schedule stored there: mount its disk, or delete {} to start anew",
+        records.join(" and "),
+    )
 }
 
 /// The directory of a schedule.
@@ -144,7 +146,7 @@ impl BackupDirectory {
         let is_missing = fs::metadata(&self.path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         let recorded = self.record.read()?;
         if is_missing && recorded.is_some() && !self.is_in_data {
-            return Err(self.record.lost("backups"));
+            return Err(self.lost());
         }
 
         DirBuilder::new().recursive(true).mode(0o700).create(&self.path).with_context(cannot_use)?;
@@ -160,9 +162,18 @@ impl BackupDirectory {
         if is_used && !is_unmounted {
             self.record.write(Some(identity))?;
         } else if recorded.is_some() && earlier != Some(&identity) {
-            return Err(self.record.lost("backups"));
+            return Err(self.lost());
         }
         Ok(files)
+    }
+
+    /// Returns the error for a lost directory. A new start must also forget the repository in it.
+    fn lost(&self) -> anyhow::Error {
+        let file = self.record.file.with_file_name(REPOSITORY_FILE);
+        let repository = read_state::<Destination>(&file).ok().flatten();
+        let inside = repository.filter(|it| Path::new(&it.location).starts_with(&self.path)).map(|_| file.as_path());
+        let records: Vec<&Path> = [self.record.file.as_path()].into_iter().chain(inside).collect();
+        lost(&self.record.location, "backups", &records)
     }
 }
 
@@ -264,7 +275,7 @@ mod tests {
         fs::write(data.path().join(LEGACY_FILE), last.to_string()).unwrap();
         let imported = import_legacy_state(data.path(), data.path(), &with_volumes).unwrap();
         assert_eq!(imported, Some((repository.display().to_string(), 7)));
-        assert_lost(with_volumes.open());
+        assert!(with_volumes.open().unwrap_err().to_string().ends_with("/repository.json to start anew"));
 
         let record = |path| DestinationRecord::of_repository(data.path(), &RepositoryLocation::Directory(path));
         assert_lost(record(repository).confirm_repository(false));

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::Context;
-use backup_repository::Repository;
+use backup_repository::{Access, Repository};
 use cli::progress::Progress;
 use hyper::body::Bytes;
 use serde::{Deserialize, Serialize};
@@ -73,7 +73,7 @@ impl Job {
         let runtime = background_runtime()?;
         let cluster = Cluster { client: runtime.block_on(connect(&self.kubeconfig))?, runtime };
         let before = self.find_repository()?;
-        let summary = self.backup.run(&cluster, &Progress::silent());
+        let summary = self.backup.run(&cluster, &Progress::new());
         if summary.is_err() && before.is_some() {
             return summary;
         }
@@ -89,14 +89,16 @@ impl Job {
     fn check_repository(&self, data_percent: u8) -> anyhow::Result<String> {
         self.find_repository()?;
         let (runtime, passphrase) = (background_runtime()?, Passphrase::read(&self.backup.passphrase_file)?);
-        let mut repository = Repository::open(self.backup.location.storage(runtime.handle())?, passphrase.text()?)?;
+        let (storage, on_wait) =
+            (self.backup.location.storage(runtime.handle())?, |line: &str| Progress::new().print_line(line));
+        let mut repository = Repository::open_with(storage, passphrase.text()?, Access::Read, &on_wait)?;
 
         // Another random share could miss the damage that the last check found, and so end the alert.
         let damage = self.record.damage();
         let report = repository.check(if data_percent > 0 && damage.exists()? { 100 } else { data_percent })?;
         damage.set(!report.is_ok())?;
         anyhow::ensure!(report.is_ok(), "{report}");
-        Ok(format!("check of {}: {report}", repository.location()))
+        Ok(report.to_string())
     }
 }
 
