@@ -243,3 +243,29 @@ capture_one_moment() {
         bireme backup repository --volumes --passphrase-file passphrase
     is running k exec writer-0 -- echo running
 }
+
+# Release 0.2.0 wrote both files, from throwaway clusters. Each has a PVC `data` and a ConfigMap, and the repository also a
+# Docker volume.
+open_released_files() {
+    local released=$SCENARIOS/release-0.2.0
+    tar -xf "$released/repository.tar.gz"
+    bireme volume check repository --passphrase-file passphrase --read-data
+    restore --all --objects -n shop
+    is precious cat "$(directory_of data -n shop)/orders/1"
+    is '2 3145728' echo "$(stat -c %h "$(directory_of data -n shop)/link") $(stat -c %s "$(directory_of data -n shop)/sparse")"
+    is blue k get configmap settings -n shop -o 'jsonpath={.data.color}'
+    restore docker/case/uploads
+    is picture cat "$(mountpoint_of uploads)/1"
+    has 'restored 240 objects' bireme restore repository --passphrase-file passphrase --data-dir "$PWD/rebuilt"
+
+    # With the backups of a second cluster, only a running one knows which are its own.
+    back_up --keep 1
+    has 'no errors were found' restic check --read-data
+    refused 'several clusters: choose one with --from-cluster' bireme restore repository --passphrase-file passphrase --data-dir "$PWD/other"
+    has "from backup $(backups | awk 'NR == 2 { print $1 }')" restore data -n shop --overwrite --dry-run
+
+    : > resolv.conf
+    echo "{apiVersion: bireme.dev/v1alpha1, kind: UpConfiguration, ingress: {enabled: false}, node: {resolvConf: $PWD/resolv.conf}}" > ci.yaml
+    export -f k directory_of
+    has '^precious$' bireme ci --config ci.yaml --from "$released/prepared.cluster" -- bash -c 'cat "$(directory_of data)/orders/1"'
+}

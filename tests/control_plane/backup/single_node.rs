@@ -34,6 +34,11 @@ fn slow_hooks_and_sparse_files_do_not_hold_up_other_namespaces() {
 }
 
 #[test]
+fn a_repository_and_a_prepared_cluster_of_release_0_2_0_still_open() {
+    run_steps(&mut start(|_| String::new()), "prepare; open_released_files");
+}
+
+#[test]
 fn a_node_that_was_killed_during_a_freeze_resumes_its_containers_and_runs_their_hooks() {
     let mut cluster = start(|_| String::new());
     // The hook changes so many files that the freeze is long enough to be noticed.

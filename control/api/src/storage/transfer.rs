@@ -1,9 +1,9 @@
 //! The annotations with which a provisioned volume gets a new directory, in a move or a restore.
 //!
 //! 1. The command sets [`TRANSFER_ANNOTATION`]. Pods can then neither be scheduled nor started with the volume.
-//! 2. The node that the annotation names fills a new directory.
+//! 2. The node that the annotation names gives a complete copy the new path, once all volumes that change together have one.
 //! 3. One write points the volume at that directory, and replaces the annotation with [`OBSOLETE_COPY_ANNOTATION`].
-//! 4. The former node deletes the obsolete copy, and the command removes the annotation.
+//! 4. The former node deletes the obsolete copy or keeps it for an undo, and the command removes the annotation.
 //!
 //! Whenever the command is interrupted, the volume's path is a complete copy, and an annotation names the other one.
 
