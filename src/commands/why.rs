@@ -96,7 +96,7 @@ pub(crate) async fn run(client: &Client, options: &Why, privileges: Privileges) 
     Ok(report.lines.iter().try_for_each(|line| output::line(line))?)
 }
 
-/// Explains the namespace's default store if it or its node is not ready. Its users stay ready meanwhile, but their requests fail.
+/// Explains the default store if it or its node is not ready. Its users stay ready meanwhile, but their requests fail.
 async fn append_default_store(
     report: &mut Report,
     client: &Client,
