@@ -60,6 +60,8 @@ pub const STORE_NAME: &str = "bireme-store";
 pub const STORE_CLAIM: &str = "data-bireme-store-0";
 /// Annotation of the default store's Secret with the volume that has the data. It outlives the claim.
 pub const STORE_VOLUME_ANNOTATION: &str = "bireme.dev/store-volume";
+/// Annotation of that Secret with the volume on which the store has run. The store leaves files on it when it starts.
+pub const STORE_STARTED_ANNOTATION: &str = "bireme.dev/store-started-on";
 
 /// Annotation with the class from before the field existed; it still takes precedence.
 pub const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";

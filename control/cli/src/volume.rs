@@ -8,7 +8,7 @@ use api::json::{items, text};
 use api::storage::{
     ACCEPT_LOSS_ANNOTATION, BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, DIRECTORY_PROVISIONER,
     LOSS_ACCEPTED, LOSS_REQUESTED, NODE_LABEL, RECORDS_USE_ANNOTATION, SELECTED_NODE, STORE_CLAIM, STORE_NAME,
-    STORE_VOLUME_ANNOTATION, Volume, VolumeSource, claims_of_pod, ephemeral_name,
+    STORE_STARTED_ANNOTATION, STORE_VOLUME_ANNOTATION, Volume, VolumeSource, claims_of_pod, ephemeral_name,
 };
 use api_client::{Client, CommandError, Result, json_request};
 use futures::future::LocalBoxFuture;
@@ -17,9 +17,6 @@ use serde_json::{Value, json};
 
 use crate::arguments::AcceptLoss;
 use crate::output;
-
-/// Annotation of the default store's Secret with the volume on which the store has run.
-const STORE_STARTED_ANNOTATION: &str = "bireme.dev/store-started-on";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of polls for the node's answer or for a deletion: one minute.

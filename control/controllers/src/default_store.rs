@@ -10,7 +10,7 @@ use api::change::Change;
 use api::json;
 use api::meta::{Key, Resource, Timestamp};
 use api::record::Record;
-use api::storage::{Claim, STORE_CLAIM, STORE_NAME as NAME, STORE_VOLUME_ANNOTATION};
+use api::storage::{Claim, STORE_CLAIM, STORE_NAME as NAME, STORE_STARTED_ANNOTATION, STORE_VOLUME_ANNOTATION};
 use api::view::{Event, View};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -26,9 +26,6 @@ pub(crate) const CONDITION: &str = "bireme.dev/UsesDefaultStore";
 
 /// Name of the store's pod.
 const POD: &str = "bireme-store-0";
-
-/// Annotation of the Secret with the volume on which the store has run. The store leaves files on it when it starts.
-const STARTED_ANNOTATION: &str = "bireme.dev/store-started-on";
 
 /// `type` of the Secret. The API server adds the key.
 const SECRET_TYPE: &str = "bireme.dev/store-key";
@@ -126,8 +123,8 @@ fn record_volume(view: &View, secret: &Record, decision: &mut Decision) -> Resul
     let due = match annotations[STORE_VOLUME_ANNOTATION].as_str() {
         _ if claim.phase != "Bound" => return Ok(()),
         None => STORE_VOLUME_ANNOTATION,
-        Some(volume) if is_running && claim.volume == volume && annotations[STARTED_ANNOTATION] != volume => {
-            STARTED_ANNOTATION
+        Some(volume) if is_running && claim.volume == volume && annotations[STORE_STARTED_ANNOTATION] != volume => {
+            STORE_STARTED_ANNOTATION
         }
         Some(_) => return Ok(()),
     };

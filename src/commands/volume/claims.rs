@@ -3,7 +3,8 @@
 use api::json::text;
 use api::storage::{
     BIND_COMPLETED, BOUND_BY_CONTROLLER, Claim, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, NODE_LABEL, PROVISIONED_BY,
-    SELECTED_NODE, STORE_CLAIM, STORE_NAME, STORE_VOLUME_ANNOTATION, UseRecord, Volume, host_affinity, use_annotation,
+    SELECTED_NODE, STORE_CLAIM, STORE_NAME, STORE_STARTED_ANNOTATION, STORE_VOLUME_ANNOTATION, UseRecord, Volume,
+    host_affinity, use_annotation,
 };
 use http::Method;
 use serde_json::{Value, json};
@@ -108,10 +109,15 @@ pub(super) fn unbound_claim(saved: &Value) -> Value {
 }
 
 /// Lets a default store start on its restored volume, which may have another name than the lost one.
-pub(super) fn update_default_store(volume: &ClaimVolume<'_>) -> anyhow::Result<()> {
+///
+/// A volume that `is_unused` in its backup is empty, which the store would otherwise take for a loss.
+pub(super) fn update_default_store(volume: &ClaimVolume<'_>, is_unused: bool) -> anyhow::Result<()> {
     let path = format!("/api/v1/namespaces/{}/secrets/{STORE_NAME}", volume.namespace);
     if volume.claim == STORE_CLAIM && volume.cluster.find(&path)?.is_some() {
-        let patch = json!({"metadata": {"annotations": {STORE_VOLUME_ANNOTATION: volume.name}}});
+        let mut patch = json!({"metadata": {"annotations": {STORE_VOLUME_ANNOTATION: volume.name}}});
+        if is_unused {
+            patch["metadata"]["annotations"][STORE_STARTED_ANNOTATION] = Value::Null;
+        }
         volume.cluster.send(Method::PATCH, &path, &patch)?;
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Turns saved objects into new ones, for `volume restore --objects` and for prepared clusters.
 
 use api::json::{items, text};
-use api::storage::STORE_VOLUME_ANNOTATION;
+use api::storage::{STORE_STARTED_ANNOTATION, STORE_VOLUME_ANNOTATION};
 use serde_json::{Value, json};
 
 /// Resources that pods need in order to start. They are restored even if a controller owns them: an operator would generate
@@ -93,7 +93,7 @@ pub(crate) fn prepare(resource: &str, saved: &Value) -> Value {
             remove(&mut object, "/data", &["token", "ca.crt", "namespace"]);
             remove(&mut object, "/metadata/annotations", &["kubernetes.io/service-account.uid"]);
         }
-        "secrets" => remove(&mut object, "/metadata/annotations", &[STORE_VOLUME_ANNOTATION]),
+        "secrets" => remove(&mut object, "/metadata/annotations", &[STORE_VOLUME_ANNOTATION, STORE_STARTED_ANNOTATION]),
         "services" if saved["spec"]["clusterIP"] != "None" => {
             remove(&mut object, "/spec", &["clusterIP", "clusterIPs"]);
         }

@@ -170,7 +170,7 @@ fn undo_claims(cluster: &Cluster, id: &str, copies: &[ReplacedCopy<'_>], options
     transaction.run(&|_| Ok(()), Source::Existing)?;
 
     for Member { volume, .. } in &transaction.members {
-        if let Err(error) = claims::update_default_store(volume) {
+        if let Err(error) = claims::update_default_store(volume, false) {
             warn(&format!("the default store may refuse {}: {error:#}", volume.display_name()));
         }
     }

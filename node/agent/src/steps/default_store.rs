@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::storage::{STORE_CLAIM, STORE_NAME as NAME, STORE_VOLUME_ANNOTATION, accept_loss_command};
+use api::storage::{
+    STORE_CLAIM, STORE_NAME as NAME, STORE_STARTED_ANNOTATION, STORE_VOLUME_ANNOTATION, accept_loss_command,
+};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use runtime_contract::default_store::{Credential, Location, ServerLocation, protocol};
 use runtime_contract::{Image, STORE_IMAGE, WasmConfig};
@@ -24,9 +26,6 @@ const PORT: u16 = 7420;
 
 /// Maximum time for which a pod's containers wait for the store to become ready. Then they start, and get errors.
 const READY_WAIT: Duration = Duration::from_secs(60);
-
-/// Annotation of the store's Secret with the volume on which the store has run.
-const STORE_STARTED_ANNOTATION: &str = "bireme.dev/store-started-on";
 
 /// Export of the components that Spin's cron triggers run.
 const CRON_EXPORT: &str = "handle-cron-event";

@@ -178,7 +178,7 @@ impl<'a> Restore<'a> {
     fn keep_earlier_results(&mut self, present: Vec<Present<'a>>, lines: &[String]) -> anyhow::Result<()> {
         for claim in present.into_iter().filter_map(|it| it.claim).filter(|_| !self.options.dry_run) {
             transaction::resolve(&claim, Intent::Cancel)?;
-            claims::update_default_store(&claim)?;
+            claims::update_default_store(&claim, false)?;
             self.claims.push(claim);
         }
         Ok(lines.iter().try_for_each(|line| output::line(line))?)
@@ -254,8 +254,8 @@ impl<'a> Restore<'a> {
         let transaction = Transaction { id: id.to_owned(), kind: TransferKind::Restore, members, keep, stopper };
         transaction.run(&check, source)?;
 
-        for Member { volume, .. } in transaction.members {
-            claims::update_default_store(&volume)?;
+        for (Member { volume, .. }, it) in transaction.members.into_iter().zip(present) {
+            claims::update_default_store(&volume, it.item.saved.volume.outcome == Outcome::Unused)?;
             self.claims.push(volume);
         }
         Ok(())
