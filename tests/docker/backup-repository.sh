@@ -53,6 +53,7 @@ share_with_restic() {
     exec 3> input
     eventually '^[0-9a-f]{64}$' ls repository/locks
     has 'for a later backup to prune, because the repository is locked by restic' back_up --keep 1 3>&-
+    echo data >&3
     exec 3>&-
     wait $process
 
