@@ -61,7 +61,7 @@ share_with_restic() {
     restic key passwd --new-password-file input &
     process=$!
     eventually '^[0-9a-f]{64}$' ls repository/locks
-    backups > listing 2>&1 &
+    check > listing 2>&1 &
     eventually 'locked by restic \(PID [0-9]+ .*waiting' cat listing
     cat passphrase > input
     wait $process
