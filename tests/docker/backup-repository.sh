@@ -53,6 +53,7 @@ share_with_restic() {
     exec 3> input
     eventually '^[0-9a-f]{64}$' ls repository/locks
     has 'for a later backup to prune, because the repository is locked by restic' back_up --keep 1 3>&-
+    echo data >&3
     exec 3>&-
     wait $process
 
@@ -60,7 +61,7 @@ share_with_restic() {
     restic key passwd --new-password-file input &
     process=$!
     eventually '^[0-9a-f]{64}$' ls repository/locks
-    backups > listing 2>&1 &
+    check > listing 2>&1 &
     eventually 'locked by restic \(PID [0-9]+ .*waiting' cat listing
     cat passphrase > input
     wait $process
