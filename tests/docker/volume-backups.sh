@@ -188,6 +188,18 @@ restore_docker_volumes() {
     is newer cat "$(mountpoint_of files)/dump"
     eventually '^1$' sh -c 'bireme volume replaced | wc -l'
 
+    # The second volume of a container cannot be switched, so the first one is switched back.
+    docker create --name both --volume files:/files --volume large:/large box true
+    back_up
+    echo newest > "$(mountpoint_of files)/dump"
+    mount --bind "$(mountpoint_of large)" "$(mountpoint_of large)"
+    trap 'umount "$(mountpoint_of large)"' EXIT
+    refused 'docker/node/files, docker/node/large: .*busy' restore docker/node/files docker/node/large --overwrite
+    umount "$(mountpoint_of large)"
+    trap - EXIT
+    is newest cat "$(mountpoint_of files)/dump"
+    docker rm both
+
     docker run --detach --name failing --volume files:/files --label 'backup.bireme.dev/before=echo no dump; exit 3' \
         --label 'backup.bireme.dev/after=touch /files/after' box sleep 9999
     refused 'docker/node/files: the backup hook .* of container failing failed: exit code 3: "no dump"' back_up

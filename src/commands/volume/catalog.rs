@@ -43,6 +43,8 @@ pub(crate) struct Catalog {
     /// The newest comes first.
     pub(super) backups: Vec<Backup>,
     inventories: BTreeMap<String, Rc<Inventory>>,
+    /// The repository's warnings that have been printed.
+    warnings: BTreeSet<String>,
 }
 
 impl Catalog {
@@ -51,11 +53,16 @@ impl Catalog {
         let (storage, on_wait) =
             (RepositoryLocation::parse(argument)?.storage(runtime)?, |line: &str| Progress::new().print_line(line));
         let repository = Repository::open_with(storage, passphrase.text()?, Access::Read, &on_wait)?;
-        repository.warnings().iter().for_each(|warning| warn(warning));
 
         let backups = repository.backups();
-        anyhow::ensure!(!backups.is_empty(), "{} has no backup", repository.location());
-        Ok(Self { repository, backups, inventories: BTreeMap::new() })
+        let mut catalog = Self { repository, backups, inventories: BTreeMap::new(), warnings: BTreeSet::new() };
+        catalog.print_new_warnings();
+        anyhow::ensure!(!catalog.backups.is_empty(), "{} has no backup", catalog.repository.location());
+        Ok(catalog)
+    }
+
+    fn print_new_warnings(&mut self) {
+        self.repository.warnings().iter().filter(|it| self.warnings.insert((*it).clone())).for_each(|it| warn(it));
     }
 
     /// Returns the newest backup of each cluster, the newest first.
@@ -138,6 +145,8 @@ impl Catalog {
 
         let mut file = Vec::new();
         let read = self.repository.read_file(backup, INVENTORY_FILE, &mut file).map_err(anyhow::Error::new);
+        // Damage to the index shows only when data is read.
+        self.print_new_warnings();
         let mut inventory = read.and_then(|()| inventory::decode(&file)).with_context(|| {
             format!("cannot read backup {} (`bireme volume check` finds the intact ones for --backup)", backup.id)
         })?;

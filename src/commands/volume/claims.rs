@@ -35,15 +35,20 @@ pub(super) fn ensure<'a>(
             reserved_volume(cluster, namespace, name)?.unwrap_or_else(|| format!("pvc-{}", seam::Seam::real().uuid()))
         }
     };
+    let mut new_claim = unbound_claim(saved_claim);
+    new_claim["spec"]["volumeName"] = json!(volume);
+    if claim.is_none() {
+        // A PVC that is refused, for example by a quota, must not leave its PersistentVolume behind.
+        cluster.send(Method::POST, &format!("{}?dryRun=All", claims_path(namespace)), &new_claim)?;
+    }
+
     if cluster.find(&volume_path(&volume))?.is_none() {
         let object = new_volume(&volume, saved_volume, claim.as_ref().unwrap_or(saved_claim), node);
         cluster.send(Method::POST, VOLUMES_PATH, &object)?;
     }
 
     if claim.is_none() {
-        let mut object = unbound_claim(saved_claim);
-        object["spec"]["volumeName"] = json!(volume);
-        cluster.send(Method::POST, &claims_path(namespace), &object)?;
+        cluster.send(Method::POST, &claims_path(namespace), &new_claim)?;
     } else if named.is_none() {
         cluster.send(Method::PATCH, &path, &json!({"spec": {"volumeName": volume}}))?;
     }

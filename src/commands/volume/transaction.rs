@@ -13,10 +13,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 use api::storage::{Location, Transfer, TransferKind};
+use serde_json::Value;
 use volume_transfer::{CopyRequest, Destination, Retention, Session, Staging, TransferProgress, VolumeState};
 
 use super::pods::{self, PodStopper};
-use super::transfer::{ClaimVolume, Participation, Phase, VOLUMES_PATH, VolumeObject};
+use super::transfer::{ClaimVolume, Participation, Phase, VOLUMES_PATH, VolumeObject, volume_path};
 use super::{copies_session, new_id, warn};
 use crate::roles::backup::cluster::{Cluster, StorageNode};
 
@@ -88,7 +89,15 @@ impl Transaction<'_> {
         self.members.iter().try_for_each(|member| resolve(&member.volume, intent).map(drop))?;
 
         let attempt = self.attempt(leader, check, &mut source);
-        let resolved = resolve_transaction(leader.cluster, &self.id, Intent::Cancel);
+        let objects = self.members.iter().map(|member| leader.cluster.find(&volume_path(&member.volume.name)));
+        let resolved = objects.collect::<Result<Vec<_>, _>>().map_err(Into::into).and_then(|objects| {
+            resolve_transaction(
+                leader.cluster,
+                &self.id,
+                &objects.into_iter().flatten().collect::<Vec<_>>(),
+                Intent::Cancel,
+            )
+        });
         if attempt.is_err() && resolved.is_ok() {
             self.release_after_failure();
         }
@@ -220,7 +229,10 @@ pub(super) enum Resolution {
 pub(super) fn resolve(volume: &ClaimVolume<'_>, intent: Intent<'_>) -> anyhow::Result<Resolution> {
     let object = volume.read()?;
     let resolution = match (&object.participation, &object.volume.transfer) {
-        (Some(it), _) => return resolve_transaction(volume.cluster, &it.retention.transaction, intent),
+        (Some(it), _) => {
+            let objects = volume.cluster.list(VOLUMES_PATH)?;
+            return resolve_transaction(volume.cluster, &it.retention.transaction, &objects, intent);
+        }
         (None, Some(_)) if intent == Intent::Finish => return Ok(Resolution::Idle),
         (None, Some(_)) => volume.release_without_transaction().map(|()| Resolution::Aborted)?,
         (None, None) => Resolution::Idle,
@@ -240,8 +252,14 @@ pub(super) fn finish_all(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn resolve_transaction(cluster: &Cluster, id: &str, intent: Intent<'_>) -> anyhow::Result<Resolution> {
-    let mut members: Vec<VolumeObject> = cluster.list(VOLUMES_PATH)?.iter().map(VolumeObject::of).collect();
+/// Ends a transaction, whose PersistentVolumes are all among `objects`.
+fn resolve_transaction(
+    cluster: &Cluster,
+    id: &str,
+    objects: &[Value],
+    intent: Intent<'_>,
+) -> anyhow::Result<Resolution> {
+    let mut members: Vec<VolumeObject> = objects.iter().map(VolumeObject::of).collect();
     members.retain(|object| object.participation.as_ref().is_some_and(|it| it.retention.transaction == id));
     members.sort_by_key(|object| object.participation.as_ref().is_some_and(|it| it.leader == object.volume.name));
     let pending: Vec<&VolumeObject> = members.iter().filter(|object| object.pending_in(id).is_some()).collect();

@@ -259,17 +259,17 @@ fn a_restored_control_plane_finishes_the_restore_that_it_has_forgotten() {
     kubectl.create(APPLICATION);
     in_pod("echo old > /data/file");
     check_output(&member.bireme(&["backup", &backups, "--volumes", "--passphrase-file", &passphrase]), true, "");
-    let set_finalizers = |list: &str| {
-        kubectl.ok(&["patch", "pod/app-0", "--type=merge", "-p", &format!("{{metadata: {{finalizers: {list}}}}}")])
+    let set_finalizers = |list: &[&str]| {
+        kubectl.api().patch("pod/app-0", &serde_json::json!({"metadata": {"finalizers": list}}), "default").unwrap();
     };
-    set_finalizers("[example.com/hold]");
+    set_finalizers(&["example.com/hold"]);
     std::thread::scope(|scope| {
         let arguments = ["volume", "restore", &backups, "--all", "--overwrite", "--passphrase-file", &passphrase];
         let member = &*member;
         let restore = scope.spawn(move || member.bireme(&arguments));
         wait_for(&kubectl, "pod/app-0", ".metadata.deletionTimestamp", |time| !time.is_empty());
         check_output(&member.bireme(&["backup", &during]), true, "");
-        set_finalizers("null");
+        set_finalizers(&[]);
         check_output(&restore.join().unwrap(), true, "");
     });
     in_pod("echo precious > /data/file");
@@ -282,6 +282,6 @@ fn a_restored_control_plane_finishes_the_restore_that_it_has_forgotten() {
     let cancel = || Some(member.bireme(&["volume", "cancel", "data-app-0"])).filter(|it| it.status.success());
     let output = String::from_utf8(wait::poll(LIMIT, cancel).unwrap().stdout).unwrap();
     assert!(output.contains("with its new data"), "{output}");
-    set_finalizers("null");
+    set_finalizers(&[]);
     assert_eq!(in_pod("busybox cat /data/file"), "precious\n");
 }
