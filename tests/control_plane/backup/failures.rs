@@ -114,7 +114,9 @@ mod extended {
 
         fs::rename(path("away"), &repository).unwrap();
         wait_for_doctor(&member, "ok", "");
-        page.shows(".failures", &["Nothing is failing."]);
+        // The first link ended with its server.
+        let dashboard = DashboardCommand::run(&member.kubeconfig());
+        Page::open(&dashboard.link).shows(".failures", &["Nothing is failing."]);
     }
 
     #[test]
