@@ -3,7 +3,6 @@
 pub(super) mod catalog;
 mod claims;
 mod file_changes;
-mod groups;
 mod listing;
 mod namespace;
 pub(super) mod objects;
@@ -70,9 +69,13 @@ pub(crate) fn cancel(options: &CancelTransfer, privileges: Privileges) -> anyhow
     let volume = ClaimVolume::find(&cluster, &cluster.client.namespace, &options.claim)?;
 
     let outcome = match transaction::resolve(&volume, Intent::Cancel)? {
-        Resolution::Idle => "",
-        Resolution::Aborted => ", with the data that it had before",
-        Resolution::Committed => ", with its new data, because the switch had begun",
+        Resolution::Idle => {
+            ", and no move or restore of it is unfinished (`bireme volume replaced` lists recent restores)"
+        }
+        Resolution::Aborted => ", with the data that it had before, like the other volumes of that command",
+        Resolution::Committed => {
+            ", with its new data, like the other volumes of that command, because their switch had begun"
+        }
     };
     volume.delete_staged_copies();
     Ok(output::line(&format!("{} is on node {}{outcome}", volume.display_name(), volume.node()?))?)

@@ -18,6 +18,7 @@ pub(crate) mod schedule;
 pub(crate) mod settings;
 pub(crate) mod status;
 mod time_limits;
+pub(crate) mod users;
 pub(crate) mod volume_schedule;
 pub(crate) mod volumes;
 

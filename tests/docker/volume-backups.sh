@@ -248,12 +248,24 @@ capture_one_moment() {
     refused 'pvc/default/first, pvc/default/second: pvc/default/second: .* has missed it' restore first second --overwrite
     is "$directory" directory_of first
 
+    # A failed rehearsal leaves no PVC that later backups would miss.
+    cp -a repository damaged
+    find damaged/data -type f -size +4M -delete
+    refused 'pvc/default/copy: .*volume check' bireme volume restore damaged --passphrase-file passphrase first --to-name copy
+    k wait --for delete pvc/copy --timeout 3m
+
     # A freeze that reaches its limit fails the volume, and the pod continues.
     k annotate pod writer-0 backup.bireme.dev/freeze=1ns
     seq 3000 | (cd "$(directory_of first)" && xargs touch)
     eventually 'not copied within 1ns: allow a longer freeze .* on pod default/writer-0' sh -c '! "$@"' sh \
         bireme backup repository --volumes --passphrase-file passphrase
     is running k exec writer-0 -- echo running
+
+    # The volumes of a pod that may start at any time are captured together too.
+    k scale statefulset writer --replicas 0
+    k wait --for delete pod/writer-0 --timeout 3m
+    rm -r "$(directory_of first)"/*
+    has 'pvc/default/first, pvc/default/second: ' back_up
 }
 
 # Release 0.2.0 wrote both files, from throwaway clusters. Each has a PVC `data` and a ConfigMap, and the repository also a

@@ -63,13 +63,20 @@ pub enum RepositoryError {
     #[error(transparent)]
     Transfer(#[from] TransferError),
     /// The library failed. Its own message has many lines and a backtrace, so it is not exposed as the source.
-    #[error("cannot {attempt}: {}; `bireme volume check --read-data` shows whether the repository is damaged", .cause.display_log())]
+    #[error("cannot {attempt}: {}; `bireme volume check --read-data` shows whether the repository is damaged", summary(.cause))]
     Library {
         /// The operation.
         attempt: &'static str,
         /// Cause.
         cause: Box<RusticError>,
     },
+}
+
+/// Returns the first line of the library's message, without its causes and its advice to file a bug.
+fn summary(error: &RusticError) -> String {
+    let message = error.display_log();
+    let line = message.lines().next().unwrap_or_default();
+    line.split_once(" (kind: ").map_or(line, |(text, _)| text).trim_end_matches('.').to_owned()
 }
 
 /// Returns a function that describes the failure of a call to the library.

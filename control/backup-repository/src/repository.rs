@@ -28,6 +28,8 @@ pub(crate) const MISSED_TAG: &str = "bireme-missed=";
 pub(crate) const VOLUMES_TAG: &str = "bireme-volumes=";
 /// Tag of the last snapshot of an expired backup that has kept only some volumes. The others count as missed.
 pub(crate) const REDUCED_TAG: &str = "bireme-reduced";
+/// Tag of a volume's snapshot. An ID follows that tells the volume from earlier ones of the same name.
+pub(crate) const UID_TAG: &str = "bireme-uid=";
 /// Name of the last snapshot of a backup.
 pub(crate) const CLUSTER: &str = "cluster";
 
@@ -201,6 +203,17 @@ impl Repository {
     #[must_use]
     pub fn location(&self) -> String {
         self.backend.location()
+    }
+
+    /// Returns the random ID that the repository got at its creation.
+    #[must_use]
+    pub fn id(&self) -> String {
+        self.open.config().id.to_hex().as_str().to_owned()
+    }
+
+    /// Returns the UID of each volume that has one, by the ID of its backup and its name.
+    pub(crate) fn uids(&self) -> HashMap<(&str, &str), &str> {
+        self.snapshots.iter().filter_map(|it| Some(((tag(it, BACKUP_TAG)?, name(it)), tag(it, UID_TAG)?))).collect()
     }
 
     /// Lists the backups, the newest first.

@@ -1,6 +1,6 @@
 //! Deletes old backups, and the data that only they have used.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::num::NonZeroUsize;
 
 use jiff::{SignedDuration, Timestamp};
@@ -58,29 +58,62 @@ fn expired<'a>(backups: impl Iterator<Item = &'a Backup>, keep: NonZeroUsize, no
     expired
 }
 
+/// The UIDs of volumes, by the ID of their backup and their name.
+type Uids<'a> = HashMap<(&'a str, &'a str), &'a str>;
+
+/// Returns the earlier backups of a cluster in which another volume had the name, and had data.
+fn predecessors<'a>(backups: &'a [Backup], uids: &Uids<'_>, later: &Backup, volume: &str) -> Vec<&'a Backup> {
+    let uid = |backup: &Backup| uids.get(&(backup.id.as_str(), volume)).map(|uid| (*uid).to_owned());
+    let is_other = |backup: &&Backup| uid(backup).zip(uid(later)).is_some_and(|(earlier, later)| earlier != later);
+    let has_data = |backup: &&Backup| backup.volumes.iter().any(|(name, size)| name == volume && *size > 0);
+    backups
+        .iter()
+        .filter(|it| it.cluster == later.cluster && it.time < later.time)
+        .filter(is_other)
+        .filter(has_data)
+        .collect()
+}
+
 /// Returns the IDs of the expired backups that have the newest intact copy of a volume, each with those volumes.
 ///
-/// The backups are sorted with the newest first. If all copies of a volume are damaged, the newest one counts.
+/// The backups are sorted with the newest first. If all copies of a volume are damaged, the newest one counts. A volume that
+/// has been deleted and created again does not replace its predecessor, but that replaces all earlier ones.
 fn last_copies(
     backups: &[Backup],
     expired: &[&Backup],
+    uids: &Uids<'_>,
     is_intact: &mut dyn FnMut(&Backup, &str) -> Result<bool>,
 ) -> Result<BTreeMap<String, BTreeSet<String>>> {
     let volumes: BTreeSet<&String> = expired.iter().flat_map(|backup| &backup.volumes).map(|(name, _)| name).collect();
     let mut last_copies: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
 
     for volume in volumes {
-        let copies = || backups.iter().filter(|backup| backup.volumes.iter().any(|(name, _)| name == volume));
-        let intact = copies().find_map(|backup| is_intact(backup, volume).map(|it| it.then_some(backup)).transpose());
-        let last = intact.transpose()?.or_else(|| copies().next());
-        if let Some(last) = last.filter(|last| expired.iter().any(|backup| backup.id == last.id)) {
-            last_copies.entry(last.id.clone()).or_default().insert(volume.clone());
+        let copies: Vec<&Backup> =
+            backups.iter().filter(|backup| backup.volumes.iter().any(|(name, _)| name == volume)).collect();
+        let predecessors = copies.first().map(|newest| predecessors(backups, uids, newest, volume)).unwrap_or_default();
+
+        for copies in [copies, predecessors] {
+            let intact =
+                copies.iter().find_map(|backup| is_intact(backup, volume).map(|it| it.then_some(backup)).transpose());
+            let last = intact.transpose()?.or(copies.first());
+            if let Some(last) = last.filter(|last| expired.iter().any(|backup| backup.id == last.id)) {
+                last_copies.entry(last.id.clone()).or_default().insert(volume.clone());
+            }
         }
     }
     Ok(last_copies)
 }
 
 impl Repository {
+    /// Returns, for each volume of a backup that had been deleted and created again, the ID of the newest backup from before.
+    #[must_use]
+    pub fn predecessors(&self, backup: &Backup) -> BTreeMap<String, String> {
+        let (backups, uids) = (self.backups(), self.uids());
+        let find =
+            |name: &String| Some((name.clone(), predecessors(&backups, &uids, backup, name).first()?.id.clone()));
+        backup.volumes.iter().filter_map(|(name, _)| find(name)).collect()
+    }
+
     /// Keeps the newest backups of a cluster and the last copy of each of its volumes, and deletes the rest.
     ///
     /// Work that another lock or damage prevents is left for the next call, and named in the report.
@@ -142,7 +175,7 @@ impl Repository {
             let mut parts = self.snapshots_of(&backup.id).filter(|it| name(it) == volume || name(it) == CLUSTER);
             parts.try_fold(true, |is_intact, snapshot| Ok(is_intact && walker.walk(snapshot)? == Condition::Intact))
         };
-        let last_copies = last_copies(&backups, &expired, &mut is_intact)?;
+        let last_copies = last_copies(&backups, &expired, &self.uids(), &mut is_intact)?;
 
         for backup in &expired {
             match last_copies.get(&backup.id) {
@@ -245,5 +278,21 @@ mod tests {
     fn incomplete_and_future_backups_never_displace_complete_ones() {
         assert_eq!(expired_positions(&[0, 0, 0, 0], 2), ["3"]);
         assert_eq!(expired_positions(&[0, 1, 1, 1, 0, 0, 0], 2), ["3", "6"]);
+    }
+
+    #[test]
+    fn a_volume_that_was_created_again_does_not_replace_its_last_predecessor_with_data() {
+        let history = [("4", "new", 0), ("3", "empty", 0), ("2", "old", 9), ("1", "old", 9), ("0", "oldest", 9)];
+        let backups = history.map(|(id, _, size)| Backup {
+            id: id.to_owned(),
+            time: Timestamp::from_second(id.parse().unwrap()).unwrap(),
+            cluster: String::new(),
+            missed: 0,
+            volumes: vec![("data".to_owned(), size)],
+        });
+        let uids = history.iter().map(|(id, uid, _)| ((*id, "data"), *uid)).collect();
+
+        let kept = last_copies(&backups, &Vec::from_iter(&backups[1..]), &uids, &mut |_, _| Ok(true)).unwrap();
+        assert_eq!(Vec::from_iter(kept.keys()), ["2"]);
     }
 }

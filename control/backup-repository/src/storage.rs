@@ -73,9 +73,12 @@ impl Storage for Directory {
 
     fn write(&self, name: &str, content: Bytes) -> io::Result<()> {
         let path = self.0.join(name);
+        let temporary = path.with_added_extension("new");
         let written = path.parent().map_or(Ok(()), create_durably);
         written
             .and_then(|()| file_io::write_durably(&path, &content, file_io::OWNER_ONLY))
+            // On a full disk, the temporary file would take the last space that a smaller backup or a pruning needs.
+            .inspect_err(|_| drop(fs::remove_file(temporary)))
             .map_err(failed("write", &path))
     }
 

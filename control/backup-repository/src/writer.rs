@@ -33,6 +33,7 @@ pub enum Pass {
 #[derive(Debug)]
 pub struct VolumeCopy {
     name: String,
+    uid: Option<String>,
     /// Its position among the open volumes of the session.
     position: usize,
     /// The result of the latest pass, or else the volume in the newest backup.
@@ -42,6 +43,12 @@ pub struct VolumeCopy {
 }
 
 impl VolumeCopy {
+    /// Sets an ID that tells the volume from earlier ones of the same name, so that retention keeps a copy of the last one.
+    #[must_use]
+    pub fn with_uid(self, uid: Option<String>) -> Self {
+        Self { uid, ..self }
+    }
+
     /// The size of the volume's files, and the number of bytes by which the repository has grown.
     #[must_use]
     pub fn sizes(&self) -> (u64, u64) {
@@ -86,7 +93,7 @@ impl BackupWriter<'_> {
 
         // A parent only saves work. If the storage keeps failing, the copy reports it.
         let parent = parent.cloned().filter(|parent| self.repository.is_usable_parent(parent).unwrap_or(false));
-        VolumeCopy { name: name.to_owned(), position, parent, partial: Vec::new() }
+        VolumeCopy { name: name.to_owned(), uid: None, position, parent, partial: Vec::new() }
     }
 
     /// Stores a listing, and fetches the files that have changed since the last pass or backup.
@@ -142,7 +149,10 @@ impl BackupWriter<'_> {
     /// # Errors
     /// If the storage fails.
     pub fn finish_volumes(&mut self, volumes: &[VolumeCopy]) -> Result<()> {
-        volumes.iter().try_for_each(|volume| self.publish(&volume.name, &volume.partial, &[]))?;
+        for volume in volumes {
+            let tag = volume.uid.as_ref().map(|uid| format!("{}{uid}", repository::UID_TAG));
+            self.publish(&volume.name, &volume.partial, tag.as_slice())?;
+        }
         self.finished
             .extend(volumes.iter().filter_map(|volume| Some((volume.name.clone(), volume.partial.last()?.tree))));
         Ok(())

@@ -91,7 +91,7 @@ impl Catalog {
                 "{location} has {count} with the ID {prefix:?}:{}",
                 self.describe_clusters()
             );
-        } else if id.is_none() && clusters.len() > 1 {
+        } else if id.is_none() && (clusters.len() > 1 || self.has_lost_backups_of(running)?) {
             clusters = match running {
                 Some(cluster) => lineage::cluster_and_ancestors(cluster)?,
                 None => sole_successor(&newest, &self.inventory(&newest[0])?.lineage).into_iter().collect(),
@@ -110,10 +110,18 @@ impl Catalog {
         }
         anyhow::ensure!(
             !backups.is_empty(),
-            "{location} has the backups of several clusters: choose one with --from-cluster ID{}",
+            "{location} has the backups of {}: choose one with --from-cluster ID{}",
+            if running.is_some() { "other clusters only" } else { "several clusters" },
             self.describe_clusters()
         );
         Ok(backups)
+    }
+
+    /// Whether a cluster has written to the repository, in which only the backups of a stranger remain.
+    fn has_lost_backups_of(&self, cluster: Option<&Cluster>) -> anyhow::Result<bool> {
+        let lineage = cluster.map(Lineage::read).transpose()?.unwrap_or_default();
+        Ok(lineage.has_used(&self.repository.id())
+            && self.backups.iter().all(|it| lineage.start(&it.cluster).is_none()))
     }
 
     /// Describes each cluster on a line that starts with a line break, so that a user can recognize it.

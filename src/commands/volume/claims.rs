@@ -70,12 +70,30 @@ pub(super) fn existing<'a>(
     }
 }
 
+fn awaits_files(volume: &Volume) -> bool {
+    volume.uses.values().any(|it| UseRecord::current(it) == Some(AWAITING_FILES))
+}
+
+/// Deletes a PVC and its PersistentVolume if a restore has created that, and has given it no files.
+pub(super) fn remove_if_unfilled(cluster: &Cluster, namespace: &str, name: &str) -> anyhow::Result<()> {
+    let Some(volume) = existing(cluster, namespace, name)? else { return Ok(()) };
+    let object = volume.read()?.volume;
+    if awaits_files(&object) && object.transfer.is_none() && !volume.state()?.exists {
+        for path in [format!("{}/{name}", claims_path(namespace)), volume_path(&volume.name)] {
+            match cluster.send(Method::DELETE, &path, &json!({})) {
+                Err(error) if !error.is_not_found() => return Err(error.into()),
+                _ => {}
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Finds the volume that an interrupted restore has created for a PVC.
 fn reserved_volume(cluster: &Cluster, namespace: &str, name: &str) -> anyhow::Result<Option<String>> {
     let is_reserved = |volume: &Volume| {
         let claim = volume.claim.as_ref().map(|claim| (&*claim.namespace, &*claim.name, &*claim.uid));
-        let awaits_files = volume.uses.values().any(|it| UseRecord::current(it) == Some(AWAITING_FILES));
-        awaits_files && !volume.is_deleting && claim == Some((namespace, name, ""))
+        awaits_files(volume) && !volume.is_deleting && claim == Some((namespace, name, ""))
     };
     Ok(cluster.list(VOLUMES_PATH)?.iter().map(Volume::of).find(is_reserved).map(|volume| volume.name))
 }

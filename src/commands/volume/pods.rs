@@ -11,10 +11,10 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::groups::Metadata;
 use super::transaction::Member;
 use super::transfer::ClaimVolume;
 use crate::roles::backup::cluster::Cluster;
+use crate::roles::backup::users::Metadata;
 
 /// Maximum time for the pods of a volume to stop, and the interval of the checks.
 const STOP_TIMEOUT: Duration = Duration::from_mins(10);

@@ -11,13 +11,13 @@ use cli::progress::{Progress, Step, format_bytes};
 use runtime_contract::privileges::Privileges;
 use volume_transfer::{Session, VolumeState};
 
-use super::groups::Users;
 use super::pods::PodStopper;
 use super::transaction::{self, Intent, Member, Source, Transaction};
 use super::transfer::ClaimVolume;
 use super::{connect, new_id, send_empty_volume, warn};
 use crate::roles::backup::cluster::StorageNode;
 use crate::roles::backup::inventory::group_by_users;
+use crate::roles::backup::users::Users;
 
 /// Maximum time for the pods that have been moved to become ready, if a PodDisruptionBudget needs that for the next ones.
 const BUDGET_TIMEOUT: Duration = Duration::from_mins(5);
@@ -33,10 +33,10 @@ pub(crate) fn move_volumes(options: &MoveVolume, privileges: Privileges) -> anyh
     let claims: Vec<&str> = options.claims.iter().map(String::as_str).filter(|claim| seen.insert(*claim)).collect();
     let volumes = claims.iter().map(|claim| ClaimVolume::find(&cluster, namespace, claim));
     let volumes = volumes.collect::<anyhow::Result<Vec<_>>>()?;
-    let mut users = Users::default();
-    users.add_namespace(&cluster, namespace, &claims)?;
-
     let names: Vec<String> = volumes.iter().map(ClaimVolume::display_name).collect();
+    let mut users = Users::default();
+    users.add_workloads(&cluster, Some(namespace), &names.iter().cloned().collect())?;
+
     for (other, user) in users.left_out(&names.iter().map(String::as_str).collect()) {
         let volume = ClaimVolume::find(&cluster, namespace, other.rsplit('/').next().unwrap_or(other));
         if volume.and_then(|volume| volume.node()).is_ok_and(|node| node != *to) {

@@ -106,6 +106,7 @@ mod tests {
             definition: Definition::Docker { name: String::new(), labels: BTreeMap::new() },
             outcome: if text.starts_with('!') { Outcome::Missed(String::new()) } else { Outcome::Saved },
             group: None,
+            workload: None,
         };
         let mut read = |backup: &Backup| {
             let volumes = backups[backup.id.parse::<usize>()?].split(' ').map(volume).collect();

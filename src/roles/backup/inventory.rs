@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use api::json::{items, text};
+use api::meta::Timestamp;
 use api::storage::{
     Claim, DIRECTORY_PROVISIONER, NODE_LABEL, PROVISIONER_ANNOTATIONS, UseRecord, Volume, claims_of_pod,
 };
@@ -12,6 +13,7 @@ use serde_json::Value;
 use volume_transfer::{DockerVolume, VolumeId};
 
 use super::lineage::Lineage;
+use super::users::{PodClaims, Users};
 
 /// Names of the files beside the volumes: the inventory, and the full backup of the control plane.
 pub(crate) const INVENTORY_FILE: &str = "volumes.json";
@@ -56,6 +58,9 @@ pub(crate) struct SavedVolume {
     /// The same for all volumes that were captured together. Release 0.2.0 did not record it.
     #[serde(default)]
     pub(crate) group: Option<usize>,
+    /// The same for all volumes of a workload.
+    #[serde(default)]
+    pub(crate) workload: Option<usize>,
 }
 
 /// The content of [`INVENTORY_FILE`].
@@ -78,7 +83,14 @@ impl SavedVolume {
             definition: Definition::Docker { name: volume.name, labels: volume.labels },
             outcome,
             group: None,
+            workload: None,
         }
+    }
+
+    /// Returns the UID of its PVC, which tells it from an earlier one of the same name.
+    pub(super) fn uid(&self) -> Option<String> {
+        let Definition::Claim { claim, .. } = &self.definition else { return None };
+        Some(Claim::of(claim).uid)
     }
 
     /// Returns its name on its node.
@@ -130,24 +142,16 @@ pub(crate) fn decode(file: &[u8]) -> anyhow::Result<Inventory> {
 /// The decision on which volumes a backup takes.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// Each volume with the pods or containers that use it.
-    pub(super) volumes: Vec<(SavedVolume, BTreeSet<String>)>,
+    pub(super) volumes: Vec<SavedVolume>,
+    pub(super) users: Users,
     /// Volumes that are left out, each with the reason.
     pub(super) skipped: Vec<(String, &'static str)>,
 }
 
 impl Plan {
     /// Adds the bound PVCs.
-    pub(super) fn add_claims(&mut self, claims: &[Value], volumes: &[Value], pods: &[Value], excluded: &[String]) {
+    pub(super) fn add_claims(&mut self, claims: &[Value], volumes: &[Value], excluded: &[String]) {
         let volumes: BTreeMap<&str, &Value> = volumes.iter().map(|it| (text(it, "/metadata/name"), it)).collect();
-        let mut users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for pod in pods {
-            for (claim, _) in claims_of_pod(pod) {
-                let name = claim_name(text(pod, "/metadata/namespace"), &claim);
-                users.entry(name).or_default().insert(text(pod, "/metadata/uid").to_owned());
-            }
-        }
-
         for claim in claims {
             let name = claim_name(text(claim, "/metadata/namespace"), text(claim, "/metadata/name"));
             let decoded = Claim::of(claim);
@@ -164,14 +168,9 @@ impl Plan {
                 continue;
             }
             let node = volume.as_ref().and_then(|volume| volume.labels[NODE_LABEL].as_str()).unwrap_or_default();
-            let outcome = match volume.as_ref().map(|volume| &volume.uses) {
-                None => Outcome::Missed(format!("it has lost its PersistentVolume {}", decoded.volume)),
-                Some(uses) if !uses.is_empty() && uses.values().all(|it| *it == UseRecord::Never) => Outcome::Unused,
-                Some(_) => Outcome::Saved,
-            };
+            let (node, outcome) = (node.to_owned(), expected_outcome(&decoded, volume.as_ref()));
             let definition = Definition::Claim { claim: claim.clone(), volume: object.cloned().unwrap_or_default() };
-            let users = users.remove(&name).unwrap_or_default();
-            self.volumes.push((SavedVolume { name, node: node.to_owned(), definition, outcome, group: None }, users));
+            self.volumes.push(SavedVolume { name, node, definition, outcome, group: None, workload: None });
         }
 
         let is_retained = |volume: &Volume| volume.provisioner == DIRECTORY_PROVISIONER && volume.phase == "Released";
@@ -183,7 +182,8 @@ impl Plan {
     /// Adds the Docker volumes of a node.
     pub(super) fn add_docker_volumes(&mut self, node: &str, volumes: Vec<DockerVolume>, excluded: &[String]) {
         for volume in volumes {
-            let (is_external, users) = (volume.is_external, volume.containers.iter().cloned().collect());
+            self.users.add_docker_volume(node, &volume);
+            let is_external = volume.is_external;
             let has_label = volume.labels.get(EXCLUDE).is_some_and(|value| value == "true");
             let saved = SavedVolume::docker(node, volume, Outcome::Saved);
 
@@ -192,14 +192,21 @@ impl Plan {
             } else if is_external {
                 self.skipped.push((saved.name, "its driver options put it outside the engine's directory"));
             } else {
-                self.volumes.push((saved, users));
+                self.volumes.push(saved);
             }
         }
     }
 
     /// Returns the volumes in groups that are captured together, such as the data and the log of one database.
     pub(super) fn into_groups(self) -> Vec<Vec<SavedVolume>> {
-        let mut groups = group_by_users(self.volumes);
+        let Self { mut volumes, users, .. } = self;
+        let keys: Vec<BTreeSet<String>> = volumes.iter().map(|volume| users.all(&volume.name)).collect();
+        for (number, workload) in group_by_users(volumes.iter_mut().zip(keys)).into_iter().enumerate() {
+            workload.into_iter().for_each(|volume| volume.workload = Some(number));
+        }
+
+        let keys: Vec<BTreeSet<String>> = volumes.iter().map(|volume| users.direct(&volume.name)).collect();
+        let mut groups = group_by_users(volumes.into_iter().zip(keys));
         for (number, group) in groups.iter_mut().enumerate() {
             group.iter_mut().for_each(|volume| volume.group = Some(number));
         }
@@ -236,6 +243,45 @@ pub(crate) fn group_by_users<T>(items: impl IntoIterator<Item = (T, BTreeSet<Str
     groups
 }
 
+/// Returns the outcome of a PVC if its files can be read.
+fn expected_outcome(claim: &Claim, volume: Option<&Volume>) -> Outcome {
+    let Some(volume) = volume else {
+        return Outcome::Missed(format!("it has lost its PersistentVolume {}", claim.volume));
+    };
+    match &volume.transfer {
+        // Other volumes of its workload may have their new data already.
+        Some(transfer) if transfer.kind == TransferKind::Restore => {
+            Outcome::Missed(transfer.explanation(&claim.namespace, &claim.name))
+        }
+        _ if !volume.uses.is_empty() && volume.uses.values().all(|it| *it == UseRecord::Never) => Outcome::Unused,
+        _ => Outcome::Saved,
+    }
+}
+
+/// Marks the volumes as missed that a new pod has used together, although they were captured at different moments.
+///
+/// `captured` has the time at which each group was complete.
+pub(super) fn miss_volumes_of_new_pods(
+    volumes: &mut [SavedVolume],
+    pods: &[PodClaims],
+    captured: &BTreeMap<usize, Timestamp>,
+) {
+    let saved = volumes.iter().enumerate().filter(|(_, volume)| !matches!(volume.outcome, Outcome::Missed(_)));
+    let saved: BTreeMap<String, (usize, Option<usize>)> =
+        saved.map(|(position, it)| (it.name.clone(), (position, it.group))).collect();
+
+    for PodClaims { pod, created, volumes: names } in pods {
+        let (positions, groups): (Vec<usize>, BTreeSet<Option<usize>>) =
+            names.iter().filter_map(|name| saved.get(name).copied()).unzip();
+        let last = groups.iter().filter_map(|group| captured.get(group.as_ref()?).copied()).max();
+        if groups.len() > 1 && *created <= last {
+            let reason =
+                format!("pod {pod} was created during the backup, so its volumes may be from different moments");
+            positions.into_iter().for_each(|position| volumes[position].outcome = Outcome::Missed(reason.clone()));
+        }
+    }
+}
+
 fn reason_to_skip(name: &str, claim: &Value, volume: Option<&Volume>, excluded: &[String]) -> Option<&'static str> {
     // Without its volume, a PVC counts as a local-path one unless it names another provisioner.
     let named = claim["metadata"]["annotations"][PROVISIONER_ANNOTATIONS[0]].as_str().unwrap_or(DIRECTORY_PROVISIONER);
@@ -269,7 +315,7 @@ mod tests {
 
     fn pod(uid: &str, claims: [&str; 2]) -> Value {
         let volumes = claims.map(|claim| json!({"persistentVolumeClaim": {"claimName": claim}}));
-        json!({"metadata": {"namespace": "shop", "uid": uid}, "spec": {"volumes": volumes}})
+        json!({"metadata": {"namespace": "shop", "name": uid}, "spec": {"volumes": volumes}})
     }
 
     #[test]
@@ -282,7 +328,10 @@ mod tests {
         let pods = [pod("1", ["data", "shared"]), pod("2", ["log", "shared"])];
 
         let mut plan = Plan::default();
-        plan.add_claims(&claims, &volumes, &pods, &["pvc/shop/ca*".to_owned()]);
+        plan.add_claims(&claims, &volumes, &["pvc/shop/ca*".to_owned()]);
+        for pod in pods {
+            plan.users.add_object("Pod", &serde_json::from_value(pod).unwrap(), &BTreeSet::new());
+        }
 
         let skipped = [("pvc/shop/cache", "it is excluded"), ("pvc/shop/disk", "it is not a local-path volume")];
         assert_eq!(plan.skipped, skipped.map(|(name, reason)| (name.to_owned(), reason)));
@@ -297,12 +346,41 @@ mod tests {
         claims.iter_mut().for_each(|it| it["metadata"]["annotations"] = json!({api::storage::BIND_COMPLETED: "yes"}));
 
         let mut plan = Plan::default();
-        plan.add_claims(&claims, &[volume("data", DIRECTORY_PROVISIONER)], &[], &[]);
+        plan.add_claims(&claims, &[volume("data", DIRECTORY_PROVISIONER)], &[]);
 
-        let outcomes: Vec<Outcome> = plan.volumes.into_iter().map(|(volume, _)| volume.outcome).collect();
+        let outcomes: Vec<Outcome> = plan.volumes.into_iter().map(|volume| volume.outcome).collect();
         assert_eq!(
             outcomes,
             ["gone", "data"].map(|it| Outcome::Missed(format!("it has lost its PersistentVolume {it}")))
         );
+    }
+
+    #[test]
+    fn a_volume_in_an_unfinished_restore_is_missed() {
+        let mut object = volume("data", DIRECTORY_PROVISIONER);
+        object["metadata"]["annotations"][api::storage::TRANSFER_ANNOTATION] =
+            json!(r#"{"kind": "restore", "to": {"node": "a", "path": ""}}"#);
+        let outcome = expected_outcome(&Claim::of(&claim("data", "data")), Some(&Volume::of(&object)));
+        assert!(matches!(outcome, Outcome::Missed(reason) if reason.contains("bireme volume cancel data -n shop")));
+    }
+
+    #[test]
+    fn a_pod_that_joins_volumes_between_their_captures_makes_them_missed() {
+        let time = |seconds| Timestamp::from_second(seconds).unwrap();
+        let count_missed = |created| {
+            let mut plan = Plan::default();
+            let names = ["a", "b", "c"];
+            plan.add_claims(&names.map(|it| claim(it, it)), &names.map(|it| volume(it, DIRECTORY_PROVISIONER)), &[]);
+            let mut volumes = plan.into_groups().concat();
+
+            let pod = PodClaims {
+                pod: "job".to_owned(),
+                created: Some(time(created)),
+                volumes: ["a", "b"].map(|it| claim_name("shop", it)).into(),
+            };
+            miss_volumes_of_new_pods(&mut volumes, &[pod], &[(0, time(10)), (1, time(20)), (2, time(30))].into());
+            volumes.iter().filter(|it| it.outcome != Outcome::Saved).count()
+        };
+        assert_eq!([count_missed(15), count_missed(25)], [2, 0]);
     }
 }

@@ -20,8 +20,10 @@ use super::in_memory::InMemoryBackup;
 /// Namespace and name of the ConfigMap.
 pub(crate) const NAMESPACE: &str = "kube-system";
 pub(crate) const NAME: &str = "bireme-backup-lineage";
+/// Prefix of the keys that name a repository.
+const REPOSITORY_PREFIX: &str = "repository-";
 
-/// The time of the first backup of each cluster, by its ID.
+/// The time of the first backup of each cluster, by its ID, and of the first one to each repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lineage(pub(crate) BTreeMap<String, String>);
 
@@ -30,19 +32,36 @@ fn config_maps() -> String {
 }
 
 impl Lineage {
-    fn read(cluster: &Cluster) -> Result<Self, CommandError> {
+    pub(crate) fn read(cluster: &Cluster) -> Result<Self, CommandError> {
         let mut object = cluster.find(&format!("{}/{NAME}", config_maps()))?.unwrap_or_default();
         Ok(serde_json::from_value(object["data"].take()).unwrap_or_default())
     }
 
-    fn write(&self, cluster: &Cluster) -> Result<(), CommandError> {
+    /// Adds an entry, and returns whether that has succeeded. A cluster that refuses writes needs its backup most.
+    fn add(&mut self, cluster: &Cluster, key: String, progress: &Progress) -> bool {
+        self.0.insert(key, seam::Seam::real().now().to_string());
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": NAME}, "data": self});
-        match cluster.send(Method::POST, &config_maps(), &object) {
+        let written = match cluster.send(Method::POST, &config_maps(), &object) {
             Err(CommandError::Server { code: 409, .. }) => {
-                cluster.send(Method::PATCH, &format!("{}/{NAME}", config_maps()), &object).map(drop)
+                cluster.send(Method::PATCH, &format!("{}/{NAME}", config_maps()), &object)
             }
-            created => created.map(drop),
+            created => created,
+        };
+        let warn =
+            |error| progress.print_line(&format!("warning: cannot write the ConfigMap {NAMESPACE}/{NAME}: {error}"));
+        written.map_err(warn).is_ok()
+    }
+
+    /// Records that the cluster has backups in the repository with this ID.
+    pub(super) fn note_repository(mut self, cluster: &Cluster, repository: &str, progress: &Progress) {
+        if !self.has_used(repository) {
+            self.add(cluster, format!("{REPOSITORY_PREFIX}{repository}"), progress);
         }
+    }
+
+    /// Whether one of the clusters has written to the repository with this ID.
+    pub(crate) fn has_used(&self, repository: &str) -> bool {
+        self.0.contains_key(&format!("{REPOSITORY_PREFIX}{repository}"))
     }
 
     /// Returns the time of a cluster's first backup, if the cluster is in the lineage.
@@ -61,7 +80,8 @@ pub(crate) fn cluster_and_ancestors(cluster: &Cluster) -> anyhow::Result<Vec<Str
     let own = cluster_id(&cluster.runtime.block_on(InMemoryBackup::download(&cluster.client, None))?.manifest);
     let lineage = Lineage::read(cluster)?;
 
-    let mut ancestors: Vec<String> = lineage.0.keys().filter(|id| **id != own).cloned().collect();
+    let mut ancestors: Vec<String> =
+        lineage.0.keys().filter(|id| **id != own && !id.starts_with(REPOSITORY_PREFIX)).cloned().collect();
     ancestors.sort_by_key(|id| std::cmp::Reverse(lineage.start(id)));
     Ok([vec![own], ancestors].concat())
 }
@@ -75,14 +95,7 @@ pub(super) fn download_objects(
     let download = || cluster.runtime.block_on(InMemoryBackup::download(&cluster.client, Some(passphrase)));
     let (mut lineage, objects) = (Lineage::read(cluster)?, download()?);
     let id = cluster_id(&objects.manifest);
-    if lineage.start(&id).is_some() {
-        return Ok((objects, lineage));
-    }
-
-    lineage.0.insert(id, seam::Seam::real().now().to_string());
-    if let Err(error) = lineage.write(cluster) {
-        // A cluster that refuses writes needs its backup most.
-        progress.print_line(&format!("warning: cannot write the ConfigMap {NAMESPACE}/{NAME}: {error}"));
+    if lineage.start(&id).is_some() || !lineage.add(cluster, id, progress) {
         return Ok((objects, lineage));
     }
     drop(objects);

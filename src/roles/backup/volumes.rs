@@ -1,5 +1,6 @@
 //! Takes a backup with volumes: the control plane first, then each group of volumes from its node.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Cursor, Read};
 use std::num::NonZeroUsize;
@@ -20,6 +21,7 @@ use super::inventory::{self, CLUSTER_FILE, CLUSTER_KEY_FILE, Definition, INVENTO
 use super::lineage;
 use super::location::RepositoryLocation;
 use super::time_limits::TimeLimits;
+use super::users;
 
 /// A live pass that takes longer than this is repeated, so that fewer changes are left for the freeze.
 const SHORT_PASS: Duration = Duration::from_secs(30);
@@ -69,6 +71,7 @@ impl VolumeBackup {
         ];
         let cluster_id = lineage::cluster_id(&objects.manifest);
         let id = writer.commit(&cluster_id, missed.len(), files)?;
+        lineage.note_repository(cluster, &repository.id(), progress);
 
         let name = format!("backup {id} in {}", repository.location());
         let expired = self.retention.map(|keep| repository.expire(&cluster_id, keep)).transpose();
@@ -87,8 +90,8 @@ impl VolumeBackup {
         let mut plan = Plan::default();
         // Volumes are listed after claims, so that each bound claim finds its volume.
         let claims = cluster.list("/api/v1/persistentvolumeclaims")?;
-        let (volumes, pods) = (cluster.list("/api/v1/persistentvolumes")?, cluster.list("/api/v1/pods")?);
-        plan.add_claims(&claims, &volumes, &pods, &self.excluded);
+        plan.add_claims(&claims, &cluster.list("/api/v1/persistentvolumes")?, &self.excluded);
+        plan.users.add_workloads(cluster, None, &plan.volumes.iter().map(|volume| volume.name.clone()).collect())?;
 
         // A node of an earlier release does not say whether it has Docker volumes.
         for node in nodes.iter().filter(|node| node.has_docker || !node.transfers) {
@@ -102,7 +105,7 @@ impl VolumeBackup {
                 Err(error) => {
                     let unknown = DockerVolume { name: "*".to_owned(), ..DockerVolume::default() };
                     let missed = SavedVolume::docker(&node.name, unknown, Outcome::Missed(format!("{error:#}")));
-                    plan.volumes.push((missed, Default::default()));
+                    plan.volumes.push(missed);
                 }
             }
         }
@@ -142,7 +145,15 @@ fn save_groups(
     let due = groups.iter().flatten().filter(|volume| volume.outcome == Outcome::Saved);
     let mut limits = TimeLimits::new(namespaces, due.map(|volume| volume.name.as_str()));
 
-    Ok(groups.into_iter().flat_map(|group| save_group(cluster, nodes, writer, group, &mut limits, progress)).collect())
+    let (mut volumes, mut captured) = (Vec::new(), BTreeMap::new());
+    for group in groups {
+        let number = group.first().and_then(|first| first.group);
+        volumes.extend(save_group(cluster, nodes, writer, group, &mut limits, progress));
+        captured.extend(number.map(|number| (number, seam::Seam::real().now())));
+    }
+
+    inventory::miss_volumes_of_new_pods(&mut volumes, &users::pods_with_several_claims(cluster)?, &captured);
+    Ok(volumes)
 }
 
 /// Saves volumes that share their users, and returns them with their outcomes.
@@ -215,7 +226,8 @@ fn copy_volumes(
     step: &Step,
 ) -> anyhow::Result<String> {
     session.open(volumes.iter().map(SavedVolume::id).collect())?;
-    let begin = |(position, volume): (usize, &SavedVolume)| writer.begin_volume(&volume.name, position);
+    let begin =
+        |(position, volume): (usize, &SavedVolume)| writer.begin_volume(&volume.name, position).with_uid(volume.uid());
     let mut copies: Vec<VolumeCopy> = volumes.iter().enumerate().map(begin).collect();
 
     for _ in 0..LIVE_PASSES_MAX {

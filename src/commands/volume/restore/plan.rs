@@ -7,12 +7,12 @@ use cli::arguments::RestoreVolumes;
 use volume_transfer::DockerVolume;
 
 use crate::commands::volume::catalog::Catalog;
-use crate::commands::volume::groups::{COMPOSE_PROJECT, Users};
 use crate::commands::volume::placement::Placement;
 use crate::commands::volume::selection::{self, Selected};
 use crate::commands::volume::warn;
 use crate::roles::backup::cluster::Cluster;
-use crate::roles::backup::inventory::{Definition, claim_name, group_by_users};
+use crate::roles::backup::inventory::{Definition, SavedVolume, claim_name, group_by_users, matches};
+use crate::roles::backup::users::{COMPOSE_PROJECT, Users};
 
 /// The volume that gets the files.
 #[derive(Clone, Debug)]
@@ -87,34 +87,57 @@ pub(super) fn workloads(
         warn(&format!("{user} also uses {other}, which is not restored"));
     }
 
-    // Volumes count as those of one pod if they are now, or were in the backups in which they were found.
-    let saved_groups = saved_groups(&items, catalog)?;
-    let keys_of = |item: &Item| {
-        &users.direct(&item.name()) | &saved_groups.get(&item.saved.volume.name).cloned().unwrap_or_default()
-    };
-    let captures: Vec<BTreeSet<String>> = items.iter().map(keys_of).collect();
-    for mut group in group_by_users(items.iter_mut().map(|item| &mut item.saved).zip(captures.clone())) {
+    // Volumes belong together if they do now, or did in the backups in which they were found.
+    let pods = with_saved_groups(&items, catalog, |volume| volume.group, &|name| users.direct(name))?;
+    let workloads = with_saved_groups(&items, catalog, |volume| volume.workload, &|name| users.all(name))?;
+    for mut group in group_by_users(items.iter_mut().map(|item| &mut item.saved).zip(pods)) {
         selection::align(backups, &mut |backup| catalog.inventory(backup), &mut group)?;
     }
 
-    let keys: Vec<BTreeSet<String>> =
-        items.iter().zip(captures).map(|(item, keys)| &keys | &users.all(&item.name())).collect();
-    Ok(group_by_users(items.into_iter().zip(keys)))
+    let mut predecessors = BTreeMap::new();
+    for Selected { volume, backup, .. } in items.iter().map(|item| &item.saved).filter(|_| options.backup.is_none()) {
+        let of_backup = predecessors.entry(&backup.id).or_insert_with(|| catalog.repository.predecessors(backup));
+        if let Some(earlier) = of_backup.get(&volume.name) {
+            warn(&format!("{} has been deleted and created again: backup {earlier} has the earlier PVC", volume.name));
+        }
+    }
+    Ok(group_by_users(items.into_iter().zip(workloads)))
 }
 
-/// Returns, for each volume in the backups of these items, keys for the groups in which it was captured.
-fn saved_groups(items: &[Item], catalog: &mut Catalog) -> anyhow::Result<BTreeMap<String, BTreeSet<String>>> {
+/// Returns the present users of each item, and a key for each of its groups in the backups of all items.
+fn with_saved_groups(
+    items: &[Item],
+    catalog: &mut Catalog,
+    group_of: fn(&SavedVolume) -> Option<usize>,
+    users: &dyn Fn(&str) -> BTreeSet<String>,
+) -> anyhow::Result<Vec<BTreeSet<String>>> {
     let backups: BTreeMap<&str, &Backup> =
         items.iter().map(|it| (it.saved.backup.id.as_str(), &*it.saved.backup)).collect();
     let mut keys: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (id, backup) in backups {
         for volume in &catalog.inventory(backup)?.volumes {
-            keys.entry(volume.name.clone())
-                .or_default()
-                .extend(volume.group.map(|group| format!("capture {id}/{group}")));
+            keys.entry(volume.name.clone()).or_default().extend(group_of(volume).map(|group| format!("{id}/{group}")));
         }
     }
-    Ok(keys)
+    Ok(items
+        .iter()
+        .map(|item| &users(&item.name()) | &keys.remove(&item.saved.volume.name).unwrap_or_default())
+        .collect())
+}
+
+/// Names the volumes that match a pattern, but that only earlier backups of the same cluster have.
+fn warn_about_earlier_volumes(backups: &[Backup], pattern: &str, selected: &BTreeMap<String, Selected>) {
+    let mut seen = BTreeSet::new();
+    for backup in backups.iter().filter(|backup| backups.first().is_some_and(|first| first.cluster == backup.cluster)) {
+        for (name, _) in &backup.volumes {
+            if matches(pattern, name) && !selected.contains_key(name) && seen.insert(name) {
+                warn(&format!(
+                    "leaving out {name}, which was deleted or excluded after backup {}: name it to restore it",
+                    backup.id
+                ));
+            }
+        }
+    }
 }
 
 fn select(
@@ -140,6 +163,7 @@ fn select(
             "no backup has {pattern}: `bireme volume backups --backup ID` lists the volumes of one{others}"
         );
         selected.extend(found.into_iter().map(|found| (found.volume.name.clone(), found)));
+        warn_about_earlier_volumes(backups, &pattern, &selected);
     }
     Ok(selected.into_values().collect())
 }
@@ -147,10 +171,10 @@ fn select(
 /// Finds the present users of the destinations.
 fn find_users(cluster: &Cluster, items: &[Item]) -> anyhow::Result<Users> {
     let (mut users, mut nodes) = (Users::default(), BTreeSet::new());
-    let mut claims: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut claims: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for item in items {
         match &item.target {
-            Target::Claim { namespace, name } => claims.entry(namespace).or_default().push(name),
+            Target::Claim { namespace, .. } => claims.entry(namespace).or_default().extend([item.name()]),
             Target::Docker { node, volume } => {
                 users.add_docker_volume(node, volume);
                 nodes.insert(node);
@@ -159,7 +183,7 @@ fn find_users(cluster: &Cluster, items: &[Item]) -> anyhow::Result<Users> {
     }
 
     for (namespace, claims) in claims {
-        users.add_namespace(cluster, namespace, &claims)?;
+        users.add_workloads(cluster, Some(namespace), &claims)?;
     }
     // A node that does not answer fails its volumes later.
     for node in nodes.into_iter().filter_map(|node| cluster.node(node).ok().flatten()) {

@@ -18,7 +18,7 @@ use crate::commands::volume::replaced::print_undo_hint;
 use crate::commands::volume::selection::Selected;
 use crate::commands::volume::transaction::{self, Intent, Member, Source, Transaction};
 use crate::commands::volume::transfer::ClaimVolume;
-use crate::commands::volume::{claims, copies_session, new_id, send_empty_volume};
+use crate::commands::volume::{claims, copies_session, new_id, send_empty_volume, warn};
 use crate::roles::backup::cluster::{Cluster, StorageNode};
 use crate::roles::backup::inventory::{Definition, Outcome};
 use crate::roles::backup::volumes::report_to;
@@ -78,14 +78,26 @@ impl<'a> Restore<'a> {
         };
         if restored.is_err() {
             step.failed();
+            self.remove_unfilled_copies(&present);
             return restored;
         }
 
         step.done("");
         for Present { item, node, .. } in &present {
-            output::line(&format!("{} is on node {}, {}", item.name(), node.name, origin(item)))?;
+            output::line(&format!("{} is on node {}, {}: {}", item.name(), node.name, origin(item), size(item)))?;
         }
         if present.iter().any(|it| it.has_data) { print_undo_hint(&id, keep) } else { Ok(()) }
+    }
+
+    /// Deletes the PVCs that a failed rehearsal has created. They would count as lost, and fail every backup.
+    fn remove_unfilled_copies(&self, present: &[Present<'_>]) {
+        for it in present.iter().filter(|it| it.claim.is_none() && it.item.name() != it.item.saved.volume.name) {
+            if let Target::Claim { namespace, name } = &it.item.target
+                && let Err(error) = claims::remove_if_unfilled(self.cluster, namespace, name)
+            {
+                warn(&format!("cannot delete the empty {}: {error:#}", it.item.name()));
+            }
+        }
     }
 
     /// Looks at a destination. It changes nothing, except that it finishes a switch that was interrupted.
@@ -201,9 +213,7 @@ impl<'a> Restore<'a> {
                 (false, true) => "restored",
                 (false, false) => "created",
             };
-            let size =
-                item.saved.backup.volumes.iter().find(|(name, _)| *name == item.saved.volume.name).map_or(0, |it| it.1);
-            let (size, changes) = (format_bytes(size), self.file_changes(it)?);
+            let (size, changes) = (size(item), self.file_changes(it)?);
             output::line(&format!(
                 "{} would be {verb} on node {}, {}: {size}; files: {changes}",
                 item.name(),
@@ -297,6 +307,10 @@ impl<'a> Restore<'a> {
         // A node that does not answer deletes the staged copies later.
         attempt().inspect_err(|_| drop(delete_staged()))
     }
+}
+
+fn size(Item { saved, .. }: &Item) -> String {
+    format_bytes(saved.backup.volumes.iter().find(|(name, _)| *name == saved.volume.name).map_or(0, |(_, size)| *size))
 }
 
 /// Names the backup of a volume, and its name there if that is another one.

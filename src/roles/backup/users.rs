@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::meta::Timestamp;
 use serde::Deserialize;
 use volume_transfer::DockerVolume;
 
-use crate::roles::backup::cluster::Cluster;
-use crate::roles::backup::inventory::claim_name;
+use super::cluster::Cluster;
+use super::inventory::claim_name;
 
 /// Label of a Docker volume with the name of its Compose project.
-pub(super) const COMPOSE_PROJECT: &str = "com.docker.compose.project";
+pub(crate) const COMPOSE_PROJECT: &str = "com.docker.compose.project";
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct OwnerReference {
+pub(crate) struct OwnerReference {
     kind: String,
     name: String,
     controller: bool,
@@ -22,15 +23,17 @@ pub(super) struct OwnerReference {
 /// The metadata of an object.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(super) struct Metadata {
-    pub(super) name: String,
-    pub(super) uid: String,
-    pub(super) deletion_timestamp: Option<String>,
+pub(crate) struct Metadata {
+    pub(crate) name: String,
+    namespace: String,
+    pub(crate) uid: String,
+    creation_timestamp: Option<String>,
+    pub(crate) deletion_timestamp: Option<String>,
     owner_references: Vec<OwnerReference>,
 }
 
 impl Metadata {
-    pub(super) fn controller(&self) -> Option<&OwnerReference> {
+    pub(crate) fn controller(&self) -> Option<&OwnerReference> {
         self.owner_references.iter().find(|owner| owner.controller)
     }
 }
@@ -38,7 +41,7 @@ impl Metadata {
 /// A pod, or an object with a template of pods.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Object {
+pub(super) struct Object {
     metadata: Metadata,
     spec: Spec,
 }
@@ -72,6 +75,24 @@ impl Object {
     }
 }
 
+/// A pod with its PVCs.
+pub(super) struct PodClaims {
+    pub(super) pod: String,
+    pub(super) created: Option<Timestamp>,
+    /// The names that the PVCs have in backups.
+    pub(super) volumes: Vec<String>,
+}
+
+/// Lists the pods that have several PVCs.
+pub(super) fn pods_with_several_claims(cluster: &Cluster) -> anyhow::Result<Vec<PodClaims>> {
+    let convert = |pod: &Object| PodClaims {
+        pod: pod.metadata.name.clone(),
+        created: pod.metadata.creation_timestamp.as_ref().and_then(|time| time.parse().ok()),
+        volumes: pod.claims().into_iter().map(|claim| claim_name(&pod.metadata.namespace, claim)).collect(),
+    };
+    Ok(cluster.list_as("/api/v1/pods")?.iter().map(convert).filter(|pod| pod.volumes.len() > 1).collect())
+}
+
 /// The kinds that use PVCs, with their API groups and resources. They count even while they have no pods.
 const KINDS: [(&str, &str, &str); 5] = [
     ("Pod", "api/v1", "pods"),
@@ -83,7 +104,7 @@ const KINDS: [(&str, &str, &str); 5] = [
 
 /// The users of volumes, by the names that volumes have in backups.
 #[derive(Debug, Default)]
-pub(super) struct Users {
+pub(crate) struct Users {
     /// Pods and containers, such as `Pod shop/db-0`.
     direct: BTreeMap<String, BTreeSet<String>>,
     /// Their controllers and Compose projects.
@@ -91,38 +112,44 @@ pub(super) struct Users {
 }
 
 impl Users {
-    /// Adds the users in a namespace. `claims` has the PVCs of interest, which need not exist.
-    pub(super) fn add_namespace(&mut self, cluster: &Cluster, namespace: &str, claims: &[&str]) -> anyhow::Result<()> {
+    /// Adds the users in a namespace, or in all. `claims` has the names of the PVCs of interest, which need not exist.
+    pub(crate) fn add_workloads(
+        &mut self,
+        cluster: &Cluster,
+        namespace: Option<&str>,
+        claims: &BTreeSet<String>,
+    ) -> anyhow::Result<()> {
+        let scope = namespace.map(|name| format!("namespaces/{name}/")).unwrap_or_default();
         for (kind, group, resource) in KINDS {
-            for object in cluster.list_as::<Object>(&format!("/{group}/namespaces/{namespace}/{resource}"))? {
-                self.add_object(namespace, kind, &object, claims);
+            for object in cluster.list_as::<Object>(&format!("/{group}/{scope}{resource}"))? {
+                self.add_object(kind, &object, claims);
             }
         }
         Ok(())
     }
 
-    fn add_object(&mut self, namespace: &str, kind: &str, object: &Object, claims: &[&str]) {
+    pub(super) fn add_object(&mut self, kind: &str, object: &Object, claims: &BTreeSet<String>) {
+        let Metadata { namespace, name, .. } = &object.metadata;
         let user = |kind: &str, name: &str| format!("{kind} {namespace}/{name}");
-        let own = user(kind, &object.metadata.name);
-        let workload = object.metadata.controller().map_or_else(|| own.clone(), |it| user(&it.kind, &it.name));
-        let mut add = |claim: &str, pod: String| {
-            self.direct.entry(claim_name(namespace, claim)).or_default().insert(pod);
-            self.workloads.entry(claim_name(namespace, claim)).or_default().insert(workload.clone());
+        let workload = object.metadata.controller().map_or_else(|| user(kind, name), |it| user(&it.kind, &it.name));
+        let mut add = |volume: String, pod: String| {
+            self.direct.entry(volume.clone()).or_default().insert(pod);
+            self.workloads.entry(volume).or_default().insert(workload.clone());
         };
 
-        object.claims().into_iter().for_each(|claim| add(claim, own.clone()));
+        object.claims().into_iter().for_each(|claim| add(claim_name(namespace, claim), user(kind, name)));
         for template in &object.spec.volume_claim_templates {
-            let prefix = format!("{}-{}-", template.metadata.name, object.metadata.name);
-            for claim in claims {
-                if let Some(ordinal) = claim.strip_prefix(&prefix).filter(|it| it.parse::<u32>().is_ok()) {
-                    add(claim, user("Pod", &format!("{}-{ordinal}", object.metadata.name)));
+            let prefix = claim_name(namespace, &format!("{}-{name}-", template.metadata.name));
+            for ordinal in claims.range(prefix.clone()..).map_while(|claim| claim.strip_prefix(&prefix)) {
+                if ordinal.parse::<u32>().is_ok() {
+                    add(format!("{prefix}{ordinal}"), user("Pod", &format!("{name}-{ordinal}")));
                 }
             }
         }
     }
 
     /// Adds the containers and the Compose project of a Docker volume.
-    pub(super) fn add_docker_volume(&mut self, node: &str, volume: &DockerVolume) {
+    pub(crate) fn add_docker_volume(&mut self, node: &str, volume: &DockerVolume) {
         let name = format!("docker/{node}/{}", volume.name);
         let containers = volume.containers.iter().map(|id| format!("container {}", id.get(..12).unwrap_or(id)));
         self.direct.entry(name.clone()).or_default().extend(containers);
@@ -131,17 +158,17 @@ impl Users {
     }
 
     /// Returns the pods or containers that have a volume. Their volumes must be from one moment.
-    pub(super) fn direct(&self, volume: &str) -> BTreeSet<String> {
+    pub(crate) fn direct(&self, volume: &str) -> BTreeSet<String> {
         self.direct.get(volume).cloned().unwrap_or_default()
     }
 
     /// Returns those and their workloads, whose volumes must change together.
-    pub(super) fn all(&self, volume: &str) -> BTreeSet<String> {
+    pub(crate) fn all(&self, volume: &str) -> BTreeSet<String> {
         self.direct(volume).into_iter().chain(self.workloads.get(volume).into_iter().flatten().cloned()).collect()
     }
 
     /// Returns the volumes that are not among `selected`, although they share a pod or container with one, and that user.
-    pub(super) fn left_out(&self, selected: &BTreeSet<&str>) -> Vec<(&str, &str)> {
+    pub(crate) fn left_out(&self, selected: &BTreeSet<&str>) -> Vec<(&str, &str)> {
         let affected: BTreeSet<&String> = selected.iter().filter_map(|name| self.direct.get(*name)).flatten().collect();
         let others = self.direct.iter().filter(|(name, _)| !selected.contains(name.as_str()));
         others
@@ -160,10 +187,14 @@ mod tests {
     #[test]
     fn a_stateful_set_without_pods_has_one_group_for_each_replica_and_one_for_all() {
         let templates = ["data", "wal"].map(|name| json!({"metadata": {"name": name}}));
-        let set = json!({"metadata": {"name": "db"}, "spec": {"volumeClaimTemplates": templates}});
+        let set = json!({"metadata": {"namespace": "shop", "name": "db"}, "spec": {"volumeClaimTemplates": templates}});
         let claims = ["data-db-0", "data-db-1", "data-db-copy", "wal-db-0", "wal-db-1"];
         let mut users = Users::default();
-        users.add_object("shop", "StatefulSet", &Object::deserialize(set).unwrap(), &claims);
+        users.add_object(
+            "StatefulSet",
+            &Object::deserialize(set).unwrap(),
+            &claims.map(|it| claim_name("shop", it)).into(),
+        );
 
         let group = |of: fn(&Users, &str) -> BTreeSet<String>| {
             let groups = group_by_users(claims.map(|claim| (claim, of(&users, &claim_name("shop", claim)))));
