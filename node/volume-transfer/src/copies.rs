@@ -105,7 +105,7 @@ pub enum CopyRequest {
         /// The terms for their present files. Without any, the volumes must be empty.
         retention: Option<Retention>,
     },
-    /// Deletes the staged and incomplete copies of a volume, except that of its present transfer.
+    /// Deletes the staged and incomplete copies of a volume, except those of its present transfer and of open sessions.
     DeleteStaged(VolumeId),
     /// Deletes the replaced copy with this ID.
     DeleteReplaced(String),

@@ -35,12 +35,8 @@ pub(super) fn ensure<'a>(
             reserved_volume(cluster, namespace, name)?.unwrap_or_else(|| format!("pvc-{}", seam::Seam::real().uuid()))
         }
     };
-    let mut new_claim = unbound_claim(saved_claim);
-    new_claim["spec"]["volumeName"] = json!(volume);
-    if claim.is_none() {
-        // A PVC that is refused, for example by a quota, must not leave its PersistentVolume behind.
-        cluster.send(Method::POST, &format!("{}?dryRun=All", claims_path(namespace)), &new_claim)?;
-    }
+    // A PVC that is refused must not leave its PersistentVolume behind.
+    check_admission(cluster, saved_claim)?;
 
     if cluster.find(&volume_path(&volume))?.is_none() {
         let object = new_volume(&volume, saved_volume, claim.as_ref().unwrap_or(saved_claim), node);
@@ -48,11 +44,25 @@ pub(super) fn ensure<'a>(
     }
 
     if claim.is_none() {
-        cluster.send(Method::POST, &claims_path(namespace), &new_claim)?;
+        let mut object = unbound_claim(saved_claim);
+        object["spec"]["volumeName"] = json!(volume);
+        cluster.send(Method::POST, &claims_path(namespace), &object)?;
     } else if named.is_none() {
         cluster.send(Method::PATCH, &path, &json!({"spec": {"volumeName": volume}}))?;
     }
     ClaimVolume::find(cluster, namespace, name)
+}
+
+/// Fails if a missing PVC could not be created, for example because of a quota. Its namespace may be missing too.
+pub(super) fn check_admission(cluster: &Cluster, saved_claim: &Value) -> anyhow::Result<()> {
+    let Claim { namespace, name, .. } = Claim::of(saved_claim);
+    if cluster.find(&format!("{}/{name}", claims_path(&namespace)))?.is_some() {
+        return Ok(());
+    }
+    match cluster.send(Method::POST, &format!("{}?dryRun=All", claims_path(&namespace)), &unbound_claim(saved_claim)) {
+        Err(error) if !error.is_not_found() => Err(error.into()),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the volume that a PVC has, unless the PVC or its PersistentVolume has yet to be created.

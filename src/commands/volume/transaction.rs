@@ -134,8 +134,8 @@ impl Transaction<'_> {
 
     /// Runs the steps up to the commit.
     fn attempt(&self, leader: &ClaimVolume<'_>, check: Check<'_>, source: &mut Source<'_>) -> anyhow::Result<()> {
-        if let Source::BeforeStop(fill) = source {
-            self.stage(*fill)?;
+        let sessions = if let Source::BeforeStop(fill) = source { self.stage(*fill)? } else { Vec::new() };
+        if !sessions.is_empty() {
             self.stopper.check(&self.members)?;
         }
 
@@ -146,13 +146,15 @@ impl Transaction<'_> {
                 Participation { retention, leader: leader.name.clone(), phase: Phase::Open, copy, backup };
             member.volume.begin(&self.transfer(member), &participation)?;
         }
+        // From here on, the annotations keep the nodes from deleting the copies.
+        drop(sessions);
+
         self.stopper.stop(&self.members)?;
         self.check_volumes(check)?;
         if let Source::AfterStop(fill) = source {
             self.stage(*fill)?;
         }
 
-        // From here on, the annotations keep the nodes from deleting the copies.
         self.for_each_member(&mut |_, member| {
             let progress = member.volume.progress(&self.transfer(member), &member.copy)?;
             anyhow::ensure!(progress != TransferProgress::Pending, "another command has deleted the new copy");
@@ -167,17 +169,25 @@ impl Transaction<'_> {
         Transfer { kind: self.kind, to: Location { node: member.target.name.clone(), path: member.path.clone() } }
     }
 
-    fn stage(&self, fill: Fill<'_>) -> anyhow::Result<()> {
+    /// Stages the copies. The nodes keep other commands from deleting them for as long as the returned sessions last.
+    fn stage(&self, fill: Fill<'_>) -> anyhow::Result<Vec<Session>> {
+        let (mut sessions, mut last_node) = (Vec::<Session>::new(), String::new());
         self.for_each_member(&mut |position, Member { volume, target, copy, .. }| {
-            let session = copies_session(volume.cluster, target)?;
+            // An earlier session may have been idle for too long.
+            let reused = sessions.pop_if(|_| last_node == target.name);
+            let session = reused.map_or_else(|| copies_session(volume.cluster, target), Ok)?;
+            last_node.clone_from(&target.name);
             session.change_copies(CopyRequest::DeleteStaged(volume.id()))?;
 
             let staging =
                 Staging { id: copy.clone(), volume: volume.id(), is_restore: self.kind == TransferKind::Restore };
             session.begin_upload(Destination::Staged(staging))?;
             fill(position, &session)?;
-            Ok(session.finish_upload().map(drop)?)
-        })
+            session.finish_upload()?;
+            sessions.push(session);
+            Ok(())
+        })?;
+        Ok(sessions)
     }
 
     /// Cleans up what the annotations of this transaction do not cover, because it failed before it had set them.

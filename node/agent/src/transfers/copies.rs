@@ -5,6 +5,7 @@
 //! deleted after it.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 use file_io::file_tree::remove_tree;
@@ -20,6 +21,8 @@ use crate::volumes::provisioned::VolumeRoot;
 
 /// Maximum length of the ID of a copy.
 const ID_LENGTH_MAX: usize = 32;
+/// Maximum time to wait for the end of the session that has staged a copy. Its client may have just disconnected.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The record of a spare copy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -42,6 +45,11 @@ impl CopyRecord {
 
 pub(super) fn new_id(context: &Context) -> String {
     format!("{:08x}", context.seam.uuid().as_fields().0)
+}
+
+/// Keeps other commands from deleting a staged copy, until the returned guard is dropped.
+pub(super) async fn hold(context: &Context, id: &str) -> Box<dyn Send + Sync> {
+    Box::new(context.transfers.locks.lock(&format!("copy {id}")).await)
 }
 
 /// Deletes a directory of a volume.
@@ -162,11 +170,15 @@ impl<'a> CopyRecords<'a> {
         Ok(transfer.is_some_and(|it| record.copy.state != CopyState::Staged || it.to.path.ends_with(&record.copy.id)))
     }
 
-    /// Deletes the staged and incomplete copies of a volume that no transfer needs.
+    /// Deletes the staged and incomplete copies of a volume that no transfer needs, and no session holds.
     pub(super) async fn delete_staged(self, volume: &VolumeId) -> Result<()> {
         let _lock = lock_volumes(self.0, std::slice::from_ref(volume)).await?;
         for record in self.list().await? {
-            if record.copy.volume == *volume && record.copy.expiry().is_none() && !self.is_needed(&record).await? {
+            let is_staged = record.copy.volume == *volume && record.copy.expiry().is_none();
+            if is_staged
+                && !self.is_needed(&record).await?
+                && self.0.seam.timeout(HOLD_TIMEOUT, hold(self.0, &record.copy.id)).await.is_ok()
+            {
                 self.delete(&record).await?;
             }
         }

@@ -44,12 +44,14 @@ struct Session<'a> {
     resources: Arc<Mutex<Resources>>,
     /// The open volumes, in the same order.
     references: Vec<VolumeReference>,
+    /// Guards of the copies that the client has staged.
+    held: Vec<Box<dyn Send + Sync>>,
 }
 
 /// Serves a client until it disconnects, or until a request fails.
 pub(crate) async fn serve(pods: &Pods, connection: Connection) {
     let resources = Arc::new(Mutex::new(Resources { connection, volumes: Vec::new() }));
-    let mut session = Session { context: pods.context(), pods, resources, references: Vec::new() };
+    let mut session = Session { context: pods.context(), pods, resources, references: Vec::new(), held: Vec::new() };
 
     let error = loop {
         let Ok(request) = session.run(|resources| resources.connection.receive()).await else { break None };
@@ -58,6 +60,7 @@ pub(crate) async fn serve(pods: &Pods, connection: Connection) {
         }
     };
 
+    session.held.clear();
     // Unmounting blocks, and so does the wait for the client to read the error.
     let closed = session.run(|resources| {
         resources.volumes.clear();
@@ -86,7 +89,9 @@ impl Session<'_> {
             Request::Open(volumes) => self.open(volumes).await?,
             Request::Capture => Reply::Captured(self.capture().await?),
             Request::Receive(Destination::Staged(staging)) => {
+                let guard = copies::hold(context, &staging.id).await;
                 self.stage(staging).await?;
+                self.held.push(guard);
                 Reply::Received(String::new())
             }
             Request::Receive(Destination::Persistent { name, path }) => self.receive_in_place(&name, &path).await?,

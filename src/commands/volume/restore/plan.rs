@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use backup_repository::Backup;
 use cli::arguments::RestoreVolumes;
+use serde_json::{Value, json};
 use volume_transfer::DockerVolume;
 
 use crate::commands::volume::catalog::Catalog;
@@ -48,6 +49,18 @@ impl Item {
             }
         };
         Ok(Self { saved, target })
+    }
+
+    /// Returns the saved PVC with the name of the destination, and its saved PersistentVolume.
+    pub(super) fn claim_and_volume(&self) -> Option<(Value, &Value)> {
+        let (Definition::Claim { claim, volume }, Target::Claim { namespace, name }) =
+            (&self.saved.volume.definition, &self.target)
+        else {
+            return None;
+        };
+        let mut claim = claim.clone();
+        (claim["metadata"]["namespace"], claim["metadata"]["name"]) = (json!(namespace), json!(name));
+        Some((claim, volume))
     }
 
     /// Returns the name of the destination, in the form that backups use.

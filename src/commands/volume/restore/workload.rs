@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use anyhow::Context;
 use api::storage::TransferKind;
 use cli::arguments::RestoreVolumes;
 use cli::output;
 use cli::progress::{Progress, Step, format_bytes};
-use serde_json::json;
 use volume_transfer::{CopyRequest, Destination, Entry, Session, Staging, VolumeId, VolumeState};
 
 use super::plan::{Item, Target};
@@ -20,7 +20,7 @@ use crate::commands::volume::transaction::{self, Intent, Member, Source, Transac
 use crate::commands::volume::transfer::ClaimVolume;
 use crate::commands::volume::{claims, copies_session, new_id, send_empty_volume, warn};
 use crate::roles::backup::cluster::{Cluster, StorageNode};
-use crate::roles::backup::inventory::{Definition, Outcome};
+use crate::roles::backup::inventory::Outcome;
 use crate::roles::backup::volumes::report_to;
 
 const HAS_DATA: &str = "the volume has data: pass --overwrite to replace it";
@@ -208,6 +208,8 @@ impl<'a> Restore<'a> {
                 let is_in_use = copies_session(self.cluster, node)?.inspect_docker_volume(&volume.name)?.is_in_use;
                 anyhow::ensure!(!is_in_use, "a container uses {}: stop it first", item.name());
             }
+            item.claim_and_volume().iter().try_for_each(|(claim, _)| claims::check_admission(self.cluster, claim))?;
+
             let verb = match (it.has_data, it.claim.is_some() || it.files.is_some()) {
                 (true, _) => "replaced",
                 (false, true) => "restored",
@@ -238,13 +240,7 @@ impl<'a> Restore<'a> {
     ) -> anyhow::Result<()> {
         let mut members = Vec::new();
         for Present { item, node, .. } in present {
-            let (Definition::Claim { claim, volume }, Target::Claim { name, .. }) =
-                (&item.saved.volume.definition, &item.target)
-            else {
-                anyhow::bail!("{} is not a PVC", item.name());
-            };
-            let mut claim = claim.clone();
-            (claim["metadata"]["namespace"], claim["metadata"]["name"]) = (json!(namespace), json!(name));
+            let (claim, volume) = item.claim_and_volume().with_context(|| format!("{} is not a PVC", item.name()))?;
             let volume = claims::ensure(self.cluster, &claim, volume, node)?;
             members.push(Member::new(volume, node, Some(item.saved.backup.id.clone())));
         }
