@@ -293,3 +293,45 @@ open_released_files() {
     export -f k directory_of
     has '^precious$' bireme ci --config ci.yaml --from "$released/prepared.cluster" -- bash -c 'cat "$(directory_of data)/orders/1"'
 }
+
+# A ReplicaSet replaces an evicted pod with `nodeName` at once, and the scheduler cannot hold the new one back.
+restore_pinned_pod() {
+    claim pinned 'storageClassName: immediate'
+    k apply -f - <<END
+{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: immediate}, provisioner: bireme.dev/directories}
+---
+{apiVersion: apps/v1, kind: Deployment, metadata: {name: pinned}, spec: {selector: {matchLabels: {app: pinned}}, template: {
+  metadata: {labels: {app: pinned}},
+  spec: {nodeName: node, terminationGracePeriodSeconds: 0, volumes: [{name: data, persistentVolumeClaim: {claimName: pinned}}],
+    containers: [{name: main, image: box, imagePullPolicy: Never, command: [sleep, '9999'], volumeMounts: [{name: data, mountPath: /data}]}]}}}}
+END
+    eventually saved k exec deploy/pinned -- sh -c 'echo saved | tee /data/file'
+    back_up
+    k exec deploy/pinned -- sh -c 'echo later > /data/file'
+    restore pinned --overwrite
+    eventually saved k exec deploy/pinned -- cat /data/file
+}
+
+# A schedule takes a backup of the half-restored namespace before the user repeats the command.
+continue_with_the_same_backup() {
+    k create namespace shop
+    k config set-context --current --namespace shop
+    claim first
+    claim second
+    workload one '' 'echo one > /first/file; sleep 9999' first
+    workload two '' 'echo two > /second/file; sleep 9999' second
+    back_up
+    k delete namespace shop --timeout 3m
+
+    k create namespace shop
+    k create quota claims --hard persistentvolumeclaims=1
+    eventually 1 k get quota claims -o 'jsonpath={.status.hard}'
+    refused 'pvc/shop/second: .*exceeded quota' restore --all --objects
+    refused 'exceeded quota' restore second --dry-run
+    is '' k get pv -o 'jsonpath={.items[?(@.spec.claimRef.name=="second")].metadata.name}'
+    back_up
+    k delete quota claims
+    restore --all --objects
+    eventually two k exec two-0 -- cat /second/file
+    eventually one k exec one-0 -- cat /first/file
+}

@@ -13,7 +13,7 @@ use cli::{CommandError, output};
 use http::Method;
 use serde_json::{Value, json};
 
-use super::catalog::Catalog;
+use super::catalog::{self, Catalog};
 use super::objects::{self, Stage, as_new, collection_path, missing_settings};
 use super::transfer::volume_path;
 use super::warn;
@@ -145,6 +145,13 @@ impl<'a> NamespaceRestore<'a> {
             objects.retain(|it| objects::is_restored(&it.resource, &it.object));
             // A RoleBinding is refused before its Role exists, unless its creator may grant everything.
             objects.sort_by_key(|it| (Stage::of(&it.resource), it.resource == "rolebindings"));
+
+            output::line(&format!("the objects of namespace {name} are from {}", catalog::describe(backup)))?;
+            if objects.iter().all(|it| Stage::of(&it.resource) != Stage::Workloads) {
+                warn(&format!(
+                    "that backup has no workloads in namespace {saved_name}: --backup ID chooses an earlier one"
+                ));
+            }
 
             let (prefix, inventory) = (claim_name(saved_name, ""), catalog.inventory(backup)?);
             let backed_up =
@@ -295,8 +302,8 @@ impl<'a> NamespaceRestore<'a> {
         }
 
         anyhow::ensure!(
-            former.provisioner == DIRECTORY_PROVISIONER || self.is_copy,
-            "its files are not in the backup, and its PersistentVolume {} is gone: restore that, or create an empty PVC",
+            former.provisioner == DIRECTORY_PROVISIONER || (self.is_copy && !former.provisioner.is_empty()),
+            "its files are not in the backup, and it cannot have its PersistentVolume {}: create the PVC with a volume",
             claim.volume
         );
         object["spec"]["volumeName"] = Value::Null;

@@ -172,13 +172,21 @@ impl<'a> PodStopper<'a> {
 
     /// Stops the pods, and returns once nothing can write to the volumes.
     pub(super) fn stop(&self, members: &[Member<'_>]) -> anyhow::Result<()> {
-        let started = Instant::now();
+        let (started, mut awaited) = (Instant::now(), None);
         loop {
-            let (pods, mut is_in_use) = (self.pods_to_stop(members)?, false);
-            for member in members.iter().filter(|_| pods.is_empty()) {
-                is_in_use |= member.volume.state()?.is_in_use;
-            }
-            if pods.is_empty() && !is_in_use {
+            // A controller replaces a pod with `nodeName` at once. The node keeps the new one from the volumes.
+            let mut pods = self.pods_to_stop(members)?;
+            let uids: &BTreeSet<String> =
+                awaited.get_or_insert_with(|| pods.iter().map(|pod| pod.metadata.uid.clone()).collect());
+            if pods.iter().any(|pod| uids.contains(&pod.metadata.uid)) {
+                pods.retain(|pod| uids.contains(&pod.metadata.uid));
+            } else if members
+                .iter()
+                .map(|it| it.volume.state())
+                .collect::<anyhow::Result<Vec<_>>>()?
+                .iter()
+                .all(|it| !it.is_in_use)
+            {
                 return Ok(());
             }
 

@@ -3,7 +3,7 @@
 mod plan;
 mod workload;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use backup_repository::Backup;
@@ -15,9 +15,10 @@ use runtime_contract::privileges::Privileges;
 use self::plan::{Item, Target};
 use self::workload::Restore;
 use super::catalog::Catalog;
-use super::connect;
 use super::namespace::{self, NamespaceRestore};
 use super::placement::Placement;
+use super::transfer::{ClaimVolume, VOLUMES_PATH, VolumeObject};
+use super::{connect, warn};
 use crate::roles::backup::cluster::Cluster;
 use crate::roles::backup::encryption::Passphrase;
 
@@ -27,7 +28,10 @@ pub(crate) fn restore(options: &RestoreVolumes, privileges: Privileges) -> anyho
         (connect(&options.target, &options.context, privileges)?, Passphrase::read(&options.passphrase_file)?);
     let placement = Placement::new(cluster.nodes()?, &options.node)?;
     let mut catalog = Catalog::open(&options.repository, &passphrase, cluster.runtime.handle())?;
-    let backups = catalog.choose(options.backup.as_deref(), options.from_cluster.as_deref(), Some(&cluster))?;
+    let mut backups = catalog.choose(options.backup.as_deref(), options.from_cluster.as_deref(), Some(&cluster))?;
+    if options.backup.is_none() && options.names.is_empty() {
+        ignore_backups_of_unfinished_restore(&cluster, options, &mut backups)?;
+    }
     let workloads = plan::workloads(options, &cluster, &placement, &mut catalog, &backups)?;
 
     let mut objects = None;
@@ -60,7 +64,34 @@ pub(crate) fn restore(options: &RestoreVolumes, privileges: Privileges) -> anyho
     let note = if options.objects { ", and therefore no workloads" } else { "" };
     anyhow::ensure!(failures.is_empty(), "these volumes {verb} restored{note}:{failures}");
     objects.map_or(Ok(()), NamespaceRestore::finish)?;
-    restore.claims.iter().try_for_each(super::transfer::ClaimVolume::finish_restore)
+    restore.claims.iter().try_for_each(ClaimVolume::finish_restore)
+}
+
+/// Leaves out the backups that have recorded the half-restored state which an interrupted run of the command has left.
+fn ignore_backups_of_unfinished_restore(
+    cluster: &Cluster,
+    options: &RestoreVolumes,
+    backups: &mut Vec<Backup>,
+) -> anyhow::Result<()> {
+    let namespace = options.to_namespace.as_ref().unwrap_or(&cluster.client.namespace);
+    let is_selected = |it: &VolumeObject| {
+        it.volume.claim.as_ref().is_some_and(|claim| options.all_namespaces || claim.namespace == *namespace)
+    };
+    let volumes = cluster.list(VOLUMES_PATH)?;
+    let unfinished = volumes.iter().map(VolumeObject::of).filter(|it| it.is_restore_unfinished() && is_selected(it));
+    let ids: BTreeSet<String> = unfinished.filter_map(|it| it.restored_from).collect();
+    let Some(used) = backups.iter().find(|backup| ids.contains(&backup.id)).cloned() else { return Ok(()) };
+
+    // A backup that has all volumes may still lack objects.
+    let count = backups.len();
+    backups.retain(|backup| backup.time <= used.time || (backup.missed == 0 && !options.objects));
+    if backups.len() < count {
+        warn(&format!(
+            "ignoring later backups, because a restore from backup {} is unfinished: --backup ID overrides that",
+            used.id
+        ));
+    }
+    Ok(())
 }
 
 /// Creates the missing namespaces of PVCs, with their saved labels.

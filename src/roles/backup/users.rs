@@ -151,9 +151,14 @@ impl Users {
     /// Adds the containers and the Compose project of a Docker volume.
     pub(crate) fn add_docker_volume(&mut self, node: &str, volume: &DockerVolume) {
         let name = format!("docker/{node}/{}", volume.name);
-        let containers = volume.containers.iter().map(|id| format!("container {}", id.get(..12).unwrap_or(id)));
-        self.direct.entry(name.clone()).or_default().extend(containers);
-        let project = volume.labels.get(COMPOSE_PROJECT).map(|project| format!("project {node}/{project}"));
+        let mut users: Vec<String> =
+            volume.containers.iter().map(|id| format!("container {}", id.get(..12).unwrap_or(id))).collect();
+        let project = volume.labels.get(COMPOSE_PROJECT).map(|project| format!("Compose project {node}/{project}"));
+        // After `docker compose down`, nothing says which volumes the next containers will share.
+        if users.is_empty() {
+            users.extend(project.clone());
+        }
+        self.direct.insert(name.clone(), users.into_iter().collect());
         self.workloads.entry(name).or_default().extend(project);
     }
 

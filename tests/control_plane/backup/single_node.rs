@@ -113,3 +113,12 @@ fn a_cluster_without_root_backs_up_its_default_store_on_a_schedule() {
     assert!(restored.status.success(), "{restored:?}");
     assert_eq!(client.increment("127.0.0.1"), "2");
 }
+
+mod extended {
+    use super::{run_steps, start};
+
+    #[test]
+    fn a_pinned_pod_is_restored_and_a_repeated_restore_ignores_a_backup_of_its_own_leftovers() {
+        run_steps(&mut start(|_| String::new()), "prepare; restore_pinned_pod; continue_with_the_same_backup");
+    }
+}

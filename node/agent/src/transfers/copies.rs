@@ -4,6 +4,7 @@
 //! is restored from a backup must not make the node forget or delete a copy. A record is written before its directory, and
 //! deleted after it.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
@@ -30,12 +31,14 @@ pub(super) struct CopyRecord {
     pub copy: SpareCopy,
     /// Present while the directory is being exchanged with that of its Docker volume.
     pub install: Option<PendingInstall>,
+    /// The labels of a Docker volume, in case it is removed before an undo.
+    pub labels: BTreeMap<String, String>,
 }
 
 impl CopyRecord {
     pub(super) fn new(context: &Context, id: String, volume: VolumeId, path: &Path, state: CopyState) -> Self {
         let (path, since) = (path.to_string_lossy().into_owned(), context.seam.now().as_second());
-        Self { copy: SpareCopy { id, volume, path, state, since }, install: None }
+        Self { copy: SpareCopy { id, volume, path, state, since }, install: None, labels: BTreeMap::new() }
     }
 
     pub(super) fn path(&self) -> PathBuf {

@@ -41,12 +41,16 @@ pub(super) async fn install(
     let _lock = lock_volumes(context, &ids).await?;
 
     let (group, mut pending) = (volumes.first().map(|(_, copy)| copy.clone()).unwrap_or_default(), Vec::new());
+    let mut pairs = Vec::new();
     for ((volume, copy), id) in volumes.iter().zip(&ids) {
         let missing = || SessionError::Refused(format!("the copy of volume {} has been deleted", volume.name));
         let mut record =
             records.find_complete(copy, id).await?.filter(|it| it.install.is_none()).ok_or_else(missing)?;
         let identity = identity(&record).await?.ok_or_else(missing)?;
-        let (group, volume, retention) = (group.clone(), volume.clone(), retention.clone());
+        record.labels.extend(volume.labels.clone());
+        let volume = DockerVolume { labels: record.labels.clone(), ..volume.clone() };
+        pairs.push((volume.clone(), record.path()));
+        let (group, retention) = (group.clone(), retention.clone());
         record.install = Some(PendingInstall { group, volume, identity, retention });
         pending.push(record);
     }
@@ -54,7 +58,6 @@ pub(super) async fn install(
         records.save(record).await?;
     }
 
-    let pairs: Vec<_> = volumes.into_iter().zip(&pending).map(|((volume, _), it)| (volume, it.path())).collect();
     let installed = store.install(&pairs, retention.is_some()).await;
     let finished = finish(context, pending).await;
     installed.map_err(SessionError::from).and(finished)
@@ -64,7 +67,7 @@ pub(super) async fn install(
 pub(super) async fn recover(context: &Context) -> Result<()> {
     let records = CopyRecords::of(context);
     let mut groups: BTreeMap<String, Vec<VolumeId>> = BTreeMap::new();
-    for CopyRecord { copy, install } in records.list().await? {
+    for CopyRecord { copy, install, .. } in records.list().await? {
         if let Some(install) = install {
             groups.entry(install.group).or_default().push(copy.volume);
         }

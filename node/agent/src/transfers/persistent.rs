@@ -93,10 +93,11 @@ pub(super) async fn inspect(context: &Context, backing: &Backing) -> Result<Volu
     blocking(move || {
         let (found, loss) = backing.examine(&root)?;
         let found = found.filter(|_| loss.is_none());
+        let stranded = loss.and_then(|_| backing.stranded_files(&root));
         Ok(VolumeState {
             exists: found.is_some(),
-            has_data: found.is_some_and(|found| found.has_data),
-            loss: loss.map(|loss| format!("path {} {loss}", backing.path.display())),
+            has_data: stranded.is_some() || found.is_some_and(|found| found.has_data),
+            loss: stranded.or_else(|| loss.map(|loss| format!("path {} {loss}", backing.path.display()))),
             is_in_use: false,
         })
     })

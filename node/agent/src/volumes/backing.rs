@@ -141,6 +141,18 @@ impl Backing {
         Ok((found, loss.or(is_away.then_some(Loss::DiskAway))))
     }
 
+    /// If the volume's path is missing, but the node has other files of the volume, says how to use them.
+    pub(crate) fn stranded_files(&self, root: &VolumeRoot) -> Option<String> {
+        let is_missing = self.kind == Provisioning::CreatedOnUse && !self.path.exists();
+        let other = is_missing.then(|| root.other_directory(&self.name)).flatten()?;
+        Some(format!(
+            "path {} does not exist, but {} has files of the volume, as after restoring the control plane from before a \
+             restore of the volume. To use them, rename that directory to the path",
+            self.path.display(),
+            other.display()
+        ))
+    }
+
     /// Checks the storage, creates it at its first use, and returns the record that the API must have before any write.
     ///
     /// # Errors
@@ -148,6 +160,7 @@ impl Backing {
     pub(crate) fn open(&self, root: &VolumeRoot) -> Result<UseRecord, VolumeError> {
         match self.examine(root)? {
             (found, None) => self.put_to_use(found, root),
+            _ if let Some(advice) = self.stranded_files(root) => Err(VolumeError::refused(&self.name, advice)),
             (_, Some(loss)) => Err(VolumeError::Lost {
                 volume: self.name.clone(),
                 path: self.path.clone(),
@@ -300,6 +313,19 @@ mod tests {
 
         std::os::unix::fs::symlink(&new.0, &old.0).unwrap();
         assert_eq!(used.open(&new).unwrap(), record);
+    }
+
+    #[test]
+    fn files_that_a_forgotten_restore_has_left_are_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = VolumeRoot(dir.path().join("volumes"));
+        let lost = Backing { name: "a".to_owned(), ..provisioned(&root.0.join("a"), "dir-1-1") };
+        let add = |name: &str| fs::create_dir_all(root.0.join(name).join("orders")).unwrap();
+
+        ["a_1f.replaced", "a_2f.staged", "ab_3f"].into_iter().for_each(add);
+        assert!(matches!(lost.open(&root), Err(VolumeError::Lost { .. })));
+        add("a_4f");
+        assert!(lost.open(&root).unwrap_err().to_string().contains("a_4f has files of the volume"));
     }
 
     #[test]

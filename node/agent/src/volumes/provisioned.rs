@@ -64,6 +64,17 @@ impl VolumeRoot {
         Ok(Storage::at(&copy)?.is_some_and(|found| found.has_data).then_some(copy))
     }
 
+    /// Returns another directory with data that a restore or a move has given to the volume with this name.
+    pub(crate) fn other_directory(&self, volume: &str) -> Option<PathBuf> {
+        let is_of_volume = |entry: &fs::DirEntry| {
+            let name = entry.file_name();
+            let id = name.to_str().and_then(|name| name.strip_prefix(volume)?.strip_prefix('_'));
+            id.is_some_and(|id| id.bytes().all(|byte| byte.is_ascii_hexdigit()))
+        };
+        let mut paths = fs::read_dir(&self.0).ok()?.flatten().filter(is_of_volume).map(|entry| entry.path());
+        paths.find(|path| Storage::at(path).is_ok_and(|found| found.is_some_and(|found| found.has_data)))
+    }
+
     /// Records the directory's identity if it holds volumes, or is a disk that is seen for the first time.
     pub(crate) fn remember(&self) -> io::Result<()> {
         match Storage::at(&self.0)? {

@@ -107,14 +107,32 @@ pub(super) fn workloads(
         selection::align(backups, &mut |backup| catalog.inventory(backup), &mut group)?;
     }
 
+    if options.backup.is_none() {
+        warn_about_other_backups(&items, catalog, backups);
+    }
+    Ok(group_by_users(items.into_iter().zip(workloads)))
+}
+
+/// Names the volumes for which the user may expect other data than that of the chosen backup.
+fn warn_about_other_backups(items: &[Item], catalog: &Catalog, backups: &[Backup]) {
+    let Some(newest) = backups.first() else { return };
+    let older =
+        items.iter().filter(|item| item.saved.backup.id != newest.id).map(|item| item.saved.volume.name.as_str());
+    let older = older.collect::<Vec<_>>().join(", ");
+    if !older.is_empty() {
+        warn(&format!(
+            "the newest backup, {}, lacks these volumes or others of their pods, so they are older: {older}",
+            newest.id
+        ));
+    }
+
     let mut predecessors = BTreeMap::new();
-    for Selected { volume, backup, .. } in items.iter().map(|item| &item.saved).filter(|_| options.backup.is_none()) {
+    for Selected { volume, backup, .. } in items.iter().map(|item| &item.saved) {
         let of_backup = predecessors.entry(&backup.id).or_insert_with(|| catalog.repository.predecessors(backup));
         if let Some(earlier) = of_backup.get(&volume.name) {
             warn(&format!("{} has been deleted and created again: backup {earlier} has the earlier PVC", volume.name));
         }
     }
-    Ok(group_by_users(items.into_iter().zip(workloads)))
 }
 
 /// Returns the present users of each item, and a key for each of its groups in the backups of all items.

@@ -86,7 +86,7 @@ impl<'a> Restore<'a> {
         for Present { item, node, .. } in &present {
             output::line(&format!("{} is on node {}, {}: {}", item.name(), node.name, origin(item), size(item)))?;
         }
-        if present.iter().any(|it| it.has_data) { print_undo_hint(&id, keep) } else { Ok(()) }
+        if present.iter().any(|it| it.has_data && it.files.is_some()) { print_undo_hint(&id, keep) } else { Ok(()) }
     }
 
     /// Deletes the PVCs that a failed rehearsal has created. They would count as lost, and fail every backup.
@@ -116,6 +116,10 @@ impl<'a> Restore<'a> {
                     .try_for_each(|it| transaction::resolve(it, Intent::Finish).map(drop))?;
                 let object = claim.as_ref().map(ClaimVolume::read).transpose()?;
                 let state = claim.as_ref().map(ClaimVolume::state).transpose()?.unwrap_or_default();
+
+                if let Some(loss) = state.loss.as_ref().filter(|_| state.has_data && !self.options.overwrite) {
+                    anyhow::bail!("{loss}; or pass --overwrite");
+                }
 
                 let current = object.as_ref().map(|object| object.node());
                 let node = self.placement.choose(&saved.node, current, nodes, false)?.clone();
