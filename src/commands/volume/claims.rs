@@ -15,7 +15,9 @@ use crate::roles::backup::cluster::{Cluster, StorageNode};
 /// The record of use of a volume whose files have not arrived. It makes the volume count as lost rather than as new.
 const AWAITING_FILES: &str = "awaiting-restore";
 
-/// Returns the volume of a saved PVC, whose namespace must exist. A new one is on `node`, and no pod can start with it before it is restored.
+/// Returns the volume of a saved PVC, whose namespace must exist.
+///
+/// A new one is on `node`, and no pod can start with it before it is restored.
 pub(super) fn ensure<'a>(
     cluster: &'a Cluster,
     saved_claim: &Value,

@@ -6,7 +6,7 @@ use anyhow::Context;
 use api::json::{items, text};
 use api::meta::Timestamp;
 use api::storage::{
-    Claim, DIRECTORY_PROVISIONER, NODE_LABEL, PROVISIONER_ANNOTATIONS, UseRecord, Volume, claims_of_pod,
+    Claim, DIRECTORY_PROVISIONER, NODE_LABEL, PROVISIONER_ANNOTATIONS, TransferKind, UseRecord, Volume,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
