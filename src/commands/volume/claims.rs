@@ -1,5 +1,8 @@
 //! Creates the PVC and the PersistentVolume of a restored volume, where the cluster lacks them.
 
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
 use api::json::text;
 use api::storage::{
     BIND_COMPLETED, BOUND_BY_CONTROLLER, Claim, DIRECTORY_FINALIZER, DIRECTORY_PROVISIONER, NODE_LABEL, PROVISIONED_BY,
@@ -11,9 +14,13 @@ use serde_json::{Value, json};
 
 use super::transfer::{ClaimVolume, VOLUMES_PATH, VolumeObject, claims_path, volume_path};
 use crate::roles::backup::cluster::{Cluster, StorageNode};
+use crate::roles::backup::inventory::{ORIGINAL_UID, original_uid};
 
 /// The record of use of a volume whose files have not arrived. It makes the volume count as lost rather than as new.
 const AWAITING_FILES: &str = "awaiting-restore";
+/// Maximum time for the control plane to bind a PVC to its volume, and the interval of the checks.
+const BIND_TIMEOUT: Duration = Duration::from_mins(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the volume of a saved PVC, whose namespace must exist.
 ///
@@ -41,7 +48,12 @@ pub(super) fn ensure<'a>(
     check_admission(cluster, saved_claim)?;
 
     if cluster.find(&volume_path(&volume))?.is_none() {
-        let object = new_volume(&volume, saved_volume, claim.as_ref().unwrap_or(saved_claim), node);
+        let mut object = new_volume(&volume, saved_volume, claim.as_ref().unwrap_or(saved_claim), node);
+        object["metadata"]["annotations"][ORIGINAL_UID] = json!(original_uid(saved_claim, saved_volume));
+        // A PVC that has lost its volume accepts only one that is bound to it already.
+        if let Some(claim) = claim.as_ref().filter(|_| named.is_some()) {
+            object["spec"]["claimRef"]["uid"] = json!(Claim::of(claim).uid);
+        }
         cluster.send(Method::POST, VOLUMES_PATH, &object)?;
     }
 
@@ -52,7 +64,21 @@ pub(super) fn ensure<'a>(
     } else if named.is_none() {
         cluster.send(Method::PATCH, &path, &json!({"spec": {"volumeName": volume}}))?;
     }
+    wait_until_bound(cluster, &path)?;
     ClaimVolume::find(cluster, namespace, name)
+}
+
+/// No pod could use the restored files of a PVC that is not bound.
+fn wait_until_bound(cluster: &Cluster, path: &str) -> anyhow::Result<()> {
+    let started = Instant::now();
+    loop {
+        let Claim { phase, name, .. } = Claim::of(&cluster.find(path)?.context("the PVC has been deleted")?);
+        if phase == "Bound" {
+            return Ok(());
+        }
+        anyhow::ensure!(started.elapsed() < BIND_TIMEOUT, "the PVC stays {phase}: see `kubectl describe pvc {name}`");
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }
 
 /// Fails if a missing PVC could not be created, for example because of a quota. Its namespace may be missing too.

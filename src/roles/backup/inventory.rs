@@ -24,6 +24,8 @@ pub(crate) const CLUSTER_KEY_FILE: &str = "cluster.key";
 const VERSION: u32 = 1;
 /// Annotation of a PVC, or label of a Docker volume, that leaves it out if it is `true`.
 const EXCLUDE: &str = "backup.bireme.dev/exclude";
+/// Annotation of a PersistentVolume that a restore has created, with the UID of the saved PVC.
+pub(crate) const ORIGINAL_UID: &str = "backup.bireme.dev/original-uid";
 
 /// The result for one volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,8 +91,8 @@ impl SavedVolume {
 
     /// Returns the UID of its PVC, which tells it from an earlier one of the same name.
     pub(super) fn uid(&self) -> Option<String> {
-        let Definition::Claim { claim, .. } = &self.definition else { return None };
-        Some(Claim::of(claim).uid)
+        let Definition::Claim { claim, volume } = &self.definition else { return None };
+        Some(original_uid(claim, volume))
     }
 
     /// Returns its name on its node.
@@ -100,6 +102,11 @@ impl SavedVolume {
             Definition::Docker { name, .. } => VolumeId::Docker(name.clone()),
         }
     }
+}
+
+/// Returns the UID of a PVC, or of the one from which it was restored, because it continues that one.
+pub(crate) fn original_uid(claim: &Value, volume: &Value) -> String {
+    volume["metadata"]["annotations"][ORIGINAL_UID].as_str().map_or_else(|| Claim::of(claim).uid, str::to_owned)
 }
 
 /// Returns the name of a PVC in backups.

@@ -341,9 +341,23 @@ fn run(seed: u64, first: &[(usize, Step)], random_steps: u64) {
 
 #[test]
 fn volumes_have_the_data_of_the_backup_after_a_success_and_their_own_after_a_failure() {
-    use Step::{Backup, KillMove, KillRestore, Restore, Undo, Write};
+    use Step::{Backup, DeleteVolume, KillMove, KillRestore, Restore, Undo, Write};
     // A short run cannot leave it to chance that the clusters get in each other's way.
-    run(1, &[(0, Backup), (1, Backup), (0, Write), (0, Restore), (0, Undo), (0, KillRestore), (0, KillMove)], 8);
+    run(
+        1,
+        &[
+            (0, Backup),
+            (1, Backup),
+            (0, Write),
+            (0, Restore),
+            (0, Undo),
+            (0, KillRestore),
+            (0, KillMove),
+            (1, DeleteVolume),
+            (1, Restore),
+        ],
+        6,
+    );
 }
 
 mod extended {
