@@ -119,5 +119,9 @@ pub(crate) async fn recover(context: &Arc<Context>) -> Option<Task> {
         tracing::warn!(%error, "cannot remove the mounts of interrupted volume transfers");
     }
 
+    if let Err(error) = docker_copies::exchange_before_start(context).await {
+        tracing::warn!(error = error.describe(), "cannot finish the interrupted restore of Docker volumes; retrying");
+    }
+
     freeze::recover(context).await
 }

@@ -178,10 +178,10 @@ impl<'a> CopyRecords<'a> {
         let _lock = lock_volumes(self.0, std::slice::from_ref(volume)).await?;
         for record in self.list().await? {
             let is_staged = record.copy.volume == *volume && record.copy.expiry().is_none();
-            if is_staged
-                && !self.is_needed(&record).await?
-                && self.0.seam.timeout(HOLD_TIMEOUT, hold(self.0, &record.copy.id)).await.is_ok()
-            {
+            // A command announces its transfer before it ends its session, so the session is checked first.
+            let is_released =
+                is_staged && self.0.seam.timeout(HOLD_TIMEOUT, hold(self.0, &record.copy.id)).await.is_ok();
+            if is_released && !self.is_needed(&record).await? {
                 self.delete(&record).await?;
             }
         }

@@ -4,7 +4,9 @@
 //! and the others are made too.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
+use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use serde::{Deserialize, Serialize};
 use volume_transfer::{CopyState, DockerVolume, Retention, VolumeId};
 
@@ -22,6 +24,8 @@ pub(super) struct PendingInstall {
     volume: DockerVolume,
     /// Identity of the copy's directory before the exchange.
     identity: String,
+    /// The volume's directory, if it existed before.
+    destination: Option<PathBuf>,
     retention: Option<Retention>,
 }
 
@@ -51,7 +55,8 @@ pub(super) async fn install(
         let volume = DockerVolume { labels: record.labels.clone(), ..volume.clone() };
         pairs.push((volume.clone(), record.path()));
         let (group, retention) = (group.clone(), retention.clone());
-        record.install = Some(PendingInstall { group, volume, identity, retention });
+        let destination = store.directory(&volume.name).await.ok().flatten();
+        record.install = Some(PendingInstall { group, volume, identity, destination, retention });
         pending.push(record);
     }
     for record in &pending {
@@ -61,6 +66,28 @@ pub(super) async fn install(
     let installed = store.install(&pairs, retention.is_some()).await;
     let finished = finish(context, pending).await;
     installed.map_err(SessionError::from).and(finished)
+}
+
+/// Makes the remaining exchanges of existing volumes before the engine starts, and with it their containers.
+pub(super) async fn exchange_before_start(context: &Context) -> Result<()> {
+    let (mut begun, mut remaining) = (Vec::new(), Vec::new());
+    for record in CopyRecords::of(context).list().await? {
+        let (found, path) = (identity(&record).await?, record.path());
+        match record.install {
+            Some(install) if found.as_ref() == Some(&install.identity) => remaining.push((path, install)),
+            install => begun.extend(install.map(|install| install.group)),
+        }
+    }
+
+    blocking(move || {
+        for (copy, install) in remaining.into_iter().filter(|(_, install)| begun.contains(&install.group)) {
+            let Some(data) = install.destination else { continue };
+            renameat2(AT_FDCWD, &copy, AT_FDCWD, &data, RenameFlags::RENAME_EXCHANGE).map_err(std::io::Error::from)?;
+            file_io::sync_parent(&data).and_then(|()| file_io::sync_parent(&copy))?;
+        }
+        Ok(())
+    })
+    .await
 }
 
 /// Completes the exchanges that a crash has interrupted.

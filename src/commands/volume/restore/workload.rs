@@ -7,7 +7,7 @@ use api::storage::TransferKind;
 use cli::arguments::RestoreVolumes;
 use cli::output;
 use cli::progress::{Progress, Step, format_bytes};
-use volume_transfer::{CopyRequest, Destination, Entry, Session, Staging, VolumeId, VolumeState};
+use volume_transfer::{CopyRequest, Destination, Entry, Session, Staging, TransferError, VolumeId, VolumeState};
 
 use super::plan::{Item, Target};
 use crate::commands::volume::catalog::{self, Catalog};
@@ -302,7 +302,11 @@ impl<'a> Restore<'a> {
                 session.finish_upload()?;
             }
             let retention = self.options.overwrite.then(|| transaction::retention(id, volumes.len(), keep));
-            anyhow::Ok(session.change_copies(CopyRequest::Install { volumes: volumes.clone(), retention })?)
+            match session.change_copies(CopyRequest::Install { volumes: volumes.clone(), retention }) {
+                Err(error @ TransferError::Connection(_)) => Err(error)
+                    .context("the volumes have all their former data or, if the switch had begun, all their new data"),
+                installed => Ok(installed?),
+            }
         };
         // A node that does not answer deletes the staged copies later.
         attempt().inspect_err(|_| drop(delete_staged()))
