@@ -49,7 +49,7 @@ runs:
   - name: Install Bireme
     if: inputs.cluster != 'stop'
     shell: bash
-    run: '"$GITHUB_ACTION_PATH/packaging/action/install.sh"'
+    run: '"$GITHUB_ACTION_PATH/xtask/packaging/action/install.sh"'
     env:
       ACTION_REPOSITORY: ${{ github.action_repository }}
       ACTION_REF: ${{ github.action_ref }}
@@ -58,7 +58,7 @@ runs:
   - name: Run bireme ci
     if: inputs.run != '' || inputs.cluster != '' || inputs.save != ''
     shell: bash
-    run: '"$GITHUB_ACTION_PATH/packaging/action/run.sh"'
+    run: '"$GITHUB_ACTION_PATH/xtask/packaging/action/run.sh"'
     env:
       INPUT_RUN: ${{ inputs.run }}
       INPUT_CLUSTER: ${{ inputs.cluster }}

@@ -58,8 +58,13 @@ fn the_javascript_of_the_dashboard_passes_the_type_checker() {
 
 #[test]
 fn the_scripts_of_releases_pass_the_linter() {
-    let debian = ["preinst", "postinst", "postrm", "prerm"].map(|name| format!("packaging/debian/{name}"));
-    let others = ["install.sh", "packaging/action/install.sh", "packaging/action/run.sh", "packaging/end-pods"];
+    let debian = ["preinst", "postinst", "postrm", "prerm"].map(|name| format!("xtask/packaging/debian/{name}"));
+    let others = [
+        "install.sh",
+        "xtask/packaging/action/install.sh",
+        "xtask/packaging/action/run.sh",
+        "xtask/packaging/end-pods",
+    ];
     check(
         Command::new(tool("linters/bin/shellcheck"))
             .args(debian)

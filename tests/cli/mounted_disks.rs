@@ -12,7 +12,8 @@ fn run(script: &str) {
     let folder = tempfile::tempdir().unwrap();
     let mut shell = Command::new("unshare");
     shell.args(["--mount", "sh", "-exc", &format!("{PRELUDE}\n{script}")]).current_dir(folder.path());
-    let output = shell.env("BIREME", BIREME).env("POSTRM", repository("packaging/debian/postrm")).output().unwrap();
+    let output =
+        shell.env("BIREME", BIREME).env("POSTRM", repository("xtask/packaging/debian/postrm")).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 

@@ -14,9 +14,11 @@ inside() { guest run "cd /opt/test && bash -c '. docker/prelude.sh; . host/prelu
 
 # The package of the previous release: its binary, with its own units and scripts.
 old_package() {
-    local root=$work/old file
+    local root=$work/old file packaging=$OLD_COMMIT:xtask/packaging
+    # Release 0.2.0 has these files at the top of the repository.
+    git cat-file -e "$packaging" 2>/dev/null || packaging=$OLD_COMMIT:packaging
     while read -r file target; do
-        git show "$OLD_COMMIT:packaging/$file" | install -D -m 755 /dev/stdin "$root/$target" || return
+        git show "$packaging/$file" | install -D -m 755 /dev/stdin "$root/$target" || return
     done <<END
 debian/postinst DEBIAN/postinst
 debian/prerm DEBIAN/prerm
@@ -27,7 +29,7 @@ bireme-pods.service usr/lib/systemd/system/bireme-pods.service
 up.yaml etc/bireme/up.yaml
 END
     chmod 644 "$root"/usr/lib/systemd/system/* "$root/etc/bireme/up.yaml"
-    git show "$OLD_COMMIT:packaging/debian/conffiles" >"$root/DEBIAN/conffiles"
+    git show "$packaging/debian/conffiles" >"$root/DEBIAN/conffiles"
     { echo 'Version: 0.1.0'; dpkg-deb --field "$PACKAGE" Package Architecture Maintainer Depends Description; } >"$root/DEBIAN/control"
     install -D -s "$OLD_BINARY" "$root/usr/bin/bireme" && dpkg-deb --root-owner-group -Znone --build "$root" "$work/old.deb" >/dev/null
 }

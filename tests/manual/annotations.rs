@@ -10,7 +10,7 @@ use crate::support::repository;
 const PAGE: &str = "docs/reference/annotations.md";
 const DOMAIN: &str = "bireme.dev/";
 /// Directories with the source of the product.
-const SOURCES: [&str; 4] = ["src", "control", "node", "registry-client"];
+const SOURCES: [&str; 5] = ["src", "node", "control", "registry-client", "common"];
 /// Words that stand for the variable end of a key on the page.
 const PLACEHOLDERS: [&str; 4] = ["CONTAINER", "NETWORK", "NODE", "PLUGIN"];
 

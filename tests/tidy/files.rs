@@ -76,7 +76,7 @@ fn walk(folder: &Path, paths: &mut Vec<PathBuf>) {
 
 /// Returns the path and the code of each source file of the binary, without tests.
 pub(crate) fn product_code() -> Vec<(String, String)> {
-    const DIRECTORIES: [&str; 5] = ["src/", "control/", "file-io/", "node/", "registry-client/"];
+    const DIRECTORIES: [&str; 5] = ["src/", "control/", "common/", "node/", "registry-client/"];
     let is_test = |path: &str| path.contains("/tests/") || path.ends_with("tests.rs");
 
     sources()

@@ -27,7 +27,7 @@ const EXPECTED: [&str; 9] = [
     "rust-toolchain.toml",
 ];
 /// Test data for file patterns, whose paths name no pages of the manual.
-const PATTERN_EXAMPLES: [&str; 2] = ["fuzz/seeds/", "node/dockerfile/tests/"];
+const PATTERN_EXAMPLES: [&str; 2] = ["tests/fuzz/seeds/", "node/dockerfile/tests/"];
 
 #[test]
 fn files_contain_no_registry_host_or_local_path() {

@@ -5,7 +5,7 @@ use super::code::lines_with;
 use super::files::product_code;
 
 /// The shared verifier, and a node's client of the API, whose peers get their certificates from the cluster's own CA.
-const EXEMPT: [&str; 2] = ["control/crypto/src/tls.rs", "node/agent/src/api_failover.rs"];
+const EXEMPT: [&str; 2] = ["common/crypto/src/tls.rs", "node/agent/src/api_failover.rs"];
 
 /// Functions of rustls, hyper-rustls, reqwest and kube that select another verifier.
 const OTHER_VERIFIERS: [&str; 14] = [

@@ -33,14 +33,14 @@ const NODE_TARGETS: [&str; 8] = [
 /// Runs one target, or all one after another, up to the first input that fails.
 pub(crate) fn run(workspace: &Workspace, target: Option<&str>, seconds: Option<&str>) -> anyhow::Result<()> {
     let seconds: u32 = seconds.unwrap_or(SECONDS).parse().context("the time must be a number of seconds")?;
-    let seeds = workspace.root.join("fuzz/seeds");
+    let seeds = workspace.root.join("tests/fuzz/seeds");
     let mut names = Vec::new();
     for entry in std::fs::read_dir(&seeds).with_context(|| format!("cannot list {}", seeds.display()))? {
         names.push(entry.context("cannot list the targets")?.file_name().to_string_lossy().into_owned());
     }
     names.sort();
     names.retain(|name| target.is_none_or(|target| target == name));
-    anyhow::ensure!(!names.is_empty(), "no such target: fuzz/seeds has a folder for each");
+    anyhow::ensure!(!names.is_empty(), "no such target: tests/fuzz/seeds has a folder for each");
     let binary = build(workspace, names.iter().any(|name| NODE_TARGETS.contains(&name.as_str())))?;
     for name in &names {
         let corpus = workspace.target.join("fuzz/corpus").join(name);
@@ -50,8 +50,9 @@ pub(crate) fn run(workspace: &Workspace, target: Option<&str>, seconds: Option<&
         let mut engine = process::command(&binary.to_string_lossy(), &workspace.root);
         engine.env("BIREME_FUZZ_TARGET", name).arg(&corpus).arg(seeds.join(name)).args(LIMITS);
         engine.arg(format!("-max_total_time={seconds}")).arg(format!("-artifact_prefix={}", failures.display()));
-        process::run(engine.arg("-print_final_stats=1"))
-            .with_context(|| format!("target {name} failed: see above, and add the input to fuzz/seeds/{name}"))?;
+        process::run(engine.arg("-print_final_stats=1")).with_context(|| {
+            format!("target {name} failed: see above, and add the input to tests/fuzz/seeds/{name}")
+        })?;
     }
     Ok(())
 }
@@ -77,7 +78,7 @@ mod tests {
 
     #[test]
     fn the_node_targets_are_those_behind_the_feature() {
-        let source = std::fs::read_to_string(Workspace::find().unwrap().root.join("fuzz/src/lib.rs")).unwrap();
+        let source = std::fs::read_to_string(Workspace::find().unwrap().root.join("tests/fuzz/src/lib.rs")).unwrap();
         let gated = source.split(r#"#[cfg(feature = "node")]"#);
         let names = gated.filter_map(|item| item.trim_start().strip_prefix("Target {")?.split('"').nth(1));
         assert_eq!(names.collect::<Vec<_>>(), NODE_TARGETS);

@@ -67,7 +67,7 @@ usage: cargo xtask <command>
   package [--target target] [binary]
                    make a tarball, a Debian package and a container image in target/package, of a dist build or of that binary
   bench [name] [--dist] [options]
-                   run a benchmark of benches/README.md on the release or the dist build; by default the headline
+                   run a benchmark of tests/benches/README.md on the release or the dist build; by default the headline
                    figures, where --against binary marks those that are over 10 % worse than the other binary's
   pgo              build target/pgo/bireme with profile-guided optimization, for `release`
   release [--target target] [binary]

@@ -21,7 +21,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "usr/share/fish/vendor_completions.d/bireme.fish"),
     ("zsh", "usr/share/zsh/vendor-completions/_bireme"),
 ];
-/// Files of `packaging/`, where they are installed, and whether they are programs.
+/// Files of `xtask/packaging/`, where they are installed, and whether they are programs.
 const FILES: [(&str, &str, bool); 9] = [
     ("bireme.service", "usr/lib/systemd/system/bireme.service", false),
     ("bireme-pods.service", "usr/lib/systemd/system/bireme-pods.service", false),
@@ -139,7 +139,7 @@ impl Contents {
     pub(crate) fn write_debian_package(&self, workspace: &Workspace, origin: &Origin) -> anyhow::Result<PathBuf> {
         for (name, is_program) in CONTROL {
             copy(
-                &workspace.root.join("packaging/debian").join(name),
+                &workspace.root.join("xtask/packaging/debian").join(name),
                 &self.root.join("DEBIAN").join(name),
                 is_program,
             )?;
@@ -176,7 +176,7 @@ fn install(workspace: &Workspace, binary: &Path, root: &Path) -> anyhow::Result<
     copy(binary, &program, true)?;
     process::run(process::command(&cross::binutil(workspace, "strip"), root).arg(&program))?;
     for (name, path, is_program) in FILES {
-        copy(&workspace.root.join("packaging").join(name), &root.join(path), is_program)?;
+        copy(&workspace.root.join("xtask/packaging").join(name), &root.join(path), is_program)?;
     }
 
     for (shell, path) in COMPLETIONS {

@@ -21,7 +21,7 @@ pub(super) fn write(workspace: &Workspace, contents: &Contents, origin: &Origin)
         ("bireme_glibc", contents.glibc.to_string()),
         ("bireme_maintainer", origin.maintainer.clone()),
         ("bireme_files", contents.root.display().to_string()),
-        ("bireme_scripts", workspace.root.join("packaging/debian").display().to_string()),
+        ("bireme_scripts", workspace.root.join("xtask/packaging/debian").display().to_string()),
     ];
     let homepage = origin.homepage.clone().map(|url| ("bireme_homepage", url));
 
@@ -32,5 +32,5 @@ pub(super) fn write(workspace: &Workspace, contents: &Contents, origin: &Origin)
     build.arg(format!("--target={}-linux", contents.architecture.machine));
     let database = scratch.0.join("database");
     fs::create_dir(&database).context("cannot create a database for rpmbuild")?;
-    process::run(build.arg("--dbpath").arg(database).args(["--quiet", "-bb", "packaging/rpm/bireme.spec"]))
+    process::run(build.arg("--dbpath").arg(database).args(["--quiet", "-bb", "xtask/packaging/rpm/bireme.spec"]))
 }

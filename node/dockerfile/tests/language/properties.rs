@@ -1,6 +1,6 @@
 //! Properties of generated inputs. The seed is fixed, so every run tests the same ones.
 
-#[path = "../../../../fuzz/src/dockerfiles.rs"]
+#[path = "../../../../tests/fuzz/src/dockerfiles.rs"]
 mod fuzz_targets;
 
 use dockerfile::pattern::Patterns;
@@ -12,9 +12,9 @@ use proptest::test_runner::RngSeed;
 use super::*;
 
 const SEEDS: [&str; 3] = [
-    include_str!("../../../../fuzz/seeds/dockerfile/0"),
-    include_str!("../../../../fuzz/seeds/dockerfile/1"),
-    include_str!("../../../../fuzz/seeds/dockerfile/2"),
+    include_str!("../../../../tests/fuzz/seeds/dockerfile/0"),
+    include_str!("../../../../tests/fuzz/seeds/dockerfile/1"),
+    include_str!("../../../../tests/fuzz/seeds/dockerfile/2"),
 ];
 const FRAGMENTS: &[&str] = &[
     "$", "${", "}", ":-", "#", "%", "/", "..", "*", "\\", "\"", "'", "<<", "-", "=", ",", " ", "\n", "\r", "é", "0",

@@ -5,18 +5,18 @@
 set -euo pipefail
 here=$(realpath "$(dirname "$0")")
 if [ "$(id -u)" = 0 ]; then
-    [ -n "${ROOTLESS_USER:-}" ] || exec bash "$here/../tests/support/rootless-machine.sh" bash "$0" "$@"
+    [ -n "${ROOTLESS_USER:-}" ] || exec bash "$here/../support/rootless-machine.sh" bash "$0" "$@"
     home=$(mktemp -d)
     trap 'rm -rf "$home"' EXIT
     mkdir -p "$home"/{bin,run,tmp}
     cp "$1" "$home/bin/bireme" && cp "$2" "$home/bin/docker"
-    tar -C "$here/.." -c benches/{rootless,docker-prelude}.sh tests/docker/prelude.sh | tar -C "$home" -x
+    tar -C "$here/../.." -c tests/benches/{rootless,docker-prelude}.sh tests/docker/prelude.sh | tar -C "$home" -x
     chown -R tester: "$home"
     # crun refuses a mix of cgroup v1 and v2.
     [ -e /sys/fs/cgroup/cgroup.controllers ] || mount -t cgroup2 cgroup2 /sys/fs/cgroup
     mount --make-rshared /
     setpriv --reuid tester --regid tester --clear-groups env -i -C "$home" HOME="$home" XDG_RUNTIME_DIR="$home/run" \
-        TMPDIR="$home/tmp" PATH="$home/bin:/usr/bin:/bin" bash benches/rootless.sh bin/bireme
+        TMPDIR="$home/tmp" PATH="$home/bin:/usr/bin:/bin" bash tests/benches/rootless.sh bin/bireme
     exit
 fi
 

@@ -4,7 +4,7 @@
 # OPERATOR, a PostgreSQL with a million rows, and a Python component. It needs root and `cargo xtask setup`.
 set -euo pipefail
 [ -n "${IN_NAMESPACE:-}" ] || IN_NAMESPACE=1 exec unshare --net bash "$0" "$@"
-repository=$(realpath "$(dirname "$0")/..") operator=$(realpath "$2")
+repository=$(realpath "$(dirname "$0")/../..") operator=$(realpath "$2")
 tools=$repository/target/tools
 . "$(dirname "$0")/docker-prelude.sh"
 trap 'rm -rf "$PWD"' EXIT

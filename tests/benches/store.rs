@@ -62,7 +62,7 @@ impl Options {
                 "--seconds" => options.time = Duration::from_secs_f64(value.parse()?),
                 "--objects" => options.objects = Some(value.parse()?),
                 "--kills" => options.kills = value.parse()?,
-                other => anyhow::bail!("unknown argument {other}: see benches/README.md"),
+                other => anyhow::bail!("unknown argument {other}: see tests/benches/README.md"),
             }
         }
         Ok(options)

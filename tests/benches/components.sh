@@ -3,7 +3,7 @@
 # Compares `bireme wasm run` with bare wasmtime, which is the example FLOOR of the crate `wasm`, for the HTTP templates in
 # Python and JavaScript. Starts are measured once, and rates are medians. It needs root, wrk, npm and `cargo xtask setup`.
 set -euo pipefail
-floor=$(realpath "$2") tools=$(realpath "$(dirname "$0")/../target/tools")
+floor=$(realpath "$2") tools=$(realpath "$(dirname "$0")/../../target/tools")
 . "$(dirname "$0")/docker-prelude.sh"
 export PATH=$tools/componentize-py/bin:$PATH PYTHONPATH=$tools/componentize-py BIREME_WASM_DIR=$PWD/cache
 

@@ -3,9 +3,9 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "benchmarks print tables and their progress")]
 
 mod common;
-#[path = "../tests/support/mod.rs"]
+#[path = "../support/mod.rs"]
 mod support;
-#[path = "../node/network/tests/common/mod.rs"]
+#[path = "../../node/network/tests/common/mod.rs"]
 #[allow(dead_code, reason = "the tests of the network use the rest")]
 #[allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failure ends the benchmark")]
 mod test_hosts;

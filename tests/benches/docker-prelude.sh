@@ -1,6 +1,6 @@
 # Functions of the benchmarks that compare Bireme with dockerd. The first argument is the binary.
 bireme=$(realpath "$1")
-. "$(dirname "$0")/../tests/docker/prelude.sh"
+. "$(dirname "$0")/../docker/prelude.sh"
 cd "$(mktemp -d)"
 trap 'kill $(jobs -p); wait; rm -rf "$PWD"' EXIT
 
