@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
 /// One lock for each key that is in use.
@@ -27,7 +28,7 @@ impl<K: Eq + Hash + Clone> KeyedLocks<K> {
     /// Waits for the lock of a key. Check afterwards whether another task has done the work.
     pub async fn lock(&self, key: &K) -> KeyGuard {
         let lock = {
-            let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut locks = self.0.lock();
             locks.retain(|_, lock| lock.strong_count() > 0);
             let existing = locks.get(key).and_then(Weak::upgrade);
             existing.unwrap_or_else(|| {

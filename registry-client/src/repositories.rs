@@ -12,7 +12,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::{RwLock, RwLockReadGuard};
 
 use crate::blobs::BlobStore;
 use crate::digest::Digest;
@@ -158,7 +160,7 @@ impl RepositoryStore {
 
     fn lock_for_write(&self) -> RwLockReadGuard<'_, ()> {
         // The lock guards files, which a panic leaves intact.
-        self.garbage_lock.read().unwrap_or_else(PoisonError::into_inner)
+        self.garbage_lock.read()
     }
 
     fn tag_path(&self, repository: &Repository, tag: &Tag) -> PathBuf {

@@ -5,10 +5,11 @@
 //! token of its own if it asks for one.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use http::header::AUTHORIZATION;
 use http::{Method, StatusCode};
+use parking_lot::Mutex;
 use reqwest::{RequestBuilder, Response, Url};
 
 use crate::authenticator::Authenticator;
@@ -99,7 +100,7 @@ impl Session {
 
     fn other_peer(&self, url: &Url) -> Result<Arc<Peer>, RequestError> {
         let origin = url.origin().ascii_serialization();
-        let mut others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut others = self.others.lock();
         if let Some(peer) = others.get(&origin) {
             return Ok(Arc::clone(peer));
         }

@@ -8,11 +8,12 @@
 //! node checks each artifact and names the missing import.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::wasm_imports::{ImportInspector, MissingImports, PodImage};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use registry_client::docker_config::DockerConfig;
 use registry_client::image_builder::WasmConfig;
 use registry_client::manifest::{Descriptor, ImageConfig, Manifest, media};
@@ -113,7 +114,7 @@ impl RegistryImports {
         pull_secrets: Vec<Vec<u8>>,
     ) -> Option<watch::Receiver<LookupResult>> {
         let now = self.seam.moment();
-        let mut lookups = self.lookups.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lookups = self.lookups.lock();
         let cached = lookups.get(&key(image));
         if let Some(lookup) = cached.filter(|cached| cached.is_fresh(now)) {
             return Some(lookup.result.clone());
@@ -147,7 +148,7 @@ impl RegistryImports {
 #[async_trait]
 impl ImportInspector for RegistryImports {
     fn cached(&self, image: PodImage<'_>) -> Option<MissingImports> {
-        let lookups = self.lookups.lock().unwrap_or_else(PoisonError::into_inner);
+        let lookups = self.lookups.lock();
         let lookup = lookups.get(&key(image)).filter(|lookup| lookup.is_fresh(self.seam.moment()))?;
         lookup.result.borrow().as_ref().map(|(_, imports)| imports.missing())
     }

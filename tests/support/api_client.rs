@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use api_kinds::json_path::JsonPath;
@@ -12,6 +12,7 @@ use futures::{AsyncBufReadExt, StreamExt};
 use http::{Method, Request};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 use tokio::task::AbortHandle;
@@ -180,7 +181,7 @@ impl ApiClient {
 
     /// Finds a resource, which may have been defined a moment ago.
     fn resource<T>(&self, find: impl Fn(&Resource) -> Option<T>) -> Result<T, String> {
-        let known = Arc::clone(&self.resources.lock().unwrap_or_else(PoisonError::into_inner));
+        let known = Arc::clone(&self.resources.lock());
         if let Some(found) = known.iter().find_map(&find) {
             return Ok(found);
         }
@@ -191,7 +192,7 @@ impl ApiClient {
             resources.extend(groups["items"].as_array().unwrap().iter().flat_map(Resource::of_group));
         }
         let found = resources.iter().find_map(&find).ok_or("the server has no such kind of objects".to_owned());
-        *self.resources.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(resources);
+        *self.resources.lock() = Arc::new(resources);
         found
     }
 

@@ -1,6 +1,8 @@
 //! Fixtures that tests share while they run at the same time, such as a cluster.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use super::cluster::Cluster;
 use super::images::Images;
@@ -17,7 +19,7 @@ impl<T> Shared<T> {
     /// Returns the value that other tests use, or makes a new one.
     pub(crate) fn get(&self, make: impl FnOnce() -> T) -> Arc<T> {
         // A test that panicked in `make` has poisoned the lock, but left nothing behind it.
-        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.lock();
         current.upgrade().unwrap_or_else(|| {
             let value = Arc::new(make());
             *current = Arc::downgrade(&value);

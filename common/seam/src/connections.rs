@@ -3,10 +3,11 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use futures::task::AtomicWaker;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Open connections, each with a description `P` of its peer.
@@ -23,7 +24,7 @@ impl<P> Connections<P> {
     /// Lists a connection until the returned stream is dropped.
     pub fn track<S>(&self, stream: S, peer: P) -> TrackedStream<S, P> {
         let handle = Arc::new(ConnectionHandle { peer, is_closed: AtomicBool::new(false), reader: AtomicWaker::new() });
-        let mut handles = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut handles = self.0.lock();
         if handles.len() == handles.capacity() {
             handles.retain(|handle| handle.strong_count() > 0);
             // Room for as many again, so that the cost of this scan is constant for each connection.
@@ -36,7 +37,7 @@ impl<P> Connections<P> {
 
     /// The connections that are open now.
     pub fn list(&self) -> Vec<Arc<ConnectionHandle<P>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect()
+        self.0.lock().iter().filter_map(Weak::upgrade).collect()
     }
 }
 

@@ -5,8 +5,9 @@
 
 mod process;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text;
 use prometheus_client::registry::{Metric, Registry};
@@ -43,12 +44,12 @@ impl Metrics {
     /// Registers a metric. The name has no suffix `_total`, which counters get automatically. The caller keeps a clone
     /// to update.
     pub fn register(&self, name: &str, help: &str, metric: impl Metric) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).register(name, help, metric);
+        self.0.lock().register(name, help, metric);
     }
 
     /// Registers metrics that are computed when they are read.
     pub fn register_collector(&self, collector: impl Collector) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).register_collector(Box::new(collector));
+        self.0.lock().register_collector(Box::new(collector));
     }
 
     /// All metrics in Prometheus' text format, version 0.0.4.
@@ -57,7 +58,7 @@ impl Metrics {
     /// When a collector fails.
     pub fn text(&self) -> Result<String, std::fmt::Error> {
         let mut open_metrics = String::new();
-        text::encode_registry(&mut open_metrics, &self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        text::encode_registry(&mut open_metrics, &self.0.lock())?;
         Ok(to_prometheus_text(&open_metrics))
     }
 }

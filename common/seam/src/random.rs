@@ -1,9 +1,10 @@
 //! Randomness.
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng, TryRng};
 
@@ -36,7 +37,7 @@ impl Random {
     pub fn fill(&self, bytes: &mut [u8]) {
         match &self.0 {
             Source::Real => rand::rng().fill_bytes(bytes),
-            Source::Seeded(generator) => generator.lock().unwrap_or_else(PoisonError::into_inner).fill_bytes(bytes),
+            Source::Seeded(generator) => generator.lock().fill_bytes(bytes),
         }
     }
 

@@ -11,7 +11,9 @@ pub use executor::{Deadlock, Executor};
 pub use host::Host;
 pub use net::SimNet;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::Seam;
 use crate::random::Random;
@@ -47,7 +49,7 @@ impl Simulation {
     #[must_use]
     pub fn host(&self) -> Host {
         let id = {
-            let mut hosts = self.hosts.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let mut hosts = self.hosts.lock();
             *hosts += 1;
             *hosts
         };
@@ -91,9 +93,10 @@ impl Simulation {
 #[cfg(test)]
 mod tests {
     use std::path::Path;
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
     use std::time::Duration;
 
+    use parking_lot::Mutex;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
@@ -119,13 +122,13 @@ mod tests {
             let task_seam = seam.clone();
             seam.spawn("turn", async move {
                 for _ in 0..4 {
-                    order.lock().unwrap().push(task);
+                    order.lock().push(task);
                     task_seam.sleep(Duration::ZERO).await;
                 }
             });
         }
         world.run(seam.sleep(Duration::from_secs(1))).unwrap();
-        order.lock().unwrap().clone()
+        order.lock().clone()
     }
 
     #[test]
@@ -146,8 +149,7 @@ mod tests {
         let world = Simulation::new(3);
         let sizes = Arc::new(Mutex::new(Vec::new()));
         let recorded = Arc::clone(&sizes);
-        let worker =
-            world.seam().worker("sizes", 8, move |batch: Vec<u8>| recorded.lock().unwrap().push(batch.len())).unwrap();
+        let worker = world.seam().worker("sizes", 8, move |batch: Vec<u8>| recorded.lock().push(batch.len())).unwrap();
         world
             .run(async {
                 for work in 0..20 {
@@ -156,7 +158,7 @@ mod tests {
                 worker.finish().await;
             })
             .unwrap();
-        let sizes = sizes.lock().unwrap();
+        let sizes = sizes.lock();
         assert_eq!(sizes.iter().sum::<usize>(), 20);
         assert!(sizes.iter().any(|size| *size > 1), "{sizes:?}");
     }
@@ -252,14 +254,14 @@ mod tests {
             host.seam().spawn("count", async move {
                 loop {
                     seam.sleep(Duration::from_secs(1)).await;
-                    *counted.lock().unwrap() += 1;
+                    *counted.lock() += 1;
                 }
             });
             count
         });
         let progressed = || {
             world.run(world.seam().sleep(Duration::from_secs(10))).unwrap();
-            counts.each_ref().map(|count| std::mem::take(&mut *count.lock().unwrap()) > 0)
+            counts.each_ref().map(|count| std::mem::take(&mut *count.lock()) > 0)
         };
         assert_eq!(progressed(), [true, true]);
         first.pause();

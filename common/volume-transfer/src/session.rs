@@ -1,7 +1,9 @@
 //! The client's side of the protocol.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::walk::ENTRIES_MAX;
 use crate::{
@@ -37,7 +39,7 @@ impl Session {
     }
 
     fn connection(&self) -> MutexGuard<'_, Connection> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn reply(&self) -> Result<Reply> {

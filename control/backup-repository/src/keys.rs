@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rustic_core::repofile::{Chunker, KeyFile, MasterKey};
 use rustic_core::{ConfigOptions, Credentials, FileType, Id, KeyOptions};
 

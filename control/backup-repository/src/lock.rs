@@ -3,14 +3,15 @@
 use std::fmt;
 use std::fs;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use nix::errno::Errno;
 use nix::unistd::{self, Pid, User};
+use parking_lot::Mutex;
 use rustic_core::Id;
 use serde::{Deserialize, Serialize};
 

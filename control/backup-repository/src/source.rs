@@ -5,10 +5,11 @@
 
 use std::io::{self, Read};
 use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustic_core::{ReadSource, ReadSourceEntry, RusticResult};
 use volume_transfer::{Chunk, Entry, Session, TransferError};
 
@@ -50,7 +51,7 @@ impl Stream {
     }
 
     fn state(&self) -> MutexGuard<'_, StreamState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns the holes that were shortened, or the error that broke the stream. The archiver itself only logs that, and
@@ -81,7 +82,8 @@ impl FileReader {
     fn fill(&mut self) -> io::Result<()> {
         let stream = &*self.stream;
         let waiting = |state: &mut StreamState| state.finished != self.turn && !state.is_broken;
-        let mut state = stream.advanced.wait_while(stream.state(), waiting).unwrap_or_else(PoisonError::into_inner);
+        let mut state = stream.state();
+        stream.advanced.wait_while(&mut state, waiting);
         if state.is_broken {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
@@ -184,7 +186,7 @@ impl<R: Read + Send + 'static> ReadSource for Entries<R> {
     }
 
     fn entries(&self) -> Self::Iter {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take().unwrap_or_else(|| Box::new(std::iter::empty()))
+        self.0.lock().take().unwrap_or_else(|| Box::new(std::iter::empty()))
     }
 }
 

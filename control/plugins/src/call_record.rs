@@ -1,8 +1,9 @@
 //! Counts of a plugin's calls, and the pause of one that fails again and again.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::error::{PluginError, shorten};
 
@@ -36,7 +37,7 @@ pub(crate) struct CallCounts {
 impl CallRecord {
     /// The reason why the plugin is not called at present, if it is paused.
     pub(crate) fn pause(&self) -> Option<PluginError> {
-        let mut paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paused = self.paused.lock();
         if (*paused)? > Instant::now() {
             return Some(PluginError::Paused { pause: PAUSE, failures: FAILURES_MAX, last_error: self.last_failure() });
         }
@@ -55,26 +56,26 @@ impl CallRecord {
         self.add_error(failure);
         if self.failures_in_a_row.fetch_add(1, Ordering::Relaxed) + 1 >= FAILURES_MAX {
             self.failures_in_a_row.store(0, Ordering::Relaxed);
-            let mut paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut paused = self.paused.lock();
             *paused = Some(Instant::now() + PAUSE);
         }
     }
 
     /// Counts an error that is no reason for a pause, such as a refused write.
     pub(crate) fn add_error(&self, error: &str) {
-        shorten(error).clone_into(&mut self.last_failure.lock().unwrap_or_else(PoisonError::into_inner));
+        shorten(error).clone_into(&mut self.last_failure.lock());
         self.errors.fetch_add(1, Ordering::Relaxed);
     }
 
     /// The message of the last error.
     pub(crate) fn last_failure(&self) -> String {
-        self.last_failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last_failure.lock().clone()
     }
 
     /// Ends a pause: the plugin was replaced.
     pub(crate) fn resume(&self) {
         self.failures_in_a_row.store(0, Ordering::Relaxed);
-        *self.paused.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.paused.lock() = None;
     }
 
     pub(crate) fn counts(&self) -> CallCounts {

@@ -3,10 +3,11 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::meta::Timestamp;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::net::TcpStream;
 use wasm::plugins::protocol::{FoundObjects, ObjectQuery};
 use wasm::plugins::{AllowedHosts, HostPatternError};
@@ -48,7 +49,7 @@ impl Guests {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<u64, Guest>> {
-        self.by_number.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_number.lock()
     }
 
     pub(crate) fn insert(&self, number: u64, object: &PluginObject) -> Result<(), HostPatternError> {

@@ -1,9 +1,9 @@
 //! The last lines that plugins have printed.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use api::meta::Timestamp;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Lines that are kept of each plugin.
 const LINES_MAX: usize = 1000;
@@ -16,7 +16,7 @@ pub(crate) struct OutputLog(Mutex<HashMap<String, VecDeque<String>>>);
 
 impl OutputLog {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, VecDeque<String>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a line, and forgets the oldest one if there are too many.

@@ -6,10 +6,11 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -49,18 +50,18 @@ impl<T> Default for Waiting<T> {
 impl<T> Waiting<T> {
     fn expect(&self, number: u64) -> oneshot::Receiver<T> {
         let (sender, receiver) = oneshot::channel();
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(number, sender);
+        self.0.lock().insert(number, sender);
         receiver
     }
 
     fn answer(&self, number: u64, message: T) {
-        let sender = self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&number);
+        let sender = self.0.lock().remove(&number);
         // Whoever gave up waiting needs no answer.
         let _unsent = sender.map(|sender| sender.send(message));
     }
 
     fn clear(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.0.lock().clear();
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use api::json::integer;
 use api::plugins::{
     Column, FieldValue, NodeAnswer, NodeAnswers, NodeColumns, NodeField, PodField, SchedulingNeeds, SchedulingPlugin,
 };
+use parking_lot::Mutex;
 use serde_json::Value;
 use wasm::plugins::protocol::{Call, Reply};
 use wasm::plugins::{World, scheduler};
@@ -193,7 +194,7 @@ impl SchedulingPlugin for SchedulerComponent {
     }
 
     fn order(&self, pod: &[FieldValue]) -> i64 {
-        let mut ranks = self.ranks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ranks = self.ranks.lock();
         if let Some(rank) = ranks.get(pod) {
             return *rank;
         }

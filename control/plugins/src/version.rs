@@ -1,9 +1,10 @@
 //! One version of a plugin in the process of plugins.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tracing::{Instrument, Span};
 use wasm::Digest;
 use wasm::plugins::protocol::{Call, CallError, Details, Reply};
@@ -93,7 +94,7 @@ impl PluginVersion {
     pub(crate) fn call_blocking(&self, call: Call) -> Result<Reply, PluginError> {
         let _span = self.span().entered();
         let channel = self.channel.as_ref().ok_or(PluginError::NotScheduler(self.object.world))?;
-        let mut channel = channel.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channel = channel.lock();
         channel
             .call(self.code.number, self.object.timeout, call)
             .map_err(|error| log_failure(&self.code, &self.object, error))

@@ -1,10 +1,11 @@
 //! Documents about the served kinds, which are kept until the kinds change.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use api::kind::Kind;
 use api::status::Status;
+use parking_lot::Mutex;
 
 use crate::cached_document::CachedDocument;
 
@@ -29,7 +30,7 @@ impl DocumentCache {
         let is_current = |known: &[Arc<Kind>]| {
             known.len() == kinds.len() && known.iter().zip(kinds).all(|(known, kind)| Arc::ptr_eq(known, kind))
         };
-        if let Some((known, document)) = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(name)
+        if let Some((known, document)) = self.0.lock().get(name)
             && is_current(known)
         {
             return Ok(Arc::clone(document));
@@ -37,12 +38,12 @@ impl DocumentCache {
         // Built without the lock: two requests may do the same work, but none waits for another document.
         let document = Arc::new(CachedDocument::of(&build()?)?);
         let entry = (kinds.to_vec(), Arc::clone(&document));
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), entry);
+        self.0.lock().insert(name.to_owned(), entry);
         Ok(document)
     }
 
     /// Forgets documents whose name is not retained.
     pub(crate) fn retain(&self, is_retained: impl Fn(&str) -> bool) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_retained(name));
+        self.0.lock().retain(|name, _| is_retained(name));
     }
 }

@@ -11,7 +11,7 @@ mod width;
 
 use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use api::flow::{Classification, Fingerprint, FlowSchemas, RequestAttributes, RequestTarget};
 use api::meta::Uid;
@@ -19,6 +19,7 @@ use api::requester::Requester;
 use api::view::View;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use parking_lot::Mutex;
 use seam::Seam;
 
 use crate::limits::Limits;
@@ -141,7 +142,7 @@ impl FlowControl {
     fn configuration(&self, view: &View) -> Arc<Configuration> {
         // Compiled again only when a FlowSchema or priority level has changed.
         let fingerprint = Fingerprint::of(view);
-        let mut cached = self.configuration.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.configuration.lock();
         if cached.0 != fingerprint {
             let schemas = FlowSchemas::of(view);
             let metrics = schemas.classes().map(|class| (class.schema.clone(), Arc::new(self.metrics.of(class))));

@@ -4,7 +4,7 @@ mod waiting;
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::Request;
@@ -13,6 +13,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use parking_lot::Mutex;
 use rustls::server::Acceptor;
 use seam::socket::Stream;
 use seam::{Moment, Seam};
@@ -171,7 +172,7 @@ impl Listener {
         let is_rejection =
             matches!(cause, Some(rustls::Error::InvalidCertificate(_) | rustls::Error::AlertReceived(_)));
         let now = self.seam.moment();
-        let mut next_warning = self.next_warning.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next_warning = self.next_warning.lock();
 
         if is_rejection && *next_warning <= now {
             *next_warning = now + WARNING_INTERVAL;

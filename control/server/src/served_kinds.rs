@@ -1,7 +1,7 @@
 //! The kinds that the cluster serves: the built-in ones, and those of its CustomResourceDefinitions.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use api::custom_definition;
 use api::json;
@@ -11,6 +11,7 @@ use api::record::Record;
 use api::spin_app;
 use api::view::View;
 use api_kinds::custom::compare_versions;
+use parking_lot::RwLock;
 use serde_json::Value;
 
 /// The kinds of a definition.
@@ -90,7 +91,7 @@ impl ServedKinds {
 
     fn compile(&self, definition: &Record) -> CompiledDefinition {
         let name = definition.key.name();
-        let known = self.custom.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned();
+        let known = self.custom.read().get(name).cloned();
         if let Some(known) = known.filter(|known| known.revision == definition.revision) {
             return known;
         }
@@ -108,7 +109,7 @@ impl ServedKinds {
 
         // A CRD that cannot be served is cached too, so that it is not compiled again for every request.
         let compiled = CompiledDefinition { revision: definition.revision, ..compiled };
-        self.custom.write().unwrap_or_else(PoisonError::into_inner).insert(name.into(), compiled.clone());
+        self.custom.write().insert(name.into(), compiled.clone());
         compiled
     }
 
@@ -118,7 +119,7 @@ impl ServedKinds {
             let resource = custom_definition::split_name(name).map(|(plural, group)| Resource::new(group, plural));
             resource.is_some_and(|resource| custom_definition::find(view, &resource).is_some())
         };
-        self.custom.write().unwrap_or_else(PoisonError::into_inner).retain(|name, _| exists(name));
+        self.custom.write().retain(|name, _| exists(name));
     }
 }
 

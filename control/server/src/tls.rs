@@ -1,11 +1,12 @@
 //! TLS settings of the API server, and renewal of its certificates.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::meta::Timestamp;
 use crypto::tls::{ServerVerifier, TrustRoots};
+use parking_lot::Mutex;
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
@@ -54,7 +55,7 @@ impl RenewingCertificate {
 
     fn current(&self) -> Arc<CertifiedKey> {
         let now = self.seam.now();
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.latest.lock();
         // If the clock was set back, the certificate may not be valid yet, so the age counts in both directions.
         if now.as_second().abs_diff(latest.1.as_second()) >= RENEWAL_INTERVAL_SECONDS {
             match (self.issue)(now).and_then(|pair| certified_key(&pair, &self.dir)) {

@@ -8,7 +8,7 @@ mod connections;
 mod response;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::view::View;
@@ -16,6 +16,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE, HOST, USER_AGENT};
 use http::{Method, Request};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::node_client::NodeClient;
@@ -117,7 +118,7 @@ impl WebhookClient {
 
     /// The connections to a server.
     fn connections(&self, config: &ClientConfig) -> Arc<Connections> {
-        let mut servers = self.servers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut servers = self.servers.lock();
         if let Some(connections) = servers.get(config) {
             return Arc::clone(connections);
         }

@@ -1,7 +1,8 @@
 //! The barrier for linearizable reads. Reads that arrive during one round share the next one.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::error::{ProposeError, RETRY_AFTER};
@@ -27,7 +28,7 @@ impl ReadBarrier {
     pub(crate) async fn wait(&self, replica: &Arc<Replica>) -> Result<(), ProposeError> {
         let (passed, wait) = oneshot::channel();
         let is_first = {
-            let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.state.lock();
             if state.waiting.len() >= READS_MAX {
                 return Err(ProposeError::Unavailable { retry_after: RETRY_AFTER });
             }
@@ -50,7 +51,7 @@ impl ReadBarrier {
     async fn run_rounds(&self, replica: &Replica) {
         loop {
             let readers = {
-                let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut state = self.state.lock();
                 state.running = !state.waiting.is_empty();
                 std::mem::take(&mut state.waiting)
             };

@@ -5,8 +5,9 @@ mod file_backend;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use redb::{Builder, Database, StorageBackend};
 use seam::Disk;
 
@@ -18,7 +19,7 @@ struct MemoryBackend(Arc<Mutex<Vec<u8>>>);
 
 impl MemoryBackend {
     fn with<T>(&self, act: impl FnOnce(&mut Vec<u8>) -> T) -> T {
-        act(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        act(&mut self.0.lock())
     }
 }
 

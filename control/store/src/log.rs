@@ -9,9 +9,10 @@ mod store;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use seam::Disk;
 use serde::{Deserialize, Serialize};
 
@@ -102,11 +103,11 @@ impl DurableEnd {
     }
 
     pub(crate) fn get(&self) -> LogEnd {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     fn set(&self, end: LogEnd) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = end;
+        *self.0.lock() = end;
     }
 }
 

@@ -7,10 +7,11 @@ pub(crate) mod message;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use seam::socket::Stream;
 use seam::{Elapsed, Seam};
 use tokio::sync::oneshot;
@@ -94,7 +95,7 @@ impl Peers {
     }
 
     fn lock_addresses(&self) -> MutexGuard<'_, BTreeMap<MemberId, MemberAddress>> {
-        self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.addresses.lock()
     }
 
     /// Sets the addresses of the membership. An announced address is kept until the registered one changes.
@@ -127,12 +128,12 @@ impl Peers {
     }
 
     fn with_pool<T>(&self, peer: &Peer, act: impl FnOnce(&mut ConnectionPool) -> T) -> T {
-        act(self.pools.lock().unwrap_or_else(PoisonError::into_inner).entry(peer.clone()).or_default())
+        act(self.pools.lock().entry(peer.clone()).or_default())
     }
 
     /// Closes the connections to all members but those for which `keep` returns true.
     pub(crate) fn retain(&self, keep: impl Fn(&Peer) -> bool) {
-        self.pools.lock().unwrap_or_else(PoisonError::into_inner).retain(|peer, _| keep(peer));
+        self.pools.lock().retain(|peer, _| keep(peer));
     }
 
     /// Opens a connection. Logs when a member becomes unreachable, and when it is reachable again.

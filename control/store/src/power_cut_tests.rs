@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use seam::sim::{SimDisk, Simulation};
 use seam::{EncryptionKeys, Random};
 
@@ -83,7 +84,7 @@ fn write_until_power_cut(member: RecoveredMember, random: &Random, acknowledged:
             .collect();
         log.write(&changes)?;
         for (index, name, sealed) in group {
-            acknowledged.lock().unwrap().insert(name, index);
+            acknowledged.lock().insert(name, index);
             apply(&shared, &sealed, 0)?;
         }
         if random.below(5) == 0 {
@@ -98,7 +99,7 @@ fn write_until_power_cut(member: RecoveredMember, random: &Random, acknowledged:
 /// Returns the acknowledged writes that are neither there nor overwritten by newer ones.
 fn lost_writes(shared: &SharedState, acknowledged: &Acknowledged) -> Vec<String> {
     let view = shared.view();
-    let acknowledged = acknowledged.lock().unwrap();
+    let acknowledged = acknowledged.lock();
     let missing = acknowledged.iter().filter(|(name, index)| {
         text(&view, name).and_then(|text| text.parse::<u64>().ok()).is_none_or(|found| found < **index)
     });

@@ -5,7 +5,7 @@ mod serve;
 
 use std::path::PathBuf;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::meta::Revision;
@@ -13,6 +13,7 @@ use futures::future::{Either, select};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::error::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::{ReadPolicy, ServerState};
+use parking_lot::Mutex;
 use seam::Seam;
 use tokio::sync::watch;
 

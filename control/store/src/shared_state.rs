@@ -1,11 +1,10 @@
 //! The state machine of this member as its threads share it: one applies, all read, and the checkpoint takes the
 //! changes.
 
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
-
 use api::meta::{Epoch, Resource, Revision};
 use api::verbs::RevisionTooOld;
 use api::view::{Event, View};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use seam::Moment;
 use tokio::sync::watch;
 
@@ -126,19 +125,19 @@ impl SharedState {
     }
 
     fn read<T>(&self, read: impl FnOnce(&Inner) -> T) -> T {
-        read(&self.inner.read().unwrap_or_else(PoisonError::into_inner))
+        read(&self.inner.read())
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
-        change(&mut self.inner.write().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.inner.write())
     }
 
     pub(crate) fn view(&self) -> View {
-        self.view.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.view.read().clone()
     }
 
     pub(crate) fn earlier_views(&self) -> MutexGuard<'_, Views> {
-        self.views.lock().unwrap_or_else(PoisonError::into_inner)
+        self.views.lock()
     }
 
     /// See [`crate::Store::view_at`].
@@ -253,7 +252,7 @@ impl SharedState {
 
     fn publish(&self, view: View) {
         let revision = view.revision();
-        *self.view.write().unwrap_or_else(PoisonError::into_inner) = view;
+        *self.view.write() = view;
         self.revision.send_if_modified(|newest| std::mem::replace(newest, revision) != revision);
     }
 

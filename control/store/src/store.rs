@@ -5,13 +5,14 @@ mod startup;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::meta::{Epoch, Resource, Revision};
 use api::verbs::RevisionTooOld;
 use api::view::{Event, View};
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use seam::{EncryptionKeys, Seam, Task, Worker};
 use tokio::sync::{Semaphore, watch};
 
@@ -309,7 +310,7 @@ impl Store {
     pub fn close(self) -> BoxFuture<'static, Result<(), CloseError>> {
         Box::pin(async move {
             let member = &*self.member;
-            let disk = member.disk.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let disk = member.disk.lock().take();
             let Some(OpenFiles { checkpoint, log_ended, dir }) = disk else { return Ok(()) };
             member.replica.transfer_leadership().await;
             member.in_flight.close();

@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
 use seam::metrics::LATENCY_BUCKETS;
@@ -65,7 +66,7 @@ impl LatencyRecorder {
         let duration = finished.since(started);
         self.histogram.observe(duration.as_secs_f64());
         let slow = duration > self.limit;
-        let warning = self.latest.lock().unwrap_or_else(PoisonError::into_inner).add(finished, duration, slow);
+        let warning = self.latest.lock().add(finished, duration, slow);
         if slow {
             self.slow.inc();
         }
@@ -82,7 +83,7 @@ impl LatencyRecorder {
 
     pub(crate) fn latency(&self) -> Latency {
         let mut durations: Vec<Duration> = {
-            let latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+            let latest = self.latest.lock();
             latest.durations.iter().copied().collect()
         };
         durations.sort_unstable();

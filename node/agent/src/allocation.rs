@@ -7,9 +7,10 @@ mod resizable;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
+use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::runfile::{self, RunFileError};
 use seam::Timestamp;
 use tokio::sync::watch;
@@ -60,7 +61,7 @@ impl AllocationManager {
     }
 
     fn state(&self) -> MutexGuard<'_, AllocationState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn file(&self, uid: &str) -> PathBuf {

@@ -11,13 +11,14 @@ mod upstream;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::ip_range::IpRange;
 use dns::{Name, Resolver, Server};
 use kube::Client;
 use network::contract::{Protocol, ServicePort};
+use parking_lot::{Mutex, MutexGuard};
 use seam::{Seam, Task};
 use tokio::sync::watch;
 
@@ -130,7 +131,7 @@ impl NodeDns {
     }
 
     fn known(&self) -> MutexGuard<'_, KnownServices> {
-        self.0.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.known.lock()
     }
 
     /// Sets the ranges of this node's pods. The first address of each is the node's own.

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
+use parking_lot::Mutex;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{KeyedLocks, Runtime};
 use seam::{Seam, Timestamp};
@@ -164,7 +165,7 @@ impl TokenCache {
     ) -> Result<String, ClusterError> {
         let key = (pod::uid(pod).to_owned(), audience.to_owned(), seconds);
         let now = context.seam.now();
-        let cached = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
+        let cached = self.0.lock().get(&key).cloned();
         if let Some((token, fresh)) = cached
             && fresh.contains(&now)
         {
@@ -175,7 +176,7 @@ impl TokenCache {
         // If the node's clock is behind the server's, the token seems to last longer than it does.
         let lifetime = lifetime.min(Duration::from_secs(seconds.unsigned_abs()));
         let fresh = now..crate::time::later(now, lifetime.mul_f64(0.8));
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key, (token.clone(), fresh));
+        self.0.lock().insert(key, (token.clone(), fresh));
         Ok(token.token)
     }
 
@@ -183,7 +184,7 @@ impl TokenCache {
     pub(crate) async fn renew(&self, context: &Context, pod: &Pod) -> Result<(), ClusterError> {
         let uid = pod::uid(pod);
         let keys: Vec<TokenKey> = {
-            let tokens = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let tokens = self.0.lock();
             tokens.keys().filter(|(owner, ..)| owner == uid).cloned().collect()
         };
         self.forget(uid);
@@ -196,6 +197,6 @@ impl TokenCache {
 
     /// Forgets a pod's tokens.
     pub(crate) fn forget(&self, uid: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|(owner, ..), _| owner != uid);
+        self.0.lock().retain(|(owner, ..), _| owner != uid);
     }
 }

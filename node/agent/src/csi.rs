@@ -15,10 +15,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use api::storage::{CsiSource, sha256_hex};
 use node_plugins::{Code, Status};
+use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::KeyedLocks;
 use runtime_contract::runfile::RunFileError;
 use tokio::sync::watch;
@@ -134,11 +135,11 @@ pub(crate) struct CsiVolumes {
 
 impl CsiVolumes {
     fn volumes(&self) -> MutexGuard<'_, BTreeMap<String, VolumeState>> {
-        self.volumes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.volumes.lock()
     }
 
     fn maintained(&self) -> MutexGuard<'_, BTreeMap<(String, PathBuf), DropGuard>> {
-        self.maintained.lock().unwrap_or_else(PoisonError::into_inner)
+        self.maintained.lock()
     }
 
     /// Returns the uids of the pods that may have volumes.

@@ -9,13 +9,14 @@ mod pod_resources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use node_plugins::device_plugin::Device;
 use node_plugins::device_plugin::registration_server::RegistrationServer;
 use node_plugins::pod_resources::pod_resources_lister_server::PodResourcesListerServer;
 use node_plugins::{Routes, Status};
+use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::runfile::{self, RunFileError};
 use runtime_contract::{ContainerDevices, KeyedLocks, Mount};
 use seam::{Moment, Task};
@@ -123,7 +124,7 @@ impl Devices {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns the numbers of devices for the Node's status.

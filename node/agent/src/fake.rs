@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use api::storage::Volume;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{ConfigMap, Event, Node, Pod, PodStatus, Secret, ServiceAccount};
 use network::contract::{ClusterNodes, PodNetwork, Services};
 use network::policies::{DroppedPackets, PolicyRules};
+use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::{
     Container, ContainerConfig, ContainerId, ContainerState, ContainerUsage, Credentials, DiskUsage, Duplex,
     ExecOutcome, Exit, IdMappings, Image, ImageFiles, ImageService, Limits, LinuxUser, PodUsage, PullProgress, Result,
@@ -23,7 +24,7 @@ use crate::cluster::{Cluster, ClusterError, Token};
 use crate::contract::{NetworkError, PodNetworking};
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// A runtime that starts nothing. Images named `…/missing` cannot be pulled.
@@ -310,7 +311,7 @@ impl PodNetworking for FakeNetwork {
         Vec::new()
     }
     async fn set_policies(&self, rules: &PolicyRules) -> std::result::Result<(), NetworkError> {
-        self.policies.lock().unwrap_or_else(PoisonError::into_inner).push(rules.clone());
+        self.policies.lock().push(rules.clone());
         Ok(())
     }
     async fn isolate(&self, _: &[IpAddr]) -> std::result::Result<(), NetworkError> {
@@ -369,7 +370,7 @@ impl Cluster for FakeCluster {
     }
 
     async fn request_certificate(&self, _: &Pod, spec: serde_json::Value) -> std::result::Result<String, ClusterError> {
-        let mut requests = self.certificate_requests.lock().unwrap();
+        let mut requests = self.certificate_requests.lock();
         requests.push(serde_json::json!({ "spec": spec }));
         Ok((requests.len() - 1).to_string())
     }
@@ -379,7 +380,7 @@ impl Cluster for FakeCluster {
         _: &Pod,
         name: &str,
     ) -> std::result::Result<Option<serde_json::Value>, ClusterError> {
-        Ok(self.certificate_requests.lock().unwrap().get(name.parse::<usize>().unwrap()).cloned())
+        Ok(self.certificate_requests.lock().get(name.parse::<usize>().unwrap()).cloned())
     }
 
     async fn update_status(&self, pod: &Pod, status: &PodStatus) -> std::result::Result<(), ClusterError> {

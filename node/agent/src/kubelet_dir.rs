@@ -9,9 +9,10 @@ use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt};
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use nix::mount::{MsFlags, mount};
+use parking_lot::Mutex;
 use runtime_contract::mount_table;
 use tokio::sync::watch;
 
@@ -85,7 +86,7 @@ impl KubeletDirectory {
 
     /// Creates the directories, and lets mounts propagate between them and the containers of drivers.
     pub(crate) fn set_up(&self) -> io::Result<()> {
-        let _setting_up = self.setting_up.lock().unwrap_or_else(PoisonError::into_inner);
+        let _setting_up = self.setting_up.lock();
         if *self.is_ready.borrow() {
             return Ok(());
         }

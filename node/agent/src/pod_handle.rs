@@ -1,10 +1,11 @@
 //! Handle to a pod's worker: signals to it, and the pod's state that others may read.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use k8s_openapi::api::core::v1::Pod;
+use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::{Container, ContainerId};
 use tokio::sync::Notify;
 
@@ -63,7 +64,7 @@ pub(crate) struct PodHandle {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl PodHandle {

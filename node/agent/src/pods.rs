@@ -2,12 +2,13 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
+use parking_lot::Mutex;
 use runtime_contract::{Container, ContainerState, Runtime, RuntimeError, RuntimeEvent, SandboxId, SandboxOwner};
 use seam::{Seam, Task};
 use tokio::sync::{mpsc, watch};
@@ -124,19 +125,19 @@ impl Pods {
     }
 
     fn handle(&self, uid: &str) -> Option<Arc<PodHandle>> {
-        let handles = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
+        let handles = self.handles.lock();
         handles.get(uid).map(|(handle, _)| Arc::clone(handle))
     }
 
     /// All pods.
     pub(crate) fn all(&self) -> Vec<Arc<PodHandle>> {
-        let handles = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
+        let handles = self.handles.lock();
         handles.values().map(|(handle, _)| Arc::clone(handle)).collect()
     }
 
     /// The pod of this name: the youngest one, if an older one of the same name is still ending.
     pub(crate) fn find(&self, namespace: &str, name: &str) -> Option<Arc<PodHandle>> {
-        let handles = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
+        let handles = self.handles.lock();
         let matching = handles.values().map(|(handle, _)| handle).filter(|handle| {
             let pod = handle.pod();
             pod::namespace(&pod) == namespace && pod::name(&pod) == name
@@ -157,7 +158,7 @@ impl Pods {
 
         let span = pod_span(pod::namespace(&pod), pod::name(&pod), &uid);
         // Locked until the handle exists, so that the exit of a container finds the pod in one of the two places.
-        let mut unclaimed = self.adopted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unclaimed = self.adopted.lock();
         let adopted = unclaimed.remove(&SandboxId(uid.as_str().into()));
         let handle = Arc::new(PodHandle::new(pod));
         let mut worker = span
@@ -169,10 +170,10 @@ impl Pods {
             worker.finish_admission(|| pods.all()).await;
             worker.run().await;
             drop(worker);
-            pods.handles.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+            pods.handles.lock().remove(&key);
         };
         // Locked first, so that a worker that ends at once removes its handle after it was inserted.
-        let mut handles = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut handles = self.handles.lock();
         handles.insert(uid, (handle, self.context.seam.spawn("pod", work.instrument(span))));
     }
 
@@ -213,7 +214,7 @@ impl Pods {
 
     /// Static pods that are not ending.
     pub(crate) fn static_pods(&self) -> Vec<Arc<Pod>> {
-        let handles = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
+        let handles = self.handles.lock();
         let pods = handles.values().filter(|(handle, _)| !handle.is_gone()).map(|(handle, _)| handle.pod());
         pods.filter(|pod| is_static(pod)).collect()
     }
@@ -222,7 +223,7 @@ impl Pods {
     /// `all` means that every source has been read.
     pub(crate) fn set_static_pods(self: &Arc<Self>, waiting: &mut BTreeMap<String, Pod>, all: bool) {
         let running: Vec<Arc<PodHandle>> = {
-            let handles = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
+            let handles = self.handles.lock();
             handles.values().map(|(handle, _)| Arc::clone(handle)).filter(|handle| is_static(&handle.pod())).collect()
         };
         for handle in running.iter().filter(|handle| !waiting.contains_key(pod::uid(&handle.pod()))) {
@@ -241,24 +242,24 @@ impl Pods {
             must_wait
         });
         self.mirrors().notify();
-        self.synced.lock().unwrap_or_else(PoisonError::into_inner).static_pods |= all;
+        self.synced.lock().static_pods |= all;
         self.remove_orphans();
     }
 
     /// Records that the initial list of the API's pods was applied.
     fn finish_list(&self) {
         self.mirrors().finish_list();
-        self.synced.lock().unwrap_or_else(PoisonError::into_inner).api = true;
+        self.synced.lock().api = true;
         self.remove_orphans();
     }
 
     /// Removes sandboxes that no source names, once all sources have been listed.
     fn remove_orphans(&self) {
-        let synced = *self.synced.lock().unwrap_or_else(PoisonError::into_inner);
+        let synced = *self.synced.lock();
         if !synced.api || !synced.static_pods {
             return;
         }
-        let orphans = std::mem::take(&mut *self.adopted.lock().unwrap_or_else(PoisonError::into_inner));
+        let orphans = std::mem::take(&mut *self.adopted.lock());
         for (id, _) in orphans {
             drop(self.context.seam.spawn("orphan", keep_removing_orphan(Arc::clone(&self.context), id)));
         }
@@ -267,7 +268,7 @@ impl Pods {
     /// Moves the pods of an earlier run of the agent to the front, and among them those with a sandbox. They must have their
     /// resources, host ports and volumes back before a new pod is admitted.
     fn sort_adopted_first(&self, changes: &mut [Change<RawObject>]) {
-        let adopted = self.adopted.lock().unwrap_or_else(PoisonError::into_inner);
+        let adopted = self.adopted.lock();
         if !adopted.is_empty() {
             changes.sort_by_cached_key(|change| {
                 let pod = adopted.get(&SandboxId(change.uid.as_str().into()));
@@ -352,7 +353,7 @@ impl Pods {
     }
 
     fn container_exited(&self, container: Container) {
-        let mut adopted = self.adopted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut adopted = self.adopted.lock();
         match self.handle(&container.sandbox.0) {
             Some(handle) => handle.send(PodSignal::ContainerExited(container)),
             None => {
@@ -378,7 +379,7 @@ impl Pods {
 
     /// Stops all workers; their pods keep running.
     pub(crate) fn stop(&self) {
-        let handles = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
+        let handles = self.handles.lock();
         handles.values().for_each(|(_, task)| task.abort());
     }
 

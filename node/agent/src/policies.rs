@@ -15,13 +15,14 @@ mod stream;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::policy_objects::{NamedPort, PodPorts};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use network::policies::PolicyRules;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use runtime_contract::{Sandbox, SandboxOwner};
@@ -209,7 +210,7 @@ impl PolicyWatch {
     }
 
     fn lock(&self) -> MutexGuard<'_, PolicyCaches> {
-        self.caches.lock().unwrap_or_else(PoisonError::into_inner)
+        self.caches.lock()
     }
 
     fn replace(&self, objects: PolicyObjects) {

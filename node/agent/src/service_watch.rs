@@ -7,7 +7,7 @@ pub(crate) mod port_warnings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::load_balancer::{NODE_REPORT, NodeReport};
@@ -18,6 +18,7 @@ use k8s_openapi::api::networking::v1::ServiceCIDR;
 use kube::Client;
 use kube::api::Patch;
 use network::contract::{PortAddress, ServicePort, Services};
+use parking_lot::Mutex;
 use seam::{Moment, Seam, Task};
 use serde_json::json;
 use tokio::sync::watch;
@@ -135,7 +136,7 @@ impl ServiceWatch {
 
     /// Opens the host ports of a pod that has these addresses, and closes those of one that has none.
     pub(crate) fn set_host_ports(&self, pod: &Pod, addresses: &[IpAddr], events: &EventRecorder) {
-        let mut caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut caches = self.caches.lock();
         if caches.host_ports.set(pod, addresses, events) {
             drop(caches);
             self.version.send_modify(|version| *version += 1);
@@ -149,7 +150,7 @@ impl ServiceWatch {
 
     /// Sets the zone of this node, on which the choice of endpoints depends.
     pub(crate) fn set_zone(&self, zone: Option<String>) {
-        let mut caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut caches = self.caches.lock();
         if caches.zone != zone {
             caches.zone = zone;
             caches.changed = caches.services.all().map(|(key, _)| key.clone()).collect();
@@ -171,11 +172,11 @@ impl ServiceWatch {
     }
 
     fn own_node(&self) -> Option<OwnNode> {
-        self.caches.lock().unwrap_or_else(PoisonError::into_inner).own_node.clone()
+        self.caches.lock().own_node.clone()
     }
 
     fn change(&self, change: impl FnOnce(&mut ServiceCaches)) {
-        change(&mut self.caches.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.caches.lock());
         self.version.send_modify(|version| *version += 1);
     }
 
@@ -186,13 +187,13 @@ impl ServiceWatch {
 
     /// Passes the caches `EndpointSlices` to a function.
     pub(crate) fn with_slices<T>(&self, read: impl FnOnce(&mut dyn Iterator<Item = &EndpointSlice>) -> T) -> T {
-        let caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let caches = self.caches.lock();
         read(&mut caches.slices.all().map(|(_, slice)| slice))
     }
 
     /// The Services of the namespaces, with their slices; `None` before the first lists.
     pub(crate) fn of_namespaces(&self, namespaces: &BTreeSet<&str>) -> Option<ingress::Services> {
-        let caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let caches = self.caches.lock();
         let ServiceCaches { services, slices, .. } = &*caches;
         let used = services.shared().filter(|((namespace, _), _)| namespaces.contains(namespace.as_str()));
         let with_slices =
@@ -202,13 +203,13 @@ impl ServiceWatch {
 
     /// The Services to which these ports belong, of those whose clients start pods.
     pub(crate) fn on_demand(&self, ports: &BTreeSet<PortAddress>) -> BTreeSet<ObjectKey> {
-        let caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let caches = self.caches.lock();
         ports.iter().filter_map(|port| caches.on_demand.get(port).cloned()).collect()
     }
 
     /// The addresses of the Service of the API; none until the Services are listed.
     pub(crate) fn api_addresses(&self) -> Vec<SocketAddr> {
-        let caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let caches = self.caches.lock();
         let service = caches.services.get(&(API_SERVICE.0.to_owned(), API_SERVICE.1.to_owned()));
         let Some(spec) = service.and_then(|service| service.spec.as_ref()) else { return Vec::new() };
         let address = spec.cluster_ip.as_ref().and_then(|address| address.parse().ok());
@@ -222,7 +223,7 @@ impl ServiceWatch {
         loop {
             version.borrow_and_update();
             {
-                let caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
+                let caches = self.caches.lock();
                 if caches.services.listed {
                     let api_key = (API_SERVICE.0.to_owned(), API_SERVICE.1.to_owned());
                     let api = caches.services.get(&api_key).zip(self.direct_api);
@@ -295,7 +296,7 @@ struct TableWriter {
 impl TableWriter {
     /// Computes the table and the report on load balancers; `None` until all objects are known.
     fn update(&mut self, now: Moment) -> Option<(Services, NodeReport)> {
-        let mut caches = self.watch.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut caches = self.watch.caches.lock();
         if !(caches.services.listed && caches.slices.listed && caches.ranges.listed && caches.host_ports_restored) {
             return None;
         }
@@ -327,7 +328,7 @@ impl TableWriter {
         let mut on_demand = self.table.on_demand();
         let on_demand_ports = ports.iter().filter(|port| port.is_on_demand).map(ServicePort::port_address);
         on_demand.extend(on_demand_ports.filter_map(|port| Some((port, allocation.owners.get(&port)?.clone()))));
-        self.watch.caches.lock().unwrap_or_else(PoisonError::into_inner).on_demand = on_demand;
+        self.watch.caches.lock().on_demand = on_demand;
 
         warnings.extend(allocation.warnings);
         warnings.difference(&self.warnings).for_each(|warning| self.events.record(warning.clone()));
@@ -367,7 +368,7 @@ impl TableWriter {
             }
             version.borrow_and_update();
             let started = seam.moment();
-            latency.add(std::mem::take(&mut self.watch.caches.lock().unwrap_or_else(PoisonError::into_inner).triggers));
+            latency.add(std::mem::take(&mut self.watch.caches.lock().triggers));
             let Some((services, report)) = self.update(started) else { continue };
             if let Some(file) = &self.watch.endpoints_file {
                 self.table.write_endpoints(&seam, file).await;

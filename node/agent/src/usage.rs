@@ -13,7 +13,9 @@ mod summary;
 mod volume_probes;
 pub(crate) mod wasm;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::node_properties::Capacity;
 
@@ -31,11 +33,11 @@ pub(crate) struct LatestUsage {
 
 impl LatestUsage {
     fn latest(&self) -> Arc<UsageSnapshot> {
-        Arc::clone(&self.snapshot.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.snapshot.lock())
     }
 
     fn replace(&self, snapshot: UsageSnapshot) {
-        *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(snapshot);
+        *self.snapshot.lock() = Arc::new(snapshot);
     }
 
     /// The document of `/stats/summary`, as in a kubelet.

@@ -1,8 +1,9 @@
 //! A connection that is opened on first use, and again after it was lost.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 
 use crate::Result;
 
@@ -36,11 +37,11 @@ impl<T: Connected> ConnectionSlot<T> {
             return Ok(connection);
         }
         let connection = Arc::new(connect().await?);
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&connection));
+        *self.current.lock() = Some(Arc::clone(&connection));
         Ok(connection)
     }
 
     fn current(&self) -> Option<Arc<T>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone().filter(|connection| !connection.is_lost())
+        self.current.lock().clone().filter(|connection| !connection.is_lost())
     }
 }

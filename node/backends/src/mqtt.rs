@@ -4,7 +4,9 @@
 
 use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
 
 pub use rumqttc::QoS;
 use rumqttc::{AsyncClient, ConnectionError, EventLoop, MqttOptions, PublishOptions, ValidatedTopic};
@@ -120,7 +122,7 @@ pub(crate) struct Clients(Mutex<Vec<Arc<Client>>>);
 impl Clients {
     /// Returns the client of an address; `None` if [`MAX_CLIENTS`] others are in use.
     pub(crate) fn get(&self, address: Address, network: &Arc<dyn Network>) -> Option<Arc<Client>> {
-        let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.0.lock();
         if let Some(client) = clients.iter().find(|client| client.address == address) {
             return Some(Arc::clone(client));
         }

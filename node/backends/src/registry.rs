@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::blobs::BlobStore;
@@ -129,7 +130,7 @@ impl Backends {
     /// # Errors
     /// The label is not configured, or its configuration cannot be used.
     pub fn broker(&self, label: &str) -> Result<Arc<dyn Broker>> {
-        let mut brokers = self.brokers.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut brokers = self.brokers.0.lock();
         if let Some(broker) = brokers.get(label) {
             return Ok(Arc::clone(broker));
         }
@@ -258,7 +259,7 @@ impl<T: ?Sized> Default for Opened<T> {
 impl<T: ?Sized> Opened<T> {
     /// Returns the backend of a label. If several tasks open it at once, all get the first one that was opened.
     pub(crate) async fn get_or_open(&self, label: &str, open: impl Future<Output = Result<Arc<T>>>) -> Result<Arc<T>> {
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.0.lock();
         if let Some(backend) = lock().get(label) {
             return Ok(Arc::clone(backend));
         }

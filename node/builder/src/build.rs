@@ -1,11 +1,12 @@
 //! One build: it plans the Dockerfile for each platform, loads the contexts that the plans read, and runs the stages.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use dockerfile::Dockerfile;
 use dockerfile::plan::{ImageConfigs, ImageRequest, Options, Plan, Planning, Platform, Source};
 use futures::future::try_join_all;
+use parking_lot::Mutex;
 use registry_client::manifest::host_architecture;
 use registry_client::{Credentials, Digest, Reference};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -114,12 +115,12 @@ impl Build {
 
     /// Keeps records of the cache until the build and its result are gone.
     pub(crate) fn hold(&self, records: impl IntoIterator<Item = Arc<Record>>) {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner).extend(records);
+        self.records.lock().extend(records);
     }
 
     /// Notes that a cache mount is emptied, and returns whether this build has not done that yet.
     pub(crate) fn begin_emptying(&self, key: &Digest) -> bool {
-        self.emptied.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone())
+        self.emptied.lock().insert(key.clone())
     }
 
     pub(crate) async fn credentials(&self, reference: &Reference) -> Result<Option<Credentials>> {
@@ -215,7 +216,7 @@ impl Build {
         let all: Vec<_> = plans.iter().map(|plan| Stages::new(self, plan, &contexts, &imported, has_several)).collect();
         let images = try_join_all(all.iter().map(Stages::run)).await?;
 
-        let records = std::mem::take(&mut *self.records.lock().unwrap_or_else(PoisonError::into_inner));
+        let records = std::mem::take(&mut *self.records.lock());
         Ok(Outcome { images, records, epoch: self.epoch, node: Arc::clone(&self.node) })
     }
 
@@ -261,7 +262,7 @@ impl Build {
 impl Drop for Build {
     fn drop(&mut self) {
         // The records of a successful build have moved to its result.
-        let records = std::mem::take(self.records.get_mut().unwrap_or_else(PoisonError::into_inner));
+        let records = std::mem::take(self.records.get_mut());
         if !records.is_empty() {
             drop(records);
             self.node.enforce_limit(true);

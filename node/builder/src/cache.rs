@@ -13,10 +13,11 @@ pub(crate) mod remote;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use file_io::file_tree::{clear_directory, remove_tree};
+use parking_lot::{Mutex, MutexGuard};
 use registry_client::Digest;
 use registry_client::keyed_lock::KeyedLocks;
 use registry_client::manifest::Descriptor;
@@ -93,12 +94,12 @@ impl Record {
     }
 
     pub(crate) fn generation(&self) -> Generation {
-        Arc::clone(&self.generation.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.generation.lock())
     }
 
     /// Keeps the directory that has the replaced files of a cache mount until no step uses them any more.
     pub(crate) fn retire(&self, files: Scratch) {
-        let old = std::mem::take(&mut *self.generation.lock().unwrap_or_else(PoisonError::into_inner));
+        let old = std::mem::take(&mut *self.generation.lock());
         old.get_or_init(|| files);
     }
 
@@ -115,7 +116,7 @@ impl Record {
 
     /// Adds the blob that its layer has lacked.
     fn add_blob(&self, blob: &Descriptor, lease: Lease) -> io::Result<()> {
-        self.leases.lock().unwrap_or_else(PoisonError::into_inner).push(lease);
+        self.leases.lock().push(lease);
         if let Some(layer) = &mut self.state().0.layer {
             layer.blob = Some(blob.clone());
         }
@@ -130,7 +131,7 @@ impl Record {
     }
 
     fn state(&self) -> MutexGuard<'_, (Stored, SystemTime)> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -228,11 +229,11 @@ impl Cache {
 
     /// Returns the digest of files in stages, if it has been computed for this origin.
     pub(crate) fn content_of(&self, origin: &Digest) -> Option<Digest> {
-        self.contents.lock().unwrap_or_else(PoisonError::into_inner).get(origin).cloned()
+        self.contents.lock().get(origin).cloned()
     }
 
     pub(crate) fn remember_content(&self, origin: Digest, content: Digest) {
-        let mut contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut contents = self.contents.lock();
         if contents.len() >= CONTENTS_MAX {
             contents.clear();
         }
@@ -296,7 +297,7 @@ impl Cache {
     }
 
     fn records(&self) -> MutexGuard<'_, BTreeMap<Digest, Arc<Record>>> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.lock()
     }
 }
 

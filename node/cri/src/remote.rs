@@ -26,10 +26,11 @@ mod watch;
 
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::LocalBoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use runtime::config::LocalConfig;
 use runtime::layout::Layout;
 use runtime::pod_cgroups::PodCgroups;
@@ -112,7 +113,7 @@ impl Drop for RemoteRuntime {
 impl Inner {
     fn state(&self) -> MutexGuard<'_, state::State> {
         // Each change of the state is one statement, so a panic in another thread leaves it consistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Refuses an operation that this runtime cannot do; `what` follows "cannot".
@@ -261,7 +262,7 @@ impl Runtime for RemoteRuntime {
     }
 
     fn events(&self) -> mpsc::Receiver<RuntimeEvent> {
-        let receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let receiver = self.receiver.lock().take();
         // A second caller gets a closed queue.
         receiver.unwrap_or_else(|| mpsc::channel(1).1)
     }

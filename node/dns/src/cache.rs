@@ -2,10 +2,11 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use lru::LruCache;
+use parking_lot::Mutex;
 use seam::Moment;
 
 use crate::message::{DnsAnswer, Question, RecordType, ResponseCode};
@@ -78,7 +79,7 @@ impl Cache {
         action: impl FnOnce(&mut LruCache<Question, Remembered, RandomState>) -> T,
     ) -> Option<T> {
         let hash = usize::try_from(self.hasher.hash_one(question) % SHARDS as u64).ok()?;
-        Some(action(&mut self.shards.get(hash)?.lock().unwrap_or_else(PoisonError::into_inner)))
+        Some(action(&mut self.shards.get(hash)?.lock()))
     }
 
     /// Returns the answer to a question, even if it has expired.
@@ -115,12 +116,12 @@ impl Cache {
 
     /// Forgets everything, because other servers may answer differently.
     pub(crate) fn clear(&self) {
-        self.shards.iter().for_each(|shard| shard.lock().unwrap_or_else(PoisonError::into_inner).clear());
+        self.shards.iter().for_each(|shard| shard.lock().clear());
     }
 
     /// Number of answers.
     pub(crate) fn len(&self) -> usize {
-        self.shards.iter().map(|shard| shard.lock().unwrap_or_else(PoisonError::into_inner).len()).sum()
+        self.shards.iter().map(|shard| shard.lock().len()).sum()
     }
 }
 

@@ -3,11 +3,12 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use parking_lot::{Mutex, RwLock};
 use seam::Seam;
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit, watch};
 
@@ -75,7 +76,7 @@ impl Resolver {
 
     /// Changes the cluster's records.
     pub fn change_records(&self, change: impl FnOnce(&mut ClusterRecords)) {
-        change(&mut self.cluster.write().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.cluster.write());
     }
 
     /// Sets the servers for other names.
@@ -104,7 +105,7 @@ impl Resolver {
         let mut current = Cow::Borrowed(question);
 
         while aliases.len() <= ALIASES_MAX {
-            let found = self.cluster.read().unwrap_or_else(PoisonError::into_inner).find(&current);
+            let found = self.cluster.read().find(&current);
             match found {
                 FoundName::Answer(answer) => return Lookup::Answer(follow(aliases, answer)),
                 FoundName::Alias(target) => {
@@ -176,14 +177,14 @@ impl Resolver {
     /// Queries the upstream servers. Concurrent identical questions share one query.
     async fn join_flight(&self, question: &Question, client: IpAddr) -> Option<Arc<DnsAnswer>> {
         let (flight, is_first) = {
-            let mut flights = self.flights.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut flights = self.flights.lock();
             let is_first = !flights.contains_key(question);
             (Arc::clone(flights.entry(question.clone()).or_default()), is_first)
         };
 
         let answer = flight.get_or_init(|| self.ask_upstreams(question)).await.clone();
         // Another waiter may have removed this flight already, and a later query may have started a new one.
-        let mut flights = self.flights.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut flights = self.flights.lock();
         if flights.get(question).is_some_and(|current| Arc::ptr_eq(current, &flight)) {
             flights.remove(question);
         }

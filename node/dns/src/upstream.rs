@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use seam::{Moment, Seam};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
@@ -108,14 +108,14 @@ impl Penalties {
 
     /// Servers without a penalty come first.
     fn in_order(&self, servers: &[SocketAddr], now: Moment) -> Vec<SocketAddr> {
-        let penalties = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let penalties = self.0.lock();
         let mut servers = servers.to_vec();
         servers.sort_by_key(|server| penalties.get(server).is_some_and(|end| now < *end));
         servers
     }
 
     fn set(&self, server: SocketAddr, until: Option<Moment>) {
-        let mut penalties = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut penalties = self.0.lock();
         match until {
             Some(until) => drop(penalties.insert(server, until)),
             None if penalties.is_empty() => {}

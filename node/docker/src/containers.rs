@@ -18,8 +18,9 @@ mod mounts;
 mod build_step;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::engine::{Engine, Objects, by_prefix};
@@ -99,7 +100,7 @@ impl Container {
     }
 
     pub(crate) fn held(&self) -> MutexGuard<'_, HeldResources> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock()
     }
 
     /// Returns its processes, if it has any.

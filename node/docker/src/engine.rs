@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use api::ip_range::IpRange;
 use futures::future::LocalBoxFuture;
 use network::Network;
 use network::containers::{ContainerFilter, ContainerLinks};
+use parking_lot::{Mutex, MutexGuard};
 use runtime::local::{LocalRuntime, writable_layers};
 use runtime_contract::WasmConfig;
 use seam::Seam;
@@ -172,7 +173,7 @@ impl Engine {
 
     pub(crate) fn objects(&self) -> MutexGuard<'_, Objects> {
         // No change of the objects can panic half-way.
-        self.objects.lock().unwrap_or_else(PoisonError::into_inner)
+        self.objects.lock()
     }
 
     /// Returns the layer below the image of every Linux container.

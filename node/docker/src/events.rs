@@ -1,8 +1,9 @@
 //! The events of `docker events`.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
@@ -51,7 +52,7 @@ impl EventLog {
         attributes.extend(details.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
 
         // Locked while it is sent, so that a new client gets each event exactly once.
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.recent.lock();
         let event =
             Arc::new(Event { kind, action: action.to_owned(), id: id.to_owned(), attributes, time: time::now() });
         if recent.len() == EVENTS_MAX {
@@ -64,7 +65,7 @@ impl EventLog {
 
     /// Returns the recent events, and a receiver of all later ones.
     pub(crate) fn subscribe(&self) -> (Vec<Arc<Event>>, broadcast::Receiver<Arc<Event>>) {
-        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = self.recent.lock();
         (recent.iter().cloned().collect(), self.live.subscribe())
     }
 }

@@ -1,9 +1,10 @@
 //! Clients of Services whose pods are started by them, as the cluster needs to know them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 /// Clients that wait for the pods of one Service. Further ones are refused.
@@ -63,7 +64,7 @@ impl Activity {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ServiceName, Usage>> {
-        self.services.lock().unwrap_or_else(PoisonError::into_inner)
+        self.services.lock()
     }
 
     /// Notes that a client waits for a Service; `None` if too many do.

@@ -1,8 +1,8 @@
 //! Bodies on their way through the proxy.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -10,6 +10,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::backend::{Backend, Endpoint};
 use crate::deadline::Deadline;
@@ -53,7 +54,7 @@ pub(crate) struct Progress {
 impl Progress {
     /// The time of the latest frame, and whether that was all.
     pub(crate) fn last_frame(&self) -> Option<(Instant, bool)> {
-        *self.last_frame.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.last_frame.lock()
     }
 
     /// Whether it is the client, and not the endpoint, that holds up a body of declared length.
@@ -67,7 +68,7 @@ impl Progress {
     }
 
     fn awaited_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.awaited_since.lock().unwrap_or_else(PoisonError::into_inner)
+        self.awaited_since.lock()
     }
 
     fn set_awaited(&self, is_awaited: bool) {
@@ -165,7 +166,7 @@ impl Body for RequestBody {
         };
         let is_end = frame.as_ref().is_none_or(Frame::is_trailers) || this.is_end_stream();
         if let Some(progress) = &this.progress {
-            *progress.last_frame.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), is_end));
+            *progress.last_frame.lock() = Some((Instant::now(), is_end));
         }
         let length = frame.as_ref().and_then(Frame::data_ref).map_or(0, |data| data.len() as u64);
         if let Some(left) = &mut this.left {

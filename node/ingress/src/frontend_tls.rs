@@ -1,7 +1,8 @@
 //! TLS between clients and the listeners of Gateways: the choice of a certificate, and the check of the client's.
 
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 
+use parking_lot::Mutex;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::verify_server_name;
 use rustls::crypto::ring::Ticketer;
@@ -156,7 +157,7 @@ impl TlsSession {
 
     /// Whether the client passes a check, which may have been added or changed since the handshake.
     pub(crate) fn passes(&self, check: &ClientCertificateCheck) -> bool {
-        let mut verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut verified = self.verified.lock();
         if *verified == Some(check.fingerprint) {
             return true;
         }

@@ -1,10 +1,11 @@
 //! Requests by Ingress: number by class of status, and duration.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
@@ -38,14 +39,14 @@ impl Default for Metrics {
 impl Metrics {
     /// The metrics of an object, which are created if they are missing.
     pub(crate) fn of(&self, namespace: &str, name: &str) -> RuleMetrics {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).insert((namespace.to_owned(), name.to_owned()));
+        self.known.lock().insert((namespace.to_owned(), name.to_owned()));
         let classes = CLASSES.map(|class| self.requests.get_or_create(&class_labels(namespace, name, class)).clone());
         RuleMetrics(Some(Arc::new((classes, self.durations.get_or_create(&labels(namespace, name)).clone()))))
     }
 
     /// Removes the metrics of objects that are gone.
     pub fn retain(&self, exists: impl Fn(&str, &str) -> bool) {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).retain(|(namespace, name)| {
+        self.known.lock().retain(|(namespace, name)| {
             let stays = exists(namespace, name);
             if !stays {
                 for class in CLASSES {

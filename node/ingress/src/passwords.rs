@@ -1,13 +1,13 @@
 //! Names and passwords for basic authentication, with the hashes that htpasswd files have.
 
 use std::collections::{BTreeMap, HashSet};
-use std::sync::{Mutex, PoisonError};
 
 use api::ingress::htpasswd::{self, HashFormat};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use http::HeaderValue;
 use md5::{Digest, Md5};
+use parking_lot::Mutex;
 use ring::digest;
 use subtle::ConstantTimeEq;
 
@@ -36,7 +36,7 @@ impl Passwords {
     /// decide.
     pub(crate) fn remembered(&self, authorization: Option<&HeaderValue>) -> Option<bool> {
         let Some(authorization) = authorization else { return Some(false) };
-        let correct = self.correct.lock().unwrap_or_else(PoisonError::into_inner);
+        let correct = self.correct.lock();
         correct.contains(&fingerprint(authorization)).then_some(true)
     }
 
@@ -51,7 +51,7 @@ impl Passwords {
         let hash = parts.next().and_then(|name| self.hashes.get(&*String::from_utf8_lossy(name)));
         let is_correct = hash.zip(parts.next()).is_some_and(|(hash, password)| matches(hash, password));
         if is_correct {
-            let mut correct = self.correct.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut correct = self.correct.lock();
             if correct.len() >= REMEMBERED_MAX {
                 correct.clear();
             }

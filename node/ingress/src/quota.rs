@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Slots that a holder can have when only the reserve is left.
 const SHARE_MAX: usize = 32;
@@ -51,7 +53,7 @@ impl<K: Copy + Ord> Quota<K> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Usage<K>> {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+        self.usage.lock()
     }
 }
 

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::ingress::annotations::RateLimits;
 use lru::LruCache;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Maximum number of pairs of Ingress and client whose rates a node remembers. Each takes about 150 bytes.
 const CLIENTS_MAX: usize = 100_000;
@@ -96,7 +97,7 @@ impl RateLimiter {
     }
 
     fn lock(&self) -> MutexGuard<'_, Usage> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -9,9 +9,10 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -222,7 +223,7 @@ fn bind(socket: &NetlinkSocket, number: u16) -> io::Result<()> {
 
 impl Queue {
     fn lock(&self) -> MutexGuard<'_, HeldPackets> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock()
     }
 
     async fn run(self: Arc<Self>) {

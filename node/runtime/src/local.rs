@@ -32,10 +32,11 @@ mod zygote;
 
 use std::io;
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::LocalBoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{
     Container, ContainerConfig, ContainerDetails, ContainerId, ContainerState, Credentials, DiskUsage, Duplex,
@@ -164,7 +165,7 @@ impl Drop for LocalRuntime {
 impl Inner {
     fn state(&self) -> MutexGuard<'_, state::State> {
         // Each change of the state is one statement, so a panic in another thread leaves it consistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn group(&self, path: &str) -> Result<Cgroup> {
@@ -397,7 +398,7 @@ impl Runtime for LocalRuntime {
     }
 
     fn events(&self) -> mpsc::Receiver<RuntimeEvent> {
-        let receiver = self.receiver.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let receiver = self.receiver.lock().take();
         // A second caller gets a closed queue.
         receiver.unwrap_or_else(|| mpsc::channel(1).1)
     }

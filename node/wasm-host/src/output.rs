@@ -13,11 +13,12 @@ use std::future::poll_fn;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::pin::Pin;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::io::AsyncWrite;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
@@ -75,7 +76,7 @@ struct SharedQueue {
 
 impl SharedQueue {
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 
@@ -143,7 +144,7 @@ impl Output {
     pub fn finish(self) {
         self.shared.lock().finished = true;
         self.shared.work.notify_one();
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let thread = self.thread.lock().take();
         if let Some(thread) = thread
             && thread.join().is_err()
         {
@@ -183,7 +184,7 @@ fn write_queued(shared: &SharedQueue, writer: &mut Writer) {
     loop {
         let mut queue = shared.lock();
         while queue.chunks.is_empty() && !queue.finished {
-            queue = shared.work.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            shared.work.wait(&mut queue);
         }
         let Some((source, chunk)) = queue.chunks.pop_front() else { return };
         drop(queue);

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use wasm_types::AccessKind;
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Accessor, Linker, LinkerInstance, Resource};
@@ -33,11 +34,11 @@ pub(crate) struct RedirectedPeers(Arc<Mutex<BTreeSet<SocketAddr>>>);
 
 impl RedirectedPeers {
     pub(crate) fn contains(&self, address: SocketAddr) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&address)
+        self.0.lock().contains(&address)
     }
 
     fn insert(&self, address: SocketAddr) {
-        let mut peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.0.lock();
         if peers.len() >= REDIRECTED_MAX {
             peers.clear();
         }

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Request, Response, Uri};
+use parking_lot::{Mutex, MutexGuard};
 use spin::wagi::{Arguments, ResponseHead};
 use tokio::io::AsyncWrite;
 use wasmtime_wasi::WasiCtxBuilder;
@@ -105,7 +106,7 @@ impl WagiOutput {
     }
 
     fn buffer(&self) -> MutexGuard<'_, BodyBuffer> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -18,8 +18,8 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use rand::TryRng;
 use rand::rngs::SysRng;
 use ring::hmac;
@@ -129,7 +129,7 @@ impl Cache {
     /// fails verification is removed, not loaded.
     #[must_use]
     pub fn get(&self, digest: Digest) -> Option<File> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         if let Some(file) = open.get(&digest) {
             return file.try_clone().ok();
         }
@@ -165,7 +165,7 @@ impl Cache {
         let destination = mac_path(&path);
         fs::rename(&mac_file, &destination).map_err(io_at("replace", &destination))?;
         fs::rename(compiled, &path).map_err(io_at("replace", &path))?;
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         keep_open(&mut open, digest, &file);
         Ok(file)
     }

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeSet;
 use std::fs::FileTimes;
-use std::sync::{PoisonError, RwLockWriteGuard};
 use std::time::{Duration, SystemTime};
+
+use parking_lot::RwLockWriteGuard;
 
 use super::manifest_links::ManifestLinks;
 use super::{Repository, RepositoryError, RepositoryStore, Result, disk, links};
@@ -31,7 +32,7 @@ impl RepositoryStore {
     /// # Errors
     /// When the disk cannot be read or written.
     pub fn pause_writes(&self) -> Result<WritesPaused<'_>> {
-        let guard = self.garbage_lock.write().unwrap_or_else(PoisonError::into_inner);
+        let guard = self.garbage_lock.write();
         let mut referenced = BTreeSet::new();
         for repository in self.repositories()? {
             referenced.extend(self.collect_garbage(&repository)?);

@@ -1,7 +1,5 @@
 //! Deletes tags, manifests and blobs.
 
-use std::sync::PoisonError;
-
 use super::manifest_links::ManifestLinks;
 use super::{Repository, RepositoryError, RepositoryStore, Result, Tag, disk, links, unknown};
 use crate::digest::Digest;
@@ -22,7 +20,7 @@ impl RepositoryStore {
     /// # Errors
     /// When there is none, or the disk cannot be written.
     pub fn delete_manifest(&self, repository: &Repository, digest: &Digest) -> Result<()> {
-        let _garbage_lock = self.garbage_lock.write().unwrap_or_else(PoisonError::into_inner);
+        let _garbage_lock = self.garbage_lock.write();
         let document = self.manifest(repository, digest)?;
         for tag in self.tags(repository)? {
             if self.resolve_tag(repository, &tag)?.as_ref() == Some(digest) {

@@ -6,13 +6,13 @@
 //! they do with every large registry.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac};
 use http::{HeaderMap, header};
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
 
@@ -202,7 +202,7 @@ impl Access {
             STANDARD.decode(value).ok().and_then(|bytes| String::from_utf8(bytes).ok()).ok_or(InvalidCredentials)?;
         let (name, password) = text.split_once(':').ok_or(InvalidCredentials)?;
         let password_hash: [u8; 32] = Sha256::new().chain_update(self.key).chain_update(password).finalize().into();
-        if self.verified_passwords.lock().unwrap_or_else(PoisonError::into_inner).get(name) == Some(&password_hash) {
+        if self.verified_passwords.lock().get(name) == Some(&password_hash) {
             return Ok(name.to_owned());
         }
         // An unknown name takes as long as a wrong password, so that the time does not reveal names.
@@ -216,7 +216,7 @@ impl Access {
         if !is_valid.unwrap_or(false) || !self.users.contains_key(name) {
             return Err(InvalidCredentials);
         }
-        self.verified_passwords.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), password_hash);
+        self.verified_passwords.lock().insert(name.to_owned(), password_hash);
         Ok(name.to_owned())
     }
 }

@@ -1,12 +1,13 @@
 //! Uploads of blobs, over one request or several.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, HeaderName, StatusCode, header};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 use super::response::{ErrorResponse, ResponseBuilder};
@@ -134,7 +135,7 @@ impl Uploads {
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<AsyncMutex<Upload>>>> {
         // Each change is one statement, so that a panic leaves the map intact.
-        self.active.lock().unwrap_or_else(PoisonError::into_inner)
+        self.active.lock()
     }
 }
 

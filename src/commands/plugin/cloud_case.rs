@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use ::wasm::plugins::cloud::{LoadBalancer, Node, Port};
 use ::wasm::plugins::protocol::{CloudCall, CloudReply};
@@ -14,6 +14,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use plugins::LocalPlugin;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -112,7 +113,7 @@ impl Case {
             (Err(error), wanted) => vec![format!("expected the error {wanted:?}, got {error:?}")],
         };
 
-        let requests = provider.requests.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let requests = provider.requests.lock().clone();
         for (request, wanted) in &self.want.requests {
             let missing = || vec!["was not sent".to_owned()];
             let lines = requests.get(request).map_or_else(missing, |body| difference::listed_fields(body, wanted));
@@ -142,7 +143,7 @@ async fn respond(
     let name = format!("{} {}", request.method(), request.uri());
     let body = request.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
     let body = serde_json::from_slice(&body).unwrap_or_default();
-    received.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), body);
+    received.lock().insert(name.clone(), body);
     let mut response = Response::new(Full::default());
     match responses.get(&name) {
         Some(answer) => *response.body_mut() = Full::from(answer.to_string()),

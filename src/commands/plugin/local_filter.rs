@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Stdio;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -14,6 +14,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper_util::rt::TokioIo;
 use ingress::{Activity, Listener, Metrics, Objects, Proxy};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpListener;
@@ -68,12 +69,12 @@ impl LocalFilter {
     }
 
     pub(super) fn received(&self) -> Option<Value> {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.received.lock().take()
     }
 
     /// Returns the first lines that the filter and its worker have printed to standard error.
     pub(super) fn log(&self) -> Vec<String> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.log.lock().clone()
     }
 }
 
@@ -104,7 +105,7 @@ async fn start_worker(
     let log = Arc::clone(log);
     tasks.spawn(async move {
         while let Ok(Some(line)) = lines.next_segment().await {
-            let mut log = log.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut log = log.lock();
             if log.len() < LOG_LINES_MAX {
                 log.push(String::from_utf8_lossy(&line).into_owned());
             }
@@ -146,7 +147,7 @@ async fn serve_backend(listener: TcpListener, response: Response<Full<Bytes>>, r
             let mut request = describe(&head.headers, &body);
             (request["method"], request["path"]) = (head.method.as_str().into(), head.uri.to_string().into());
 
-            *received.lock().unwrap_or_else(PoisonError::into_inner) = Some(request);
+            *received.lock() = Some(request);
             Ok::<_, Infallible>(response)
         }
     });

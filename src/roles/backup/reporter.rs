@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -12,6 +12,7 @@ use api::meta::Timestamp;
 use api_client::json_request;
 use cli::Client;
 use http::Method;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use seam::Seam;
 use serde_json::{Value, json};
 
@@ -74,7 +75,7 @@ impl Reporter {
     }
 
     fn results(&self) -> MutexGuard<'_, Results> {
-        self.results.lock().unwrap_or_else(PoisonError::into_inner)
+        self.results.lock()
     }
 
     /// Waits until the status differs from `seen`, or a task may have become overdue.
@@ -82,7 +83,7 @@ impl Reporter {
         let now = Seam::real().now().as_second();
         let seconds_left = seen.tasks.values().filter_map(|task| u64::try_from(task.overdue_at() - now).ok()).min();
         let timeout = seconds_left.map_or(WAIT_MAX, |seconds| Duration::from_secs(seconds + 1).min(WAIT_MAX));
-        drop(self.changed.wait_timeout_while(self.results(), timeout, |results| results.status == *seen));
+        self.changed.wait_while_for(&mut self.results(), |results| results.status == *seen, timeout);
     }
 
     /// Returns the start of the newest run of a task that has succeeded.

@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -23,6 +23,7 @@ use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -82,14 +83,14 @@ impl Page {
 
     /// The link that signs its reader in. The key is in the fragment, which browsers send nowhere.
     pub(crate) fn link(&self) -> String {
-        let visitor = self.visitor.read().unwrap_or_else(PoisonError::into_inner);
+        let visitor = self.visitor.read();
         format!("http://{}/#token={}&namespace={}", self.address, self.key, visitor.namespace)
     }
 
     /// Replaces the credentials for which the key stands, and the trusted CAs.
     pub(crate) fn renew(&self, owner: Client) -> anyhow::Result<()> {
-        *self.visitor.write().unwrap_or_else(PoisonError::into_inner) = owner.without_credentials()?;
-        *self.owner.write().unwrap_or_else(PoisonError::into_inner) = owner;
+        *self.visitor.write() = owner.without_credentials()?;
+        *self.owner.write() = owner;
         Ok(())
     }
 
@@ -167,12 +168,12 @@ impl Page {
 
         // Digests are compared, so that the time this takes reveals nothing about the key.
         if Sha256::digest(&token) != Sha256::digest(&self.key) {
-            return Some((self.visitor.read().unwrap_or_else(PoisonError::into_inner).clone(), token));
+            return Some((self.visitor.read().clone(), token));
         }
 
         // The key means nothing to the API server, which must see only the owner's credentials.
         headers.remove(AUTHORIZATION);
-        Some((self.owner.read().unwrap_or_else(PoisonError::into_inner).clone(), token))
+        Some((self.owner.read().clone(), token))
     }
 }
 

@@ -1,13 +1,14 @@
 //! Many watchers of one namespace, and the delay of their events.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use http::Method;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 
 use super::objects::{self, MARK};
 use super::target::{Target, request};
@@ -75,7 +76,7 @@ impl Watchers {
 
     /// Times from sending a write to reading its event, since the last call.
     pub(crate) fn delays(&self) -> Vec<Duration> {
-        std::mem::take(&mut self.stats.delays.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.stats.delays.lock())
     }
 }
 
@@ -91,7 +92,7 @@ async fn follow(mut body: Incoming, stats: Arc<WatchStats>) {
         let now = stats.started.elapsed();
         let times = sent_times(&data);
         stats.events.fetch_add(data.iter().filter(|byte| **byte == b'\n').count(), Ordering::Relaxed);
-        let mut delays = stats.delays.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut delays = stats.delays.lock();
         delays.extend(times.map(|sent| now.saturating_sub(sent)));
     }
     stats.ended.fetch_add(1, Ordering::Relaxed);

@@ -7,10 +7,11 @@
 use std::fmt;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use aes::Aes256;
 use aes::cipher::KeyInit;
+use parking_lot::Mutex;
 use xts_mode::{Xts128, get_tweak_default};
 
 use super::{BLOCK, Disk, File};
@@ -183,7 +184,7 @@ impl Cipher {
             self.encrypt(offset, &mut encrypted);
             return file.write_plain(HEADER_SIZE + offset, &encrypted);
         }
-        let _guard = self.partial_write.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.partial_write.lock();
         let mut buffer = vec![0; length];
         let file_length = Self::length(file)?;
         // Read the rest of the first and of the last sector, if they exist.

@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex, split};
 use tokio::sync::{mpsc, watch};
 
@@ -73,7 +74,7 @@ impl SimNet {
     /// Number of bytes that have arrived from one host at another.
     #[must_use]
     pub fn bytes_sent(&self, from: &Host, to: &Host) -> u64 {
-        let bytes_sent = self.bytes_sent.lock().unwrap_or_else(PoisonError::into_inner);
+        let bytes_sent = self.bytes_sent.lock();
         bytes_sent.get(&(from.id(), to.id())).copied().unwrap_or(0)
     }
 
@@ -83,7 +84,7 @@ impl SimNet {
     }
 
     fn lock_listeners(&self) -> MutexGuard<'_, BTreeMap<String, ListenerEntry>> {
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner)
+        self.listeners.lock()
     }
 
     pub(crate) fn listen(&self, host: HostId, name: &str) -> io::Result<SimListener> {
@@ -134,7 +135,7 @@ impl SimNet {
         loop {
             let length = reader.read(&mut buffer).await?;
             self.delay(link).await;
-            *self.bytes_sent.lock().unwrap_or_else(PoisonError::into_inner).entry(link).or_default() += length as u64;
+            *self.bytes_sent.lock().entry(link).or_default() += length as u64;
             if length == 0 {
                 return writer.shutdown().await;
             }

@@ -4,8 +4,8 @@
 //! slows the sender down. So windows are enforced only after a peer has updated one.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::frame::Frame;
@@ -45,7 +45,7 @@ impl Default for FlowControl {
 
 impl FlowControl {
     fn lock(&self) -> MutexGuard<'_, Windows> {
-        self.windows.lock().unwrap_or_else(PoisonError::into_inner)
+        self.windows.lock()
     }
 
     /// Waits until data may be sent on a stream.
@@ -95,7 +95,7 @@ impl FlowControl {
 
     /// Lets the peer send more on a stream, or on the connection if `stream` is 0.
     pub(crate) fn grant(&self, stream: u32, more: u32) {
-        let mut owed = self.owed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut owed = self.owed.lock();
         let sum = owed.entry(stream).or_default();
         *sum = sum.saturating_add(more).min(UPDATE_MAX);
         self.has_owed.notify_one();
@@ -104,7 +104,7 @@ impl FlowControl {
     /// Waits for the next window update to send. Cancelling it loses none.
     pub(super) async fn next_update(&self) -> Frame {
         loop {
-            if let Some((stream, more)) = self.owed.lock().unwrap_or_else(PoisonError::into_inner).pop_first() {
+            if let Some((stream, more)) = self.owed.lock().pop_first() {
                 return Frame::WindowUpdate { stream, more };
             }
             self.has_owed.notified().await;

@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::{Arc, Barrier, Mutex};
+use std::sync::{Arc, Barrier};
 
+use parking_lot::Mutex;
 use rustic_core::repofile::MasterKey;
 
 use super::PASSPHRASE;

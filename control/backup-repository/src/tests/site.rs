@@ -5,10 +5,11 @@ use std::fs;
 use std::io::{self, Cursor};
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rustic_core::repofile::{BlobType, Chunker, MasterKey};
 use rustic_core::{ConfigOptions, Credentials, FileType, KeyOptions};
 use volume_transfer::Item;
@@ -33,7 +34,7 @@ pub(super) struct FaultyDirectory(pub Directory, pub Arc<Mutex<Option<&'static s
 
 impl FaultyDirectory {
     fn allow(&self, operation: &str, name: &str) -> io::Result<()> {
-        let is_refused = self.1.lock().unwrap().is_some_and(|start| format!("{operation} {name}").starts_with(start));
+        let is_refused = self.1.lock().is_some_and(|start| format!("{operation} {name}").starts_with(start));
         if is_refused { Err(io::ErrorKind::ReadOnlyFilesystem.into()) } else { Ok(()) }
     }
 }
@@ -83,7 +84,7 @@ impl Site {
     }
 
     pub(super) fn refuse(&self, operations: Option<&'static str>) {
-        *self.refused.lock().unwrap() = operations;
+        *self.refused.lock() = operations;
     }
 
     pub(super) fn open_with(&self, access: Access, timing: Timing, on_wait: &dyn Fn(&str)) -> Result<Repository> {

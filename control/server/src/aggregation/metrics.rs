@@ -1,8 +1,8 @@
 //! Availability of aggregated APIs, with the metric names of kube-apiserver.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -30,7 +30,7 @@ impl AvailabilityMetrics {
 
     /// Records the result of a check.
     pub(super) fn record(&self, name: &str, availability: &Availability) {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned());
+        self.names.lock().insert(name.to_owned());
         let is_unavailable = !availability.is_passed();
         let before = self.unavailable.get_or_create(&[("name", name.to_owned())]).set(i64::from(is_unavailable));
         if is_unavailable && before == 0 {
@@ -40,7 +40,7 @@ impl AvailabilityMetrics {
 
     /// Removes the gauges of APIServices that no longer exist, which would keep an alert firing.
     pub(super) fn retain(&self, exists: impl Fn(&str) -> bool) {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner).retain(|name| {
+        self.names.lock().retain(|name| {
             let is_kept = exists(name);
             if !is_kept {
                 self.unavailable.remove(&[("name", name.clone())]);

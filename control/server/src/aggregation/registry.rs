@@ -1,13 +1,14 @@
 //! All aggregated APIs, as the last change of the APIServices left them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::meta::Resource;
 use api::record::Record;
 use api::view::View;
 use api_wire::openapi::{self, v2::ForeignParts};
+use parking_lot::{Mutex, MutexGuard};
 use rustls::client::ResolvesClientCert;
 use tokio::sync::watch;
 
@@ -173,6 +174,6 @@ impl RemoteApis {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.apis.lock().unwrap_or_else(PoisonError::into_inner)
+        self.apis.lock()
     }
 }

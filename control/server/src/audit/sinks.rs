@@ -1,9 +1,9 @@
 //! The destinations of events. Each has a bounded queue; what does not fit is dropped and counted.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use seam::{Metrics, Seam, Worker};
@@ -82,12 +82,12 @@ impl Sinks {
     /// Sends an event to all destinations, without waiting.
     pub(super) fn send(&self, event: Bytes) {
         self.metrics.events.inc();
-        if let Some(log) = &*self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        if let Some(log) = &*self.log.lock()
             && log.try_send(event.clone()).is_err()
         {
             self.metrics.dropped("log", 1);
         }
-        if let Some(webhook) = &*self.webhook.lock().unwrap_or_else(PoisonError::into_inner)
+        if let Some(webhook) = &*self.webhook.lock()
             && !webhook.send(event)
         {
             self.metrics.dropped("webhook", 1);
@@ -96,8 +96,8 @@ impl Sinks {
 
     /// Waits until all events are written and sent, for a short time. Later ones are lost.
     pub(super) async fn finish(&self, seam: &Seam) {
-        let log = self.log.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let webhook = self.webhook.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let log = self.log.lock().take();
+        let webhook = self.webhook.lock().take();
         let finish = async {
             if let Some(log) = log {
                 log.finish().await;

@@ -1,9 +1,10 @@
 //! Seats of one type of requests. Waiting requests are tasks.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::flow::PriorityLevel;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::gauge::Gauge;
 use seam::{Moment, Seam};
 use tokio::sync::oneshot;
@@ -130,7 +131,7 @@ impl SeatPool {
     }
 
     fn lock(&self) -> MutexGuard<'_, SeatTable<oneshot::Sender<SeatGuard>>> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 }
 

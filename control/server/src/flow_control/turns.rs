@@ -7,9 +7,10 @@
 
 use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
 /// Requests of one flow in a row after which it counts as the only active one.
@@ -71,7 +72,7 @@ impl Turns {
     }
 
     fn lock(&self) -> MutexGuard<'_, ActiveFlows> {
-        self.flows.lock().unwrap_or_else(PoisonError::into_inner)
+        self.flows.lock()
     }
 }
 
@@ -133,7 +134,7 @@ mod tests {
             ["busy"; 20].into_iter().chain(["quiet"]).map(|flow| turns.of(&flow.into())).collect();
         let order = Mutex::new(Vec::new());
         let handle = async |request: &FlowTurns| {
-            request.run(pin!(async { order.lock().unwrap().push(request.flow.to_string()) })).await;
+            request.run(pin!(async { order.lock().push(request.flow.to_string()) })).await;
         };
         futures::executor::block_on(join_all(requests.iter().map(handle)));
         let order = order.into_inner().unwrap();

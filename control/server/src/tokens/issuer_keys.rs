@@ -1,11 +1,12 @@
 //! Keys of an outside issuer, fetched over HTTPS and kept.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use http::header::{ACCEPT, HOST};
 use http::{Request, StatusCode, Uri};
+use parking_lot::{Mutex, MutexGuard};
 use seam::{Elapsed, Moment, Seam};
 use serde_json::Value;
 
@@ -119,7 +120,7 @@ impl IssuerKeys {
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 
     /// The claims of a token. If no known key has signed it, the keys are fetched again: an issuer may replace a key and keep

@@ -7,11 +7,12 @@
 //! Each group has a short ring buffer. A watcher that falls out of it reads the store's history at its own pace,
 //! without delaying others; see `watcher`.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::meta::{Revision, Timestamp};
 use api::view::Event;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use seam::{Metrics, Seam};
@@ -108,6 +109,6 @@ impl Hub {
     }
 
     fn lock(&self) -> MutexGuard<'_, WatchGroups> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+        self.groups.lock()
     }
 }

@@ -1,6 +1,6 @@
 //! Connections to one webhook server. Each carries one request at a time and is kept for the next one.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::status::Status;
@@ -8,6 +8,7 @@ use api::view::View;
 use axum::body::Body;
 use bytes::Bytes;
 use http::{Request, Response};
+use parking_lot::Mutex;
 use seam::Moment;
 use seam::socket::Stream;
 use tokio::sync::{AcquireError, Semaphore};
@@ -101,7 +102,7 @@ impl Connections {
     }
 
     fn take_idle(&self, now: Moment) -> Option<Sender> {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         idle.retain(|connection| !connection.sender.is_closed() && now.since(connection.since) < IDLE_TIME);
         idle.pop().map(|connection| connection.sender)
     }
@@ -116,7 +117,7 @@ impl Connections {
         let (parts, body) = response.into_parts();
         let body = http_client::read_body(body, RESPONSE_MAX).await?;
 
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         if idle.len() < IDLE_MAX {
             idle.push(Idle { sender, since: node_client.seam.moment() });
         }
@@ -137,7 +138,7 @@ impl Connections {
 
     /// TLS settings, which are made once: reading many certificates takes a while.
     fn tls_config(&self, config: &ClientConfig) -> Result<Arc<rustls::ClientConfig>, TlsConfigError> {
-        let mut tls = self.tls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tls = self.tls.lock();
         if let Some(config) = &*tls {
             return Ok(Arc::clone(config));
         }

@@ -5,8 +5,8 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use redb::StorageBackend;
 use seam::File;
 
@@ -30,7 +30,7 @@ impl FileBackend {
     }
 
     fn dirty(&self) -> MutexGuard<'_, Vec<Range<u64>>> {
-        self.dirty.lock().unwrap_or_else(PoisonError::into_inner)
+        self.dirty.lock()
     }
 
     fn write_back(&self) -> io::Result<()> {

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
+use parking_lot::RwLock;
 use seam::{Seam, Worker};
 use tokio::sync::oneshot;
 
@@ -123,11 +124,11 @@ impl Cache {
 
 impl LogReader {
     fn read<T>(&self, read: impl FnOnce(&Cache) -> T) -> T {
-        read(&self.cache.read().unwrap_or_else(PoisonError::into_inner))
+        read(&self.cache.read())
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Cache) -> T) -> T {
-        change(&mut self.cache.write().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.cache.write())
     }
 
     /// Size in bytes and number of the entries.

@@ -2,11 +2,12 @@
 //! it has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 
 use super::{DISMISSAL_MAX, JOIN_MAX};
 use crate::error::ChangeError;
@@ -66,12 +67,12 @@ impl<'a> Announcer<'a> {
             Ok(_) => "has no leader either".to_owned(),
             Err(error) => error.to_string(),
         };
-        self.responses.lock().unwrap_or_else(PoisonError::into_inner).insert(peer.address, description);
+        self.responses.lock().insert(peer.address, description);
     }
 
     /// Lists the called addresses, each with its latest response.
     pub(crate) fn describe(&self) -> String {
-        let responses = self.responses.lock().unwrap_or_else(PoisonError::into_inner);
+        let responses = self.responses.lock();
         let describe =
             |target: String| format!("{target} ({})", responses.get(&target).map_or("no response yet", String::as_str));
         self.targets().into_iter().map(describe).collect::<Vec<_>>().join(", ")

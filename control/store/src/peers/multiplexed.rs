@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures::future::{Either, select};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
 
@@ -64,7 +65,7 @@ struct PendingReplies(Mutex<BTreeMap<u64, ReplySender>>);
 
 impl PendingReplies {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, ReplySender>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

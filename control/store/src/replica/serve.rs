@@ -2,7 +2,7 @@
 
 use std::io;
 use std::pin::pin;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -219,7 +219,7 @@ impl Replica {
         if self.shared.applied().0 >= summary.applied {
             return Response::Installed(self.ballot());
         }
-        let mut incoming = self.incoming_snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut incoming = self.incoming_snapshot.lock();
         let incoming = match incoming.take().filter(|incoming| incoming.matches(&summary)) {
             Some(snapshot) => incoming.insert(snapshot),
             None => incoming.insert(IncomingSnapshot::new(summary)),
@@ -228,7 +228,7 @@ impl Replica {
     }
 
     fn receive_part(&self, add: impl FnOnce(&mut IncomingSnapshot) -> io::Result<()>) -> io::Result<Response> {
-        let mut incoming = self.incoming_snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut incoming = self.incoming_snapshot.lock();
         let incoming = incoming.as_mut().ok_or_else(|| io::Error::other("no snapshot was begun"))?;
         add(incoming)?;
         Ok(Response::Parts(incoming.next()))
@@ -236,7 +236,7 @@ impl Replica {
 
     /// Replaces the running state by the received snapshot.
     async fn install_snapshot(&self, ballot: Ballot) -> io::Result<Response> {
-        let snapshot = self.incoming_snapshot.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let snapshot = self.incoming_snapshot.lock().take();
         let full_state = snapshot.ok_or_else(|| io::Error::other("no snapshot has arrived"))?.finish()?;
         let installed = self.raft.install_full_snapshot(ballot.into(), raft::full_snapshot(full_state)?).await;
         Ok(Response::Installed((&installed.map_err(io::Error::other)?.vote).into()))

@@ -1,10 +1,11 @@
 //! Clients that write, with and without preconditions, read and watch on every member.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::meta::Revision;
 use api::view::Event;
+use parking_lot::Mutex;
 use seam::{Moment, Random, Seam};
 
 use super::Bug;
@@ -124,18 +125,18 @@ pub(super) struct Watcher(Arc<Mutex<Vec<Event>>>);
 
 impl Watcher {
     pub(super) fn seen(&self) -> Vec<Event> {
-        self.0.lock().unwrap().clone()
+        self.0.lock().clone()
     }
 
     pub(super) async fn watch(self, seam: Seam, random: Random, machines: Vec<Machine>, bug: Bug) {
         loop {
-            let after = self.0.lock().unwrap().last().map_or(Revision::ZERO, |event| event.revision);
+            let after = self.0.lock().last().map_or(Revision::ZERO, |event| event.revision);
             let machine = &machines[usize::try_from(random.below(machines.len() as u64)).unwrap()];
             if let Some(store) = machine.running() {
                 let events = machine.host.call(async move { store.events(after).await });
                 if let Ok(Some(events)) = seam.timeout(Duration::from_secs(1), events).await {
                     let missed = usize::from(bug == Bug::EventsMissed && random.below(20) == 0);
-                    self.0.lock().unwrap().extend(events.unwrap().into_iter().skip(missed));
+                    self.0.lock().extend(events.unwrap().into_iter().skip(missed));
                 }
             }
             seam.sleep(Duration::from_millis(10)).await;

@@ -4,11 +4,12 @@
 //! linear time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use api::meta::Revision;
 use api::record::Record;
 use api::view::Event;
+use parking_lot::Mutex;
 use seam::Seam;
 
 /// An operation of a client, and its result.
@@ -59,19 +60,19 @@ impl OperationLog {
 
     /// Records the start of an operation, and returns its number.
     pub(super) fn begin(&self, kind: OperationKind) -> usize {
-        let (last, operations) = &mut *self.entries.lock().unwrap();
+        let (last, operations) = &mut *self.entries.lock();
         operations.push(Operation { started: self.tick(last), ended: None, kind });
         operations.len() - 1
     }
 
     pub(super) fn end(&self, operation: usize, change: impl FnOnce(&mut OperationKind)) {
-        let (last, operations) = &mut *self.entries.lock().unwrap();
+        let (last, operations) = &mut *self.entries.lock();
         operations[operation].ended = Some(self.tick(last));
         change(&mut operations[operation].kind);
     }
 
     pub(super) fn operations(&self) -> Vec<Operation> {
-        self.entries.lock().unwrap().1.clone()
+        self.entries.lock().1.clone()
     }
 }
 

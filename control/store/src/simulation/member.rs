@@ -1,8 +1,9 @@
 //! One member on its simulated machine.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use seam::EncryptionKeys;
 use seam::sim::{Host, Simulation};
 use tokio::sync::watch;
@@ -78,7 +79,7 @@ impl Machine {
         });
         // The process may be killed while it starts.
         if let Some(store) = store.await {
-            *self.store.lock().unwrap() = Some(store?);
+            *self.store.lock() = Some(store?);
         }
         Ok(())
     }
@@ -89,12 +90,12 @@ impl Machine {
     }
 
     pub(super) fn running(&self) -> Option<Store> {
-        self.store.lock().unwrap().clone()
+        self.store.lock().clone()
     }
 
     /// Stops the process cleanly.
     pub(super) async fn close(&self) {
-        let store = self.store.lock().unwrap().take();
+        let store = self.store.lock().take();
         if let Some(store) = store {
             self.host.call(async move { store.close().await }).await.unwrap().unwrap();
         }
@@ -104,7 +105,7 @@ impl Machine {
     /// Kills the process.
     pub(super) fn kill(&self) {
         self.host.kill();
-        let store = self.store.lock().unwrap().take();
+        let store = self.store.lock().take();
         drop(store);
     }
 }

@@ -1,10 +1,11 @@
 //! Opens a store: directory, checkpoint, log, then the member.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use api::meta::Epoch;
 use futures::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 use seam::{Seam, Task};
 use tokio::sync::{Notify, Semaphore, watch};
 

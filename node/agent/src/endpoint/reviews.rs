@@ -1,12 +1,12 @@
 //! Asks the API server who a token belongs to, and what a user may do, and remembers the answers for a while.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, UserInfo};
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec};
 use kube::Client;
+use parking_lot::Mutex;
 use seam::{Moment, Seam};
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
@@ -83,7 +83,7 @@ impl Reviews {
 
     /// Forgets the owners of all tokens, whose key may no longer be trusted.
     pub(super) fn forget_users(&self) {
-        self.users.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.users.0.lock().clear();
     }
 
     /// Whether a user may access a resource.
@@ -139,13 +139,13 @@ impl<A> Default for Answers<A> {
 
 impl<A: Clone> Answers<A> {
     fn get(&self, question: &Question, now: Moment) -> Option<A> {
-        let answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let answers = self.0.lock();
         let (answer, since, age_max) = answers.get(question)?;
         (now.since(*since) < *age_max).then(|| answer.clone())
     }
 
     fn insert(&self, question: Question, answer: A, now: Moment, age_max: Duration) {
-        let mut answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut answers = self.0.lock();
         if answers.len() >= ANSWERS_MAX {
             answers.retain(|_, (_, since, age_max)| now.since(*since) < *age_max);
         }

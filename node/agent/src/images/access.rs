@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use parking_lot::Mutex;
 use runtime_contract::runfile::{self, RunFileError};
 use runtime_contract::{Credentials, Image, ImageLineage};
 use serde::{Deserialize, Serialize};
@@ -145,7 +145,7 @@ impl ImageAccessControl {
     }
 
     fn change(&self, change: impl FnOnce(&mut PullRecords)) -> Result<(), RunFileError> {
-        let mut records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut records = self.records.lock();
         let mut new = records.clone();
         change(&mut new);
         if new != *records {
@@ -158,7 +158,7 @@ impl ImageAccessControl {
 
     /// Whether a pod with these secrets may use an image.
     pub(crate) fn may_use(&self, image: &Image, lineage: &ImageLineage, secrets: &[PullSecret]) -> bool {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner).may_use(image, lineage, secrets)
+        self.records.lock().may_use(image, lineage, secrets)
     }
 
     /// Records that a pull begins.

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use runtime_contract::{Credentials, Reference, matches};
 use seam::{Seam, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -206,7 +206,7 @@ impl ProviderCache {
             .map(|scope| (provider.program.clone(), scope.to_owned(), owner.clone()));
         let now = seam.now();
         {
-            let responses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let responses = self.0.lock();
             let mut cached_responses =
                 keys.iter().filter_map(|key| responses.get(key)).filter(|(until, _)| *until > now);
             if let Some((_, credentials)) = cached_responses.next() {
@@ -239,7 +239,7 @@ impl ProviderCache {
         }
 
         if cached > Duration::ZERO {
-            let mut responses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut responses = self.0.lock();
             responses.retain(|_, (until, _)| *until > now);
             if responses.len() < CACHE_MAX {
                 responses.insert(key, (later(now, cached), credentials.clone()));

@@ -2,8 +2,8 @@
 //! has a watch of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use api::gateway::{DataKind, DataRef, NamespacedName};
 use futures::StreamExt;
@@ -12,6 +12,7 @@ use ingress::Credentials;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::Client;
+use parking_lot::Mutex;
 use seam::{Seam, Task};
 
 use super::watch::ObjectCaches;
@@ -43,7 +44,7 @@ impl Secrets {
             let stays = wanted.contains(key);
             if !stays {
                 task.abort();
-                contents.0.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+                contents.0.lock().remove(key);
             }
             stays
         });
@@ -57,7 +58,7 @@ impl Secrets {
 
     /// Contents of the objects of one kind that exist.
     pub(super) fn all(&self, kind: DataKind) -> BTreeMap<NamespacedName, Credentials> {
-        let contents = self.contents.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let contents = self.contents.0.lock();
         let of_kind = contents.iter().filter(|(key, _)| key.0 == kind);
         of_kind.map(|((_, name), content)| (name.clone(), content.clone())).collect()
     }
@@ -75,7 +76,7 @@ impl Secrets {
             while let Some(data) = versions.next().await {
                 let credentials = data.as_ref().map(Credentials::of_secret);
 
-                let mut all = contents.0.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut all = contents.0.lock();
                 match credentials {
                     Some(credentials) => drop(all.insert(key.clone(), credentials)),
                     None => drop(all.remove(&key)),

@@ -1,12 +1,13 @@
 //! Watches Ingresses, their classes, and the objects of the Gateway API once the cluster has it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use api::{gateway, ingress as objects, json};
 use futures::StreamExt;
 use kube::Client;
 use kube::api::{ApiResource, GroupVersionKind};
+use parking_lot::{Mutex, MutexGuard};
 use seam::{Seam, Task};
 use serde_json::Value;
 use tokio::sync::watch;
@@ -74,7 +75,7 @@ impl ObjectCaches {
     }
 
     fn lock(&self) -> MutexGuard<'_, Caches> {
-        self.caches.lock().unwrap_or_else(PoisonError::into_inner)
+        self.caches.lock()
     }
 
     /// Watches Ingresses and their classes.

@@ -7,10 +7,11 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use nix::mount::{MsFlags, mount};
+use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::mount_table;
 
 use super::{KubeletDirectory, PODS, create_directories, remove_mount_point};
@@ -35,7 +36,7 @@ pub(super) struct PodVolumes {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// Returns the path of a pod's volume, relative to the kubelet directory.

@@ -124,7 +124,7 @@ impl Node {
 
     /// Waits until an event with this reason is written, which happens in the background.
     async fn wait_for_event(&self, reason: &str) {
-        let reasons = || self.cluster.reasons.lock().unwrap().clone();
+        let reasons = || self.cluster.reasons.lock().clone();
         let written = async {
             while !reasons().iter().any(|written| written == reason) {
                 self.seam.sleep(Duration::from_millis(2)).await;
@@ -134,7 +134,7 @@ impl Node {
     }
 
     fn calls(&self) -> Vec<String> {
-        self.runtime.calls.lock().unwrap().clone()
+        self.runtime.calls.lock().clone()
     }
 }
 
@@ -326,9 +326,9 @@ async fn a_missing_config_map_is_reported_and_used_once_it_exists() {
     let waiting = container(&status, "c").unwrap().state.clone().unwrap().waiting.unwrap();
     assert_eq!(waiting.message.as_deref(), Some("configmap \"settings\" not found"));
     let map = serde_json::from_value(json!({ "data": { "A": "1" } })).unwrap();
-    node.cluster.config_maps.lock().unwrap().insert("settings".to_owned(), Arc::new(map));
+    node.cluster.config_maps.lock().insert("settings".to_owned(), Arc::new(map));
     node.until("the pod runs", ready).await;
-    assert_eq!(node.runtime.configs.lock().unwrap()[0].env, [("A".to_owned(), "1".to_owned())]);
+    assert_eq!(node.runtime.configs.lock()[0].env, [("A".to_owned(), "1".to_owned())]);
 }
 
 #[tokio::test]
@@ -380,7 +380,7 @@ async fn a_restarted_agent_keeps_the_containers_of_a_pod_that_it_cannot_parse() 
     unparsable["spec"]["containers"] = json!(7);
     let client = scripted_client([list(&[unparsable]), expired(), list(&[parsable])]);
     let second = Node::new(Arc::clone(&runtime)).await;
-    second.pods.synced.lock().unwrap().static_pods = true;
+    second.pods.synced.lock().static_pods = true;
     let _listening = second.listen();
     let _watching = second.seam.spawn("watch", Arc::clone(&second.pods).watch_api(client));
 
@@ -463,7 +463,7 @@ async fn an_ephemeral_container_starts_in_a_running_pod() {
     };
     let status = node.until("the ephemeral container runs", runs).await;
     assert!(ready(&status));
-    let configs = node.runtime.configs.lock().unwrap();
+    let configs = node.runtime.configs.lock();
     assert_eq!(configs[1].processes_of.as_ref().map(|id| &*id.0), Some("u1-c-0"));
 }
 

@@ -1,10 +1,10 @@
 //! Numbers and durations of probes, with the names of a kubelet.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
@@ -62,7 +62,7 @@ impl ProbeMetrics {
             common.into_iter().chain([("pod_uid", uid.clone()), kind, ("result", result.to_owned())]).collect();
         self.durations.get_or_create(&of_duration).observe(took.as_secs_f64());
         self.results.get_or_create(&of_result).inc();
-        let mut pods = self.pods.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pods = self.pods.lock();
         let known = pods.entry(uid).or_default();
         if known.iter().all(|(result, _)| *result != of_result) {
             known.push((of_result, of_duration));
@@ -71,7 +71,7 @@ impl ProbeMetrics {
 
     /// Removes the metrics of a pod that is gone.
     pub(crate) fn forget(&self, uid: &str) {
-        let labels = self.pods.lock().unwrap_or_else(PoisonError::into_inner).remove(uid);
+        let labels = self.pods.lock().remove(uid);
         for (of_result, of_duration) in labels.into_iter().flatten() {
             self.results.remove(&of_result);
             self.durations.remove(&of_duration);

@@ -1,7 +1,5 @@
 //! Host ports of the pods that CRI clients create. They share the node's table of Services with those of the API's pods.
 
-use std::sync::PoisonError;
-
 use runtime_contract::{SandboxConfig, SandboxId};
 
 use super::ServiceWatch;
@@ -26,7 +24,7 @@ impl ClientHostPorts {
     /// # Errors
     /// Another pod has one of them. None is opened then.
     pub fn open(&self, sandbox: &SandboxConfig) -> Result<(), HostPortInUse> {
-        let mut caches = self.services.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut caches = self.services.caches.lock();
         if caches.host_ports.add_client(sandbox, &self.events)? {
             drop(caches);
             self.services.apply_again();
@@ -36,7 +34,7 @@ impl ClientHostPorts {
 
     /// Closes the host ports of a pod, if it has any.
     pub fn close(&self, id: &SandboxId) {
-        let mut caches = self.services.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut caches = self.services.caches.lock();
         if caches.host_ports.remove_client(id) {
             drop(caches);
             self.services.apply_again();

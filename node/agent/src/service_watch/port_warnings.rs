@@ -1,7 +1,5 @@
 //! Events for pods whose host ports a rootless node cannot open on its host.
 
-use std::sync::PoisonError;
-
 use network::contract::PortAddress;
 
 use super::ServiceWatch;
@@ -17,7 +15,7 @@ pub struct HostPortWarnings {
 impl HostPortWarnings {
     /// Records an event for each pod that has this port of the host's loopback interface, and has not been told yet.
     pub fn record(&self, port: PortAddress, reason: &'static str, message: &str) {
-        let mut caches = self.services.caches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut caches = self.services.caches.lock();
         caches.host_ports.warn_unreachable(port, reason, message, &self.events);
     }
 }

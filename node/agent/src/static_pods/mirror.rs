@@ -1,10 +1,10 @@
 //! Mirror pods, which show static pods in the API.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::manifest::HASH;
@@ -58,7 +58,7 @@ pub(super) enum MirrorStep {
 
 impl MirrorPods {
     fn change(&self, change: impl FnOnce(&mut MirrorState)) {
-        change(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.state.lock());
         self.wake.notify_waiters();
     }
 
@@ -102,14 +102,14 @@ impl MirrorPods {
 
     /// The uid of a static pod's mirror pod, if that exists.
     pub(crate) fn mirror_uid(&self, pod: &Pod) -> Option<String> {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         let mirror = state.mirrors.get(&pod_key(pod))?;
         (mirror.hash == pod::uid(pod) && !mirror.terminating).then(|| mirror.uid.clone())
     }
 
     /// Version in which the control plane made a static pod's mirror pod not ready.
     pub(crate) fn version_made_unready(&self, pod: &Pod) -> Option<String> {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         state.mirrors.get(&pod_key(pod))?.made_unready.clone()
     }
 
@@ -121,7 +121,7 @@ impl MirrorPods {
     /// Steps that bring the mirror pods in line with the static pods. A mirror pod that a user deletes is removed at
     /// once and created again.
     pub(super) fn plan(&self, pods: &[std::sync::Arc<Pod>]) -> Vec<MirrorStep> {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         let (true, Some(owner)) = (state.listed, &state.owner) else { return Vec::new() };
         let by_key: BTreeMap<PodKey, &Pod> = pods.iter().map(|pod| (pod_key(pod), pod.as_ref())).collect();
         let is_current = |name: &PodKey, mirror: &MirrorPod| {

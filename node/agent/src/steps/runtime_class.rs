@@ -1,9 +1,9 @@
 //! The sandbox that a pod's `runtimeClassName` selects.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use api::runtime_class::BUILT_IN;
+use parking_lot::Mutex;
 use runtime_contract::SandboxKind;
 
 use super::StepRunner;
@@ -15,11 +15,11 @@ pub(crate) struct HandlerCache(Mutex<BTreeMap<String, String>>);
 
 impl HandlerCache {
     fn get(&self, class: &str) -> Option<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(class).cloned()
+        self.0.lock().get(class).cloned()
     }
 
     fn insert(&self, class: &str, handler: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(class.to_owned(), handler.to_owned());
+        self.0.lock().insert(class.to_owned(), handler.to_owned());
     }
 }
 

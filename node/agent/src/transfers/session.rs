@@ -1,9 +1,10 @@
 //! Answers the requests of one connection.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use api::storage::TransferKind;
+use parking_lot::{Mutex, MutexGuard};
 use volume_transfer::{
     CaptureReport, Connection, CopyRequest, CopyState, Destination, DockerVolume, Reply, Request, Retention, Source,
     Staging, Time, TransferError, VolumeId, VolumeState,
@@ -35,7 +36,7 @@ impl Resources {
 }
 
 fn lock(resources: &Mutex<Resources>) -> MutexGuard<'_, Resources> {
-    resources.lock().unwrap_or_else(PoisonError::into_inner)
+    resources.lock()
 }
 
 struct Session<'a> {

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use seam::Seam;
 use tokio::sync::oneshot;
 
@@ -44,7 +44,7 @@ impl VolumeProbes {
     }
 
     fn start(&self, paths: BTreeSet<PathBuf>, probe: Probe) -> Vec<(PathBuf, oneshot::Receiver<Option<FsStats>>)> {
-        let mut threads = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = self.0.lock();
         threads.retain(|_, thread| !thread.is_finished());
 
         let mut started = Vec::new();

@@ -1,9 +1,9 @@
 //! Metrics of the mounts and unmounts of volumes, with the names and labels of the kubelet.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use k8s_openapi::api::core::v1::Volume;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -145,7 +145,7 @@ impl VolumeMetrics {
     }
 
     fn pods(&self) -> MutexGuard<'_, PodVolumes> {
-        self.pods.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pods.lock()
     }
 
     fn add(&self, plugin: VolumePlugin, state: &'static str, count: i64) {

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::{fs, io};
 
 use api::{json, pem};
@@ -13,6 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crypto::pod_key::{KeyError, PodKey};
 use k8s_openapi::api::core::v1::{Pod, PodCertificateProjection};
+use parking_lot::Mutex;
 use seam::Timestamp;
 use serde_json::{Value, json};
 
@@ -163,17 +163,17 @@ pub(crate) struct PodCertificates(Mutex<BTreeMap<(String, usize), Certificate>>)
 impl PodCertificates {
     /// Removes a certificate in order to refresh it. Only one step at a time prepares the volumes of a pod.
     pub(crate) fn take(&self, uid: &str, index: usize) -> Option<Certificate> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&(uid.to_owned(), index))
+        self.0.lock().remove(&(uid.to_owned(), index))
     }
 
     /// Keeps a certificate until its next refresh.
     pub(crate) fn insert(&self, uid: &str, index: usize, certificate: Certificate) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert((uid.to_owned(), index), certificate);
+        self.0.lock().insert((uid.to_owned(), index), certificate);
     }
 
     /// Forgets the keys of a pod.
     pub(crate) fn forget(&self, uid: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|(owner, _), _| owner != uid);
+        self.0.lock().retain(|(owner, _), _| owner != uid);
     }
 }
 
@@ -188,7 +188,7 @@ mod tests {
         let source = json!({ "signerName": "a.b/c", "keyType": "ED25519", "keyPath": "key" });
         let source: PodCertificateProjection = serde_json::from_value(source).unwrap();
         let at = |seconds| Timestamp::from_second(seconds).unwrap();
-        let requests = || cluster.certificate_requests.lock().unwrap();
+        let requests = || cluster.certificate_requests.lock();
         let answer = |state: &str| {
             let status = json!({ "conditions": [{ "type": state }], "beginRefreshAt": api::time::format(at(1000)) });
             requests().last_mut().unwrap()["status"] = status;

@@ -7,7 +7,8 @@ use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::volumes::identity::Storage;
 use crate::volumes::umask::without_umask;
@@ -38,7 +39,7 @@ impl VolumeRoot {
         if self.recorded_identity()?.is_some_and(|recorded| recorded == identity.as_bytes()) {
             return Ok(());
         }
-        let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = WRITING.lock();
         file_io::write_durably(&self.identity_file(), identity.as_bytes(), file_io::OWNER_ONLY)
     }
 

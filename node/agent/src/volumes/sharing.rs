@@ -7,8 +7,9 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
+use parking_lot::Mutex;
 use runtime_contract::KeyedLocks;
 
 use super::claim::PodClaim;
@@ -53,7 +54,7 @@ impl Volumes {
     pub(crate) fn reserve_claims(&self, claims: &[(PodClaim, String)]) -> Result<(), VolumeError> {
         const IN_USE: &str = "volume uses the ReadWriteOncePod access mode and is already in use by another pod";
 
-        let _reserving = RESERVATION.lock().unwrap_or_else(PoisonError::into_inner);
+        let _reserving = RESERVATION.lock();
         for (claim, volume) in claims {
             let failed = |cause| VolumeError::node(volume, "find the pods that use it", cause);
             if self.is_used_by_another_pod(Path::new(&claim.path())).map_err(failed)? {

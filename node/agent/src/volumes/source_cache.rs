@@ -1,7 +1,8 @@
 //! A cache for the sources of claimed volumes.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::volumes::source::VolumeSource;
 
@@ -12,23 +13,23 @@ pub(crate) struct VolumeSourceCache(Mutex<BTreeMap<(String, String), VolumeSourc
 impl VolumeSourceCache {
     /// Forgets a pod.
     pub(crate) fn forget(&self, uid: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|(owner, _), _| owner != uid);
+        self.0.lock().retain(|(owner, _), _| owner != uid);
     }
 
     /// The source of a pod's volume, if it is known.
     pub(crate) fn get(&self, uid: &str, volume: &str) -> Option<VolumeSource> {
-        let sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let sources = self.0.lock();
         sources.get(&(uid.to_owned(), volume.to_owned())).cloned()
     }
 
     /// Forgets the source of a pod's volume.
     pub(crate) fn remove(&self, uid: &str, volume: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&(uid.to_owned(), volume.to_owned()));
+        self.0.lock().remove(&(uid.to_owned(), volume.to_owned()));
     }
 
     /// Remembers the source of a pod's volume.
     pub(crate) fn insert(&self, uid: &str, volume: &str, source: VolumeSource) {
-        let mut sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sources = self.0.lock();
         sources.insert((uid.to_owned(), volume.to_owned()), source);
     }
 }

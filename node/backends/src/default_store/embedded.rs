@@ -148,8 +148,8 @@ pub(super) fn check_length(what: &str, length: usize, maximum: usize) -> Result<
 }
 
 /// Locks a mutex whose data stays consistent when a holder panics.
-pub(super) fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+pub(super) fn lock<T>(mutex: &parking_lot::Mutex<T>) -> parking_lot::MutexGuard<'_, T> {
+    mutex.lock()
 }
 
 /// Returns the time in milliseconds since 1970.

@@ -1,11 +1,12 @@
 //! Redis as a message broker. A subject is a channel, and every subscriber gets every message.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, future};
+use parking_lot::Mutex;
 use redis::{Msg, cmd};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -52,13 +53,13 @@ impl Inbox {
         let requests = Arc::clone(&waiting);
         let receiver = tokio::spawn(async move {
             while let Some(Ok(reply)) = tokio::task::coop::unconstrained(replies.next()).await {
-                let request = requests.lock().unwrap_or_else(PoisonError::into_inner).remove(reply.get_channel_name());
+                let request = requests.lock().remove(reply.get_channel_name());
                 if let Some(request) = request {
                     // The request may have timed out.
                     drop(request.send(received(&reply)));
                 }
             }
-            requests.lock().unwrap_or_else(PoisonError::into_inner).clear();
+            requests.lock().clear();
         });
         Ok(Self { prefix, waiting, receiver: AbortOnDropHandle::new(receiver) })
     }
@@ -67,7 +68,7 @@ impl Inbox {
     fn expect_reply(&self) -> (String, oneshot::Receiver<Message>) {
         let subject = format!("{}.{:032x}", self.prefix, rand::random::<u128>());
         let (sender, receiver) = oneshot::channel();
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         waiting.retain(|_, request| !request.is_closed());
         waiting.insert(subject.clone(), sender);
         (subject, receiver)

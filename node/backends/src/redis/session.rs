@@ -1,8 +1,9 @@
 //! Connections on which guests run commands of their choice.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use redis::{Arg, Cmd, FromRedisValue};
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -54,7 +55,7 @@ impl Default for RedisServers {
 impl RedisServers {
     /// Returns the client of an address. It connects on first use.
     pub(crate) fn client(&self, address: RedisAddress, network: &Arc<dyn Network>) -> Arc<RedisClient> {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         if clients.len() >= MAX_SERVERS {
             let is_wanted = |client: &Arc<RedisClient>| Arc::strong_count(client) > 1 || client.address == address;
             clients.retain(is_wanted);
@@ -86,7 +87,7 @@ impl RedisServers {
     }
 
     fn position(&self, client: &Arc<RedisClient>) -> usize {
-        let clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let clients = self.clients.lock();
         clients.iter().take_while(|other| !Arc::ptr_eq(other, client)).count()
     }
 }

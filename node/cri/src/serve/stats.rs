@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use parking_lot::Mutex;
 
 use crate::v1::{
     ContainerStats, ContainerStatsFilter, CpuUsage, FilesystemIdentifier, FilesystemUsage, LinuxPodSandboxStats,
@@ -47,7 +48,7 @@ pub(super) struct CpuRates(Mutex<BTreeMap<String, CpuSample>>);
 impl CpuRates {
     /// Returns the rate in nanoseconds of CPU time per second.
     fn update(&self, id: &str, cpu_nanos: u64, at: Instant) -> Option<u64> {
-        let mut samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut samples = self.0.lock();
         let rate = match samples.get(id) {
             Some(previous) if at.duration_since(previous.at) < RATE_INTERVAL_MIN => return previous.rate,
             Some(previous) => {
@@ -65,7 +66,7 @@ impl CpuRates {
     fn forget_missing(&self, inventory: &Inventory) {
         let containers = inventory.containers().map(|container| &*container.details.container.id.0);
         let existing: BTreeSet<&str> = containers.chain(inventory.pods.iter().map(|pod| &*pod.config.id.0)).collect();
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|id, _| existing.contains(id.as_str()));
+        self.0.lock().retain(|id, _| existing.contains(id.as_str()));
     }
 }
 

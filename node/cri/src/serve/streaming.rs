@@ -4,8 +4,10 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::v1::{AttachRequest, ExecRequest, ExecSyncRequest, ExecSyncResponse, PortForwardRequest};
 use axum::Router;
@@ -85,7 +87,7 @@ impl StreamingServer {
     }
 
     fn request_url(&self, request: StreamingRequest) -> Result<String, Status> {
-        let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut requests = self.requests.lock();
         Ok(format!("http://{}/{}", self.address, requests.insert(request, Instant::now())?))
     }
 }
@@ -96,7 +98,7 @@ async fn serve_session(
     Path(token): Path<String>,
     mut request: Request,
 ) -> Response {
-    let pending = server.requests.lock().unwrap_or_else(PoisonError::into_inner).consume(&token, Instant::now());
+    let pending = server.requests.lock().consume(&token, Instant::now());
     let Some(streaming_request) = pending else {
         let message = "unknown session: its URL was used already or has expired";
         return (StatusCode::NOT_FOUND, message).into_response();

@@ -142,7 +142,7 @@ async fn late_answers_are_used_and_replace_expired_ones() {
     let (expired, (respond, client)) = tokio::join!(host(), receive(&upstream));
     assert_eq!(expired, 1);
     upstream.send_to(&respond(2), client).await.unwrap();
-    while !resolver.flights.lock().unwrap().is_empty() {
+    while !resolver.flights.lock().is_empty() {
         resolver.seam.sleep(Duration::from_millis(2)).await;
     }
     let Lookup::Answer(cached) = resolver.look_up(&outside) else { panic!("nothing is cached") };

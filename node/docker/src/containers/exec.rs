@@ -1,7 +1,8 @@
 //! Further commands in running containers.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::{ExecOptions, Session, StreamOptions, TerminalSize};
 use tokio::sync::watch;
 
@@ -42,7 +43,7 @@ pub(crate) struct ExecState {
 
 impl Exec {
     pub(crate) fn state(&self) -> MutexGuard<'_, ExecState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(crate) fn resize(&self, size: TerminalSize) {

@@ -3,7 +3,6 @@
 use std::io;
 use std::net::IpAddr;
 use std::process::Stdio;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -40,7 +39,7 @@ pub struct PolicyFilter {
     /// [`crate::NetworkConfig::name`].
     name: String,
     table: Mutex<PolicyTable>,
-    other_nodes: std::sync::Mutex<Vec<IpAddr>>,
+    other_nodes: parking_lot::Mutex<Vec<IpAddr>>,
 }
 
 /// The kernel's table, as far as this process knows it.
@@ -108,19 +107,19 @@ impl PolicyFilter {
         let socket = NetlinkSocket::netfilter().map_err(NetworkError::io("open a netfilter socket"))?;
         let handle = TableHandle::of(&socket, INET, &name)?;
         let table = PolicyTable { name: name.clone(), socket, content: None, handle, is_guarded: false };
-        Ok(Self { name, table: Mutex::new(table), other_nodes: std::sync::Mutex::default() })
+        Ok(Self { name, table: Mutex::new(table), other_nodes: parking_lot::Mutex::default() })
     }
 
     /// Remembers the nodes of the cluster.
     pub fn set_nodes(&self, nodes: &ClusterNodes) {
         let addresses = nodes.remote_nodes.iter().flat_map(|node| node_addresses(&node.ranges)).collect();
-        *self.other_nodes.lock().unwrap_or_else(PoisonError::into_inner) = addresses;
+        *self.other_nodes.lock() = addresses;
     }
 
     /// Returns the address of each other node among its pods.
     #[must_use]
     pub fn other_nodes(&self) -> Vec<IpAddr> {
-        self.other_nodes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.other_nodes.lock().clone()
     }
 
     /// Replaces the rules in one transaction, and returns when they are in force. `node` has the node's own addresses

@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use file_io::file_tree::remove_tree;
+use parking_lot::{Mutex, MutexGuard};
 use registry_client::Digest;
 use registry_client::keyed_lock::KeyedLocks;
 use registry_client::manifest::Descriptor;
@@ -251,7 +252,7 @@ impl LayerStore {
     }
 
     fn checked(&self) -> MutexGuard<'_, BTreeSet<Digest>> {
-        self.checked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.checked.lock()
     }
 
     /// Returns an unused path among the unfinished layers.

@@ -1,8 +1,9 @@
 //! Leases, which protect content from garbage collection although no image refers to it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use registry_client::Digest;
 
 use super::store::ImageStore;
@@ -33,7 +34,7 @@ impl Leases {
     }
 
     fn counts(&self) -> MutexGuard<'_, HashMap<Digest, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use file_io::file_tree::remove_tree;
+use parking_lot::{Mutex, MutexGuard};
 use registry_client::keyed_lock::KeyedLocks;
 use registry_client::manifest::{Document, ImageConfig, ProcessConfig};
 use registry_client::repositories::RepositoryError;
@@ -395,7 +396,7 @@ impl ImageStore {
 
         // A pod with `imagePullPolicy: Always` records the same image at each start, and need not wait for the disk.
         let digest = serde_json::to_vec(&*index).ok().map(|text| Digest::of(&text));
-        let mut saved = self.saved_index.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut saved = self.saved_index.lock();
         if saved.take().is_none_or(|saved| Some(saved) != digest) {
             runfile::write_durably(&self.index_file, &*index)?;
         }
@@ -405,7 +406,7 @@ impl ImageStore {
 
     fn lock_index(&self) -> MutexGuard<'_, Index> {
         // Each change of the index is one step, so a panic leaves it consistent.
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.lock()
     }
 }
 

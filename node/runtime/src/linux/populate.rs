@@ -8,12 +8,12 @@ use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, chroot};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use file_io::file_tree::remove_tree;
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::unistd::{fchdir, syncfs};
+use parking_lot::Mutex;
 
 use super::container_root::ContainerRoot;
 use super::image_volumes::{copy_directory, copy_metadata};
@@ -39,7 +39,7 @@ pub fn populate_volume(lowers: &[PathBuf], mount_point: &Path, path: &Path, volu
         return Ok(());
     }
 
-    let _lock = COPY_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    let _lock = COPY_LOCK.lock();
     remove_tree(volume.join(COPYING))?;
 
     rootfs::with_private_mounts(|| {

@@ -1,7 +1,6 @@
 //! The hosts, stores and secrets that a container used or was denied.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use wasm_types::{AccessKind, AccessRecord, GrantSource};
 
 use crate::output::Output;
@@ -25,12 +24,12 @@ impl AccessLog {
 
     /// Records an access, and returns whether it is the first of its name and outcome.
     pub(crate) fn record(&self, kind: AccessKind, name: &str, allowed: bool) -> bool {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner).insert(kind, name, allowed)
+        self.record.lock().insert(kind, name, allowed)
     }
 
     /// Returns the accesses so far.
     pub(crate) fn snapshot(&self) -> AccessRecord {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.record.lock().clone()
     }
 
     /// Records an access, and explains the first denial of each name in the container's log.

@@ -3,10 +3,11 @@
 use std::collections::HashSet;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use crypto::tls::ServerVerifier;
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::OnceCell;
@@ -48,7 +49,7 @@ impl ContainerNetwork {
 
     /// Writes a message to the container's log, unless it has one about this subject.
     pub(super) fn report_once(&self, subject: &str, message: &str) {
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.lock();
         if reported.len() < MAX_REPORTS && reported.insert(subject.to_owned()) {
             self.output.write_message(message);
         }

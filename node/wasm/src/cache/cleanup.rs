@@ -6,7 +6,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::{Cache, CacheError, Digest, PoisonError, SCRATCH, io_at};
+use super::{Cache, CacheError, Digest, SCRATCH, io_at};
 
 /// Kind of a file in the cache's directory, by its name.
 enum Entry<'a> {
@@ -52,7 +52,7 @@ impl Cache {
     /// # Errors
     /// The directory cannot be read, or a file cannot be removed.
     pub fn retain(&self, digests: &HashSet<Digest>) -> Result<u64, CacheError> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner).retain(|digest, _| digests.contains(digest));
+        self.open.lock().retain(|digest, _| digests.contains(digest));
         let digests: HashSet<String> = digests.iter().map(|digest| format!("{digest:x}")).collect();
         self.remove_files(|entry| match entry {
             Entry::Code { digest, fingerprint } => *fingerprint != self.fingerprint || !digests.contains(*digest),

@@ -9,9 +9,9 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, Bytes};
+use parking_lot::{Mutex, MutexGuard};
 use wasmtime::CacheStore;
 
 /// The files of an incremental compilation.
@@ -52,7 +52,7 @@ impl FunctionCache {
     }
 
     fn used(&self) -> MutexGuard<'_, HashMap<Bytes, Bytes>> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+        self.used.lock()
     }
 }
 

@@ -1,9 +1,10 @@
 //! Objects of the cluster that admission components read. The server has them, and checks the grants.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::oneshot;
 use wasm_host::ComponentState;
@@ -33,7 +34,7 @@ impl PendingQueries {
 
     /// Passes the server's answer on.
     pub(super) fn complete(&self, number: u64, found: FoundObjects) {
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&number);
+        let waiting = self.waiting.lock().remove(&number);
         // A call that has timed out needs no answer.
         let _unsent = waiting.map(|waiting| waiting.send(found));
     }
@@ -58,7 +59,7 @@ impl ClusterReader {
         let Self { queries, plugin } = self;
         let number = queries.next_number.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = oneshot::channel();
-        queries.waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(number, answer);
+        queries.waiting.lock().insert(number, answer);
 
         // A task of its own, because a call that times out must not leave half a message in the shared channel.
         tokio::spawn(async move { send(&queries.sender, &FromPlugins::Read { number, plugin, query }).await })

@@ -1,10 +1,11 @@
 //! A loaded plugin, and its instances.
 
 use std::fs::File;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -123,7 +124,7 @@ impl LoadedPlugin {
 
     /// Returns an idle instance, or a new one.
     pub(super) async fn take(&self) -> Result<Instance, CallError> {
-        let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let idle = self.idle.lock().pop();
         match idle {
             Some(instance) => Ok(instance),
             None => self.instantiate().await,
@@ -132,7 +133,7 @@ impl LoadedPlugin {
 
     /// Keeps an instance for the next call.
     pub(super) fn put_back(&self, instance: Instance) {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(instance);
+        self.idle.lock().push(instance);
     }
 
     async fn instantiate(&self) -> Result<Instance, CallError> {

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::cancellation::Cancellation;
@@ -53,7 +54,7 @@ impl ConnectionLimit {
     }
 
     fn idle(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Cancellation>>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock()
     }
 }
 

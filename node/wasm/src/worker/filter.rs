@@ -3,7 +3,7 @@
 //! The guest runs like any other server. This module speaks [`filter_protocol`] around it.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use filter_protocol::Head;
@@ -12,6 +12,7 @@ use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
 use http_body::Body;
 use hyper_util::server::conn::auto;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 use wasm_host::outgoing::{NextCall, NextHandler};
 use wasm_host::{ComponentState, StoreFactory};
@@ -71,7 +72,7 @@ impl FilterConnection {
                 Some(Exchange { response, calls, client_sent_body, _connection: connection })
             }
             Head::Response(head) => {
-                let (exchange, guest) = self.suspended.lock().unwrap_or_else(PoisonError::into_inner).take()?;
+                let (exchange, guest) = self.suspended.lock().take()?;
                 // The guest may have stopped waiting.
                 drop(guest.send(Response::from_parts(head, body)));
                 Some(exchange)
@@ -94,7 +95,7 @@ impl FilterConnection {
                     || head.headers.contains_key(CONTENT_LENGTH)
                     || !(head.method.is_safe() || head.method == Method::DELETE);
 
-                *self.suspended.lock().unwrap_or_else(PoisonError::into_inner) = Some((exchange, response));
+                *self.suspended.lock() = Some((exchange, response));
                 (Head::Request(head), if has_body { body } else { ResponseBody::default() })
             }
         }

@@ -1,9 +1,10 @@
 //! Pool of instances of an HTTP component.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use wasm_host::metrics::Counters;
 use wasm_host::{ComponentState, StoreFactory};
 use wasm_types::Reuse;
@@ -144,7 +145,7 @@ impl InstancePool {
     }
 
     fn idle(&self) -> MutexGuard<'_, VecDeque<Instance>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock()
     }
 }
 

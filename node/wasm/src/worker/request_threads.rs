@@ -8,11 +8,12 @@
 use std::io;
 use std::num::NonZeroUsize;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -121,7 +122,7 @@ impl RequestThreads {
     }
 
     fn choose_other(&self) -> Option<Arc<RequestThread>> {
-        let mut others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut others = self.others.lock();
         let running = self.main.requests() + others.threads().map(RequestThread::requests).sum::<usize>();
         // Requests that fit into the memory limit one after another must not fail because they run at once.
         if running == 0 || !self.budget.has_room_for(running + others.limit) {

@@ -10,13 +10,14 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 use wasm_host::output::LineBuffering;
@@ -66,7 +67,7 @@ impl TickerState {
     }
 
     fn engines(&self) -> MutexGuard<'_, Vec<EngineWeak>> {
-        self.engines.lock().unwrap_or_else(PoisonError::into_inner)
+        self.engines.lock()
     }
 
     /// Makes sure that a tick follows.
@@ -334,7 +335,7 @@ mod tests {
     fn one_long_running_guest_runs_between_two_checks() {
         let shared = Arc::new(TickerState::new().unwrap());
         let scheduler = GuestScheduler::new(Arc::clone(&shared));
-        let turns = Arc::new(std::sync::Mutex::new(String::new()));
+        let turns = Arc::new(parking_lot::Mutex::new(String::new()));
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
             let long: Vec<_> = ["a", "b", "c"]
@@ -345,7 +346,7 @@ mod tests {
                     tokio::spawn(scheduler.run(poll_fn(move |context| {
                         // Simulates a turn of one tick that is not finished.
                         shared.ticks.fetch_add(1, Ordering::Relaxed);
-                        turns.lock().unwrap().push_str(name);
+                        turns.lock().push_str(name);
                         context.waker().wake_by_ref();
                         Poll::<()>::Pending
                     })))
@@ -355,13 +356,13 @@ mod tests {
             let others = tokio::spawn(async move {
                 for _ in 0..12 {
                     yield_now().await;
-                    seen.lock().unwrap().push('.');
+                    seen.lock().push('.');
                 }
             });
             others.await.unwrap();
             long.iter().for_each(tokio::task::JoinHandle::abort);
         });
-        let turns = turns.lock().unwrap();
+        let turns = turns.lock();
         // The length of a first turn is unknown.
         let later = turns.trim_start_matches(['a', 'b', 'c']);
         assert!(later.split('.').all(|between| between.len() <= 1), "{turns}");

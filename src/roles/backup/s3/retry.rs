@@ -2,12 +2,12 @@
 
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use backends::blobs::s3::protocol::retry_after;
 use cli::progress::Progress;
 use http::{HeaderMap, StatusCode};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -180,7 +180,7 @@ impl Retrier {
     }
 
     fn explain_wait(&self, failure: &str, error: RequestError, left: Duration) {
-        let mut last = self.last_notice.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last_notice.lock();
         if self.has_answered.load(Ordering::Relaxed) && last.is_none_or(|last| last.elapsed() >= NOTICE_INTERVAL) {
             *last = Some(Instant::now());
             let (error, minutes) = (anyhow::Error::new(error), left.as_secs().div_ceil(60));

@@ -1,13 +1,14 @@
 //! Webhooks, policies and plugins, read from the objects that configure them. What was read is kept until one of these objects
 //! changes.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use api::meta::{Key, Resource, Revision};
 use api::plugins;
 use api::record::Record;
 use api::view::View;
 use api_kinds::policies::{MutatingPolicy, ValidatingPolicy};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::GROUP;
@@ -43,7 +44,7 @@ impl<T> Configurations<T> {
     pub(super) fn read(&self, view: &View, read: impl Fn(&Value) -> Vec<T>) -> Arc<Vec<T>> {
         let records: Vec<Arc<Record>> = self.records(view).collect();
         let revisions: Revisions = records.iter().map(|record| (record.key.clone(), record.revision)).collect();
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.latest.lock();
         if latest.0 != revisions {
             let objects = records.iter().filter_map(|record| record.to_value().ok());
             *latest = (revisions, Arc::new(objects.flat_map(|object| read(&object)).collect()));

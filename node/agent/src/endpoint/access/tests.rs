@@ -1,9 +1,8 @@
 //! Requests of clients that are not the API server, with a small API that reviews them.
 
-use std::sync::Mutex;
-
 use http_body_util::BodyExt;
 use kube::client::Body;
+use parking_lot::Mutex;
 use seam::Seam;
 use serde_json::{Value, json};
 
@@ -40,7 +39,7 @@ impl Api {
             other => panic!("{other}"),
         };
         review["status"] = status;
-        self.reviews.lock().unwrap().push(question);
+        self.reviews.lock().push(question);
         http::Response::builder().status(201).body(Body::from(review.to_string().into_bytes())).unwrap()
     }
 }
@@ -73,7 +72,7 @@ async fn a_token_reads_what_its_owner_may_read() {
     let attributes = r#"{"name":"n1","resource":"nodes","subresource":"metrics","verb":"get","version":"v1"}"#;
     let groups = r#"["system:serviceaccounts","system:authenticated"]"#;
     let review = format!(r#""system:serviceaccount:monitoring:prometheus" {groups} {attributes}"#);
-    assert_eq!(*api.reviews.lock().unwrap(), ["token good".to_owned(), review]);
+    assert_eq!(*api.reviews.lock(), ["token good".to_owned(), review]);
     let (code, text) = ask(&control, Peer::Unknown, Some("good"), (Method::GET, "/pods")).await;
     let expected = "Forbidden (user=system:serviceaccount:monitoring:prometheus, verb=get, resource=nodes, \
                     subresource(s)=[pods proxy])\n";
@@ -89,7 +88,7 @@ async fn clients_without_a_valid_token_are_refused() {
         let answer = ask(&control, Peer::Unknown, token, (Method::GET, "/metrics")).await;
         assert_eq!(answer, (401, "Unauthorized".to_owned()));
     }
-    assert_eq!(*api.reviews.lock().unwrap(), ["token bad"]);
+    assert_eq!(*api.reviews.lock(), ["token bad"]);
 }
 
 #[tokio::test]

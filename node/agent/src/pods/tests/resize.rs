@@ -78,7 +78,7 @@ async fn a_deferred_resize_succeeds_once_another_pod_has_ended() {
 #[tokio::test]
 async fn a_memory_limit_below_the_usage_is_refused_and_reported() {
     let runtime = FakeRuntime::new();
-    *runtime.memory.lock().unwrap() = 60 * MEGA;
+    *runtime.memory.lock() = 60 * MEGA;
     let node = Node::new(runtime).await;
     let with = |limit: &str| json!({ "resources": { "requests": { "cpu": "1m" }, "limits": { "memory": limit } } });
     node.pods.apply(requesting("one", 1, "", with("100Mi")));
@@ -93,7 +93,7 @@ async fn a_memory_limit_below_the_usage_is_refused_and_reported() {
     assert_eq!(message, format!("cannot decrease memory limits: [{}, {}]", part("pod"), part("container \"c\"")));
     assert_eq!(generation, 2);
     node.wait_for_event("ResizeError").await;
-    *node.runtime.memory.lock().unwrap() = 10 * MEGA;
+    *node.runtime.memory.lock() = 10 * MEGA;
     node.until("the resize is retried", |s| condition(s, "PodResizeInProgress").is_none()).await;
 }
 

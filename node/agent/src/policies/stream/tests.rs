@@ -2,12 +2,13 @@
 
 use std::convert::Infallible;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::Body;
 use futures::stream;
 use http::{Response, StatusCode};
 use k8s_openapi::api::core::v1::Pod;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
@@ -20,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 fn agent(dir: &Path, responses: Vec<Response<Body>>) -> PolicyStream {
     let responses = Arc::new(Mutex::new(responses.into_iter()));
     let server = tower::service_fn(move |_| {
-        let response = responses.lock().unwrap().next().unwrap_or_else(|| refusal(StatusCode::SERVICE_UNAVAILABLE));
+        let response = responses.lock().next().unwrap_or_else(|| refusal(StatusCode::SERVICE_UNAVAILABLE));
         async move { Ok::<_, Infallible>(response) }
     });
     let seam = Seam::real();
@@ -102,10 +103,7 @@ async fn pods_that_start_together_share_one_load_of_their_rules() {
         let (mut pod, address) = (pod(&json!({})), IpAddr::from([10, 1, 0, number]));
         pod.metadata.uid = Some(number.to_string());
         watch.admit(&seam, &pod, &[address]).await.unwrap();
-        assert!(
-            network.policies.lock().unwrap().last().unwrap().ingress.contains_key(&address),
-            "pod {number} is protected"
-        );
+        assert!(network.policies.lock().last().unwrap().ingress.contains_key(&address), "pod {number} is protected");
     };
 
     // All of them arrive while other rules are being loaded.
@@ -114,8 +112,8 @@ async fn pods_that_start_together_share_one_load_of_their_rules() {
         tokio::task::yield_now().await;
         drop(other_load);
     });
-    assert_eq!(network.policies.lock().unwrap().len(), 1);
+    assert_eq!(network.policies.lock().len(), 1);
 
     admit(21).await;
-    assert_eq!(network.policies.lock().unwrap().len(), 2);
+    assert_eq!(network.policies.lock().len(), 2);
 }

@@ -1,9 +1,10 @@
 //! The store's own SQLite file. Concurrent writes share one transaction, and therefore one sync.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rusqlite::Connection;
 use tokio::sync::{Semaphore, oneshot};
 

@@ -1,7 +1,8 @@
 //! The quota of a store, and what its parts use.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 use super::lock;
 use crate::{Error, Result};

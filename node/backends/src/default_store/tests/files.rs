@@ -2,7 +2,8 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 use super::*;
 use crate::Backends;
@@ -24,11 +25,11 @@ impl ContainerFiles for Container {
     }
 
     fn durable_volume(&self, _: &Path) -> Option<String> {
-        self.2.lock().unwrap().map(str::to_owned)
+        self.2.lock().map(str::to_owned)
     }
 
     fn warn(&self, message: &str) {
-        message.clone_into(&mut self.1.lock().unwrap());
+        message.clone_into(&mut self.1.lock());
     }
 }
 
@@ -68,7 +69,7 @@ async fn an_existing_file_is_used_and_its_loss_is_an_error() {
         let container = Container::new();
         assert_eq!(container.count(setting, true).await.unwrap(), 1);
         assert_eq!(container.count(setting, false).await.unwrap(), 2);
-        assert_eq!(*container.1.lock().unwrap(), "");
+        assert_eq!(*container.1.lock(), "");
 
         fs::remove_file(container.0.path().join(setting.1)).unwrap();
         assert_fails_with(container.count(setting, false).await, "set BIREME_STORE_FILES=use");
@@ -79,15 +80,15 @@ async fn an_existing_file_is_used_and_its_loss_is_an_error() {
 async fn each_durable_volume_gets_its_own_file_if_there_is_no_data_yet() {
     for setting in SETTINGS {
         let container = Container::new();
-        *container.2.lock().unwrap() = Some("data-0");
+        *container.2.lock() = Some("data-0");
         assert_eq!(container.count(setting, false).await.unwrap(), 1);
         assert_eq!(container.count(setting, false).await.unwrap(), 2);
-        assert_eq!(*container.1.lock().unwrap(), "");
+        assert_eq!(*container.1.lock(), "");
 
         fs::remove_file(container.0.path().join(setting.1)).unwrap();
         assert_fails_with(container.count(setting, false).await, "missing or empty");
 
-        *container.2.lock().unwrap() = Some("data-1");
+        *container.2.lock() = Some("data-1");
         assert_eq!(container.count(setting, false).await.unwrap(), 1);
         assert!(container.0.path().join(setting.1).exists());
     }
@@ -98,13 +99,13 @@ async fn data_in_the_default_store_stays_visible_with_a_warning() {
     for setting in SETTINGS {
         let container = Container::new();
         container.count(setting, false).await.unwrap();
-        *container.2.lock().unwrap() = Some("data");
+        *container.2.lock() = Some("data");
         assert_eq!(container.count(setting, false).await.unwrap(), 2);
-        assert!(container.1.lock().unwrap().contains(&format!("{} is missing", setting.1)));
+        assert!(container.1.lock().contains(&format!("{} is missing", setting.1)));
 
         assert_eq!(container.count(setting, true).await.unwrap(), 1);
         assert_eq!(container.count(setting, false).await.unwrap(), 3);
-        assert!(container.1.lock().unwrap().contains(&format!("both {} and the default store", setting.1)));
+        assert!(container.1.lock().contains(&format!("both {} and the default store", setting.1)));
     }
 }
 

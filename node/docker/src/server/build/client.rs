@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use builder::contract::{Client, Filter, Transfer};
 use buildkit::Upload;
 use http_body_util::BodyExt;
+use parking_lot::Mutex;
 use registry_client::docker_config::DockerConfig;
 use serde_json::{Value, json};
 use tokio::io::AsyncRead;
@@ -79,7 +80,7 @@ impl Client for ClassicClient {
     }
 
     async fn upload(&self, _name: &str) -> io::Result<Upload> {
-        Ok(self.upload.lock().unwrap_or_else(PoisonError::into_inner).take().ok_or(io::ErrorKind::NotFound)?)
+        Ok(self.upload.lock().take().ok_or(io::ErrorKind::NotFound)?)
     }
 
     async fn read_blob(&self, _directory: &str, _digest: &str) -> io::Result<Box<dyn AsyncRead + Send + Unpin>> {

@@ -3,10 +3,11 @@
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixDatagram;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
+use parking_lot::Mutex;
 
 use super::{ZygoteError, io_error};
 use crate::protocol::{VERSION, ZygoteReply, ZygoteRequest};
@@ -50,7 +51,7 @@ impl Connection {
 
     fn exchange_blocking(&self, request: &ZygoteRequest, descriptor: Option<&OwnedFd>) -> Result<Reply, ZygoteError> {
         // The lock is taken on this thread, because it goes on waiting when the caller's future is dropped.
-        let mut unanswered = self.unanswered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unanswered = self.unanswered.lock();
         let frame = wire::encode(request, VERSION)?;
         sys::send_with_fds(self.socket.as_fd(), &frame, descriptor.map(AsFd::as_fd).as_slice())
             .map_err(io_error("send a request to the zygote"))?;

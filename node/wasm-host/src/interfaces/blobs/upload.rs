@@ -1,11 +1,12 @@
 //! The buffer between a guest that writes an object and the backend that stores it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use backends::blobs::Content;
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, StreamExt};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::container::BACKEND_BUFFER;
 use crate::interfaces::storage::{Reservation, Result, StorageError};
@@ -45,7 +46,7 @@ impl Upload {
     }
 
     fn lock(&self) -> MutexGuard<'_, Pipe> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the number of bytes that may be written now.
