@@ -11,6 +11,7 @@ use reqwest::{Proxy, Url};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde::{Deserialize, Serialize};
+use std_ext::error_chain;
 
 use crate::client::Credentials;
 use crate::go_json::{null_or, nullable_map};
@@ -261,7 +262,7 @@ impl HostSettings {
             .tls_backend_preconfigured(self.tls_config()?)
             .proxy(proxy)
             .build()
-            .map_err(|error| HostError(format!("cannot set up TLS: {}", crate::request_error::error_chain(&error))))
+            .map_err(|error| HostError(format!("cannot set up TLS: {}", error_chain(&error))))
     }
 }
 
@@ -300,7 +301,7 @@ fn parse_certificates(setting: &str, path: &Path, pem: &[u8]) -> Result<Vec<Cert
 }
 
 fn unusable(setting: &str, path: &Path, error: &dyn std::error::Error) -> HostError {
-    HostError(format!("{setting}: cannot use {}: {}", path.display(), crate::request_error::error_chain(error)))
+    HostError(format!("{setting}: cannot use {}: {}", path.display(), error_chain(error)))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use http::{HeaderMap, StatusCode, header};
 use reqwest::Response;
+use std_ext::error_chain;
 
 use crate::request::{Pace, next_chunk};
 
@@ -39,7 +40,10 @@ impl RequestError {
     /// Converts an error of the connection.
     pub(crate) fn from_connection(error: &reqwest::Error) -> Self {
         // The URL is left out, because the caller knows it and it may hold a signature.
-        Self::Transient { why: error_chain(error), after: None }
+        // reqwest appends the URL to its own message, but the caller names the request already.
+        let own = error.to_string();
+        let without_url = own.split(" for url (").next().unwrap_or_default();
+        Self::Transient { why: error_chain(error).replacen(&own, without_url, 1), after: None }
     }
 
     /// Converts a response that is not a success.
@@ -144,21 +148,6 @@ pub(crate) async fn with_retries<T, F: Future<Output = Result<T, RequestError>>>
             None => return Err(error),
         }
     }
-}
-
-/// Formats an error with its causes on one line, without the URL that reqwest adds.
-pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    if let Some(at) = text.find(" for url (") {
-        text.truncate(at);
-    }
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
 }
 
 #[cfg(test)]

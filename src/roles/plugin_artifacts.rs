@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use api::error_chain;
 use api::json::text;
 use async_trait::async_trait;
 use base64::Engine;
@@ -17,6 +16,7 @@ use registry_client::signature::SignaturePolicy;
 use registry_client::{BlobStore, Client, Credentials, Digest, Reference};
 use runtime::images::detect::{ManifestKind, detect};
 use serde_json::Value;
+use std_ext::error_chain;
 
 /// Annotation of a manifest with the version of its content.
 const VERSION: &str = "org.opencontainers.image.version";

@@ -8,6 +8,9 @@ use cargo_metadata::{DependencyKind, Metadata, MetadataCommand, Package, Package
 use super::check;
 use super::files::root;
 
+/// The directories of the product. Each may use only itself and those after it.
+const LAYERS: [&str; 5] = ["src", "node", "control", "registry-client", "common"];
+
 /// The packages of the workspace, and those that each may use. Only the binary may use all of them.
 const MAY_USE: &[(&str, &[&str])] = &[
     ("allocator", &[]),
@@ -15,6 +18,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("api-wire", &["api"]),
     ("api-kinds", &["api", "api-wire"]),
     ("seam", &[]),
+    ("std-ext", &[]),
     ("crypto", &[]),
     ("file-io", &[]),
     ("base2histogram", &[]),
@@ -103,6 +107,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
 ];
+/// The package that every other one may use.
+const FOR_ALL: &str = "std-ext";
 /// Packages without side effects, and the libraries that would allow some.
 const PURE: [&str; 6] = ["api", "api-wire", "api-kinds", "scheduler", "controllers", "dockerfile"];
 const SIDE_EFFECTS: [&str; 6] = ["tokio", "hyper", "redb", "openraft", "rand", "socket2"];
@@ -139,7 +145,7 @@ fn packages_depend_only_on_allowed_packages() {
             findings.push(format!("{manifest}: {} has no row in tests/tidy/dependencies.rs: add one", package.name));
             continue;
         };
-        let used = direct_dependencies(package).filter(|name| workspace.contains(name));
+        let used = direct_dependencies(package).filter(|name| workspace.contains(name) && *name != FOR_ALL);
         findings.extend(used.filter(|name| !allowed.contains(name)).map(|name| {
             format!("{manifest}: {} may not use {name}: pass it what it needs from src/main.rs", package.name)
         }));
@@ -238,4 +244,46 @@ fn all_dependencies(from: &PackageId) -> BTreeSet<String> {
         }
     }
     seen.into_iter().map(|id| metadata()[id].name.to_string()).collect()
+}
+
+#[test]
+fn directories_depend_only_on_lower_layers() {
+    let packages = metadata().workspace_packages();
+    let layer = |name: &str| layer_of(&manifest(packages.iter().find(|package| package.name == name)?));
+
+    let mut findings = Vec::new();
+    for package in &packages {
+        let own = layer(&package.name);
+        // Tests count too, so that a layer builds and tests without those above it.
+        for dependency in package.dependencies.iter().filter(|dependency| dependency.path.is_some()) {
+            let used = layer(&dependency.name);
+            if !may_depend(own, used) {
+                let (manifest, name, order) = (manifest(package), &dependency.name, LAYERS.join(" -> "));
+                findings.push(format!("{manifest}: {name} is in a higher layer ({order}): move the shared code down"));
+            }
+        }
+    }
+    check(findings);
+}
+
+/// Returns the position of a manifest in [`LAYERS`]; `None` for tests and tools.
+fn layer_of(manifest: &str) -> Option<usize> {
+    let directory = manifest.split_once('/').map_or("src", |(directory, _)| directory);
+    LAYERS.iter().position(|layer| *layer == directory)
+}
+
+/// Tests and tools are above all layers, and `None` sorts first.
+fn may_depend(user: Option<usize>, used: Option<usize>) -> bool {
+    user <= used
+}
+
+#[test]
+fn a_dependency_on_a_higher_layer_or_on_a_tool_is_refused() {
+    let allowed = |user: &str, used: &str| may_depend(layer_of(user), layer_of(used));
+    assert!(allowed("Cargo.toml", "node/agent/Cargo.toml"));
+    assert!(allowed("node/agent/Cargo.toml", "node/dns/Cargo.toml"));
+    assert!(allowed("tests/fuzz/Cargo.toml", "node/dns/Cargo.toml"));
+    assert!(!allowed("control/plugins/Cargo.toml", "node/wasm/Cargo.toml"));
+    assert!(!allowed("common/seam/Cargo.toml", "registry-client/Cargo.toml"));
+    assert!(!allowed("node/agent/Cargo.toml", "tests/fuzz/Cargo.toml"));
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use kube::config::{Kubeconfig, KubeconfigError};
 use serde_json::Value;
+use std_ext::error_chain;
 
 use super::{CommandError, Result};
 
@@ -120,7 +121,7 @@ fn remove_nulls(value: &mut Value) {
 
 fn cause_of(error: &KubeconfigError) -> String {
     // Further lines quote the file, which may hold credentials.
-    super::upload::error_chain(error).lines().next().unwrap_or_default().to_owned()
+    error_chain(error).lines().next().unwrap_or_default().to_owned()
 }
 
 /// Whether the cluster of the current context has a proxy of its own.

@@ -9,6 +9,7 @@ use http_body_util::BodyExt;
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use registry_client::ProxySettings;
 use serde_json::Value;
+use std_ext::error_chain;
 
 mod connector;
 mod exec;
@@ -88,7 +89,7 @@ impl From<kube::Error> for CommandError {
                 let reason = if status.reason.is_empty() { status.code.to_string() } else { status.reason.clone() };
                 Self::Server { reason, message: status.message.clone(), code: status.code }
             }
-            error => Self::Unreachable(upload::error_chain(&error)),
+            error => Self::Unreachable(error_chain(&error)),
         }
     }
 }
@@ -133,8 +134,7 @@ impl Client {
                 kubeconfig.current_context = Some(name.to_owned());
             }
 
-            let unusable =
-                |cause: &dyn std::error::Error| CommandError::Kubeconfig(paths.clone(), upload::error_chain(cause));
+            let unusable = |cause: &dyn std::error::Error| CommandError::Kubeconfig(paths.clone(), error_chain(cause));
             let config = configure(kubeconfig).await.map_err(|error| unusable(&error))?;
             let namespace = config.default_namespace.clone();
             let kube = connector::api_client(&config).map_err(|error| unusable(&error))?;

@@ -11,6 +11,7 @@ use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::body::Frame;
 use kube::client::ConfigExt;
 use serde_json::Value;
+use std_ext::error_chain;
 use tower::{BoxError, ServiceBuilder, ServiceExt};
 
 use super::connector::http_client;
@@ -59,15 +60,4 @@ impl Client {
             })
         })
     }
-}
-
-/// Formats an error with its causes on one line.
-pub(super) fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text = format!("{text}: {cause}");
-        source = cause.source();
-    }
-    text
 }

@@ -13,7 +13,6 @@ pub mod disruption;
 pub mod docker_swarm;
 pub mod duration;
 pub mod env_file;
-mod error_chain;
 pub mod eviction;
 pub mod facts;
 pub mod field;
@@ -71,5 +70,3 @@ pub mod wasm_annotations;
 
 pub mod wasm_grants;
 pub mod wasm_imports;
-
-pub use error_chain::error_chain;

@@ -23,6 +23,7 @@ use futures::stream::FuturesUnordered;
 use scheduler::{Placement, Scheduler};
 use seam::{Moment, Seam};
 use serde_json::json;
+use std_ext::error_chain;
 use tokio::sync::watch;
 use tracing::{Instrument, Span};
 
@@ -304,7 +305,7 @@ impl Runner {
         let decision = match span.in_scope(|| (controller.decide)(view, &key, now, &mut self.observations)) {
             Ok(decision) => decision,
             Err(error) => {
-                let error = api::error_chain(&error);
+                let error = error_chain(&error);
                 tracing::error!(controller = name, %key, %error, "cannot decode stored object; skipped until it changes");
                 return Box::pin(std::future::ready(FinishedWork::new(
                     WorkItem::Controller(index, key),

@@ -7,7 +7,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use api::error_chain;
+use std_ext::error_chain;
 use wasm::plugins::protocol::CallError;
 use wasm::plugins::{FrameError, HostPatternError, World, WorldError};
 use wasm::{CacheError, InspectError};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use api::view::View;
 use serde_json::Value;
+use std_ext::error_chain;
 use wasm::{Cache, CacheError};
 
 use crate::artifacts::{ArtifactSource, Artifacts, compile};
@@ -139,7 +140,7 @@ impl PluginLoader {
         };
         match remove() {
             Ok(()) => self.kept = Some(used),
-            Err(error) => tracing::warn!(error = api::error_chain(&*error), "cannot remove artifacts of plugins"),
+            Err(error) => tracing::warn!(error = error_chain(&*error), "cannot remove artifacts of plugins"),
         }
     }
 }

@@ -5,7 +5,6 @@
 use std::io;
 use std::sync::Arc;
 
-use api::error_chain;
 use axum::body::Body;
 use bytes::Bytes;
 use http::{Request, Response, Uri};
@@ -17,6 +16,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use seam::Seam;
 use seam::socket::Stream;
+use std_ext::error_chain;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::error_chain;
 use api::status::Status;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -17,6 +16,7 @@ use seam::Seam;
 use seam::socket::Stream;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std_ext::error_chain;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio_util::sync::CancellationToken;
 

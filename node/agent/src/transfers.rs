@@ -10,7 +10,6 @@ mod session;
 mod users;
 
 use std::collections::BTreeSet;
-use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,6 +18,7 @@ use std::time::Duration;
 use runtime_contract::runfile::RunFileError;
 use runtime_contract::{KeyedLocks, RuntimeError};
 use seam::Task;
+use std_ext::error_chain;
 use tokio::sync::Notify;
 use volume_transfer::VolumeId;
 
@@ -72,15 +72,6 @@ enum SessionError {
     Refused(String),
 }
 
-impl SessionError {
-    /// Returns the message for the client, with all causes.
-    fn describe(&self) -> String {
-        let causes = std::iter::successors(self.source(), |&error| error.source()).map(ToString::to_string);
-        causes
-            .fold(self.to_string(), |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") })
-    }
-}
-
 type Result<T> = std::result::Result<T, SessionError>;
 
 fn describe_volume(volume: &VolumeId) -> String {
@@ -120,7 +111,10 @@ pub(crate) async fn recover(context: &Arc<Context>) -> Option<Task> {
     }
 
     if let Err(error) = docker_copies::exchange_before_start(context).await {
-        tracing::warn!(error = error.describe(), "cannot finish the interrupted restore of Docker volumes; retrying");
+        tracing::warn!(
+            error = error_chain(&error),
+            "cannot finish the interrupted restore of Docker volumes; retrying"
+        );
     }
 
     freeze::recover(context).await

@@ -1,6 +1,7 @@
 //! Errors of a build.
 
 use dockerfile::plan::Lines;
+use std_ext::error_chain;
 
 use crate::contract::BuildError;
 
@@ -25,7 +26,7 @@ pub enum Error {
         code: i32,
     },
     /// An operation has failed.
-    #[error("cannot {attempt}: {}", with_causes(cause.as_ref()))]
+    #[error("cannot {attempt}: {}", error_chain(cause.as_ref()))]
     System {
         /// The operation and its object.
         attempt: String,
@@ -74,17 +75,6 @@ impl From<Error> for BuildError {
         let exit_code = if let Error::Exit { code, .. } = error { Some(code) } else { None };
         Self { cause: Box::new(error), location: None, exit_code }
     }
-}
-
-/// Formats an error with those of its causes that its own message lacks.
-fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = error.to_string();
-    for cause in std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string) {
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    text
 }
 
 /// Runs work that may block, such as file access, on a thread for it.

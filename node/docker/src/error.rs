@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use http::StatusCode;
 use runtime_contract::{IMAGE_IN_USE, RuntimeError};
+use std_ext::error_chain;
 
 /// An error of a request. The variant decides the HTTP status.
 #[derive(Debug, thiserror::Error)]
@@ -99,16 +100,10 @@ impl Error {
     }
 }
 
-/// Formats an error with its causes, except those that its own message has.
-pub fn message(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string);
-    causes.fold(error.to_string(), |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") })
-}
-
 /// Logs the failure of work that no client waits for.
 pub(crate) fn log_failure(result: Result<()>) {
     if let Err(error) = result {
-        tracing::warn!(error = message(&error), "an operation of the Docker engine failed");
+        tracing::warn!(error = error_chain(&error), "an operation of the Docker engine failed");
     }
 }
 

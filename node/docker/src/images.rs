@@ -17,9 +17,10 @@ use runtime::images::import::ImportError;
 use runtime::images::{ImageStore, StoredImage, UNNAMED_REPOSITORY};
 use runtime_contract::SandboxKind;
 use serde_json::{Map, Value, json};
+use std_ext::error_chain;
 
 use crate::engine::Engine;
-use crate::error::{self, Error, Result, blocking};
+use crate::error::{Error, Result, blocking};
 use crate::model::{self, Config, Labels};
 use crate::time;
 
@@ -208,7 +209,7 @@ fn no_such_image(name: &str) -> Error {
 pub(crate) fn import_error(error: ImportError) -> Error {
     match error {
         ImportError::Read(cause) => Error::system("store the image")(cause),
-        other => Error::Invalid(error::message(&other)),
+        other => Error::Invalid(error_chain(&other)),
     }
 }
 

@@ -44,6 +44,7 @@ use runtime_contract::{
     Runtime, RuntimeError, RuntimeEvent, RuntimeFeatures, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session,
     StreamOptions, WasmMetrics,
 };
+use std_ext::error_chain;
 use tokio::sync::{mpsc, watch as signal};
 use tokio::task::JoinHandle;
 
@@ -53,7 +54,6 @@ use crate::images::ImageStore;
 use crate::layout::Layout;
 use crate::pod_cgroups::PodCgroups;
 use crate::protocol::Versions;
-use crate::shim::stderr_log::error_chain;
 
 pub use attach::PendingSession;
 pub use exec::ExecTimeout;

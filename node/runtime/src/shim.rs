@@ -31,6 +31,7 @@ use nix::sys::signal::{SigSet, Signal};
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{IdMappings, SandboxConfig, SandboxOwner, runfile};
 use serde::{Deserialize, Serialize};
+use std_ext::error_chain;
 
 use crate::cgroup::Hierarchy;
 use crate::layout::PodDir;
@@ -124,7 +125,7 @@ pub(crate) fn main(
     match run(pod, privileges, hierarchy, listener, parent, engine) {
         Ok(()) => 0,
         Err(error) => {
-            stderr_log::log_message(&format!("the shim ends with an error: {}", stderr_log::error_chain(&error)));
+            stderr_log::log_message(&format!("the shim ends with an error: {}", error_chain(&error)));
             1
         }
     }
@@ -148,7 +149,7 @@ fn run(
     };
     let (sandbox_status, users) = match result {
         Ok(users) => (Ok(()), users),
-        Err(error) => (Err(stderr_log::error_chain(&error)), None),
+        Err(error) => (Err(error_chain(&error)), None),
     };
     if let Err(message) = &sandbox_status {
         stderr_log::log_message(message);

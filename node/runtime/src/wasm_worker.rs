@@ -21,6 +21,7 @@ use nix::unistd::Pid;
 use runtime_contract::default_store::Location;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{Mount, SandboxConfig};
+use std_ext::error_chain;
 use wasm::{CallAnswer, ExitReason, FromWorker, Link, ToWorker, WasmMetrics, WorkerExit};
 
 use crate::cgroup::Cgroup;
@@ -176,7 +177,7 @@ fn child(
     let keep: Vec<RawFd> = directories.chain(code.iter().map(File::as_raw_fd)).chain([link.as_raw_fd()]).collect();
     let exit = match confine::confine(&worker.confinement(), shim, streams, &keep) {
         Err(error) => {
-            let message = format!("cannot confine the Wasm worker: {}", crate::shim::stderr_log::error_chain(&error));
+            let message = format!("cannot confine the Wasm worker: {}", error_chain(&error));
             WorkerExit::new(128, ExitReason::StartError, message)
         }
         Ok(()) => match worker.program(code) {

@@ -15,6 +15,7 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 use runtime_contract::privileges::Privileges;
+use std_ext::error_chain;
 
 use crate::cgroup::Hierarchy;
 use crate::layout::PodDir;
@@ -61,7 +62,7 @@ pub(crate) fn main() -> i32 {
     match run() {
         Ok(()) => 0,
         Err(error) => {
-            shim::stderr_log::log_message(&format!("zygote: {}", shim::stderr_log::error_chain(&error)));
+            shim::stderr_log::log_message(&format!("zygote: {}", error_chain(&error)));
             1
         }
     }
@@ -144,7 +145,7 @@ fn reply_with_result(
         Ok(CompletedRequest::Forked(pid)) => {
             reply(control, &ZygoteReply::Forked { pid: pid.as_raw().cast_unsigned() }, None)
         }
-        Err(error) => reply(control, &ZygoteReply::Failed { message: shim::stderr_log::error_chain(&error) }, None),
+        Err(error) => reply(control, &ZygoteReply::Failed { message: error_chain(&error) }, None),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Composition: one component out of several, in which exports of some satisfy imports of others.
 
+use std_ext::error_chain;
 use wac_graph::types::{Package, are_semver_compatible};
 use wac_graph::{CompositionGraph, EncodeOptions, NodeId, PackageId};
 
@@ -130,7 +131,7 @@ fn connect(
             interface: import.clone(),
             exporter: exporter.part.name.to_owned(),
             importer: importer.part.name.to_owned(),
-            cause: with_causes(error),
+            cause: error_chain(error).into(),
         };
         let export = graph.alias_instance_export(exporter.node, &export).map_err(|error| mismatch(&error))?;
         graph.set_instantiation_argument(importer.node, &import, export).map_err(|error| mismatch(&error))?;
@@ -157,13 +158,7 @@ fn export_names(graph: &CompositionGraph, instance: &Instance<'_>) -> Vec<String
 }
 
 fn encode_error(error: &dyn std::error::Error) -> ComposeError {
-    ComposeError::Encode(with_causes(error))
-}
-
-/// Returns an error with all its causes in one message, because the innermost one names the difference.
-fn with_causes(error: &dyn std::error::Error) -> Cause {
-    let causes = std::iter::successors(Some(error), |error| error.source());
-    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ").into()
+    ComposeError::Encode(error_chain(error).into())
 }
 
 #[cfg(test)]

@@ -256,6 +256,6 @@ mod tests {
 
         let error = Archive::read(std::io::Cursor::new(tar.into_inner().unwrap()), &blobs, dir.path()).unwrap_err();
 
-        assert!(crate::request_error::error_chain(&error).contains("bytes of headers"), "{error:?}");
+        assert!(std_ext::error_chain(&error).contains("bytes of headers"), "{error:?}");
     }
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use api::{bootstrap_token, error_chain, json};
+use api::{bootstrap_token, json};
 use api_client::empty_request;
 use cli::Client;
 use cli::arguments::{Rotate, Target};
@@ -17,6 +17,7 @@ use http::{Method, Uri};
 use seam::Seam;
 use server::pki::{self, KeySet, KeyStatus, Rotation, Stage};
 use server::rotation::{Request, RotationClient};
+use std_ext::error_chain;
 
 use super::{KUBECONFIG, PKI, nodes};
 use crate::roles::join_token::secrets_path;

@@ -137,7 +137,7 @@ mod tests {
             request.run(pin!(async { order.lock().push(request.flow.to_string()) })).await;
         };
         futures::executor::block_on(join_all(requests.iter().map(handle)));
-        let order = order.into_inner().unwrap();
+        let order = order.into_inner();
         assert_eq!((order.len(), order[0].as_str()), (21, "quiet"));
     }
 }

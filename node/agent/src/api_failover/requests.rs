@@ -6,6 +6,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use seam::Seam;
 use seam::metrics::LATENCY_BUCKETS;
+use std_ext::error_chain;
 use tower::BoxError;
 
 type Durations = Family<[(&'static str, String); 1], Histogram, fn() -> Histogram>;
@@ -49,6 +50,6 @@ impl RequestRecorder {
         let code = result.as_ref().map_or("<error>".to_owned(), |response| response.status().as_str().to_owned());
         self.requests.get_or_create(&[("code", code), ("method", method.clone())]).inc();
         self.durations.get_or_create(&[("verb", method)]).observe(self.seam.moment().since(started).as_secs_f64());
-        result.map_err(|error| api::error_chain(&error).into())
+        result.map_err(|error| error_chain(&error).into())
     }
 }

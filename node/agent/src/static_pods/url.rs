@@ -11,6 +11,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use k8s_openapi::api::core::v1::Pod;
 use seam::Seam;
+use std_ext::error_chain;
 
 use super::manifest::{self, ManifestSource};
 
@@ -82,11 +83,11 @@ async fn fetch(address: &str) -> Result<Bytes, String> {
     let connector: HttpsConnector<HttpConnector> =
         HttpsConnectorBuilder::new().with_tls_config(tls.with_no_client_auth()).https_or_http().enable_http1().build();
     let client: Client<_, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build(connector);
-    let response = client.get(uri).await.map_err(|error| api::error_chain(&error))?;
+    let response = client.get(uri).await.map_err(|error| error_chain(&error))?;
     if !response.status().is_success() {
         return Err(format!("it answers {}", response.status()));
     }
     let body =
-        Limited::new(response.into_body(), RESPONSE_MAX).collect().await.map_err(|error| api::error_chain(&*error))?;
+        Limited::new(response.into_body(), RESPONSE_MAX).collect().await.map_err(|error| error_chain(&*error))?;
     Ok(body.to_bytes())
 }

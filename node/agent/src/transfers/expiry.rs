@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use seam::Task;
+use std_ext::error_chain;
 use volume_transfer::{CopyState, SpareCopy};
 
 use super::copies::CopyRecords;
@@ -26,7 +27,7 @@ pub(crate) fn start(context: &Arc<Context>) -> Task {
         loop {
             let outcome = Box::pin(check(&context)).await;
             if let Some(error) = outcome.as_ref().err().filter(|_| !has_failed) {
-                tracing::warn!(error = error.describe(), "cannot clean up the spare copies of volumes; retrying");
+                tracing::warn!(error = error_chain(&error), "cannot clean up the spare copies of volumes; retrying");
             }
             has_failed = outcome.is_err();
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api::storage::TransferKind;
 use parking_lot::{Mutex, MutexGuard};
+use std_ext::error_chain;
 use volume_transfer::{
     CaptureReport, Connection, CopyRequest, CopyState, Destination, DockerVolume, Reply, Request, Retention, Source,
     Staging, Time, TransferError, VolumeId, VolumeState,
@@ -57,7 +58,7 @@ pub(crate) async fn serve(pods: &Pods, connection: Connection) {
     let error = loop {
         let Ok(request) = session.run(|resources| resources.connection.receive()).await else { break None };
         if let Err(error) = Box::pin(session.answer(request)).await {
-            break Some(error.describe());
+            break Some(error_chain(&error));
         }
     };
 
@@ -259,7 +260,7 @@ impl Session<'_> {
         if filled.is_err()
             && let Err(error) = records.delete(&record).await
         {
-            tracing::warn!(error = error.describe(), "cannot delete an incomplete copy of a volume; retrying later");
+            tracing::warn!(error = error_chain(&error), "cannot delete an incomplete copy of a volume; retrying later");
         }
         filled
     }

@@ -7,10 +7,11 @@ use std::time::Duration;
 use runtime::local::ExecTimeout;
 use runtime_contract::{ContainerId, Runtime, RuntimeError};
 use serde::{Deserialize, Serialize};
+use std_ext::error_chain;
 
 use super::{Container, Phase};
 use crate::engine::Engine;
-use crate::error::{self, log_failure};
+use crate::error::log_failure;
 use crate::model::Config;
 use crate::time;
 
@@ -161,7 +162,7 @@ impl Engine {
                 let separator = if output.is_empty() { "" } else { ": " };
                 (-1, format!("Health check exceeded timeout ({:?}){separator}{output}", check.timeout))
             }
-            Err(error) => (-1, error::message(&error)),
+            Err(error) => (-1, error_chain(&error)),
         };
         CheckResult { start, end: time::format(time::now()), exit_code, output }
     }

@@ -8,11 +8,12 @@ use runtime_contract::{
     APPARMOR_DEFAULT, ClientContainer, ClientPod, ContainerConfig, ContainerOptions, Limits, LogLimits, QosClass,
     Runtime, SandboxConfig, SandboxId, SandboxKind, SandboxOwner, WasmConfig,
 };
+use std_ext::error_chain;
 
 use super::health::Health;
 use super::{Container, ContainerRecord, LAYER, Phase, Run, SANDBOX_PREFIX, SECCOMP_PROFILE};
 use crate::engine::{Engine, short_id};
-use crate::error::{self, Error, Result, log_failure};
+use crate::error::{Error, Result, log_failure};
 use crate::spec::{self, NamespaceMode};
 use crate::time;
 
@@ -63,7 +64,7 @@ impl Engine {
         self.release_mounts(&container.record()).await;
         container.held().waiting.clear();
         container.change(|record| {
-            record.state = super::record::State { error: error::message(&failure), ..earlier };
+            record.state = super::record::State { error: error_chain(&failure), ..earlier };
             record.count_exit(exit_code_of(&record.state.error));
         });
         Err(failure)

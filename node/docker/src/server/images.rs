@@ -9,12 +9,13 @@ use registry_client::Reference;
 use registry_client::image_builder::copy_uncompressed;
 use runtime::images::UNNAMED_REPOSITORY;
 use serde_json::{Map, Value, json};
+use std_ext::error_chain;
 
 use super::inspect::{DRIVER, merged};
 use super::request::Request;
 use super::response::{self, JSON, Response, TAR};
 use crate::engine::Engine;
-use crate::error::{self, Error, Result};
+use crate::error::{Error, Result};
 use crate::images::{Image, Revision, created, digest_of, familiar, import_error, parse_reference};
 use crate::model::Config;
 use crate::{spec, time};
@@ -227,7 +228,7 @@ pub(super) async fn save(engine: &Engine, names: &[&str], request: &Request) -> 
     check_platforms(engine, &all, request).await?;
 
     let archive = engine.runtime.images().export(&all);
-    Ok(response::received(TAR, archive.map_err(|error| Error::Invalid(error::message(&error)))?))
+    Ok(response::received(TAR, archive.map_err(|error| Error::Invalid(error_chain(&error)))?))
 }
 
 /// Fails unless images are for the platforms that a request asks for.

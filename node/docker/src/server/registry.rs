@@ -9,13 +9,14 @@ use registry_client::{Credentials, Digest, Progress, PullError, Reference};
 use runtime::images::pull::ImageError;
 use runtime_contract::SandboxKind;
 use serde_json::{Value, json};
+use std_ext::error_chain;
 use tokio::sync::{mpsc, oneshot};
 
 use super::images::{check_platforms, reference, tags_in_repository};
 use super::request::Request;
 use super::response::{self, BodySender, JSON, Response};
 use crate::engine::{Engine, short_id};
-use crate::error::{self, Error, Result};
+use crate::error::{Error, Result};
 use crate::images::{digest_of, familiar, parse_reference};
 use crate::model::{self, AuthConfig};
 use crate::spec;
@@ -218,7 +219,7 @@ async fn push_one(engine: &Engine, name: &str, credentials: Option<&Credentials>
     let row = row_id(&reference);
     let pushed =
         report.track(None, (&row, "Pushing"), |progress| store.push(name, name, credentials, Some(progress))).await;
-    let pushed = pushed.map_err(|error| Error::Invalid(error::message(&error)))?;
+    let pushed = pushed.map_err(|error| Error::Invalid(error_chain(&error)))?;
 
     let (tag, digest) =
         (reference.tag().unwrap_or_default(), pushed.digest().map(ToString::to_string).unwrap_or_default());

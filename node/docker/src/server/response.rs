@@ -10,12 +10,13 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
 use serde_json::{Value, json};
+use std_ext::error_chain;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::request::{API_MINOR_MAX, STALL_TIMEOUT};
 use crate::engine::Engine;
-use crate::error::{self, Error};
+use crate::error::Error;
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const TAR: &str = "application/x-tar";
@@ -52,7 +53,7 @@ pub(super) fn created(value: &Value) -> Response {
 pub(super) fn failure(error: &Error) -> Response {
     match error {
         Error::NotModified => empty(error.status()),
-        _ => whole(error.status(), JSON, line(&json!({"message": error::message(error)}))),
+        _ => whole(error.status(), JSON, line(&json!({"message": error_chain(error)}))),
     }
 }
 
@@ -63,7 +64,7 @@ pub(super) fn line(value: &Value) -> Bytes {
 
 /// Formats the last value of a stream of progress that has failed.
 pub(super) fn error_line(error: &Error) -> Bytes {
-    let message = error::message(error);
+    let message = error_chain(error);
     line(&json!({"error": message, "errorDetail": {"message": message}}))
 }
 

@@ -7,6 +7,7 @@ use http::StatusCode;
 use runtime_contract::logs::Stream;
 use runtime_contract::{StreamOptions, TerminalSize};
 use serde_json::json;
+use std_ext::error_chain;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::hijack::{Connection, Framing, hijack};
@@ -16,7 +17,7 @@ use super::response::{self, CHUNK_SIZE, Response};
 use crate::containers::{Container, Exec, ProcessStreams};
 use crate::detach_keys::DetachKeys;
 use crate::engine::Engine;
-use crate::error::{self, Error, Result};
+use crate::error::{Error, Result};
 use crate::model::ExecConfig;
 
 /// The way in which a client is connected to a process.
@@ -169,7 +170,7 @@ pub(super) async fn start_exec(engine: &Arc<Engine>, exec: Arc<Exec>, mut reques
         let process = match started {
             Ok(process) => process,
             Err(error) => {
-                return finish(Err(error::message(&error))).await.map_or(Err(error), |_| Ok(response::no_content()));
+                return finish(Err(error_chain(&error))).await.map_or(Err(error), |_| Ok(response::no_content()));
             }
         };
         engine.spawn(async move { drop(finish(Ok(process)).await) });
@@ -178,7 +179,7 @@ pub(super) async fn start_exec(engine: &Arc<Engine>, exec: Arc<Exec>, mut reques
 
     let (response, connection) = hijack(request, relay.framing);
     engine.spawn(async move {
-        let (framing, mut started) = (relay.framing, started.map_err(|error| error::message(&error)));
+        let (framing, mut started) = (relay.framing, started.map_err(|error| error_chain(&error)));
         let mut connection = connection.await.ok();
         if let (Ok(process), Some(open)) = (&mut started, &mut connection)
             && relay.run(process, open).await != Ending::Exited

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use registry_client::keyed_lock::KeyedLocks;
 use registry_client::{Digest, Reference};
+use std_ext::error_chain;
 use tokio::sync::{Semaphore, watch};
 
 use super::code_sharing::SharedCode;
 use super::store::{CodeError, ImageContent, ImageStore, StoredImage};
-use crate::shim::stderr_log::error_chain;
 
 /// Number of compilers that may run at once even on a node with fewer CPUs, so that a large artifact does not hold up
 /// all others.

@@ -15,6 +15,7 @@ use registry_client::signature::SignatureError;
 use registry_client::{Credentials, Digest, PullError, PulledImage, Reference, ResolvedImage};
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{Image, SandboxKind};
+use std_ext::error_chain;
 use tokio::sync::mpsc;
 
 use super::detect::{self, ManifestKind, UnsupportedManifest};
@@ -23,7 +24,6 @@ use super::layers::LayerError;
 use super::local::Origin;
 use super::spin_artifact::SpinError;
 use super::store::{CodeError, ImageContent, ImageStore, Index, StoreError, StoredImage};
-use crate::shim::stderr_log::error_chain;
 
 /// Layers of one image that are fetched or unpacked at the same time.
 const PARALLEL_LAYERS: usize = 6;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use runtime_contract::SandboxKind;
 use runtime_contract::runfile::{self, RunFileError};
+use std_ext::error_chain;
 
 use super::store::{ImageStore, Index, StoreError, StoredImage};
-use crate::shim::stderr_log::error_chain;
 
 /// Reads the index. A lost one is rebuilt by the next pulls, which find the blobs and layers that are still here.
 pub(super) fn read_index(file: &Path, has_blobs: bool) -> Result<Index, StoreError> {

@@ -13,6 +13,7 @@ use runtime_contract::{
     APPARMOR_DEFAULT, ContainerConfig, ContainerId, ContainerState, LinuxUser, Propagation, QosClass, Result,
     RuntimeError, SandboxConfig, SandboxId, SandboxKind, runfile,
 };
+use std_ext::error_chain;
 
 use super::plan::{self, PlanInput};
 use super::sandboxes::{self, remove_tree, shim_error};
@@ -29,7 +30,6 @@ use crate::linux;
 use crate::propagation;
 use crate::protocol::{LinuxPlan, PlannedSandbox, Reply, Request};
 use crate::shim::SandboxRecord;
-use crate::shim::stderr_log::error_chain;
 
 /// Timeout of a start: linking a large component on a loaded machine takes seconds.
 const START_TIMEOUT: Duration = Duration::from_secs(120);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use runtime_contract::{ContainerId, ContainerState, ExecOptions, ExecOutcome, Result, RuntimeError, SandboxKind};
+use std_ext::error_chain;
 use streams::{Session, StreamOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
@@ -18,7 +19,6 @@ use super::shim_client::{REPLY_TIMEOUT, ShimAddress, ShimClientError, ShimConnec
 use super::terminal::Terminal;
 use super::{Inner, system_error};
 use crate::protocol::{ExecPlan, Reply, Request};
-use crate::shim::stderr_log::error_chain;
 
 /// Most bytes of output that are returned, as CRI defines for exec probes.
 const OUTPUT_LIMIT: usize = 16 * 1024;

@@ -11,6 +11,7 @@ use runtime_contract::{
     ArchiveStream, ContainerState, Credentials, IMAGE_IN_USE, ImageDetails, ImageRemoval, ImageService, Layer,
     NamedImage, PullProgress, Result, RuntimeError, SandboxKind,
 };
+use std_ext::error_chain;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
@@ -18,7 +19,6 @@ use super::{Inner, LocalRuntime, forward_progress, run_blocking, system_error};
 use crate::images::export::ExportError;
 use crate::images::import::ImportError;
 use crate::images::{ImageStore, ResolvedName};
-use crate::shim::stderr_log::error_chain;
 
 #[async_trait]
 impl ImageService for LocalRuntime {

@@ -9,6 +9,7 @@ use runtime_contract::{
     ContainerId, ContainerState, DiskUsage, Limits, PodUsage, Result, RuntimeError, SandboxId, SandboxKind,
     WasmMetrics, runfile,
 };
+use std_ext::error_chain;
 use wasm::AccessRecord;
 
 use super::containers::not_found;
@@ -16,7 +17,6 @@ use super::sandboxes::shim_error;
 use super::{Inner, cgroup_error, image_volumes, run_blocking, shared_workers, shim_client, system_error};
 use crate::pod_cgroups::{restore_limits, update_limits};
 use crate::protocol::{PlannedSandbox, Reply, Request};
-use crate::shim::stderr_log::error_chain;
 
 /// Updates the CPU weights of the QoS classes from the requests of their pods.
 pub(super) async fn update_qos_weights(inner: &Arc<Inner>) -> Result<()> {

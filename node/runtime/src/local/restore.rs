@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use runtime_contract::runfile::{self, RunFileError};
 use runtime_contract::{ContainerId, Result, RuntimeError, SandboxId};
+use std_ext::error_chain;
 
 use super::sandboxes::remove_tree;
 use super::shim_client::{ShimClientError, ShimConnection};
@@ -16,7 +17,6 @@ use super::{Inner, system_error, watch};
 use crate::layout::{Layout, PodDir};
 use crate::protocol::{PlannedSandbox, Reply, Request};
 use crate::shim::SandboxRecord;
-use crate::shim::stderr_log::error_chain;
 
 /// Creates the top directories, closed to other users.
 pub(super) fn make_directories(layout: &Layout) -> Result<()> {

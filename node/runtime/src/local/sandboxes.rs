@@ -15,6 +15,7 @@ use nix::unistd::Pid;
 use runtime_contract::{
     ContainerId, IdMappings, Result, RuntimeError, SandboxConfig, SandboxId, SandboxOwner, runfile,
 };
+use std_ext::error_chain;
 
 use super::shim_client::{self, ShimClientError};
 use super::state::SandboxEntry;
@@ -24,7 +25,6 @@ use crate::cgroup::Cgroup;
 use crate::layout::{PodDir, check_path_component};
 use crate::protocol::{Reply, Request};
 use crate::shim::SandboxRecord;
-use crate::shim::stderr_log::error_chain;
 
 /// Reason of an error if a sandbox cannot be created, as in the kubelet's event.
 const FAILED_CREATE: &str = "FailedCreatePodSandBox";

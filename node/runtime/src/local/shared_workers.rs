@@ -13,6 +13,7 @@ use runtime_contract::{
     ContainerId, ContainerState, ContainerUsage, Limits, PodUsage, QosClass, Result, SandboxConfig, SandboxId,
     SandboxOwner, Usage,
 };
+use std_ext::error_chain;
 use wasm::worker::shared::MAX_GUESTS;
 
 use super::shim_client;
@@ -20,7 +21,6 @@ use super::state::{ContainerRecord, State};
 use super::{Inner, run_blocking, sandboxes, system_error};
 use crate::pod_cgroups::update_limits;
 use crate::protocol::{Reply, Request, SharedContainerUsage, SharedPlan};
-use crate::shim::stderr_log::error_chain;
 
 /// Interval of the checks whether a worker is idle. A worker that is idle in two checks in a row is removed.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);

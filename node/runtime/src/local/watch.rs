@@ -6,13 +6,13 @@ use std::sync::{Arc, Weak};
 use jiff::Timestamp;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{ContainerId, ContainerState, Exit, LinuxUser, RuntimeEvent, SandboxId, runfile};
+use std_ext::error_chain;
 
 use super::Inner;
 use super::shim_client::{ShimClientError, ShimConnection};
 use super::state::ContainerEntry;
 use crate::cgroup::Cgroup;
 use crate::protocol::{Reply, Request};
-use crate::shim::stderr_log::error_chain;
 
 /// Exit code of a container whose exit is unknown, as if it had been killed.
 const UNKNOWN_EXIT_CODE: i32 = 137;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use runtime_contract::privileges::Privileges;
+use std_ext::error_chain;
 use tokio::sync::Mutex;
 
 use crate::layout::PodDir;
@@ -149,7 +150,7 @@ async fn restart_when_dead(zygote: std::sync::Weak<Zygote>, mut child: tokio::pr
             match zygote.spawn().await {
                 Ok(child) => break child,
                 Err(error) => {
-                    tracing::error!(error = %crate::shim::stderr_log::error_chain(&error), "cannot start the zygote");
+                    tracing::error!(error = %error_chain(&error), "cannot start the zygote");
                 }
             }
         };

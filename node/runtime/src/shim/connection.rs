@@ -5,6 +5,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
+use std_ext::error_chain;
 
 use crate::protocol::{BODY_LIMIT, Reply, Request};
 use crate::{sys, wire};
@@ -81,7 +82,7 @@ impl Connection {
                 drop(self.incoming.drain(..used));
                 Incoming::Request(request, std::mem::take(&mut self.descriptors))
             }
-            Err(error) => Incoming::Closed(Some(super::stderr_log::error_chain(&error))),
+            Err(error) => Incoming::Closed(Some(error_chain(&error))),
         }
     }
 

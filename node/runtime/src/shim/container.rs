@@ -11,10 +11,11 @@ use nix::sys::wait::WaitStatus;
 use nix::unistd::Pid;
 use runtime_contract::logs::Stream;
 use runtime_contract::{ContainerId, Exit, LinuxUser, runfile};
+use std_ext::error_chain;
 use wasm::{CallAnswer, WasmMetrics, WorkerExit};
 
 use super::output::OutputFanout;
-use super::stderr_log::{error_chain, log_message};
+use super::stderr_log::log_message;
 use crate::cgroup::Cgroup;
 use crate::layout::PodDir;
 use crate::protocol::{Reply, StartPlan};

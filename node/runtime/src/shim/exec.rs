@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use nix::unistd::Pid;
 use runtime_contract::{ContainerId, ExecOptions, ProcessOptions, Security, Ulimit};
+use std_ext::error_chain;
 
 use super::container::Container;
 use super::server::{Shim, WaitingFor};
 use super::sessions::ExecSession;
-use super::stderr_log::{error_chain, log_message};
+use super::stderr_log::log_message;
 use crate::linux;
 use crate::protocol::{ExecPlan, FailureReason, LinuxPlan, Reply};
 use crate::wasm_worker::WorkerHandle;

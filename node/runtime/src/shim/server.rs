@@ -15,6 +15,7 @@ use nix::unistd::Pid;
 use runtime_contract::ContainerId;
 use runtime_contract::logs::Stream;
 use runtime_contract::privileges::Privileges;
+use std_ext::error_chain;
 
 use super::attach::EarlyClient;
 use super::connection::{Connection, Incoming};
@@ -23,7 +24,7 @@ use super::exec::ExecDefaults;
 use super::sessions::ExecSession;
 use super::shared_worker::{SharedWorker, failure_reply};
 use super::start::{self, FailedStart};
-use super::stderr_log::{error_chain, log_message};
+use super::stderr_log::log_message;
 use super::{SandboxRecord, ShimError, attempt};
 use crate::cgroup::Hierarchy;
 use crate::layout::PodDir;

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use runtime_contract::ContainerId;
+use std_ext::error_chain;
 
 use super::server::Shim;
-use super::stderr_log::{error_chain, log_message};
+use super::stderr_log::log_message;
 use crate::cgroup::Cgroup;
 use crate::process_stat::ProcessStat;
 

@@ -17,6 +17,7 @@ use nix::unistd::Pid;
 use runtime_contract::logs::{Log, Stream};
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{ContainerId, Exit, Limits};
+use std_ext::error_chain;
 use wasm::worker::shared::{DnsFiles, FromShared, GuestUsage, MAX_GUESTS, SocketKind, StdioChannel, ToShared};
 use wasm::{ExitReason, FromWorker, Link, ToWorker, WorkerExit};
 
@@ -24,7 +25,7 @@ use super::container::{ContainerInfo, WorkerMessages, exit_code, now_nanos};
 use super::netns::NetworkNamespaces;
 use super::output::OutputFanout;
 use super::server::{Shim, WaitingFor};
-use super::stderr_log::{error_chain, log_message};
+use super::stderr_log::log_message;
 use super::{ShimError, attempt};
 use crate::cgroup::Cgroup;
 use crate::layout::PodDir;

@@ -10,13 +10,14 @@ use nix::fcntl::OFlag;
 use nix::unistd::Pid;
 use runtime_contract::logs::Log;
 use runtime_contract::{ContainerId, Exit, Limits, LinuxUser};
+use std_ext::error_chain;
 
 use super::container::{Container, ContainerInfo, ShimStreams, now_nanos, write_exit_file};
 use super::exec::ExecDefaults;
 use super::output::OutputFanout;
 use super::server::Shim;
 use super::shared_worker::SharedWorker;
-use super::stderr_log::{error_chain, log_message};
+use super::stderr_log::log_message;
 use super::{ShimError, attempt};
 use crate::cgroup::Cgroup;
 use crate::layout::PodDir;

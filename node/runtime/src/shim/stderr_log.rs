@@ -13,15 +13,3 @@ pub(crate) fn log_message(text: &str) {
     // An error here cannot be reported anywhere.
     std::io::stderr().write_all(line.as_bytes()).unwrap_or_default();
 }
-
-/// Returns an error and its causes on one line.
-pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text.push_str(": ");
-        text.push_str(&cause.to_string());
-        source = cause.source();
-    }
-    text
-}

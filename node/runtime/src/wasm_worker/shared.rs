@@ -11,13 +11,14 @@ use std::os::fd::{AsFd, AsRawFd};
 use nix::sched::CloneFlags;
 use nix::unistd::Pid;
 use runtime_contract::privileges::Privileges;
+use std_ext::error_chain;
 use wasm::Link;
 use wasm::worker::shared::StdioChannel;
 
 use super::WorkerStdio;
 use super::confine::{Confinement, confine};
 use crate::cgroup::Cgroup;
-use crate::shim::stderr_log::{error_chain, log_message};
+use crate::shim::stderr_log::log_message;
 use crate::sys::{self, Fork};
 
 /// Exit code of a process that could not be confined or started.

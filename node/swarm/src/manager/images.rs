@@ -1,7 +1,8 @@
 //! The image of a service: the facts that its pods need, and copies for the nodes that cannot pull it.
 
-use docker::error::{self, Error, Result};
+use docker::error::{Error, Result};
 use docker::orchestrator::{ImageResolver, ResolvedImage};
+use std_ext::error_chain;
 
 use super::Manager;
 use crate::model::{ContainerSpec, ServiceSpec};
@@ -36,7 +37,7 @@ impl Manager<'_> {
                 (Err(error), None) => {
                     warnings.push(format!(
                         "the health check and the ports of the image are unknown: {}",
-                        error::message(&error)
+                        error_chain(&error)
                     ));
                     ResolvedImage { reference: name.clone(), ..ResolvedImage::default() }
                 }
@@ -49,7 +50,7 @@ impl Manager<'_> {
                     warnings.push(format!(
                         "tasks cannot start on {}, which lacks {name}: {}",
                         node.name,
-                        error::message(&error)
+                        error_chain(&error)
                     ));
                 }
             }
@@ -95,7 +96,7 @@ async fn identity(
         };
         match id {
             Ok(id) => supplemental_groups.push(id),
-            Err(error) => warnings.push(format!("tasks are not in the group {name}: {}", error::message(&error))),
+            Err(error) => warnings.push(format!("tasks are not in the group {name}: {}", error_chain(&error))),
         }
     }
     Ok(Identity { user, group, supplemental_groups })

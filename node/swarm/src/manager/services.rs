@@ -8,11 +8,12 @@ use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use docker::error::{self, Error, Result};
+use docker::error::{Error, Result};
 use docker::model::decode;
 use docker::orchestrator::{EngineVolumes, ImageResolver, SwarmKind, Update};
 use seam::Seam;
 use serde_json::{Value, json};
+use std_ext::error_chain;
 use tokio::net::TcpSocket;
 
 use super::{Manager, check_version, not_found, out_of_sequence, selector};
@@ -98,10 +99,7 @@ impl Manager<'_> {
         self.client.create(&plan.service.to_object()).await?;
         if let Err(error) = self.execute(&plan).await {
             if let Err(error) = self.delete_service(&plan.service).await {
-                tracing::warn!(
-                    error = error::message(&error),
-                    "cannot remove a Docker service whose creation has failed"
-                );
+                tracing::warn!(error = error_chain(&error), "cannot remove a Docker service whose creation has failed");
             }
             return Err(error);
         }

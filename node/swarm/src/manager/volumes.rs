@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use api::docker_swarm::NAMESPACE;
 use api::json::{items, text};
-use docker::error::{self, Error, Result};
+use docker::error::{Error, Result};
 use docker::orchestrator::{EngineVolume, EngineVolumes};
 use seam::Seam;
 use serde_json::Value;
+use std_ext::error_chain;
 
 use super::Manager;
 use crate::names::{self, ENGINE, PREFERRED};
@@ -96,7 +97,7 @@ impl Manager<'_> {
                     self.bind_claim(name, &path, claim.as_ref()).await?;
                 }
                 // The service keeps the PVC that it has, and can still be updated and scaled.
-                Err(error) if claim.is_some() && mounted.contains(name) => warnings.push(error::message(&error)),
+                Err(error) if claim.is_some() && mounted.contains(name) => warnings.push(error_chain(&error)),
                 Err(error) => return Err(error),
             }
         }

@@ -99,16 +99,16 @@ mod tests {
     #[test]
     fn output_arrives_in_order_and_in_parts() {
         let (reader, writer) = StdioChannel::pair().unwrap();
-        assert_eq!(reader.read(), None);
+        assert_eq!(reader.read().unwrap(), None);
         let long = vec![b'x'; MAX_CONTENT + 1];
         writer.write(7, false, &long).unwrap();
         writer.write(u64::MAX, true, b"oops").unwrap();
-        let next = || reader.read().unwrap();
+        let next = || reader.read().unwrap().unwrap();
         assert_eq!([next(), next()].map(|packet| packet.text).concat(), long);
         assert_eq!(next(), StdioPacket { guest: u64::MAX, is_error: true, text: b"oops".to_vec() });
         send(writer.as_raw_fd(), b"short", MsgFlags::empty()).unwrap();
         assert_eq!(reader.read().unwrap_err().kind(), io::ErrorKind::InvalidData);
         drop(writer);
-        assert_eq!(reader.read(), None);
+        assert_eq!(reader.read().unwrap(), None);
     }
 }

@@ -77,7 +77,7 @@ impl Catalog {
 
     /// Runs a query that reads a few pages on the calling thread. After `None`, use [`Self::read`].
     pub(super) fn read_inline<T>(&self, query: impl FnOnce(&Connection) -> rusqlite::Result<T>) -> Option<T> {
-        query(&*self.inline_reader.try_lock().ok()?).ok()
+        query(&*self.inline_reader.try_lock()?).ok()
     }
 
     /// Runs a query on another thread.

@@ -2,10 +2,11 @@
 
 use http::StatusCode;
 use serde_json::{Value, json};
+use std_ext::error_chain;
 
 use super::{active, available};
 use crate::engine::Engine;
-use crate::error::{self, Error, Result};
+use crate::error::{Error, Result};
 use crate::server::request::Request;
 use crate::server::response::{self, Response};
 use crate::server::routes::no_route;
@@ -77,6 +78,6 @@ pub(in crate::server) async fn info(engine: &Engine) -> Value {
         return json!({"LocalNodeState": "inactive", "NodeID": "", "ControlAvailable": false});
     };
     orchestrator.info().await.unwrap_or_else(|error| {
-        json!({"LocalNodeState": "error", "NodeID": "", "ControlAvailable": false, "Error": error::message(&error)})
+        json!({"LocalNodeState": "error", "NodeID": "", "ControlAvailable": false, "Error": error_chain(&error)})
     })
 }

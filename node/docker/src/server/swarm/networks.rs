@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use std_ext::error_chain;
 
 use super::{active, search};
 use crate::engine::Engine;
-use crate::error::{self, Error, Result};
+use crate::error::{Error, Result};
 use crate::filters::Filters;
 use crate::images::created;
 use crate::model::NetworkSpec;
@@ -18,7 +19,7 @@ use crate::orchestrator::{EngineVolumes, ID_LENGTH, ImageResolver, SwarmKind};
 async fn all(engine: &Engine) -> Vec<Value> {
     let Ok(orchestrator) = active(engine) else { return Vec::new() };
     orchestrator.list(SwarmKind::Network).await.unwrap_or_else(|error| {
-        tracing::warn!(error = error::message(&error), "cannot list the overlay networks");
+        tracing::warn!(error = error_chain(&error), "cannot list the overlay networks");
         Vec::new()
     })
 }
