@@ -30,8 +30,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         println!("cargo::rustc-link-arg-bins=-no-pie");
     }
 
-    // Only the profile `dist` optimizes this crate fully, and only on x86_64 does Rust link with LLD, which has this option.
-    if variable("OPT_LEVEL")? == "3" && variable("TARGET")? == "x86_64-unknown-linux-gnu" {
+    // Merges identical functions. Only on x86_64 does Rust link with LLD, which has this option.
+    if variable("PROFILE")? == "release" && variable("TARGET")? == "x86_64-unknown-linux-gnu" {
         println!("cargo::rustc-link-arg-bins=-Wl,--icf=all");
     }
 

@@ -25,14 +25,11 @@ jobs:
     container:
       image: rust:1-bookworm
       options: --privileged
-      # The training runs pods below /tmp, whose overlay mounts cannot be on the container's own overlay.
-      volumes: [/tmp]
     steps:
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
     - run: rustup toolchain install
-    - run: cargo xtask pgo
-    - run: cargo xtask release target/pgo/bireme
+    - run: cargo xtask release
       env:
         BIREME_MAINTAINER: ${{ vars.BIREME_MAINTAINER }}
     - uses: actions/upload-artifact@v6

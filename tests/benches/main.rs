@@ -26,14 +26,13 @@ mod sandbox;
 mod scheduler;
 mod services;
 mod store;
-mod training;
 mod wasm;
 mod workloads;
 
 /// The entry point of a benchmark, which gets the arguments after its name.
 type Benchmark = fn(&[String]) -> anyhow::Result<()>;
 
-const BENCHMARKS: [(&str, Benchmark); 19] = [
+const BENCHMARKS: [(&str, Benchmark); 18] = [
     ("api", api::run),
     ("authorization", |options| without_options(options, authorization::run)),
     ("cluster", cluster::run),
@@ -50,7 +49,6 @@ const BENCHMARKS: [(&str, Benchmark); 19] = [
     ("scheduler", |options| without_options(options, scheduler::run)),
     ("services", |options| without_options(options, services::run)),
     ("store", store::run),
-    ("training", training::run),
     ("wasm", wasm::run),
     ("workloads", workloads::run),
 ];

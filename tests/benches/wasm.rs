@@ -5,7 +5,7 @@
 //! only shows that the benchmark works, and `--dense=10000` measures only that many dense containers.
 
 mod bare_server;
-pub(crate) mod compilation;
+mod compilation;
 pub(crate) mod dense;
 mod idle_pods;
 mod neighbour;

@@ -10,7 +10,6 @@ mod deletions;
 mod dependencies;
 mod layers;
 mod licences;
-mod profiles;
 mod sources;
 mod functions;
 mod terminal;

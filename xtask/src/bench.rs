@@ -1,30 +1,17 @@
-//! `cargo xtask bench`: runs a benchmark on an incremental `release` build, or on the `dist` build.
+//! `cargo xtask bench`: runs a benchmark on the `release` build.
 
 use anyhow::Context;
 
 use crate::workspace::Workspace;
-use crate::{dist_build, process, setup};
+use crate::{process, setup};
 
-/// Variable that names a binary to measure instead of the one that is built with the benchmarks.
-pub(crate) const MEASURED_BINARY: &str = "BIREME_MEASURED";
-
-/// Installs what the benchmarks need, and runs one. The arguments are `[NAME] [--dist] [OPTION...]`.
+/// Installs what the benchmarks need, and runs one. The arguments are `[NAME] [OPTION...]`.
 pub(crate) fn run(workspace: &Workspace, arguments: &[&str]) -> anyhow::Result<()> {
-    let is_dist = arguments.contains(&"--dist");
-    let mut options = arguments.iter().copied().filter(|argument| *argument != "--dist").peekable();
+    let mut options = arguments.iter().copied().peekable();
     let name = options.next_if(|first| !first.starts_with('-')).unwrap_or("headline");
 
     let mut bench = process::cargo(&workspace.root);
-    bench.args(["bench", "--locked", "--bench", "benchmarks"]);
-    // Unlike options, variables also apply to the examples that benchmarks build.
-    if is_dist {
-        bench.args(["--profile", dist_build::PROFILE]).env("CARGO_TARGET_DIR", dist_build::directory(workspace));
-        bench.env("BIREME_TOOLS", workspace.tools());
-    } else {
-        bench.env("CARGO_PROFILE_RELEASE_INCREMENTAL", "true");
-    }
-
-    bench.args(["--", name]);
+    bench.args(["bench", "--locked", "--bench", "benchmarks", "--", name]);
     while let Some(option) = options.next() {
         bench.arg(option);
         if option == "--against" {

@@ -17,12 +17,11 @@ mod guests;
 mod cross;
 mod setup;
 mod debug_build;
-mod dist_build;
+mod release_build;
 mod demo;
 mod test;
 mod fuzz;
 mod bench;
-mod pgo;
 mod s3;
 mod sdks;
 mod image;
@@ -65,11 +64,10 @@ usage: cargo xtask <command>
                    build a release for arm64, and test it in an emulated machine with 16 kB pages
   docs             build the manual as a searchable site in target/manual/site, and check its links
   package [--target target] [binary]
-                   make a tarball, a Debian package and a container image in target/package, of a dist build or of that binary
-  bench [name] [--dist] [options]
-                   run a benchmark of tests/benches/README.md on the release or the dist build; by default the headline
+                   make a tarball, a Debian package and a container image in target/package, of a release build or of that binary
+  bench [name] [options]
+                   run a benchmark of tests/benches/README.md on the release build; by default the headline
                    figures, where --against binary marks those that are over 10 % worse than the other binary's
-  pgo              build target/pgo/bireme with profile-guided optimization, for `release`
   release [--target target] [binary]
                    make all files of a release in target/dist: those of `package`, an RPM, SBOMs, install.sh and checksums;
                    the target aarch64-unknown-linux-gnu builds for arm64 on x86_64
@@ -112,7 +110,6 @@ fn run(arguments: &[&str]) -> anyhow::Result<ExitCode> {
         ["fuzz", seconds] if seconds.parse::<u32>().is_ok() => fuzz::run(&workspace, None, Some(seconds))?,
         ["fuzz", rest @ ..] if rest.len() <= 2 => fuzz::run(&workspace, rest.first().copied(), rest.get(1).copied())?,
         ["docs"] => docs::run(&workspace)?,
-        ["pgo"] => pgo::run(&workspace)?,
         ["package", rest @ ..] => {
             let (architecture, binary) = parse_packaging(rest)?;
             package::run(&workspace.for_architecture(architecture), binary)?;

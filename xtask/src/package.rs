@@ -11,7 +11,7 @@ use anyhow::Context;
 
 use crate::architecture::Architecture;
 use crate::workspace::Workspace;
-use crate::{cross, dist_build, image, notices, packages, process, report};
+use crate::{cross, image, notices, packages, process, release_build, report};
 pub(crate) use glibc::GlibcVersion;
 pub(crate) use origin::Origin;
 
@@ -89,12 +89,12 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
-    /// Empties a directory, and installs the files below it. Without a binary, the `dist` build is used.
+    /// Empties a directory, and installs the files below it. Without a binary, the `release` build is used.
     pub(crate) fn stage(workspace: &Workspace, binary: Option<&str>, directory: &Path) -> anyhow::Result<Self> {
         let find = |binary| fs::canonicalize(binary).with_context(|| format!("cannot find {binary}"));
         let given = binary.map(find).transpose()?;
         output_directory::check_disposable(directory, given.as_deref())?;
-        let binary = &given.map_or_else(|| dist_build::binary(workspace), Ok)?;
+        let binary = &given.map_or_else(|| release_build::binary(workspace), Ok)?;
 
         cross::install_tools(workspace)?;
         let contents = Self {

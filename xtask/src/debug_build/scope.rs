@@ -19,8 +19,6 @@ pub(crate) enum Scope<'a> {
     Workspace,
     /// The binary `bireme`.
     Binary,
-    /// The program with all benchmarks.
-    Benchmarks,
     /// The unit and integration tests of a package.
     Tests(&'a str),
 }
@@ -35,7 +33,6 @@ impl Scope<'_> {
             // `cargo test --all-targets` would compile examples as tests, and not as the programs that some tests run.
             Self::Workspace => "build --workspace --all-targets",
             Self::Binary => "build --workspace --bin=bireme",
-            Self::Benchmarks => "build --workspace --bench=benchmarks",
             Self::BINARY_TESTS => "build --package=bireme --tests --examples",
             // `cargo build` can only select the unit tests of both packages together.
             Self::Tests(package) => {

@@ -5,10 +5,7 @@ use std::path::Path;
 
 use anyhow::Context;
 
-/// A file that cargo creates in the directory of each profile.
-const CARGO_LOCK: &str = ".cargo-lock";
-
-/// Fails if emptying the directory would delete the binary to be packaged, or a build of cargo.
+/// Fails if emptying the directory would delete the binary to be packaged.
 pub(super) fn check_disposable(directory: &Path, binary: Option<&Path>) -> anyhow::Result<()> {
     if !directory.exists() {
         return Ok(());
@@ -16,10 +13,6 @@ pub(super) fn check_disposable(directory: &Path, binary: Option<&Path>) -> anyho
 
     let name = directory.display();
     let resolved = fs::canonicalize(directory).with_context(|| format!("cannot resolve {name}"))?;
-    anyhow::ensure!(
-        !directory.join(CARGO_LOCK).exists(),
-        "{name} must be emptied for the packages, but contains a build of cargo: move the directory elsewhere"
-    );
     anyhow::ensure!(
         !binary.is_some_and(|binary| binary.starts_with(resolved)),
         "{name} must be emptied for the packages, but contains the binary: move the binary elsewhere"
@@ -33,13 +26,10 @@ mod tests {
     use crate::tools::Scratch;
 
     #[test]
-    fn the_binary_and_builds_of_cargo_are_protected() {
+    fn the_binary_is_protected() {
         let scratch = Scratch::create(&std::env::temp_dir().canonicalize().unwrap()).unwrap();
         let directory = &scratch.0;
         assert!(check_disposable(directory, Some(Path::new("/usr/bin/bireme"))).is_ok());
         assert!(check_disposable(directory, Some(&directory.join("bireme"))).is_err());
-
-        fs::write(directory.join(CARGO_LOCK), "").unwrap();
-        assert!(check_disposable(directory, None).is_err());
     }
 }
