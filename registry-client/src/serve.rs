@@ -1,12 +1,12 @@
 //! The built-in registry: serves push and pull by the OCI distribution specification 1.1 from a [`RepositoryStore`].
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use http_util::connection::{self, Handler, Stream};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
@@ -161,25 +161,22 @@ async fn accept(listener: TcpListener, tls: Option<TlsAcceptor>, service: Arc<Re
 }
 
 async fn serve_connection(stream: TcpStream, tls: Option<TlsAcceptor>, service: Arc<RegistryService>) {
-    let Some(tls) = tls else { return serve_http(stream, service).await };
+    let Some(tls) = tls else { return serve_http(Box::new(stream), service).await };
     match tokio::time::timeout(HEADER_TIMEOUT, tls.accept(stream)).await {
-        Ok(Ok(stream)) => serve_http(stream, service).await,
+        Ok(Ok(stream)) => serve_http(Box::new(stream), service).await,
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
         Err(elapsed) => tracing::debug!(%elapsed, "TLS handshake timed out"),
     }
 }
 
-async fn serve_http(
-    stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
-    service: Arc<RegistryService>,
-) {
-    let service = hyper::service::service_fn(move |request| {
+async fn serve_http(stream: Stream, service: Arc<RegistryService>) {
+    let handler = Handler::new(move |request| {
         let service = Arc::clone(&service);
-        async move { Ok::<_, Infallible>(service.respond(request).await) }
+        async move { service.respond(request).await }
     });
     let mut server = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
     server.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-    if let Err(error) = server.serve_connection(TokioIo::new(stream), service).await {
+    if let Err(error) = connection::serve(&server, stream, handler).await {
         tracing::debug!(%error, "connection to the registry failed");
     }
 }

@@ -14,6 +14,7 @@ use cli::arguments::{Demo, Get, Logs, Rootless, Target, Up};
 use cli::progress::Progress;
 use futures::AsyncReadExt;
 use http::Method;
+use http_util::connection::{Body, handshake};
 use registry_client::image_builder::{ImageFile, WasmComponent, linux_image, wasm_artifact};
 use registry_client::manifest::ProcessConfig;
 use registry_client::serve::{Registry, RegistryConfig, Rights};
@@ -224,11 +225,8 @@ async fn fetch(address: SocketAddr, path: &str) -> anyhow::Result<String> {
     const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
     let attempt = async {
         let stream = tokio::net::TcpStream::connect(address).await?;
-        let stream = hyper_util::rt::TokioIo::new(stream);
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-        let request = http::Request::get(path)
-            .header(http::header::HOST, "hello")
-            .body(http_body_util::Empty::<hyper::body::Bytes>::new())?;
+        let (mut sender, connection) = handshake(Box::new(stream)).await?;
+        let request = http::Request::get(path).header(http::header::HOST, "hello").body(Body::default())?;
         let response = async {
             let response = sender.send_request(request).await?;
             anyhow::ensure!(response.status().is_success(), "the response is {}", response.status());

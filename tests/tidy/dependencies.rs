@@ -18,6 +18,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("api-wire", &["api"]),
     ("api-kinds", &["api", "api-wire"]),
     ("seam", &[]),
+    ("http-util", &["seam"]),
     ("std-ext", &[]),
     ("crypto", &[]),
     ("file-io", &[]),

@@ -25,13 +25,15 @@ use std::time::Duration;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
+use futures::FutureExt;
 use http::StatusCode;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::service::TowerToHyperService;
+use http_util::connection::{self, Handler};
+use hyper_util::rt::TokioExecutor;
 use seam::{Seam, Task};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
+use tower::ServiceExt;
 
 use self::access::{AccessControl, check_access};
 pub(crate) use self::credentials::EndpointCredentials;
@@ -175,9 +177,10 @@ async fn serve_connection(seam: Seam, stream: TcpStream, credentials: Arc<Endpoi
     let certificates = tls_stream.get_ref().1.peer_certificates();
     let (peer, certificate) = (tls.peer(certificates, seam.now()), certificates.and_then(<[_]>::first).cloned());
     let tls_stream = credentials.track(tls_stream, certificate, &tls, seam.now());
-    let service = TowerToHyperService::new(router.layer(Extension(peer)));
+    let router = router.layer(Extension(peer));
+    let handler = Handler::new(move |request| router.clone().oneshot(request).map(|Ok(response)| response));
     let server = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
-    if let Err(error) = server.serve_connection_with_upgrades(TokioIo::new(tls_stream), service).await {
+    if let Err(error) = connection::serve(&server, Box::new(tls_stream), handler).await {
         tracing::debug!(%error, "connection to the node endpoint failed");
     }
 }

@@ -11,6 +11,7 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Request, Response, StatusCode};
+use http_util::connection::Stream;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioTimer;
@@ -18,7 +19,6 @@ use hyper_util::server::conn::auto;
 use rustls::ServerConfig;
 use rustls::server::{Acceptor, ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::LazyConfigAcceptor;
@@ -135,12 +135,12 @@ impl Server {
         let served = async {
             let stream = TcpStream::from_std(stream)?;
             if !port.is_https {
-                return self.serve_http(stream, client(socket)).await;
+                return self.serve_http(Box::new(stream), client(socket)).await;
             }
             // Boxed, because connections without TLS would have its kilobytes, too.
             Box::pin(async {
                 let stream = tokio::time::timeout(HANDSHAKE_TIME, self.handshake(stream, &mut socket)).await??;
-                self.serve_http(stream, client(socket)).await
+                self.serve_http(Box::new(stream), client(socket)).await
             })
             .await
         };
@@ -166,14 +166,11 @@ impl Server {
         Ok(stream)
     }
 
-    async fn serve_http<S>(
+    async fn serve_http(
         self: &Arc<Self>,
-        stream: S,
+        stream: Stream,
         client: Arc<Client>,
-    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>>
-    where
-        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    {
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let connection = ClientConnection::new(client.address.ip(), &self.quota);
         let service = service_fn(|request| {
             let begun = connection.begin(&request);

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use api::ingress::annotations::BackendProtocol;
 use http::{Request, Response, StatusCode};
+use http_util::connection::Stream;
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper::rt::Executor;
@@ -19,7 +20,6 @@ use hyper_util::rt::TokioIo;
 use parking_lot::{Mutex, MutexGuard};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 use tokio::time::Sleep;
@@ -159,18 +159,15 @@ impl Upstreams {
             let (config, name) =
                 backend.tls.as_ref().map_or((config, name), |tls| (&tls.config, tls.server_name.clone()));
             let stream = TlsConnector::from(Arc::clone(config)).connect(name, stream).await?;
-            self.handshake(stream, target, is_http2).await
+            self.handshake(Box::new(stream), target, is_http2).await
         } else {
-            self.handshake(stream, target, is_http2).await
+            self.handshake(Box::new(stream), target, is_http2).await
         };
         let connection = connection.map_err(io::Error::other)?;
         Ok(Lease { upstreams: Arc::clone(self), target, connection, timer: new_timer() })
     }
 
-    async fn handshake<S>(&self, stream: S, target: Target, is_http2: bool) -> Result<Connection, hyper::Error>
-    where
-        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    {
+    async fn handshake(&self, stream: Stream, target: Target, is_http2: bool) -> Result<Connection, hyper::Error> {
         let stream = TokioIo::new(stream);
         let endpoint = target.0;
         let ended = move |outcome: hyper::Result<()>| {

@@ -5,11 +5,9 @@ use std::path::Path;
 
 use anyhow::Context;
 use http::header::{HOST, SERVER};
-use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, StreamBody};
+use http_util::connection::{Body, Sender, box_body, handshake};
 use hyper::body::{Bytes, Frame};
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
@@ -19,18 +17,18 @@ const CHUNK_SIZE: usize = 1 << 17;
 const CHUNKS_MAX: usize = 8;
 
 /// A connection whose peer is Bireme.
-pub(super) struct Connection(SendRequest<BoxBody<Bytes, io::Error>>);
+pub(super) struct Connection(Sender);
 
 impl Connection {
     pub(super) async fn open(socket: &Path) -> anyhow::Result<Self> {
         let stream =
             UnixStream::connect(socket).await.with_context(|| format!("cannot connect to {}", socket.display()))?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        let (mut sender, connection) = handshake(Box::new(stream)).await?;
         tokio::spawn(connection);
 
         // An image that another engine builds would not reach any pod.
         let pong =
-            sender.send_request(http::Request::head("/_ping").header(HOST, "docker").body(BoxBody::default())?).await?;
+            sender.send_request(http::Request::head("/_ping").header(HOST, "docker").body(Body::default())?).await?;
         let is_bireme = pong.headers().get(SERVER).is_some_and(|server| server.as_bytes().starts_with(b"Bireme/"));
         anyhow::ensure!(is_bireme, "{} is the socket of another engine", socket.display());
         sender.ready().await?;
@@ -50,7 +48,7 @@ impl Connection {
             // Otherwise the engine would build the part that it has received.
             written.inspect_err(|error| drop(sender.blocking_send(Err(error.kind().into()))))
         });
-        let body = StreamBody::new(futures::stream::poll_fn(move |context| chunks.poll_recv(context))).boxed();
+        let body = box_body(StreamBody::new(futures::stream::poll_fn(move |context| chunks.poll_recv(context))));
 
         let reading = async {
             let response = self.0.send_request(request.header(HOST, "docker").body(body)?).await?;

@@ -1,7 +1,6 @@
 //! A case for a cloud component: a call, the responses of a provider, and the wanted answer and requests.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -9,11 +8,10 @@ use ::wasm::plugins::cloud::{LoadBalancer, Node, Port};
 use ::wasm::plugins::protocol::{CloudCall, CloudReply};
 use anyhow::Context;
 use http_body_util::{BodyExt, Full};
+use http_util::connection::{Handler, serve_http1};
 use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
-use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use plugins::LocalPlugin;
 use serde::Deserialize;
@@ -87,12 +85,10 @@ impl Case {
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let (responses, received) = (Arc::clone(&responses), Arc::clone(&received));
-                let service =
-                    service_fn(move |request| respond(Arc::clone(&responses), Arc::clone(&received), request));
+                let handler =
+                    Handler::new(move |request| respond(Arc::clone(&responses), Arc::clone(&received), request));
                 // The component says what was wrong with a connection.
-                tokio::spawn(async move {
-                    drop(http1::Builder::new().serve_connection(TokioIo::new(stream), service).await);
-                });
+                tokio::spawn(serve_http1(&http1::Builder::new(), Box::new(stream), handler));
             }
         });
         Ok(Provider { address, requests })
@@ -139,7 +135,7 @@ async fn respond(
     responses: Arc<BTreeMap<String, Value>>,
     received: Requests,
     request: Request<Incoming>,
-) -> Result<Response<Full<Bytes>>, Infallible> {
+) -> Response<Full<Bytes>> {
     let name = format!("{} {}", request.method(), request.uri());
     let body = request.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
     let body = serde_json::from_slice(&body).unwrap_or_default();
@@ -149,7 +145,7 @@ async fn respond(
         Some(answer) => *response.body_mut() = Full::from(answer.to_string()),
         None => *response.status_mut() = StatusCode::NOT_FOUND,
     }
-    Ok(response)
+    response
 }
 
 impl CaseCall {

@@ -1,7 +1,6 @@
 //! An HTTP filter without a cluster: the worker and the proxy of a node, in front of a backend that records its requests.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Stdio;
@@ -11,8 +10,8 @@ use std::time::Duration;
 use anyhow::Context;
 use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt, Full};
+use http_util::connection::{Handler, serve_http1};
 use hyper::body::{Bytes, Incoming};
-use hyper_util::rt::TokioIo;
 use ingress::{Activity, Listener, Metrics, Objects, Proxy};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -139,7 +138,7 @@ fn objects(filter: SocketAddr, backend: SocketAddr) -> anyhow::Result<Objects> {
 }
 
 async fn serve_backend(listener: TcpListener, response: Response<Full<Bytes>>, received: Arc<Mutex<Option<Value>>>) {
-    let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+    let respond = move |request: Request<Incoming>| {
         let (response, received) = (response.clone(), Arc::clone(&received));
         async move {
             let (head, body) = request.into_parts();
@@ -148,14 +147,14 @@ async fn serve_backend(listener: TcpListener, response: Response<Full<Bytes>>, r
             (request["method"], request["path"]) = (head.method.as_str().into(), head.uri.to_string().into());
 
             *received.lock() = Some(request);
-            Ok::<_, Infallible>(response)
+            response
         }
-    });
+    };
 
     let mut connections = JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
         let http = hyper::server::conn::http1::Builder::new();
-        connections.spawn(http.serve_connection(TokioIo::new(stream), service.clone()));
+        connections.spawn(serve_http1(&http, Box::new(stream), Handler::new(respond.clone())));
     }
 }
 

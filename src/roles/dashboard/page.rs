@@ -3,7 +3,6 @@
 //! Each request to the API has a bearer token. The key in the link stands for the credentials of a kubeconfig, and any other
 //! token is the user's own. There are no cookies: browsers would send them to every other port of this machine as well.
 
-use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,9 +18,9 @@ use http::header::{
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited};
+use http_util::connection::{Handler, serve_http1};
 use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
-use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
@@ -114,10 +113,13 @@ impl Page {
         // Nagle's algorithm would delay keystrokes in a terminal.
         drop(stream.set_nodelay(true));
 
-        let service = service_fn(|request| async { Ok::<_, Infallible>(self.respond(request).await) });
+        let handler = Handler::new(move |request| {
+            let page = Arc::clone(&self);
+            async move { page.respond(request).await }
+        });
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIME);
-        if let Err(error) = builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await {
+        if let Err(error) = serve_http1(&builder, Box::new(stream), handler).await {
             tracing::debug!(%error, "connection of the dashboard failed");
         }
     }

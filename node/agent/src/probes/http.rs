@@ -3,11 +3,9 @@
 use std::pin::pin;
 
 use ::http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri, header};
-use bytes::Bytes;
-use http_body_util::{BodyExt, Empty, Limited};
+use http_body_util::{BodyExt, Limited};
+use http_util::connection::{self, Body, Stream};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::handler::HttpGet;
 use crate::dial::{self, Target};
@@ -72,9 +70,9 @@ pub(super) async fn get(get: &HttpGet, target: Target, agent: &str) -> Result<Ht
         let stream = dial::tcp(&destination.target).await.map_err(failed)?;
         let response = if destination.tls {
             let stream = dial::tls(&destination.target, stream).await.map_err(failed)?;
-            send(stream, request).await
+            send(Box::new(stream), request).await
         } else {
-            send(stream, request).await
+            send(Box::new(stream), request).await
         };
         let (status, location, body) = response.map_err(failed)?;
         match location
@@ -102,7 +100,7 @@ fn redirect_destination(from: &Destination, location: &str) -> Option<Destinatio
     (host == from.target.host).then(|| Destination { tls, target: Target { host: host.to_owned(), port }, path })
 }
 
-fn request(get: &HttpGet, destination: &Destination, agent: &str) -> Result<Request<Empty<Bytes>>, String> {
+fn request(get: &HttpGet, destination: &Destination, agent: &str) -> Result<Request<Body>, String> {
     let mut headers = HeaderMap::new();
     for (name, value) in &get.headers {
         let name: HeaderName = name.parse().map_err(|error| format!("header {name:?}: {error}"))?;
@@ -130,18 +128,15 @@ fn request(get: &HttpGet, destination: &Destination, agent: &str) -> Result<Requ
             headers.remove(name);
         }
     }
-    let mut request = Request::get(&destination.path).body(Empty::new()).map_err(|error| error.to_string())?;
+    let mut request = Request::get(&destination.path).body(Body::default()).map_err(|error| error.to_string())?;
     *request.headers_mut() = headers;
     Ok(request)
 }
 
 type ResponseParts = (StatusCode, Option<String>, String);
 
-async fn send<S>(stream: S, request: Request<Empty<Bytes>>) -> Result<ResponseParts, String>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
+async fn send(stream: Stream, request: Request<Body>) -> Result<ResponseParts, String> {
+    let handshake = connection::handshake(stream).await;
     let (mut sender, connection) = handshake.map_err(|error| error.to_string())?;
     let mut response = pin!(async {
         let response = sender.send_request(request).await.map_err(|error| error.to_string())?;

@@ -7,12 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use http::{Response, StatusCode};
+use http::{HeaderValue, Response, StatusCode};
 use http_body_util::Full;
+use http_util::connection::{Handler, serve_http1};
 use hyper::body::Bytes;
 use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use seam::socket::listen_tcp;
 use seam::{Seam, Task};
 use serde_json::json;
@@ -125,28 +124,26 @@ async fn serve(seam: Seam, listener: TcpListener, service: ObjectKey, endpoints:
 }
 
 async fn respond(stream: TcpStream, service: ObjectKey, endpoints: Arc<AtomicUsize>) {
-    let answer = service_fn(move |_| {
-        let response = response(&service, endpoints.load(Ordering::Relaxed));
-        async move { response }
-    });
-    let connection = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), answer);
-    if let Err(error) = connection.await {
+    let handler = Handler::new(move |_| std::future::ready(response(&service, endpoints.load(Ordering::Relaxed))));
+    if let Err(error) = serve_http1(http1::Builder::new().keep_alive(false), Box::new(stream), handler).await {
         tracing::debug!(%error, "a health check failed");
     }
 }
 
 /// The response has the form of kube-proxy's.
-fn response((namespace, name): &ObjectKey, endpoints: usize) -> http::Result<Response<Full<Bytes>>> {
+fn response((namespace, name): &ObjectKey, endpoints: usize) -> Response<Full<Bytes>> {
     let status = if endpoints == 0 { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
     let body = json!({
         "service": { "namespace": namespace, "name": name },
         "localEndpoints": endpoints,
         "serviceProxyHealthy": true,
     });
-    Response::builder()
-        .status(status)
-        .header("Content-Type", "application/json")
-        .header("X-Content-Type-Options", "nosniff")
-        .header("X-Load-Balancing-Endpoint-Weight", endpoints)
-        .body(Full::new(body.to_string().into()))
+
+    let mut response = Response::new(Full::from(body.to_string()));
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
+    headers.insert("content-type", HeaderValue::from_static("application/json"));
+    headers.insert("x-content-type-options", HeaderValue::from_static("nosniff"));
+    headers.insert("x-load-balancing-endpoint-weight", endpoints.into());
+    response
 }

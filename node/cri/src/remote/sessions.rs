@@ -3,10 +3,10 @@
 use std::io;
 
 use crate::v1::{AttachRequest, ExecRequest, ExecSyncRequest, PortForwardRequest};
-use bytes::Bytes;
 use http::header::HOST;
 use http::{Request, StatusCode, Uri};
-use http_body_util::{BodyExt, Empty, Limited};
+use http_body_util::{BodyExt, Limited};
+use http_util::connection::{Body, handshake};
 use hyper_util::rt::TokioIo;
 use runtime_contract::{ContainerId, Duplex, ExecOutcome, Result, RuntimeError, SandboxId, Session, StreamOptions};
 use std::time::Duration;
@@ -112,15 +112,14 @@ async fn upgrade_connection(url: &str, upgrade: UpgradeRequest) -> io::Result<im
     let stream = TcpStream::connect(authority.as_str()).await?;
     // Interactive input and output is sent in small packets already.
     stream.set_nodelay(true)?;
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+    let (mut sender, connection) = handshake(Box::new(stream)).await.map_err(io::Error::other)?;
     tokio::spawn(async move {
-        if let Err(error) = connection.with_upgrades().await {
+        if let Err(error) = connection.await {
             tracing::debug!(%error, "connection to the runtime's streaming server failed");
         }
     });
     let path = address.path_and_query().map_or("/", |path| path.as_str());
-    let mut request = Request::post(path).header(HOST, authority.as_str()).body(Empty::<Bytes>::new());
+    let mut request = Request::post(path).header(HOST, authority.as_str()).body(Body::default());
     if let Ok(request) = &mut request {
         request.headers_mut().extend(upgrade.headers());
     }

@@ -1,0 +1,3 @@
+//! HTTP code that several crates share.
+
+pub mod connection;
