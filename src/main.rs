@@ -4,8 +4,10 @@
 mod roles;
 mod commands;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
+use backup::commands::{repository, volume};
 use cli::arguments::{Arguments, Command, KubeContext, Plugin, PluginCommand, VolumeCommand};
 use runtime_contract::privileges::Privileges;
 
@@ -38,7 +40,7 @@ fn run() -> anyhow::Result<ExitCode> {
         Some(roles::launch::SERVER) => return run_with_log(roles::server::run).map(success),
         Some(roles::launch::NODE) => return run_with_log(roles::node::run).map(success),
         Some(roles::launch::JANITOR) => return roles::janitor::run().map(success),
-        Some(roles::launch::VOLUME_BACKUP) => return roles::backup::volume_schedule::run().map(success),
+        Some(roles::launch::VOLUME_BACKUP) => return backup::volume_schedule::run().map(success),
         Some(roles::launch::ROOTLESS) => return roles::rootless::holder::run().map(success),
         Some(commands::ci::supervisor::ROLE) => return Ok(commands::ci::supervisor::run()),
         Some(roles::cni::ROLE) => return roles::cni::run(),
@@ -75,9 +77,8 @@ fn run_command(command: Command, privileges: Privileges) -> anyhow::Result<ExitC
         Command::User(user) => {
             run_client_command(&user.target(), privileges, async |client| commands::user::run(client, &user).await)
         }
-        Command::Backup(backup) if backup.volumes => commands::backup::save_with_volumes(&backup, privileges),
-        Command::Backup(backup) => single_threaded_runtime()?.block_on(commands::backup::save(&backup, privileges)),
-        Command::Restore(restore) => commands::backup::restore(&restore, privileges),
+        Command::Backup(options) => backup::commands::backup::run(&options, local_kubeconfig(privileges).as_deref()),
+        Command::Restore(restore) => commands::restore::run(&restore, privileges),
         Command::Recover(recover) => commands::recover::run(&recover, privileges),
         Command::Volume(command) => run_volume(&command, privileges),
         Command::Demo(demo) => single_threaded_runtime()?.block_on(commands::demo::run(&demo, privileges)),
@@ -125,22 +126,28 @@ fn run_plugin(plugin: &Plugin, privileges: Privileges) -> anyhow::Result<ExitCod
 
 /// Runs a command about volumes.
 fn run_volume(command: &VolumeCommand, privileges: Privileges) -> anyhow::Result<()> {
+    let local = local_kubeconfig(privileges);
     match command {
-        VolumeCommand::Backups(options) => commands::volume::list_backups(options),
-        VolumeCommand::Check(options) => commands::repository::check(options),
-        VolumeCommand::Forget(options) => commands::repository::forget(options),
-        VolumeCommand::Restore(options) => commands::volume::restore(options, privileges),
-        VolumeCommand::Replaced(options) => commands::volume::list_replaced(options, privileges),
-        VolumeCommand::Undo(options) => commands::volume::undo(options, privileges),
-        VolumeCommand::Confirm(options) => commands::volume::confirm(options, privileges),
-        VolumeCommand::Move(options) => commands::volume::move_volumes(options, privileges),
-        VolumeCommand::Cancel(options) => commands::volume::cancel(options, privileges),
+        VolumeCommand::Backups(options) => volume::list_backups(options),
+        VolumeCommand::Check(options) => repository::check(options),
+        VolumeCommand::Forget(options) => repository::forget(options),
+        VolumeCommand::Restore(options) => volume::restore(options, local.as_deref()),
+        VolumeCommand::Replaced(options) => volume::list_replaced(options, local.as_deref()),
+        VolumeCommand::Undo(options) => volume::undo(options, local.as_deref()),
+        VolumeCommand::Confirm(options) => volume::confirm(options, local.as_deref()),
+        VolumeCommand::Move(options) => volume::move_volumes(options, local.as_deref()),
+        VolumeCommand::Cancel(options) => volume::cancel(options, local.as_deref()),
         VolumeCommand::AcceptLoss(options) => {
             run_in_context(&options.target, &options.context, privileges, async |client| {
                 cli::volume::accept_loss(client, options).await
             })
         }
     }
+}
+
+/// Returns the path of the kubeconfig of this machine's default cluster.
+fn local_kubeconfig(privileges: Privileges) -> Option<PathBuf> {
+    roles::settings::default_data_dir(privileges).ok().map(|dir| dir.join("kubeconfig"))
 }
 
 /// Returns the exit code of a command that has none of its own.
@@ -164,7 +171,7 @@ fn run_in_context<T: Default>(
     privileges: Privileges,
     command: impl AsyncFnOnce(&cli::Client) -> Result<T, cli::CommandError>,
 ) -> anyhow::Result<T> {
-    let local = roles::settings::default_data_dir(privileges).ok().map(|dir| dir.join("kubeconfig"));
+    let local = local_kubeconfig(privileges);
     let outcome = single_threaded_runtime()?.block_on(async {
         let client = cli::connect_in(target, context, local.as_deref()).await?;
         command(&client).await

@@ -54,7 +54,6 @@ mod machine_id;
 
 // The server.
 pub(crate) mod server;
-pub(crate) mod backup;
 pub(crate) mod server_files;
 pub(crate) mod dashboard;
 pub(crate) mod plugin_artifacts;

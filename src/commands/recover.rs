@@ -30,7 +30,7 @@ pub(crate) fn run(options: &Recover, privileges: Privileges) -> anyhow::Result<(
         return Err(OpenError::NoState { dir }.into());
     }
     if let RecoverCommand::Backup { file } = &options.command {
-        super::backup::check_destination(file, &[options.key_file.as_deref(), Some(&dir)])?;
+        backup::commands::backup::check_destination(file, &[options.key_file.as_deref(), Some(&dir)])?;
     }
     let keys = settings::read_keys(options.key_file.as_deref())?;
     let instance = Instance::open(&data, privileges)?;

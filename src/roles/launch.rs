@@ -26,7 +26,7 @@ pub(crate) const SERVER: &str = allocator::SERVER_ROLE;
 pub(crate) const NODE: &str = "node-role";
 pub(crate) const JANITOR: &str = "janitor-role";
 pub(crate) const ROOTLESS: &str = "rootless-role";
-pub(crate) const VOLUME_BACKUP: &str = "volume-backup-role";
+pub(crate) const VOLUME_BACKUP: &str = backup::volume_schedule::ROLE;
 
 /// File in the node's directory with new [`NodeCredentials`], which the node reads and removes on `SIGUSR1`. They are not sent
 /// on standard input, because the pods of an ephemeral cluster stop when that becomes readable.

@@ -8,6 +8,8 @@ use std::time::Duration;
 use anyhow::Context;
 use api::plugins::AdmissionPlugins;
 use api::wasm_imports::ImportInspector;
+use backup::metrics::BackupCollector;
+use backup::settings::SavedSettings;
 use cli::Client;
 use futures::StreamExt;
 use plugins::{PluginConfig, Plugins};
@@ -18,8 +20,6 @@ use store::{Start, Store, StoreConfig, WaitStatus};
 use tokio::sync::watch;
 
 use super::addresses::{JoinTarget, Ranges};
-use super::backup::metrics::BackupCollector;
-use super::backup::settings::SavedSettings;
 use super::child::OWN_BINARY;
 use super::dashboard::Page;
 use super::identity::NodeCredentials;

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use agent::{IngressSettings, UnsafeSysctls};
 use anyhow::Context;
+use backup::settings::{BackupSchedule, BackupSettings};
 use cli::arguments::{Join, Node, Server, Up};
 use registry_client::ClientConfig;
 use registry_client::hosts::K3sRegistries;
@@ -23,7 +24,6 @@ use server::{AuthenticationConfig, NodePortRange};
 
 use super::addresses::{JoinTarget, LISTEN, Ranges, with_port};
 use super::audit::AuditSettings;
-use super::backup::settings::{BackupSchedule, BackupSettings};
 use super::cri::CriSettings;
 use super::dashboard::DashboardSettings;
 use super::docker::DockerSettings;

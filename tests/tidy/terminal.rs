@@ -28,7 +28,8 @@ const UNESCAPED: [&str; 5] = ["stdout()", "stderr()", "io::stdout", "io::stderr"
 
 #[test]
 fn commands_print_only_escaped_text() {
-    let is_command = |path: &str| path.starts_with("src/") || path.starts_with("control/cli/");
+    let is_command =
+        |path: &str| ["src/", "control/cli/", "control/backup/src/"].iter().any(|start| path.starts_with(start));
     let mut findings = Vec::new();
     for (path, code) in
         product_code().into_iter().filter(|(path, _)| is_command(path) && !EXEMPT.contains(&path.as_str()))

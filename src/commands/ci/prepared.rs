@@ -21,21 +21,20 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use backup::commands::backup::save_with_volumes;
+use backup::commands::volume;
+use backup::file::BackupFile;
 use cli::Client;
-use cli::arguments::{Export, Image, ImageCommand, Import, KubeContext, Replacement, RestoreVolumes, Target};
+use cli::arguments::{Backup, Export, Image, ImageCommand, Import, KubeContext, Replacement, RestoreVolumes, Target};
 use cli::progress::Progress;
 use file_io::file_tree::SharedTempDir;
-use runtime_contract::privileges::Privileges;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::objects::SavedObject;
 use super::account::Account;
 use super::images;
-use crate::commands::{image, volume};
-use crate::roles::backup::location::RepositoryLocation;
-use crate::roles::backup::volumes::VolumeBackup;
-use crate::roles::backup::{self, BackupFile};
+use crate::commands::image;
 use crate::roles::node_config::runtime_config;
 use crate::roles::settings::Settings;
 use crate::roles::up::Cluster;
@@ -89,7 +88,7 @@ struct Index {
 
 /// Fails before the cluster is set up if it could not be saved afterwards.
 pub(super) fn check_destination(path: &Path, owner: &Account) -> anyhow::Result<()> {
-    crate::commands::backup::check_destination(path, &[])?;
+    backup::commands::backup::check_destination(path, &[])?;
     archive::create_beside(path, owner).map(drop)
 }
 
@@ -101,7 +100,7 @@ pub(super) async fn save(client: &Client, site: &Site, path: &Path, owner: &Acco
     fs::create_dir_all(contents.join(COMPILED))?;
 
     let backup_file = scratch.path().join("objects.bak");
-    backup::save(client, &backup_file, None).await?;
+    backup::file::save(client, &backup_file, None).await?;
     let view = store::backup::read_objects(BackupFile::open(&backup_file, None)?.objects, &site.settings.keys)?;
     let index = Index {
         version: VERSION,
@@ -122,18 +121,16 @@ pub(super) async fn save(client: &Client, site: &Site, path: &Path, owner: &Acco
     }
 
     if index.objects.iter().any(SavedObject::is_claim) {
-        let backup = VolumeBackup {
-            location: RepositoryLocation::parse(&contents.join(VOLUMES))?,
-            passphrase_file: write_passphrase(scratch.path())?,
+        let options = Backup {
+            file: contents.join(VOLUMES),
+            passphrase_file: Some(write_passphrase(scratch.path())?),
+            volumes: true,
             // Docker's containers are not saved either.
-            excluded: vec!["docker/*".to_owned()],
-            retention: None,
+            exclude: vec!["docker/*".to_owned()],
+            keep: None,
+            kubeconfig: Some(site.kubeconfig.clone()),
         };
-        let target = site.target();
-        let run = move || {
-            backup.run(&volume::connect(&target, &KubeContext::default(), Privileges::detect())?, &Progress::new())
-        };
-        tokio::task::spawn_blocking(run).await??;
+        tokio::task::spawn_blocking(move || save_with_volumes(&options, None, &Progress::new())).await??;
     }
     archive::pack(&contents, path, owner)
 }
@@ -207,7 +204,7 @@ impl PreparedCluster {
             target: site.target(),
             context: KubeContext::default(),
         };
-        tokio::task::spawn_blocking(move || volume::restore(&options, Privileges::detect())).await?
+        tokio::task::spawn_blocking(move || volume::restore(&options, None)).await?
     }
 
     /// Gives every node all images, because pods are scheduled again.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use backup::status::{ScheduleStatus, StateError};
 use network::firewall::BlockedTraffic;
 use network::peers::PeerReport;
 use runtime_contract::privileges::Privileges;
@@ -14,7 +15,6 @@ use runtime_contract::privileges::Privileges;
 use super::peers::{self, PeerReportError};
 use super::sysctls::{self, SysctlState};
 use super::{firewall, port};
-use crate::roles::backup::status::{ScheduleStatus, StateError};
 use crate::roles::leftovers;
 
 /// Number of measured writes; their median counts.

@@ -1,11 +1,11 @@
 //! The time between the start of a cluster's processes and their stop.
 
+use backup::ServerInstance;
+use backup::reporter::withdraw_status;
 use cli::progress::Progress;
 
 use super::welcome::welcome;
 use super::{Cluster, Signals, StopReason, renewal};
-use crate::roles::backup::reporter::withdraw_status;
-use crate::roles::backup::schedule::BackupRunner;
 use crate::roles::settings::Settings;
 use crate::roles::systemd;
 
@@ -32,10 +32,15 @@ pub(super) async fn run(
     welcome(cluster, settings, progress);
     systemd::notify_ready(progress);
 
+    let instance = ServerInstance {
+        id: cluster.instance.id.clone(),
+        data: cluster.instance.data.clone(),
+        server_dir: cluster.instance.server_dir(),
+    };
     let backups = match &settings.backup {
         _ if cluster.server.is_none() => Ok(()),
-        Some(schedule) => BackupRunner::spawn(schedule, &cluster.instance, &cluster.kubeconfig),
-        None => withdraw_status(&cluster.instance, &cluster.kubeconfig),
+        Some(schedule) => backup::schedule::spawn(schedule, &instance, &cluster.kubeconfig),
+        None => withdraw_status(&instance, &cluster.kubeconfig),
     };
     if let Err(error) = backups {
         return StopReason::ChildFailed(error);

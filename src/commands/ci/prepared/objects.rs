@@ -12,6 +12,8 @@ use api::json::{items, text};
 use api::storage::{DIRECTORY_PROVISIONER, PROVISIONED_BY};
 use api::view::View;
 use api_client::json_request;
+use backup::commands::volume::objects::{PREREQUISITES, collection_path, is_obsolete, prepare};
+use backup::lineage;
 use cli::{Client, CommandError};
 use http::Method;
 use registry_client::Reference;
@@ -22,8 +24,6 @@ use super::generation;
 use crate::commands::ci::readiness::Readiness;
 use crate::commands::ci::report::Report;
 use crate::commands::ci::waiting::{self, Patience};
-use crate::commands::volume::objects::{PREREQUISITES, collection_path, is_obsolete, prepare};
-use crate::roles::backup::lineage;
 
 /// Built-in resources that describe the machines, addresses and keys of one cluster.
 const OF_ONE_CLUSTER: [&str; 9] = [
