@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crypto::tls::{ServerVerifier, TrustRoots, system_certificates};
+use http_util::proxy::ProxySettings;
 use regex::Regex;
 use reqwest::redirect::Policy;
 use reqwest::{Proxy, Url};
@@ -15,7 +16,6 @@ use std_ext::error_chain;
 
 use crate::client::Credentials;
 use crate::go_json::{null_or, nullable_map};
-use crate::proxy::ProxySettings;
 use crate::reference::Reference;
 
 mod certificates;

@@ -2,6 +2,7 @@
 
 use crypto::tls::{ServerVerifier, TrustRoots, system_certificates};
 use http::Uri;
+use http_util::proxy::ProxySettings;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder, MaybeHttpsStream};
 use hyper_util::client::legacy;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -11,7 +12,6 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use kube::Config;
 use kube::client::retry::RetryPolicy;
 use kube::client::{Body, ClientBuilder, ConfigExt, RustlsTlsError};
-use registry_client::ProxySettings;
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::net::TcpStream;
 use tower::retry::RetryLayer;

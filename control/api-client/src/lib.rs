@@ -6,8 +6,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Method, Request, header};
 use http_body_util::BodyExt;
+use http_util::proxy::ProxySettings;
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
-use registry_client::ProxySettings;
 use serde_json::Value;
 use std_ext::error_chain;
 

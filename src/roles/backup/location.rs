@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
-use backends::blobs::s3::protocol::content_md5;
 use backup_repository::{Directory, Storage};
+use http_util::s3::protocol::content_md5;
 use hyper::body::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use backends::blobs::s3::protocol::{CONTENT_MD5, HASH_CHUNK_SIZE, content_md5, in_amazon_namespace};
+use http_util::proxy::ProxySettings;
+use http_util::s3::protocol::{CONTENT_MD5, HASH_CHUNK_SIZE, content_md5, in_amazon_namespace};
 use hyper::body::Bytes;
-use registry_client::ProxySettings;
 use reqwest::{Body, Proxy, RequestBuilder, StatusCode};
 use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 use rusty_s3::{Bucket, Credentials, S3Action};

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 
 use axum::Router;
-use backends::blobs::s3::protocol::content_md5;
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
+use http_util::s3::protocol::content_md5;
 use tokio::runtime::Runtime;
 
 use super::failures::{wait_for_doctor, wait_for_warning};

@@ -4,7 +4,6 @@
 //! `PREFIX/.containers/CONTAINER`.
 
 mod client;
-pub mod protocol;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +15,7 @@ use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
 use http::{Method, StatusCode, header};
+use http_util::s3::protocol::{CONTENT_MD5, content_md5, in_amazon_namespace};
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use serde::Deserialize;
@@ -25,7 +25,6 @@ use super::{BlobStore, Content, ObjectMetadata};
 use crate::config::Confidential;
 use crate::{Error, Network, Result};
 use client::{Client, Request, Response};
-use protocol::{CONTENT_MD5, content_md5, in_amazon_namespace};
 
 /// Size of the parts of a multipart upload in bytes. Smaller objects take one request.
 pub const PART_SIZE: usize = 8 << 20;

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
-use backends::blobs::s3::protocol::retry_after;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use http::HeaderMap;
+use http_util::headers::retry_after;
 use prost::Message;
 
 /// Maximum pause, so that one wrong response cannot turn tracing off.

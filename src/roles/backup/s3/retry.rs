@@ -4,9 +4,9 @@ use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use backends::blobs::s3::protocol::retry_after;
 use cli::progress::Progress;
 use http::{HeaderMap, StatusCode};
+use http_util::headers::retry_after;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;

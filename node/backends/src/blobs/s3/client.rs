@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use http::{HeaderName, Method, StatusCode, header};
 use http_body_util::{BodyExt, Full};
+use http_util::s3::protocol::{CONTENT_MD5, RetryPolicy};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
@@ -17,7 +18,6 @@ use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
-use super::protocol::{CONTENT_MD5, RetryPolicy};
 use crate::{Error, Network, OPERATION_TIMEOUT, Result, with_timeout};
 
 /// Maximum number of connections in use. Further requests wait.

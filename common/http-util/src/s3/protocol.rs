@@ -5,9 +5,11 @@ use std::io;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine;
-use http::{HeaderMap, StatusCode, header};
+use http::{HeaderMap, StatusCode};
 use md5::{Digest, Md5};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt};
+
+use crate::headers::retry_after;
 
 /// Header with the checksum of an upload. Buckets with Object Lock require a checksum, and all services know this one.
 pub const CONTENT_MD5: &str = "content-md5";
@@ -68,16 +70,6 @@ impl RetryPolicy {
     }
 }
 
-/// Reads `Retry-After`, which is a number of seconds or a date.
-#[must_use]
-pub fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
-    let value = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
-    match value.parse() {
-        Ok(seconds) => Some(Duration::from_secs(seconds)),
-        Err(_) => httpdate::parse_http_date(value).ok()?.duration_since(now).ok(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,7 +85,7 @@ mod tests {
         const POLICY: RetryPolicy =
             RetryPolicy { delays: &[Duration::from_secs(1)], max_retry_after: Duration::from_secs(9) };
         let delay = |retries, status, retry_after: &str| {
-            let headers = HeaderMap::from_iter([(header::RETRY_AFTER, retry_after.parse().unwrap())]);
+            let headers = HeaderMap::from_iter([(http::header::RETRY_AFTER, retry_after.parse().unwrap())]);
             let status = StatusCode::from_u16(status).unwrap();
             POLICY.delay(retries, status, &headers, SystemTime::UNIX_EPOCH).map(|delay| delay.as_secs())
         };

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use http::Uri;
 use ipnet::IpNet;
-use reqwest::Url;
+use url::Url;
 
 /// Proxies by scheme, and the hosts that are reached directly.
 #[derive(Clone, Default)]

@@ -1,0 +1,5 @@
+//! Parts of HTTP that crates of several layers share.
+
+pub mod headers;
+pub mod proxy;
+pub mod s3;

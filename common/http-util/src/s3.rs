@@ -1,0 +1,3 @@
+//! S3-compatible storage.
+
+pub mod protocol;
