@@ -1,3 +1,6 @@
-//! HTTP code that several crates share.
+//! Parts of HTTP that crates of several layers share.
 
 pub mod connection;
+pub mod headers;
+pub mod proxy;
+pub mod s3;
