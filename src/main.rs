@@ -6,9 +6,10 @@ mod commands;
 
 use std::process::ExitCode;
 
-use cli::arguments::{Arguments, Command, KubeContext, Plugin, PluginCommand, VolumeCommand};
+use cli::arguments::{Arguments, Command, KubeContext, VolumeCommand};
 use runtime_contract::privileges::Privileges;
 
+use commands::this_machine::ThisMachine;
 use roles::process_setup::single_threaded_runtime;
 
 fn main() -> ExitCode {
@@ -59,8 +60,8 @@ fn run_command(command: Command, privileges: Privileges) -> anyhow::Result<ExitC
         Command::Man(options) => commands::manual::write_pages(&options),
         Command::Doctor(doctor) => return commands::doctor::run(&doctor, privileges),
         Command::Certs(certs) => single_threaded_runtime()?.block_on(commands::certs::run(&certs, privileges)),
-        Command::Wasm(wasm) => return commands::wasm::run(&wasm, privileges),
-        Command::Plugin(plugin) => return run_plugin(&plugin, privileges),
+        Command::Wasm(wasm) => return sdk::wasm::run(&wasm, &ThisMachine(privileges)),
+        Command::Plugin(plugin) => return sdk::plugin::run(&plugin, &ThisMachine(privileges)),
         Command::Up(up) => start(roles::settings::resolve(&up, privileges)?),
         Command::Server(server) => start(roles::settings::resolve_server(&server, privileges)?),
         Command::Node(node) => start(roles::settings::resolve_node(&node, privileges)?),
@@ -103,7 +104,7 @@ fn run_command(command: Command, privileges: Privileges) -> anyhow::Result<ExitC
             cli::logs::print(client, &logs).await
         }),
         Command::Why(why) => run_in_context(&why.target, &why.context, privileges, async |client| {
-            commands::why::run(client, &why, privileges).await
+            why::run(client, &why, &ThisMachine(privileges)).await
         }),
     };
     outcome.map(success)
@@ -112,15 +113,6 @@ fn run_command(command: Command, privileges: Privileges) -> anyhow::Result<ExitC
 /// Runs the parts of a cluster that belong on this machine.
 fn start(settings: roles::settings::Settings) -> anyhow::Result<()> {
     single_threaded_runtime()?.block_on(roles::up::run(settings))
-}
-
-/// Runs a command about plugins, of which one needs a cluster.
-fn run_plugin(plugin: &Plugin, privileges: Privileges) -> anyhow::Result<ExitCode> {
-    let PluginCommand::Replay(replay) = &plugin.command else { return commands::plugin::run(plugin) };
-    let replayed = run_client_command(&replay.target, privileges, async |client| {
-        commands::plugin::replay(client, replay, privileges).await
-    });
-    replayed.map(success)
 }
 
 /// Runs a command about volumes.
@@ -165,15 +157,7 @@ fn run_in_context<T: Default>(
     command: impl AsyncFnOnce(&cli::Client) -> Result<T, cli::CommandError>,
 ) -> anyhow::Result<T> {
     let local = roles::settings::default_data_dir(privileges).ok().map(|dir| dir.join("kubeconfig"));
-    let outcome = single_threaded_runtime()?.block_on(async {
-        let client = cli::connect_in(target, context, local.as_deref()).await?;
-        command(&client).await
-    });
-    match outcome {
-        // A closed standard output is not an error.
-        Err(cli::CommandError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(T::default()),
-        result => Ok(result?),
-    }
+    Ok(single_threaded_runtime()?.block_on(cli::with_client(target, context, local.as_deref(), command))?)
 }
 
 /// Runs a child role with its log on standard error.

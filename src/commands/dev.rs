@@ -10,11 +10,11 @@ use cli::Client;
 use cli::arguments::Dev;
 use cli::progress::Progress;
 use runtime_contract::privileges::Privileges;
+use sdk::wasm::Watcher;
 use serde_json::Value;
 
 use self::logs::Subject;
 use self::project::Project;
-use super::wasm::Watcher;
 
 /// Watches until the process is interrupted. The last version stays in the cluster.
 pub(crate) async fn run(options: &Dev, privileges: Privileges) -> anyhow::Result<()> {

@@ -2,10 +2,7 @@
 
 use cli::arguments::{Image, ImageCommand};
 use cli::{Client, CommandError};
-use registry_client::Reference;
-use serde_json::Value;
-
-use super::wasm::{spin_manifest_path, stored_login, write_spin_archive};
+use sdk::wasm::{spin_manifest_path, stored_login, write_spin_archive};
 
 /// Runs the command.
 pub(crate) async fn run(client: &Client, mut image: Image) -> Result<(), CommandError> {
@@ -20,10 +17,4 @@ pub(crate) async fn run(client: &Client, mut image: Image) -> Result<(), Command
             archive.map_err(std::io::Error::other)?.map_err(|error| CommandError::Usage(format!("{error:#}")))?;
     }
     cli::image::run(client, &image, &stored_login).await
-}
-
-/// Returns the names in a node's list of its images.
-pub(super) fn references(images: &Value) -> Vec<Reference> {
-    let names = images.as_array().into_iter().flatten().map(|image| api::json::text(image, "/reference"));
-    names.filter_map(|name| name.parse().ok()).collect()
 }

@@ -292,5 +292,5 @@ async fn root_network(launch: &NodeLaunch) -> anyhow::Result<Option<(Arc<Network
 
 /// Compiled code belongs to the node, not to a pod, so the credentials are those of the machine.
 fn with_credentials(sharing: CodeSharing) -> anyhow::Result<CodeSharing> {
-    Ok(CodeSharing { credentials: super::registry_login::credentials(&sharing.repository)?, ..sharing })
+    Ok(CodeSharing { credentials: sdk::registry_login::credentials(&sharing.repository)?, ..sharing })
 }

@@ -120,7 +120,7 @@ impl RegistrySettings {
             hosts: self.names.clone(),
         };
         // A full disk must not keep the node from starting.
-        if let Err(error) = super::wit_packages::publish(&store) {
+        if let Err(error) = sdk::wit_packages::publish(&store) {
             tracing::warn!(error = format!("{error:#}"), "cannot add the WIT packages to the registry");
         }
 

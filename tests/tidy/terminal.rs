@@ -4,6 +4,9 @@ use super::check;
 use super::code::lines_with;
 use super::files::product_code;
 
+/// Directories with the code of commands.
+const COMMANDS: [&str; 4] = ["src/", "control/cli/", "control/why/", "node/sdk/"];
+
 /// Files that use the standard streams themselves.
 const EXEMPT: [&str; 13] = [
     // The printers.
@@ -14,12 +17,12 @@ const EXEMPT: [&str; 13] = [
     "control/cli/src/logs.rs",
     "src/commands/build.rs",
     "src/commands/ci/command.rs",
-    "src/commands/wasm/build/tools.rs",
-    "src/commands/wasm/watch.rs",
+    "node/sdk/src/wasm/build/tools.rs",
+    "node/sdk/src/wasm/watch.rs",
     // Archives, and messages for other programs.
     "control/cli/src/image/transfer.rs",
     "src/commands/ci/detached.rs",
-    "src/commands/wasm/store.rs",
+    "node/sdk/src/wasm/store.rs",
     "src/roles/cni.rs",
     "src/roles/parent_pipe.rs",
 ];
@@ -28,7 +31,7 @@ const UNESCAPED: [&str; 5] = ["stdout()", "stderr()", "io::stdout", "io::stderr"
 
 #[test]
 fn commands_print_only_escaped_text() {
-    let is_command = |path: &str| path.starts_with("src/") || path.starts_with("control/cli/");
+    let is_command = |path: &str| COMMANDS.iter().any(|directory| path.starts_with(directory));
     let mut findings = Vec::new();
     for (path, code) in
         product_code().into_iter().filter(|(path, _)| is_command(path) && !EXEMPT.contains(&path.as_str()))

@@ -27,6 +27,23 @@ pub async fn connect_in(target: &Target, context: &KubeContext, local: Option<&P
     Ok(client)
 }
 
+/// Connects like [`connect_in`], and runs a command. A closed standard output ends the command without an error.
+///
+/// # Errors
+/// Also when the command fails.
+pub async fn with_client<T: Default>(
+    target: &Target,
+    context: &KubeContext,
+    local: Option<&Path>,
+    command: impl AsyncFnOnce(&Client) -> Result<T>,
+) -> Result<T> {
+    let client = connect_in(target, context, local).await?;
+    match command(&client).await {
+        Err(CommandError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(T::default()),
+        result => result,
+    }
+}
+
 /// Prints a warning of the server to standard error.
 pub(crate) fn print_warning(text: &str) {
     Progress::new().print_line(&format!("Warning: {text}"));

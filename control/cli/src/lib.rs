@@ -11,6 +11,7 @@ pub mod resource;
 mod selection;
 pub mod workload;
 pub mod manifest;
+pub mod object_view;
 pub mod get;
 pub mod image;
 pub mod apply;
@@ -20,4 +21,4 @@ pub mod members;
 pub mod volume;
 
 pub use api_client::{Client, CommandError};
-pub use client::{connect, connect_in};
+pub use client::{connect, connect_in, with_client};

@@ -9,9 +9,8 @@ use base64::engine::general_purpose::STANDARD;
 use builder::ContextArchive;
 use cli::arguments::BuildImage;
 use registry_client::Reference;
+use sdk::registry_login;
 use serde_json::{Map, Value, json};
-
-use crate::roles::registry_login;
 
 /// Maximum number of bytes of all secrets, which must fit into the head of the request.
 const SECRETS_SIZE_MAX: usize = 256 << 10;

@@ -5,10 +5,10 @@ use std::path::Path;
 use anyhow::Context;
 use cli::Client;
 use cli::arguments::{BuildImage, Export, Image, ImageCommand};
+use sdk::wasm::stored_login;
 
 use super::prepared::SiteNode;
 use crate::commands::build::Job;
-use crate::commands::wasm::stored_login;
 
 /// Reads `DIR` or `NAME=DIR`.
 pub(super) fn prepare(flag: &str) -> anyhow::Result<Job> {

@@ -60,7 +60,7 @@ impl ImageSource {
 /// Returns the names of the images that a node has.
 pub(super) async fn list(client: &Client, node: &str) -> anyhow::Result<Vec<Reference>> {
     let images = super::waiting::get(client, &format!("/api/v1/nodes/{node}/proxy/images")).await?;
-    Ok(image::references(&images))
+    Ok(why::image_references(&images))
 }
 
 async fn import_from_engine(client: &Client, engine: &str, image: &str) -> anyhow::Result<()> {

@@ -9,12 +9,12 @@ use api::json::text;
 use cli::Client;
 use cli::arguments::{Dev, Image, ImageCommand, Import, Tag};
 use registry_client::{Digest, Reference};
+use sdk::wasm::{project_name, spin_manifest_path, write_spin_archive};
 use serde_json::Value;
 
 use super::logs::Subject;
 use crate::commands::build::DOCKERFILES;
 use crate::commands::image;
-use crate::commands::wasm::{project_name, spin_manifest_path, write_spin_archive};
 use crate::roles::child::OWN_BINARY;
 
 /// Default manifests of a project, of which the first that exists is used.

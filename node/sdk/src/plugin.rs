@@ -1,0 +1,86 @@
+//! `plugin`: commands for the author of a plugin. Only `replay` needs a cluster.
+
+mod admission_case;
+mod bench;
+mod cloud_case;
+mod controller_case;
+mod difference;
+mod filter_case;
+mod history;
+mod local_filter;
+mod new;
+mod replay;
+mod replay_admission;
+mod scheduler_plugins;
+mod scheduling_case;
+mod test;
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::Context;
+use cli::arguments::{Plugin, PluginCommand, Push};
+use plugins::{FixedObjects, LocalPlugin};
+
+use super::wasm;
+use crate::{Defaults, OWN_BINARY, run_client_command, wit_packages};
+pub(crate) use scheduler_plugins::load as load_scheduler_plugins;
+
+/// Runs the command.
+pub fn run(plugin: &Plugin, defaults: &dyn Defaults) -> anyhow::Result<ExitCode> {
+    match &plugin.command {
+        PluginCommand::New(options) => new::run(options),
+        PluginCommand::Build(options) => wasm::build(options),
+        PluginCommand::Test(options) => test::run(options),
+        PluginCommand::Bench(options) => bench::run(options),
+        PluginCommand::Push(options) => push(options),
+        PluginCommand::Wit { output } => wit_packages::write_archive(output).map(|()| ExitCode::SUCCESS),
+        PluginCommand::Replay(options) => {
+            run_client_command(&options.target, defaults, async |client| replay::run(client, options, defaults).await)?;
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+/// Pushes a component, unless no cluster could load it.
+fn push(options: &Push) -> anyhow::Result<ExitCode> {
+    let file = options.file.display();
+    let artifact = ::wasm::inspect(&std::fs::read(&options.file).with_context(|| format!("cannot read {file}"))?)?;
+    if !artifact.is_filter() {
+        ::wasm::plugins::world_of(&artifact).with_context(|| format!("{file} is not a plugin"))?;
+    }
+
+    let code = wasm::push(options)?;
+    let note =
+        "note: a cluster does not pull a tag again. To replace a running version, use the reference with the digest.";
+    cli::progress::Progress::new().print_line(note);
+    Ok(code)
+}
+
+/// Runs work on a component in a process of its own. Its compiled code is forgotten afterwards.
+fn with_tasks<T>(work: impl AsyncFnOnce(&Path) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let code = tempfile::tempdir().context("cannot create a temporary directory")?;
+    // The component answers while the caller blocks, so one thread is not enough.
+    let tasks = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    tasks.context("cannot start the async runtime")?.block_on(work(code.path()))
+}
+
+/// Loads a component. All its HTTP requests reach `server`, and it may read `objects`.
+async fn load(
+    code: &Path,
+    component: &Path,
+    settings: Vec<(String, String)>,
+    server: Option<SocketAddr>,
+    objects: FixedObjects,
+) -> anyhow::Result<LocalPlugin> {
+    let program = PathBuf::from(OWN_BINARY);
+    let loaded = LocalPlugin::load(&program, code, component, settings, server, objects).await;
+    loaded.map_err(|error| anyhow::anyhow!("cannot load {}: {error}", component.display()))
+}
+
+/// Loads a component with the specification of a Plugin object.
+async fn load_object(code: &Path, component: &Path, object: &serde_json::Value) -> anyhow::Result<LocalPlugin> {
+    let loaded = LocalPlugin::load_object(Path::new(OWN_BINARY), code, component, object).await;
+    loaded.map_err(|error| anyhow::anyhow!("cannot load {}: {error}", component.display()))
+}

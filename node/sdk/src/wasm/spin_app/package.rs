@@ -1,0 +1,83 @@
+//! Packages the directory of a Spin application as an artifact.
+
+use std::path::Path;
+
+use anyhow::Context;
+use registry_client::manifest::Manifest;
+use registry_client::{BlobStore, Client, ClientConfig, Digest};
+use runtime::images::spin_artifact::{SpinArtifact, SpinError};
+use runtime::images::spin_package::{SpinPackage, download};
+use spin::manifest::Source;
+
+/// Maximum size of a downloaded component in bytes.
+const MAX_DOWNLOAD: u64 = 512 << 20;
+
+/// Stores the artifact for the manifest in `file`. Returns the OCI manifest and its digest.
+pub(in crate::wasm) fn package(file: &Path, blobs: &BlobStore) -> anyhow::Result<(Manifest, Digest)> {
+    let (manifest, dir) = super::read_manifest(file)?;
+    let mut package = SpinPackage::new(blobs);
+    let binaries = package.add_components(&manifest, &|source| Ok(load(source, &dir, blobs)?))?;
+    let mut sink = |media_type: &'static str, bytes: &[u8]| package.add(media_type, bytes).map(drop);
+    let config = spin::artifact::package(&manifest, &|file| Some(dir.join(file)), &binaries, &mut sink)?;
+    let manifest = package.finish(&config)?;
+
+    // What a node would refuse is not pushed.
+    SpinArtifact::read(&manifest, blobs)?;
+    let digest = blobs.put(&serde_json::to_vec(&manifest)?)?;
+    Ok((manifest, digest))
+}
+
+/// Reads a binary. Compilers for `wasip1` produce modules, which are converted to components.
+fn load(source: &Source, dir: &Path, blobs: &BlobStore) -> anyhow::Result<Vec<u8>> {
+    let mut bytes = match source {
+        Source::Path(path) => {
+            let path = dir.join(path);
+            std::fs::read(&path).with_context(|| format!("cannot read {}: run `bireme wasm build`", path.display()))?
+        }
+        Source::Url { url, digest } => {
+            let digest: Digest = digest.parse().with_context(|| format!("{digest:?} is not a digest"))?;
+            cached_download(url, &digest, blobs).with_context(|| format!("cannot download {url}"))?
+        }
+        Source::Package { package } => return Err(SpinError::PackageSource(package.clone()).into()),
+    };
+
+    // The mark makes the inspection refuse a module that cannot be converted safely.
+    if wasm::inspect(&bytes)?.form == wasm::BinaryFormat::Module {
+        wasm::mark_as_component(&mut bytes);
+        wasm::inspect(&bytes)?;
+    }
+    Ok(wasm::componentize(bytes)?)
+}
+
+fn cached_download(url: &str, digest: &Digest, blobs: &BlobStore) -> anyhow::Result<Vec<u8>> {
+    if blobs.has(digest) {
+        return Ok(blobs.read(digest)?);
+    }
+
+    let client = Client::new(ClientConfig::default());
+    let runtime = crate::single_threaded_runtime()?;
+    let bytes = runtime.block_on(download(&client, url, digest, MAX_DOWNLOAD))?;
+    blobs.put(&bytes)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unsupported_binary_is_refused_for_its_own_reason() {
+        let dir = tempfile::tempdir().unwrap();
+        let blobs = BlobStore::open(&dir.path().join("blobs")).unwrap();
+        let error = |text: &str| {
+            std::fs::write(dir.path().join("app.wasm"), wat::parse_str(text).unwrap()).unwrap();
+            format!("{:#}", load(&Source::Path("app.wasm".into()), dir.path(), &blobs).unwrap_err())
+        };
+
+        let candidate =
+            error(r#"(component (instance $i) (export "wasi:http/handler@0.3.0-rc-2026-01-06" (instance $i)))"#);
+        assert!(candidate.contains("release candidate") && !candidate.contains("Spin 1"), "{candidate}");
+        let module = error(r#"(module (func (export "handle-http-request")))"#);
+        assert!(module.starts_with("cannot convert the module") && module.contains("inbound-http"), "{module}");
+    }
+}
