@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use ipnet::IpNet;
 use spin::OutboundHosts;
 use wasm_types::{AccessKind, EntryPoint, LISTEN_PREFIX, WorkerSpec};
 use wasmtime_wasi::WasiCtxBuilder;
@@ -38,15 +39,8 @@ pub(crate) struct AllowedSockets {
 /// Allowed peers. `None` allows every address or port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PeerRule {
-    range: Option<Cidr>,
+    range: Option<IpNet>,
     port: Option<u16>,
-}
-
-/// Address range.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Cidr {
-    address: IpAddr,
-    prefix: u32,
 }
 
 /// Invalid grant.
@@ -190,39 +184,22 @@ impl PeerRule {
             None | Some("*") => None,
             Some(port) => Some(port.parse().ok().filter(|port| *port != 0)?),
         };
-        let range = if range == "*" { None } else { Some(Cidr::parse(range)?) };
+        let range = if range == "*" { None } else { Some(parse_range(range)?) };
         Some(Self { range, port })
     }
 
     fn matches(&self, address: SocketAddr) -> bool {
         self.port.is_none_or(|port| port == address.port())
-            && self.range.is_none_or(|range| range.contains(address.ip().to_canonical()))
+            && self.range.is_none_or(|range| range.contains(&address.ip().to_canonical()))
     }
 }
 
-impl Cidr {
-    fn parse(text: &str) -> Option<Self> {
-        let (address, prefix) = match text.split_once('/') {
-            Some((address, prefix)) => (address, Some(prefix.parse().ok()?)),
-            None => (text, None),
-        };
-        let address: IpAddr = address.parse().ok()?;
-        let bits = if address.is_ipv4() { u32::BITS } else { u128::BITS };
-        let prefix = prefix.unwrap_or(bits);
-        (prefix <= bits).then_some(Self { address, prefix })
-    }
-
-    fn contains(self, address: IpAddr) -> bool {
-        // Leading zeros are equal bits: at least the prefix has to match.
-        match (self.address, address) {
-            (IpAddr::V4(network), IpAddr::V4(other)) => {
-                (network.to_bits() ^ other.to_bits()).leading_zeros() >= self.prefix
-            }
-            (IpAddr::V6(network), IpAddr::V6(other)) => {
-                (network.to_bits() ^ other.to_bits()).leading_zeros() >= self.prefix
-            }
-            _ => false,
-        }
+/// Parses an address with an optional prefix length.
+fn parse_range(text: &str) -> Option<IpNet> {
+    // The parser of `IpNet` accepts `010.0.0.1`, which other programs read as an octal number.
+    match text.split_once('/') {
+        Some((address, prefix)) => IpNet::new(address.parse().ok()?, prefix.parse().ok()?).ok(),
+        None => text.parse::<IpAddr>().ok().map(IpNet::from),
     }
 }
 
@@ -259,6 +236,40 @@ mod tests {
         check(&["*:53"], "[fe00::1]:53", true);
         check(&["*:53"], "9.9.9.9:54", false);
         check(&["*"], "9.9.9.9:54", true);
+    }
+
+    #[test]
+    fn a_range_is_decided_by_its_prefix_and_address_family() {
+        for (grant, inside, outside) in [
+            // Host bits are ignored.
+            ("10.1.2.3/16", "10.1.0.0:1", "10.0.255.255:1"),
+            ("10.1.2.3/16", "10.1.255.255:1", "10.2.0.0:1"),
+            ("[fd00::5/64]", "[fd00::1]:1", "[fd00:0:0:1::5]:1"),
+            // Without a prefix, it is one address.
+            ("10.0.0.2", "10.0.0.2:1", "10.0.0.3:1"),
+            ("10.0.0.2/32", "10.0.0.2:1", "10.0.0.3:1"),
+            ("[fd00::2]", "[fd00::2]:1", "[fd00::3]:1"),
+            // `/0` is all of one family.
+            ("10.0.0.1/0", "255.255.255.255:1", "[::1]:1"),
+            ("[::/0]", "[ffff::1]:1", "10.0.0.1:1"),
+            // An IPv4-mapped peer is an IPv4 peer.
+            ("10.0.0.0/8", "[::ffff:10.0.0.1]:1", "[::ffff:11.0.0.1]:1"),
+            ("0.0.0.0/0", "[::ffff:10.0.0.1]:1", "[::10.0.0.1]:1"),
+            ("[::/0]", "[::10.0.0.1]:1", "[::ffff:10.0.0.1]:1"),
+        ] {
+            check(&[grant], inside, true);
+            check(&[grant], outside, false);
+        }
+        for peer in ["10.0.0.1:1", "[::ffff:10.0.0.1]:1"] {
+            check(&["[::ffff:10.0.0.1]", "[::ffff:0:0/96]"], peer, false);
+        }
+    }
+
+    #[test]
+    fn malformed_ranges_are_rejected() {
+        for wrong in ["10.0.0.0/", "/8", "10.0.0.0/-1", "10.0.0.0/256", "10.0.0.0/8/8", "010.0.0.0/8", "[::/129]"] {
+            assert_eq!(PeerRule::parse(wrong), None, "{wrong}");
+        }
     }
 
     #[test]
