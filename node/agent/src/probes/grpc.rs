@@ -1,14 +1,14 @@
 //! `grpc.health.v1.Health/Check`, the one call of the gRPC health protocol that probes use.
 //!
-//! Its two messages have one field each, so they are encoded and decoded here by hand (gRPC over HTTP/2: a byte "not
-//! compressed", a length of four bytes, a message).
+//! gRPC over HTTP/2 sends a message as a byte "not compressed", a length of four bytes, and the message.
 
 use std::time::Duration;
 
 use ::http::{HeaderMap, Request, StatusCode, Version};
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::Message;
 use seam::Seam;
 use tokio::net::TcpStream;
 
@@ -28,6 +28,21 @@ const PREFIX: usize = 5;
 const OK: i32 = 0;
 const DEADLINE_EXCEEDED: i32 = 4;
 const UNIMPLEMENTED: i32 = 12;
+
+/// `grpc.health.v1.HealthCheckRequest`.
+#[derive(Message)]
+struct HealthCheckRequest {
+    #[prost(string, tag = "1")]
+    service: String,
+}
+
+/// `grpc.health.v1.HealthCheckResponse`.
+#[derive(Message)]
+struct HealthCheckResponse {
+    /// A `ServingStatus`, as a number because unknown values are reported too.
+    #[prost(uint64, tag = "1")]
+    status: u64,
+}
 
 /// Response of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,27 +155,14 @@ async fn call(stream: TcpStream, target: &Target, service: &str) -> Result<Healt
     }
 }
 
-/// Encodes `HealthCheckRequest { service }`: field 1, a string.
+/// Encodes the request with its prefix.
 fn encode_request(service: &str) -> Bytes {
-    let mut message = BytesMut::new();
-    if !service.is_empty() {
-        message.put_u8(0x0a);
-        put_varint(&mut message, service.len());
-        message.put_slice(service.as_bytes());
-    }
+    let message = HealthCheckRequest { service: service.to_owned() }.encode_to_vec();
     let mut frame = BytesMut::with_capacity(PREFIX + message.len());
     frame.put_u8(0);
     frame.put_u32(u32::try_from(message.len()).unwrap_or(u32::MAX));
-    frame.put(message);
+    frame.put_slice(&message);
     frame.freeze()
-}
-
-fn put_varint(out: &mut BytesMut, mut value: usize) {
-    while value >= 0x80 {
-        out.put_u8(u8::try_from(value & 0x7f).unwrap_or(0) | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(u8::try_from(value).unwrap_or(0));
 }
 
 fn parse_response(
@@ -178,35 +180,6 @@ fn parse_response(
         return Ok(HealthResponse::Error { code, message: text("grpc-message").unwrap_or_default().to_owned() });
     }
     let message = body.get(PREFIX..).ok_or("the response has no message")?;
-    decode_status(message)
-        .map(HealthResponse::Status)
-        .ok_or_else(|| "the response is not a HealthCheckResponse".to_owned())
-}
-
-/// Decodes `HealthCheckResponse { status }`: field 1, a number; 0 if it is absent.
-fn decode_status(mut message: &[u8]) -> Option<u64> {
-    let mut status = 0;
-    while message.has_remaining() {
-        let key = varint(&mut message)?;
-        let value = varint(&mut message)?;
-        match (key >> 3, key & 7) {
-            (1, 0) => status = value,
-            (_, 0) => {}
-            (_, 2) => message.advance(usize::try_from(value).ok().filter(|&length| length <= message.len())?),
-            _ => return None,
-        }
-    }
-    Some(status)
-}
-
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut value = 0_u64;
-    for shift in (0..64).step_by(7) {
-        let byte = bytes.has_remaining().then(|| bytes.get_u8())?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
+    let response = HealthCheckResponse::decode(message).map_err(|_| "the response is not a HealthCheckResponse")?;
+    Ok(HealthResponse::Status(response.status))
 }

@@ -190,6 +190,10 @@ async fn a_grpc_servers_health_decides() {
     assert_eq!(grpc_check(b"\0\0\0\0\x02\x08\x01", 0).await, ProbeResult::Success);
     assert_eq!(grpc_check(b"\0\0\0\0\x02\x08\x02", 0).await, bad("service unhealthy (responded with \"NOT_SERVING\")"));
     assert_eq!(grpc_check(b"\0\0\0\0\0", 0).await, bad("service unhealthy (responded with \"UNKNOWN\")"));
+    // Fields that a later version of the protocol adds are skipped.
+    assert_eq!(grpc_check(b"\0\0\0\0\x05\x12\x01a\x08\x01", 0).await, ProbeResult::Success);
+    let damaged = "error: health rpc probe failed: rpc error: code = Unavailable desc = the response is not a HealthCheckResponse";
+    assert_eq!(grpc_check(b"\0\0\0\0\x01\x08", 0).await, bad(damaged));
     let none = "error: this server does not implement the grpc health protocol (grpc.health.v1.Health): why";
     assert_eq!(grpc_check(b"", 12).await, bad(none));
     let lost = "error: health rpc probe failed: rpc error: code = NotFound desc = why";
