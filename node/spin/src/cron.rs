@@ -1,6 +1,8 @@
 //! Cron triggers, and their expressions as Spin's plugin reads them. Times are seconds since 1970, in UTC.
 //!
 //! Unlike the schedule of a CronJob, an expression begins with seconds, and a day must match both fields for days.
+//!
+//! The plugin uses `croner` 2, which never runs `7#L` and refuses `1-5L`. Its later versions run `1W` on other days.
 
 use std::collections::BTreeSet;
 
@@ -236,6 +238,22 @@ mod tests {
         ] {
             let next = CronSchedule::parse(expression).unwrap().next_after(friday.as_second());
             assert_eq!(next, expected.parse().ok().map(Timestamp::as_second), "{expression}");
+        }
+    }
+
+    #[test]
+    fn expressions_on_which_cron_libraries_disagree_keep_their_times() {
+        let friday: Timestamp = "2027-01-01T12:00:01Z".parse().unwrap();
+        for (expression, expected) in [
+            ("0 0 0 * * 7#L", "2027-01-31T00:00:00Z"),
+            ("0 0 0 * * 1-5L", "2027-01-25T00:00:00Z"),
+            ("0 0 0 1,* * *", "2027-01-02T00:00:00Z"),
+            ("0 0 0 * * 1/2", "2027-01-03T00:00:00Z"),
+            // May 1, 2027 is a Saturday.
+            ("0 0 0 1W 5 *", "2028-05-01T00:00:00Z"),
+        ] {
+            let next = CronSchedule::parse(expression).unwrap().next_after(friday.as_second());
+            assert_eq!(next, Some(expected.parse::<Timestamp>().unwrap().as_second()), "{expression}");
         }
     }
 
