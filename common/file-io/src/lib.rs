@@ -1,6 +1,9 @@
-//! File operations that are easy to get wrong: replacing a file, deleting a tree, and reading a tar archive.
+//! File operations that are easy to get wrong: replacing a file, deleting a tree, rotating a log, and reading a tar
+//! archive or the table of mounts.
 
 pub mod file_tree;
+pub mod log_rotation;
+pub mod mountinfo;
 mod replace;
 mod tar_entry;
 mod tar_reader;

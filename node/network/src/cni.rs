@@ -192,7 +192,7 @@ fn unmount_pod_namespace(netns: &Path) -> Result<(), CniError> {
     let uncovered = || -> io::Result<()> {
         // The mount table holds canonical paths.
         let netns = netns.canonicalize()?;
-        for _ in 1..mounts_at(&fs::read_to_string("/proc/self/mountinfo")?, &netns) {
+        for _ in 1..mounts_at(&fs::read("/proc/self/mountinfo")?, &netns) {
             umount2(&netns, MntFlags::MNT_DETACH)?;
         }
         Ok(())
@@ -200,10 +200,9 @@ fn unmount_pod_namespace(netns: &Path) -> Result<(), CniError> {
     uncovered().map_err(|error| (IO_FAILURE, format!("cannot uncover {}: {error}", netns.display())))
 }
 
-/// Counts the mounts at a path (proc_pid_mountinfo(5), field 5).
-fn mounts_at(mountinfo: &str, path: &Path) -> usize {
-    let text = path.display().to_string().replace('\\', "\\134").replace(' ', "\\040");
-    mountinfo.lines().filter(|line| line.split(' ').nth(4) == Some(&text)).count()
+/// Counts the mounts at a path.
+fn mounts_at(mountinfo: &[u8], path: &Path) -> usize {
+    file_io::mountinfo::parse(mountinfo).iter().filter(|mount| mount.point == path).count()
 }
 
 #[cfg(test)]

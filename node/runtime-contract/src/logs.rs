@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use file_io::log_rotation::{self, numbered_path};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -162,7 +163,7 @@ impl Log {
             self.reopen()?;
         }
         let length = entries.len() as u64;
-        if self.size > 0 && self.size + length > self.limits.size {
+        if log_rotation::is_due(self.size, length, self.limits.size) {
             self.rotate()?;
         }
         let written = self.file.write_all(entries);
@@ -177,7 +178,7 @@ impl Log {
 
     fn rotate(&mut self) -> io::Result<()> {
         // Created before the rotation: otherwise each attempt on a full disk would remove one more of the old files.
-        let next = with_suffix(&self.path, NEXT);
+        let next = self.path.with_added_extension(NEXT);
         let file = append_to(&next)?;
         file.set_len(0)?;
         rotate_files(&self.path, self.limits)?;
@@ -197,26 +198,7 @@ fn append_to(path: &Path) -> io::Result<File> {
 /// # Errors
 /// A file cannot be renamed.
 pub fn rotate_files(path: &Path, limits: Limits) -> io::Result<()> {
-    // The oldest first, so that a reader that starts with the newest misses none.
-    for number in (0..limits.files.max(2) - 1).rev() {
-        match std::fs::rename(rotated_path(path, number), rotated_path(path, number + 1)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
-    }
-    Ok(())
-}
-
-/// Path of a rotated file; number 0 is the current one.
-fn rotated_path(path: &Path, number: u32) -> PathBuf {
-    if number == 0 { path.to_owned() } else { with_suffix(path, &number.to_string()) }
-}
-
-fn with_suffix(path: &Path, end: &str) -> PathBuf {
-    let mut path = path.to_owned().into_os_string();
-    path.push(".");
-    path.push(end);
-    path.into()
+    log_rotation::rotate_numbered(path, limits.files.max(2))
 }
 
 /// Opens the files of a log; returns them with their inodes, the oldest first.
@@ -224,7 +206,7 @@ pub(crate) fn files(path: &Path) -> io::Result<Vec<(File, u64)>> {
     let mut files: Vec<(File, u64)> = Vec::new();
     let mut gap = false;
     for number in 0.. {
-        match File::open(rotated_path(path, number)) {
+        match File::open(numbered_path(path, number)) {
             Ok(file) => {
                 gap = false;
                 let inode = file.metadata()?.ino();
@@ -253,7 +235,7 @@ pub fn disk_usage(path: &Path) -> io::Result<SpaceUsage> {
 /// # Errors
 /// A file cannot be removed.
 pub fn remove(path: &Path) -> io::Result<()> {
-    for file in [with_suffix(path, NEXT)].into_iter().chain((0..).map(|number| rotated_path(path, number))) {
+    for file in [path.with_added_extension(NEXT)].into_iter().chain((0..).map(|number| numbered_path(path, number))) {
         match std::fs::remove_file(&file) {
             Err(error)
                 if error.kind() == io::ErrorKind::NotFound && file.extension().is_some_and(|end| end == NEXT) => {}

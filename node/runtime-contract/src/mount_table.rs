@@ -7,10 +7,8 @@
 mod tests;
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
@@ -18,72 +16,10 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{UnlinkatFlags, unlinkat};
 
+pub use file_io::mountinfo::{MountEntry, read};
+
 /// Flags for unmounting a mount with all mounts below it, even if they are in use.
 const DETACH: MntFlags = MntFlags::MNT_DETACH.union(MntFlags::UMOUNT_NOFOLLOW);
-
-/// A line of the mount table (proc_pid_mountinfo(5)).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MountEntry {
-    id: u64,
-    parent: u64,
-    /// Real path of the mount point.
-    pub point: PathBuf,
-    /// Type of the file system.
-    pub file_system: OsString,
-    /// The device, or the name that a virtual file system was given.
-    pub source: OsString,
-    /// Whether mounts below it propagate to and from its peers.
-    pub is_shared: bool,
-    /// Whether it receives mounts from a master.
-    pub is_slave: bool,
-}
-
-/// Reads the mount table of the calling thread.
-///
-/// # Errors
-/// If `/proc` cannot be read.
-pub fn read() -> io::Result<Vec<MountEntry>> {
-    Ok(parse(&fs::read("/proc/thread-self/mountinfo")?))
-}
-
-/// Parses a mount table. Paths in it need not be UTF-8.
-pub fn parse(table: &[u8]) -> Vec<MountEntry> {
-    table.split(|&byte| byte == b'\n').filter_map(parse_line).collect()
-}
-
-fn parse_line(line: &[u8]) -> Option<MountEntry> {
-    let fields: Vec<&[u8]> = line.split(|&byte| byte == b' ').collect();
-    let [id, parent, _device, _root, point, _options, rest @ ..] = &fields[..] else { return None };
-    let (tags, rest) = rest.split_at(rest.iter().position(|field| *field == b"-")?);
-    let [_separator, file_system, source, ..] = rest else { return None };
-
-    let number = |field| str::from_utf8(field).ok()?.parse().ok();
-    Some(MountEntry {
-        id: number(id)?,
-        parent: number(parent)?,
-        point: unescape(point).into(),
-        file_system: unescape(file_system),
-        source: unescape(source),
-        is_shared: tags.iter().any(|tag| tag.starts_with(b"shared:")),
-        is_slave: tags.iter().any(|tag| tag.starts_with(b"master:")),
-    })
-}
-
-/// Decodes the octal escapes of a field, such as `\040` for a space.
-fn unescape(mut field: &[u8]) -> OsString {
-    let mut bytes = Vec::with_capacity(field.len());
-    loop {
-        let (byte, rest) = match field {
-            [b'\\', high @ b'0'..=b'3', middle @ b'0'..=b'7', low @ b'0'..=b'7', rest @ ..] => {
-                ((high - b'0') * 64 + (middle - b'0') * 8 + (low - b'0'), rest)
-            }
-            [byte, rest @ ..] => (*byte, rest),
-            [] => return OsString::from_vec(bytes),
-        };
-        bytes.push(byte);
-        field = rest;
-    }
-}
 
 /// Returns the mounts at and below a path, each with its mount point relative to the path.
 ///

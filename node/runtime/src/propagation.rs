@@ -29,7 +29,7 @@ mod tests {
 
     #[test]
     fn propagation_needs_a_shared_or_slave_mount() {
-        let table = runtime_contract::mount_table::parse(TABLE.as_bytes());
+        let table = file_io::mountinfo::parse(TABLE.as_bytes());
         let check = |host: &str, propagation, expected: Option<&str>| {
             let mount = Mount { propagation, ..Mount::new(host, "/x", false) };
             assert_eq!(unsupported_reason(&table, &mount).as_deref(), expected, "{host}");

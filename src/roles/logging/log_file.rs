@@ -1,8 +1,10 @@
 //! A log file that is rotated by size: `node.log` becomes `node.log.1`, which becomes `node.log.2`, and so on.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+
+use file_io::log_rotation;
 
 /// An open log file.
 #[derive(Debug)]
@@ -23,30 +25,17 @@ impl LogFile {
     pub(super) fn append(&mut self, line: &[u8]) -> io::Result<()> {
         // The size is not remembered, because an administrator may truncate the file.
         let size = self.file.metadata()?.len();
-        let rotated = if size > 0 && size + line.len() as u64 > self.size_max { self.rotate() } else { Ok(()) };
+        let rotated = if log_rotation::is_due(size, line.len() as u64, self.size_max) { self.rotate() } else { Ok(()) };
         self.file.write_all(line).and(rotated)
     }
 
     fn rotate(&mut self) -> io::Result<()> {
         // The file is missing if it was deleted, or if the last rotation could not create the new one.
         if self.path.exists() {
-            for number in (1..self.files_max).rev() {
-                match fs::rename(self.numbered(number - 1), self.numbered(number)) {
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    result => result?,
-                }
-            }
+            log_rotation::rotate_numbered(&self.path, self.files_max)?;
         }
         self.file = open(&self.path)?;
         Ok(())
-    }
-
-    fn numbered(&self, number: u32) -> PathBuf {
-        let mut path = self.path.clone().into_os_string();
-        if number > 0 {
-            path.push(format!(".{number}"));
-        }
-        path.into()
     }
 }
 
@@ -56,6 +45,8 @@ fn open(path: &Path) -> io::Result<File> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -6,13 +6,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::meta::Timestamp;
 use bytes::Bytes;
+use file_io::log_rotation;
 use seam::Seam;
 use serde::{Deserialize, Serialize};
-
-/// Format of the time in the name of a full file.
-const TIME_FORMAT: &str = "%Y-%m-%dT%H-%M-%S%.6f";
 
 /// The file, and limits of its size and age.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +56,7 @@ impl LogFile {
         let mut lost = 0;
         for event in events {
             let length = event.len() as u64 + 1;
-            if self.size + lines.len() as u64 + length > self.config.size_max && self.size + lines.len() as u64 > 0 {
+            if log_rotation::is_due(self.size + lines.len() as u64, length, self.config.size_max) {
                 lost += self.write(&lines, std::mem::take(&mut waiting));
                 lines.clear();
                 if let Err(error) = self.rotate() {
@@ -87,53 +84,10 @@ impl LogFile {
 
     fn rotate(&mut self) -> io::Result<()> {
         let now = self.seam.now();
-        fs::rename(&self.config.path, self.backup_path(&now.strftime(TIME_FORMAT).to_string()))?;
+        log_rotation::rotate_dated(&self.config.path, now)?;
         self.file = append_to(&self.config.path)?;
         self.size = 0;
-        self.remove_old(now)
-    }
-
-    /// Removes full files that are too old or too many.
-    fn remove_old(&self, now: Timestamp) -> io::Result<()> {
-        let folder = self.config.path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        let mut backups = Vec::new();
-        for entry in fs::read_dir(folder.unwrap_or(Path::new(".")))? {
-            let path = entry?.path();
-            backups.extend(self.backup_time(&path).map(|time| (time, path)));
-        }
-        backups.sort_by_key(|(time, _)| std::cmp::Reverse(*time));
-        for (index, (time, path)) in backups.into_iter().enumerate() {
-            let is_surplus = self.config.backups_max > 0 && index >= self.config.backups_max;
-            let age = now.duration_since(time).unsigned_abs();
-            if is_surplus || (!self.config.age_max.is_zero() && age > self.config.age_max) {
-                fs::remove_file(path)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Path of a full file: `audit.log` becomes `audit-TIME.log`.
-    fn backup_path(&self, time: &str) -> PathBuf {
-        let (start, end) = self.name_parts();
-        self.config.path.with_file_name(format!("{start}-{time}{end}"))
-    }
-
-    /// Time in the name of a full file; `None` for other files.
-    fn backup_time(&self, path: &Path) -> Option<Timestamp> {
-        let (start, end) = self.name_parts();
-        let time = path.file_name()?.to_str()?.strip_prefix(&start)?.strip_prefix('-')?.strip_suffix(&end)?;
-        jiff::civil::DateTime::strptime(TIME_FORMAT, time)
-            .ok()?
-            .to_zoned(jiff::tz::TimeZone::UTC)
-            .ok()
-            .map(|time| time.timestamp())
-    }
-
-    /// The name of the file without its extension, and the extension with its dot.
-    fn name_parts(&self) -> (String, String) {
-        let text = |part: Option<&std::ffi::OsStr>| part.unwrap_or_default().to_string_lossy().into_owned();
-        let extension = self.config.path.extension().map(|extension| format!(".{}", extension.to_string_lossy()));
-        (text(self.config.path.file_stem()), extension.unwrap_or_default())
+        log_rotation::prune_dated(&self.config.path, now, self.config.age_max, self.config.backups_max)
     }
 }
 

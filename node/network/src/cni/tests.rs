@@ -97,6 +97,6 @@ fn uninstalling_keeps_the_plugins_of_others() {
 fn all_mounts_at_a_path_are_counted() {
     let mountinfo = "31 30 0:4 net:[1] /run/a\\040b rw - nsfs nsfs rw\n32 31 0:4 net:[2] /run/a\\040b rw - nsfs nsfs rw\n\
                      33 30 0:4 net:[1] /run/a rw - nsfs nsfs rw\n";
-    assert_eq!(mounts_at(mountinfo, Path::new("/run/a b")), 2);
-    assert_eq!(mounts_at(mountinfo, Path::new("/run")), 0);
+    assert_eq!(mounts_at(mountinfo.as_bytes(), Path::new("/run/a b")), 2);
+    assert_eq!(mounts_at(mountinfo.as_bytes(), Path::new("/run")), 0);
 }

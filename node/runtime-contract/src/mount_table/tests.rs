@@ -22,13 +22,6 @@ fn with_mounts(script: &str, test: impl FnOnce(&Path) + Send) {
 }
 
 #[test]
-fn escaped_and_binary_paths_are_parsed() {
-    let table = parse(b"2 1 0:2 / /a\\0401\\134\xff rw shared:1 master:2 - tmpfs name rw\n");
-    assert_eq!(table[0].point.as_os_str().as_encoded_bytes(), b"/a 1\\\xff");
-    assert!(table[0].is_shared && table[0].is_slave && table[0].source == "name");
-}
-
-#[test]
 fn unmounting_a_bind_mount_leaves_the_disks_of_the_node_mounted() {
     for script in [
         "disk node/disk; mount --rbind node data/pod/bind",

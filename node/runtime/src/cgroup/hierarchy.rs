@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
+use file_io::mountinfo::{self, MountEntry};
 use runtime_contract::privileges::Privileges;
 
 use super::{Cgroup, CgroupError, files};
@@ -156,10 +157,11 @@ fn parse(mountinfo: &str) -> Option<CgroupMounts> {
     let mut unified = None;
     let mut controllers = BTreeMap::new();
     let mut others = Vec::new();
-    for (point, fs, options) in mountinfo.lines().filter_map(mount) {
-        match fs {
-            "cgroup2" if unified.is_none() => unified = Some(point),
-            "cgroup" => {
+    for MountEntry { point, file_system, super_options, .. } in mountinfo::parse(mountinfo.as_bytes()) {
+        match file_system.to_str() {
+            Some("cgroup2") if unified.is_none() => unified = Some(point),
+            Some("cgroup") => {
+                let options = super_options.to_string_lossy();
                 let present = Controller::ALL.into_iter().filter(|c| options.split(',').any(|o| o == c.name()));
                 let present: Vec<Controller> = present.collect();
                 if present.is_empty() {
@@ -178,15 +180,6 @@ fn parse(mountinfo: &str) -> Option<CgroupMounts> {
         (true, tracking) => Some(CgroupMounts::Legacy { controllers, v2_root: tracking, unused_roots: others }),
         (false, root) => root.map(|root| CgroupMounts::Unified { root }),
     }
-}
-
-/// Returns mount point, file system type and super block options of a line.
-fn mount(line: &str) -> Option<(PathBuf, &str, &str)> {
-    let (left, right) = line.split_once(" - ")?;
-    let point = left.split(' ').nth(4)?;
-    let mut right = right.split(' ');
-    let (fs, _source, options) = (right.next()?, right.next()?, right.next()?);
-    Some((PathBuf::from(point), fs, options))
 }
 
 #[cfg(test)]
