@@ -50,7 +50,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("manager", &["api", "seam", "scheduler", "controllers"]),
     ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "wasm"]),
     ("runtime-contract", &["registry-client", "streams", "wasm-types", "file-io"]),
-    ("runtime", &["file-io", "spin", "wasm", "registry-client", "runtime-contract", "streams"]),
+    ("runtime", &["api-wire", "file-io", "spin", "wasm", "registry-client", "runtime-contract", "streams"]),
     ("builder", &["dockerfile", "registry-client", "runtime", "runtime-contract", "file-io"]),
     ("buildkit", &["builder", "dockerfile"]),
     ("cri", &["file-io", "runtime", "runtime-contract", "streams"]),

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 pub(crate) use edits::Edits;
 
@@ -36,9 +36,10 @@ pub(crate) enum CdiError {
 struct Specification {
     /// `vendor/class`.
     kind: String,
+    #[serde(deserialize_with = "or_empty")]
     devices: Vec<DeviceSpecification>,
     /// Edits that every device of the file needs.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "or_empty")]
     container_edits: Edits,
 }
 
@@ -46,8 +47,13 @@ struct Specification {
 #[serde(rename_all = "camelCase")]
 struct DeviceSpecification {
     name: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "or_empty")]
     container_edits: Edits,
+}
+
+/// Reads a list or a map whose key may have no value.
+fn or_empty<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(deserializer: D) -> Result<T, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 fn read_specification(path: &Path) -> io::Result<Specification> {
@@ -57,7 +63,7 @@ fn read_specification(path: &Path) -> io::Result<Specification> {
     }
 
     let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
-    serde_json::from_slice(bytes).or_else(|_| serde_yaml_ng::from_slice(bytes)).map_err(io::Error::other)
+    serde_json::from_slice(bytes).or_else(|_| api_wire::yaml::read_config(bytes)).map_err(io::Error::other)
 }
 
 /// Returns the edits for devices with these qualified names, in the order in which they apply.
@@ -101,6 +107,16 @@ pub(crate) fn resolve(directories: &[&Path], names: &[String]) -> Result<Vec<Edi
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keys_without_a_value_are_empty_and_unquoted_names_are_strings() {
+        let directory = tempfile::tempdir().unwrap();
+        let text = "---\ncdiVersion: 0.5.0\nkind: a.io/b\ncontainerEdits:\ndevices:\n- name: 1.10\n  containerEdits:\n    \
+                    env: [on]\n    hooks:\n    mounts:\n    - hostPath: /a\n      type:\n      options:\n";
+        fs::write(directory.path().join("a.yaml"), text).unwrap();
+        let edits = resolve(&[directory.path()], &["a.io/b=1.10".to_owned()]).unwrap();
+        assert_eq!(edits[1].env, ["on"]);
+    }
 
     #[test]
     fn the_first_directory_wins_and_conflicts_and_damaged_files_are_named() {

@@ -6,17 +6,22 @@ use std::path::PathBuf;
 use runtime_contract::{Device, Hook, Mount, MountRestriction, Propagation, Tmpfs};
 use serde::Deserialize;
 
-use super::CdiError;
+use super::{CdiError, or_empty};
 use crate::protocol::LinuxPlan;
 
 /// Changes to a container.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Edits {
+    #[serde(deserialize_with = "or_empty")]
     pub(super) env: Vec<String>,
+    #[serde(deserialize_with = "or_empty")]
     device_nodes: Vec<DeviceNode>,
+    #[serde(deserialize_with = "or_empty")]
     mounts: Vec<MountEdit>,
+    #[serde(deserialize_with = "or_empty")]
     hooks: Vec<HookEdit>,
+    #[serde(deserialize_with = "or_empty")]
     additional_gids: Vec<u32>,
 }
 
@@ -37,6 +42,7 @@ struct MountEdit {
     host_path: PathBuf,
     container_path: PathBuf,
     r#type: String,
+    #[serde(deserialize_with = "or_empty")]
     options: Vec<String>,
 }
 
@@ -45,7 +51,9 @@ struct MountEdit {
 struct HookEdit {
     hook_name: String,
     path: PathBuf,
+    #[serde(deserialize_with = "or_empty")]
     args: Vec<String>,
+    #[serde(deserialize_with = "or_empty")]
     env: Vec<String>,
     timeout: Option<u64>,
 }
