@@ -76,7 +76,8 @@ for buildkit in 1 0; do
     : > log
     DOCKER_BUILDKIT=$buildkit BUILDKIT_PROGRESS=plain env --default-signal=INT setsid docker build . > log 2>&1 &
     eventually 'begun 42' cat log
-    kill -INT -- "-$!"; ! wait $!
+    kill -INT -- "-$!"
+    ! wait $! || fail "the interrupted build has succeeded: $(cat log)"
     eventually '^0$' sh -c 'pgrep -cf "^sleep 98765" || true'
 done
 is_clean

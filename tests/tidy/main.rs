@@ -11,6 +11,7 @@ mod dependencies;
 mod layers;
 mod licences;
 mod profiles;
+mod scripts;
 mod sources;
 mod functions;
 mod terminal;
