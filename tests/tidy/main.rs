@@ -10,6 +10,7 @@ mod deletions;
 mod dependencies;
 mod layers;
 mod licences;
+mod scripts;
 mod sources;
 mod functions;
 mod terminal;
