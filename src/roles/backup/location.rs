@@ -7,12 +7,11 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use backup_repository::{Directory, Storage};
-use http_util::s3::protocol::content_md5;
 use hyper::body::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
-use super::s3::{RequestError, S3Client, S3Settings};
+use super::s3::{RequestError, S3Client, S3Settings, Upload};
 
 /// Starts of the names that show a repository, even one that has lost some of its files.
 const REPOSITORY_NAMES: [&str; 3] = ["config", "keys/", "snapshots/"];
@@ -108,10 +107,10 @@ impl Storage for Bucket {
     }
 
     fn write(&self, name: &str, content: Bytes) -> io::Result<()> {
-        // The runtime has one thread for all transfers, so the caller's thread computes this.
-        let checksum = self.runtime.block_on(content_md5(&content[..]))?;
+        // The runtime has one thread for all transfers, so the caller's thread computes the checksum.
+        let upload = self.runtime.block_on(Upload::from_bytes(content))?;
         let (client, name) = (Arc::clone(&self.client), name.to_owned());
-        self.run(async move { client.upload_bytes(&name, content, &checksum).await })
+        self.run(async move { client.upload(&name, &upload).await })
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {

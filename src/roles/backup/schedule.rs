@@ -23,7 +23,7 @@ use super::in_memory::InMemoryBackup;
 use super::location::RepositoryLocation;
 use super::reporter::{self, Reporter};
 use super::retention::{BackupNames, time_until_due};
-use super::s3::{S3Client, S3Settings, Upload};
+use super::s3::{S3Client, S3Settings, Upload, prepare_upload};
 use super::settings::BackupSchedule;
 use super::status::{ScheduleStatus, Task};
 use super::volume_schedule::Job;
@@ -224,7 +224,7 @@ impl BackupRunner {
             return None;
         }
 
-        let file = Upload::prepare(self.schedule.directory.join(self.names.name(time))).await;
+        let file = prepare_upload(self.schedule.directory.join(self.names.name(time))).await;
         match file {
             Ok(file) => Some((time, file)),
             // The directory's own error says more.
@@ -240,7 +240,7 @@ impl BackupRunner {
     async fn upload_from_memory(&self, bucket: &S3Client) -> anyhow::Result<Timestamp> {
         let now = Timestamp::from_second(Seam::real().now().as_second())?;
         let backup = InMemoryBackup::download(&self.connect().await?, self.passphrase()?.as_ref()).await?;
-        self.upload(bucket, now, &Upload::prepare(backup.path()).await?).await
+        self.upload(bucket, now, &prepare_upload(backup.path()).await?).await
     }
 
     /// Uploads the backup that was taken at `time`, and returns that time.

@@ -8,7 +8,7 @@ use std::sync::{Arc, mpsc};
 use axum::Router;
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
-use http_util::s3::protocol::content_md5;
+use http_util::s3::content_md5;
 use tokio::runtime::Runtime;
 
 use super::failures::{wait_for_doctor, wait_for_warning};

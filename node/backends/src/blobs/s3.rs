@@ -3,44 +3,31 @@
 //! An object has the key `PREFIX/CONTAINER/OBJECT`. A container exists if it has objects or an empty marker with the key
 //! `PREFIX/.containers/CONTAINER`.
 
-mod client;
 #[cfg(test)]
 mod tests;
+mod transport;
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
-use http::{Method, StatusCode, header};
-use http_util::s3::protocol::{CONTENT_MD5, content_md5, in_amazon_namespace};
-use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
-use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
+use http::StatusCode;
+use http_util::s3::{self, Bucket, Client, DEFAULT_REGION, MultipartUpload, RetryPolicy, Upload};
 use serde::Deserialize;
-use url::Url;
 
 use super::{BlobStore, Content, ObjectMetadata};
 use crate::config::Confidential;
 use crate::{Error, Network, Result};
-use client::{Client, Request, Response};
+use transport::{NetworkTransport, describe_server, to_error};
 
 /// Size of the parts of a multipart upload in bytes. Smaller objects take one request.
 pub const PART_SIZE: usize = 8 << 20;
 
-/// Maximum number of parts that S3 accepts.
-const MAX_PARTS: u16 = 10_000;
-
-/// Time that a server may take to join the parts of an upload.
-const COMPLETION_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Time within which a signed request must begin. It allows for clocks that differ.
-const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
-
-/// Number of names in a listing, and maximum number of consecutive pages without any.
+/// Number of names in a listing.
 const PAGE_SIZE: usize = 1000;
-const MAX_EMPTY_PAGES: usize = 100;
 
 /// Number of concurrent requests that delete the objects of a container.
 const CONCURRENT_DELETIONS: usize = 8;
@@ -73,8 +60,8 @@ pub struct S3Config {
 /// A blob store in an S3 bucket.
 pub(crate) struct S3Store {
     client: Arc<Client>,
-    bucket: Bucket,
-    credentials: Credentials,
+    /// Description of the server in errors.
+    server: String,
     /// Empty, or with a final slash.
     prefix: String,
 }
@@ -83,27 +70,23 @@ impl S3Store {
     /// Checks the configuration. It connects on first use.
     pub(crate) fn new(config: &S3Config, network: Arc<dyn Network>) -> Result<Self> {
         const ATTEMPT: &str = "use the S3 configuration";
-        let endpoint = Url::parse(&config.endpoint.0).map_err(|error| Error::failed("parse the S3 endpoint", error))?;
-        if config.bucket.is_empty() || config.bucket.contains('/') {
-            return Err(Error::failed(ATTEMPT, "bucket must be a name without slashes"));
-        }
+        let region = config.region.as_deref().unwrap_or(DEFAULT_REGION);
+        let bucket = Bucket::new(&config.endpoint.0, &config.bucket, region, config.virtual_hosted_style);
+        let bucket = bucket.map_err(|error| Error::failed(ATTEMPT, error))?;
         if has_dot_segment(&config.prefix) {
             return Err(Error::failed(ATTEMPT, "prefix must not have the segments . and .."));
         }
 
-        let style = if config.virtual_hosted_style { UrlStyle::VirtualHost } else { UrlStyle::Path };
-        let region = config.region.clone().unwrap_or_else(|| "us-east-1".to_owned());
-        let bucket = Bucket::new(endpoint, style, config.bucket.clone(), region);
-        let bucket = bucket.map_err(|error| Error::failed(ATTEMPT, error))?;
+        let token = config.session_token.as_ref().map(|token| token.0.clone());
+        let credentials = s3::credentials(config.access_key_id.0.clone(), config.secret_access_key.0.clone(), token);
+        let (server, transport) =
+            (describe_server(bucket.base_url()), NetworkTransport::new(bucket.base_url(), network));
+        // Retries are short, because a guest is waiting.
+        let client = Client::new(bucket, Box::new(transport), Box::new(credentials), RetryPolicy::BRIEF);
 
-        let (key, secret) = (&config.access_key_id.0, &config.secret_access_key.0);
-        let credentials = match &config.session_token {
-            Some(token) => Credentials::new_with_token(key, secret, &token.0),
-            None => Credentials::new(key, secret),
-        };
         let prefix = config.prefix.trim_matches('/');
         let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
-        Ok(Self { client: Arc::new(Client::new(bucket.base_url(), network)), bucket, credentials, prefix })
+        Ok(Self { client: Arc::new(client), server, prefix })
     }
 
     fn marker(&self, container: &str) -> Result<String> {
@@ -126,112 +109,48 @@ impl S3Store {
     }
 
     async fn head(&self, key: &str) -> Result<Option<ObjectMetadata>> {
-        let url = self.bucket.head_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME);
-        let response = self.client.send(&Request::new(Method::HEAD, url)).await?;
-        if response.status() == StatusCode::NOT_FOUND {
-            response.discard().await;
-            return Ok(None);
-        }
-
-        let response = response.successful("look up an object in S3").await?;
-        let modified = response.header(&header::LAST_MODIFIED).and_then(|date| httpdate::parse_http_date(date).ok());
-        let created_at = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default().as_secs();
-        let size = response.length()?;
-        response.discard().await;
-        Ok(Some(ObjectMetadata { size, created_at }))
+        let found =
+            self.client.head(key).await.map_err(|error| to_error(&self.server, "look up an object in S3", error))?;
+        Ok(found.map(|found| {
+            let since_epoch = found.modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+            ObjectMetadata { size: found.size, created_at: since_epoch.unwrap_or_default().as_secs() }
+        }))
     }
 
     async fn put(&self, key: &str, body: Bytes) -> Result<()> {
-        let checksum = checksum(&body).await?;
-        let request = upload_request(self.bucket.put_object(Some(&self.credentials), key), body, checksum);
-        self.client.text("write an object to S3", &request).await.map(drop)
+        let upload = prepare_upload(body).await?;
+        self.client.put(key, &upload).await.map_err(|error| to_error(&self.server, "write an object to S3", error))
     }
 
     async fn delete_key(&self, key: &str) -> Result<()> {
-        let url = self.bucket.delete_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME);
-        let mut response = self.client.send(&Request::new(Method::DELETE, url)).await?;
-        // Unlike Amazon S3, Google Cloud Storage reports a missing object.
-        if response.status() != StatusCode::NOT_FOUND {
-            response = response.successful("delete an object from S3").await?;
-        }
-        response.discard().await;
-        Ok(())
+        self.client.delete(key).await.map_err(|error| to_error(&self.server, "delete an object from S3", error))
     }
 
     /// Returns up to `count` names after `after`, whether or not the container exists.
     async fn names(&self, container: &str, after: Option<&str>, count: usize) -> Result<Vec<String>> {
-        const ATTEMPT: &str = "list objects in S3";
-        let prefix = self.key(container, "")?;
-        let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
-        action.with_prefix(prefix.clone());
-        action.with_max_keys(count);
-        if let Some(after) = after {
-            action.with_start_after(format!("{prefix}{after}"));
-        }
-
-        for _ in 0..MAX_EMPTY_PAGES {
-            let text = self.client.text(ATTEMPT, &Request::new(Method::GET, action.sign(SIGNATURE_LIFETIME))).await?;
-            let text = in_amazon_namespace("ListBucketResult", &text);
-            let page = ListObjectsV2::parse_response(&text).map_err(|error| Error::failed(ATTEMPT, error))?;
-            // Other clients create an object without a name to represent a directory.
-            let names = page.contents.iter().filter_map(|object| object.key.strip_prefix(&prefix));
-            let names: Vec<_> = names.filter(|name| !name.is_empty()).map(str::to_owned).collect();
-            match page.next_continuation_token {
-                Some(token) if names.is_empty() => action.with_continuation_token(token),
-                _ => return Ok(names),
-            }
-        }
-        Err(Error::failed(ATTEMPT, format!("the server returned {MAX_EMPTY_PAGES} empty pages")))
+        let names = self.client.list_after(&self.key(container, "")?, after, count).await;
+        names.map_err(|error| to_error(&self.server, "list objects in S3", error))
     }
 
     /// Uploads an object in parts, of which `first` has been read.
     async fn put_parts(&self, key: &str, first: Bytes, mut parts: Parts) -> Result<()> {
-        const ATTEMPT: &str = "upload an object to S3";
-        let credentials = Some(&self.credentials);
-        let url = self.bucket.create_multipart_upload(credentials, key).sign(SIGNATURE_LIFETIME);
-        let text = self.client.text(ATTEMPT, &Request::new(Method::POST, url)).await?;
-        let text = in_amazon_namespace("InitiateMultipartUploadResult", &text);
-        let created = CreateMultipartUpload::parse_response(&text).map_err(|error| Error::failed(ATTEMPT, error))?;
-        let id = created.upload_id();
-        let mut pending = PendingUpload { store: self, key, id: Some(id) };
+        const MAX_PARTS: u16 = MultipartUpload::MAX_PARTS;
+        let failed = |error| to_error(&self.server, "upload an object to S3", error);
+        let mut upload = MultipartUpload::begin(Arc::clone(&self.client), key).await.map_err(failed)?;
 
-        let (mut part, mut tags) = (first, Vec::new());
-        for number in 1..=MAX_PARTS {
-            let checksum = checksum(&part).await?;
-            let request = upload_request(self.bucket.upload_part(credentials, key, number, id), part, checksum);
-            let response = self.client.send(&request).await?.successful(ATTEMPT).await?;
-            // Only one part is in memory at a time.
-            drop(request);
-            tags.push(
-                response.header(&header::ETAG).ok_or_else(|| Error::failed(ATTEMPT, "a part has no ETag"))?.to_owned(),
-            );
-            response.discard().await;
-
+        // Only one part is in memory at a time.
+        let mut part = first;
+        for _ in 0..MAX_PARTS {
+            upload.append(&prepare_upload(part).await?).await.map_err(failed)?;
             part = parts.next().await?;
             if part.is_empty() {
-                self.complete(key, id, &tags).await?;
-                pending.id = None;
-                return Ok(());
+                return upload
+                    .complete()
+                    .await
+                    .map_err(|error| to_error(&self.server, "complete an upload to S3", error));
             }
         }
         Err(Error::InvalidArgument(format!("the object is larger than {MAX_PARTS} parts of {PART_SIZE} bytes")))
-    }
-
-    async fn complete(&self, key: &str, id: &str, tags: &[String]) -> Result<()> {
-        const ATTEMPT: &str = "complete an upload to S3";
-        let request = {
-            let tags = tags.iter().map(String::as_str);
-            let action = self.bucket.complete_multipart_upload(Some(&self.credentials), key, id, tags);
-            let url = action.sign(SIGNATURE_LIFETIME);
-            Request { timeout: COMPLETION_TIMEOUT, ..Request::with_body(Method::POST, url, action.body().into()) }
-        };
-
-        // The server sends its status before it knows the outcome.
-        let text = self.client.text(ATTEMPT, &request).await?;
-        if !text.contains("<CompleteMultipartUploadResult") {
-            return Err(Error::failed(ATTEMPT, client::error_code(&text).unwrap_or("the response has no result")));
-        }
-        Ok(())
     }
 }
 
@@ -291,26 +210,20 @@ impl BlobStore for S3Store {
             return self.head(&key).await?.map(|_| (0, stream::empty().boxed())).ok_or_else(missing);
         }
 
-        let url = self.bucket.get_object(Some(&self.credentials), &key).sign(SIGNATURE_LIFETIME);
-        let header = (range != (0..MAX_OFFSET)).then(|| format!("bytes={}-{}", range.start, range.end - 1));
-        let response = self.client.send(&Request { range: header, ..Request::new(Method::GET, url) }).await?;
-        let status = response.status();
-        if status == StatusCode::RANGE_NOT_SATISFIABLE {
-            response.discard().await;
-            return Ok((0, stream::empty().boxed()));
-        }
-        if status == StatusCode::NOT_FOUND {
-            response.discard().await;
-            return Err(missing());
-        }
+        let download = match self.client.stream(&key, (range != (0..MAX_OFFSET)).then(|| range.clone())).await {
+            Err(error) if error.has_status(StatusCode::RANGE_NOT_SATISFIABLE) => {
+                return Ok((0, stream::empty().boxed()));
+            }
+            Err(error) if error.has_status(StatusCode::NOT_FOUND) => return Err(missing()),
+            result => result.map_err(|error| to_error(&self.server, ATTEMPT, error))?,
+        };
 
-        let response = response.successful(ATTEMPT).await?;
-        let length = response.length()?;
-        if status != StatusCode::PARTIAL_CONTENT && length > 0 && (range.start > 0 || length > range.end) {
+        let length = download.length;
+        if !download.is_partial && length > 0 && (range.start > 0 || length > range.end) {
             return Err(Error::failed(ATTEMPT, "the server ignores ranges"));
         }
-        let next = |mut response: Response| async { Ok(response.chunk().await?.map(|chunk| (chunk, response))) };
-        Ok((length, stream::try_unfold(response, next).boxed()))
+        let server = self.server.clone();
+        Ok((length, download.content.map_err(move |error| to_error(&server, ATTEMPT, error)).boxed()))
     }
 
     async fn write(&self, container: &str, object: &str, content: Content) -> Result<()> {
@@ -333,14 +246,8 @@ impl BlobStore for S3Store {
     }
 }
 
-async fn checksum(body: &[u8]) -> Result<String> {
-    content_md5(body).await.map_err(|error| Error::failed("compute the checksum of an upload", error))
-}
-
-/// Signs the upload of an object or a part, including its checksum.
-fn upload_request<'a>(mut action: impl S3Action<'a>, body: Bytes, checksum: String) -> Request {
-    action.headers_mut().insert(CONTENT_MD5, checksum.clone());
-    Request { content_md5: Some(checksum), ..Request::with_body(Method::PUT, action.sign(SIGNATURE_LIFETIME), body) }
+async fn prepare_upload(body: Bytes) -> Result<Upload> {
+    Upload::from_bytes(body).await.map_err(|error| Error::failed("compute the checksum of an upload", error))
 }
 
 /// Content, cut into parts.
@@ -363,24 +270,6 @@ impl Parts {
                 None => return Ok(part.freeze()),
             }
         }
-    }
-}
-
-/// A multipart upload that is aborted when dropped, because the server keeps its parts otherwise.
-struct PendingUpload<'a> {
-    store: &'a S3Store,
-    key: &'a str,
-    /// `None` once the upload is complete.
-    id: Option<&'a str>,
-}
-
-impl Drop for PendingUpload<'_> {
-    fn drop(&mut self) {
-        let (Some(id), Ok(runtime)) = (self.id, tokio::runtime::Handle::try_current()) else { return };
-        let action = self.store.bucket.abort_multipart_upload(Some(&self.store.credentials), self.key, id);
-        let request = Request::new(Method::DELETE, action.sign(SIGNATURE_LIFETIME));
-        let client = Arc::clone(&self.store.client);
-        runtime.spawn(async move { client.text("abort an upload to S3", &request).await });
     }
 }
 

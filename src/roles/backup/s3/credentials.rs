@@ -7,8 +7,9 @@ use std::time::Duration;
 use std::{fs, io};
 
 use anyhow::Context;
+use async_trait::async_trait;
+use http_util::s3::{self, CredentialProvider, Credentials, RequestError};
 use reqwest::{RequestBuilder, Url};
-use rusty_s3::Credentials;
 use seam::Seam;
 use serde::Deserialize;
 use tokio::sync::Mutex;
@@ -57,7 +58,9 @@ impl CredentialSource {
     /// Chooses the first source that is configured, without sending a request.
     pub(super) fn from_environment(variable: Environment<'_>) -> anyhow::Result<Self> {
         match (variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")) {
-            (Some(key), Some(secret)) => return Ok(Self::Static(keys(key, secret, variable("AWS_SESSION_TOKEN")))),
+            (Some(key), Some(secret)) => {
+                return Ok(Self::Static(s3::credentials(key, secret, variable("AWS_SESSION_TOKEN"))));
+            }
             (None, None) => {}
             _ => anyhow::bail!("incomplete credentials: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
         }
@@ -72,20 +75,18 @@ impl CredentialSource {
         let http = client_builder(None)?.no_proxy().timeout(REQUEST_TIMEOUT).build().context("cannot set up TLS")?;
         Ok(Self::Role(Box::new(Role { service, http, cached: Mutex::default() })))
     }
-
-    /// Returns credentials that are valid now.
-    pub(super) async fn current(&self) -> anyhow::Result<Credentials> {
-        match self {
-            Self::Static(credentials) => Ok(credentials.clone()),
-            Self::Role(role) => role.credentials_at(Seam::real().now().as_second()).await,
-        }
-    }
 }
 
-fn keys(key: String, secret: String, token: Option<String>) -> Credentials {
-    match token {
-        Some(token) => Credentials::new_with_token(key, secret, token),
-        None => Credentials::new(key, secret),
+#[async_trait]
+impl CredentialProvider for CredentialSource {
+    async fn current(&self) -> Result<Credentials, RequestError> {
+        match self {
+            Self::Static(credentials) => Ok(credentials.clone()),
+            Self::Role(role) => {
+                let credentials = role.credentials_at(Seam::real().now().as_second()).await;
+                credentials.map_err(|error| RequestError::Transient(error.into()))
+            }
+        }
     }
 }
 
@@ -123,7 +124,7 @@ fn parse_profile(text: &str, profile: &str) -> Option<Credentials> {
     }
 
     let value = |name: &str| values.get(name).filter(|value| !value.is_empty()).map(|value| (*value).to_owned());
-    Some(keys(value("aws_access_key_id")?, value("aws_secret_access_key")?, value("aws_session_token")))
+    Some(s3::credentials(value("aws_access_key_id")?, value("aws_secret_access_key")?, value("aws_session_token")))
 }
 
 /// Removes a comment, which begins a line or follows white space. A secret may begin with or contain the same characters.
@@ -242,7 +243,7 @@ impl Role {
         let (credentials, expires_at) = match (self.service.request(&self.http).await, valid) {
             (Ok(new), _) => {
                 let expiry = new.expiration.as_deref().and_then(api::time::parse);
-                let credentials = keys(new.access_key_id, new.secret_access_key, new.token);
+                let credentials = s3::credentials(new.access_key_id, new.secret_access_key, new.token);
                 (credentials, expiry.map_or(i64::MAX, api::meta::Timestamp::as_second))
             }
             (Err(_), Some(old)) => (old.credentials, old.expires_at),

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use crypto::tls::{ServerVerifier, TrustRoots, system_certificates};
-use reqwest::{ClientBuilder, Url};
+use http_util::s3::{Bucket, DEFAULT_REGION};
+use reqwest::ClientBuilder;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rusty_s3::{Bucket, UrlStyle};
 use serde::{Deserialize, Serialize};
 
 use super::credentials::{CredentialSource, variable};
@@ -34,7 +34,7 @@ pub(crate) struct S3Settings {
 }
 
 fn default_region() -> String {
-    "us-east-1".to_owned()
+    DEFAULT_REGION.to_owned()
 }
 
 impl S3Settings {
@@ -99,16 +99,7 @@ impl S3Settings {
     }
 
     pub(super) fn bucket(&self) -> anyhow::Result<Bucket> {
-        let invalid = "endpoint: expected a URL such as https://s3.eu-central-1.amazonaws.com";
-        let endpoint = Url::parse(&self.endpoint).context(invalid)?;
-        anyhow::ensure!(matches!(endpoint.scheme(), "http" | "https"), "{invalid}");
-        anyhow::ensure!(
-            !self.bucket.is_empty() && !self.bucket.contains('/'),
-            "bucket: expected a name without slashes"
-        );
-
-        let style = if self.virtual_hosted_style { UrlStyle::VirtualHost } else { UrlStyle::Path };
-        Bucket::new(endpoint, style, self.bucket.clone(), self.region.clone()).context("invalid endpoint or bucket")
+        Ok(Bucket::new(&self.endpoint, &self.bucket, &self.region, self.virtual_hosted_style)?)
     }
 
     pub(super) fn credentials(&self) -> anyhow::Result<CredentialSource> {

@@ -1,18 +1,18 @@
 //! Tests of the client against mocks on loopback.
 
 use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::Router;
 use axum::extract::Query;
 use axum::response::{IntoResponse, Response};
-use futures::StreamExt;
 use http::Uri;
 use rustls::pki_types::PrivateKeyDer;
 use tempfile::NamedTempFile;
 use tokio::net::TcpListener;
 
-use super::retry::Timeouts;
 use super::*;
 use crate::roles::backup::cluster::background_runtime;
 use crate::roles::backup::location::RepositoryLocation;
@@ -70,9 +70,8 @@ fn error(status: u16, code: &str) -> Response {
     (StatusCode::from_u16(status).unwrap(), body).into_response()
 }
 
-fn listing(keys: &[&str], next: Option<usize>) -> Response {
-    let mut items: Vec<_> = keys.iter().map(|key| format!("<Contents><Key>{key}</Key></Contents>")).collect();
-    items.extend(next.map(|next| format!("<NextContinuationToken>{next}</NextContinuationToken>")));
+fn listing(keys: &[&str]) -> Response {
+    let items: Vec<_> = keys.iter().map(|key| format!("<Contents><Key>{key}</Key></Contents>")).collect();
     format!("<ListBucketResult>{}</ListBucketResult>", items.concat()).into_response()
 }
 
@@ -82,7 +81,7 @@ fn message<T: std::fmt::Debug>(result: anyhow::Result<T>) -> String {
 }
 
 #[tokio::test]
-async fn transient_errors_are_retried_and_permanent_ones_are_not() {
+async fn an_error_names_the_object_and_the_code_of_the_server() {
     let bucket = MockBucket::start(|nth, path, _| match (path, nth) {
         ("/b/denied", _) => error(403, "SignatureDoesNotMatch"),
         ("/b/no-bucket", _) => error(404, "NoSuchBucket"),
@@ -93,43 +92,13 @@ async fn transient_errors_are_retried_and_permanent_ones_are_not() {
     let bucket = bucket.await;
     let client = bucket.client().await;
 
-    client.upload_bytes("a", "content".into(), "").await.unwrap();
+    client.upload("a", &Upload::from_bytes("content".into()).await.unwrap()).await.unwrap();
     assert_eq!(bucket.requests(), 3);
 
     let denied = message(client.download("denied", None).await);
     assert_eq!(denied, "cannot download s3://b/denied: status 403 Forbidden: SignatureDoesNotMatch");
     assert!(message(client.download("no-bucket", None).await).contains("NoSuchBucket"));
     assert_eq!(bucket.requests(), 5);
-}
-
-#[tokio::test]
-async fn a_request_that_has_used_up_its_retries_ends_all_others() {
-    let bucket = MockBucket::start(|_, path, _| match path {
-        "/b/endless" => axum::body::Body::from_stream(futures::stream::pending::<io::Result<Bytes>>()).into_response(),
-        _ => error(503, "SlowDown"),
-    });
-    let bucket = bucket.await;
-    let mut client = bucket.client().await;
-    client.retrier.timeouts = Timeouts { retry: Duration::from_millis(100), stall: Duration::from_hours(1) };
-
-    let (first, concurrent) = tokio::join!(client.delete("a"), client.download("endless", None));
-    for message in [message(first), message(concurrent), message(client.download("endless", None).await)] {
-        assert!(message.contains("unavailable for too long: status 503"), "{message}");
-    }
-}
-
-#[tokio::test]
-async fn a_stalled_download_starts_again() {
-    let bucket = MockBucket::start(|nth, _, _| {
-        let half = futures::stream::iter([io::Result::Ok("half")]).chain(futures::stream::pending());
-        if nth == 1 { axum::body::Body::from_stream(half).into_response() } else { "whole".into_response() }
-    });
-    let bucket = bucket.await;
-    let mut client = bucket.client().await;
-    client.delete("a").await.unwrap();
-    client.retrier.timeouts.stall = Duration::from_millis(300);
-
-    assert_eq!(client.download("a", None).await.unwrap(), "whole");
 }
 
 #[tokio::test]
@@ -163,20 +132,6 @@ async fn an_untrusted_certificate_is_not_retried() {
     assert!(is_refused && message.contains("certificate"), "{message}");
 }
 
-#[tokio::test]
-async fn a_listing_has_any_number_of_pages_but_ends() {
-    let bucket = MockBucket::start(|_, _, query| {
-        let page: usize = query.get("continuation-token").map_or(1, |token| token.parse().unwrap());
-        let next = if query["prefix"] == "loop" { Some(1) } else { (page < 150).then_some(page + 1) };
-        listing(&[&page.to_string()], next)
-    });
-    let bucket = bucket.await;
-    let client = bucket.client().await;
-
-    assert_eq!(client.list("").await.unwrap(), (1..=150).map(|page| page.to_string()).collect::<Vec<_>>());
-    assert!(message(client.list("loop").await).contains("repeats a page"));
-}
-
 #[test]
 fn a_repository_below_an_uncleaned_prefix_is_still_found() {
     let runtime = background_runtime().unwrap();
@@ -185,7 +140,7 @@ fn a_repository_below_an_uncleaned_prefix_is_still_found() {
         match query["prefix"].as_str() {
             prefix if prefix.starts_with("/refused") => error(400, "XMinioInvalidObjectName"),
             prefix if prefix.starts_with("/denied") => error(403, "AccessDenied"),
-            prefix => listing(&keys.into_iter().filter(|key| key.starts_with(prefix)).collect::<Vec<_>>(), None),
+            prefix => listing(&keys.into_iter().filter(|key| key.starts_with(prefix)).collect::<Vec<_>>()),
         }
     }));
     let open = |prefix: &str| RepositoryLocation::Bucket(bucket.settings(prefix)).storage(runtime.handle());
@@ -209,7 +164,7 @@ fn storage_reports_a_missing_object_and_survives_its_runtime() {
         "/b/missing" => error(404, "NoSuchKey"),
         "/b/no-bucket" => error(404, "NoSuchBucket"),
         "/b/gateway" => StatusCode::NOT_FOUND.into_response(),
-        _ => listing(&["data/1", "database/2"], None),
+        _ => listing(&["data/1", "database/2"]),
     }));
     let storage = RepositoryLocation::Bucket(bucket.settings("")).storage(runtime.handle()).unwrap();
     let is_missing = |name: &str| storage.read(name, None).unwrap_err().kind() == io::ErrorKind::NotFound;

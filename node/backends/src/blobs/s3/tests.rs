@@ -78,7 +78,7 @@ async fn scripted_server(connections: Vec<Vec<&'static str>>) -> String {
 async fn connections_are_kept_and_replaced_and_failures_are_errors() {
     let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
     let busy = "HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n";
-    let denied = "HTTP/1.1 403 No\r\nContent-Length: 38\r\n\r\n<Code>Denied</Code><Key>secret</Key>\r\n";
+    let denied = "HTTP/1.1 403 No\r\nContent-Length: 46\r\n\r\n<Code>Denied</Code><Message>secret</Message>\r\n";
     let truncated = "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nok";
     let endpoint = scripted_server(vec![vec![ok, busy, ok, denied], vec![ok, ok], vec![truncated], vec![ok]]).await;
     let (store, network) = open(&endpoint, "secret").await;
