@@ -27,10 +27,10 @@ struct Received {
 }
 
 /// A function that gets the number of earlier requests, and the current one.
-type Answer = fn(usize, &Received) -> Result<Response, RequestError>;
+type RequestHandler = fn(usize, &Received) -> Result<Response, RequestError>;
 
 struct MockServer {
-    answer: Answer,
+    answer: RequestHandler,
     requests: Mutex<Vec<Received>>,
     has_received: Notify,
 }
@@ -69,7 +69,7 @@ impl CredentialProvider for RotatingKeys {
     }
 }
 
-fn start(policy: RetryPolicy, answer: Answer) -> (Arc<Client>, Arc<MockServer>) {
+fn start(policy: RetryPolicy, answer: RequestHandler) -> (Arc<Client>, Arc<MockServer>) {
     let server = Arc::new(MockServer { answer, requests: Mutex::default(), has_received: Notify::new() });
     let bucket = Bucket::new("https://s3.example", "b", DEFAULT_REGION, false).unwrap();
     let policy = RetryPolicy { delay_min: Duration::from_millis(1), ..policy };
