@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
@@ -66,7 +66,11 @@ async fn scripted_server(connections: Vec<Vec<&'static str>>) -> String {
         for responses in connections {
             let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
             for response in responses {
-                while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+                let mut length = 0;
+                while let Some(line) = lines.next_line().await.unwrap().filter(|line| !line.is_empty()) {
+                    length = line.strip_prefix("content-length: ").map_or(length, |text| text.parse().unwrap());
+                }
+                lines.get_mut().read_exact(&mut vec![0; length]).await.unwrap();
                 lines.get_mut().write_all(response.as_bytes()).await.unwrap();
             }
         }
@@ -111,6 +115,25 @@ async fn overloaded_gateways_and_the_responses_of_other_services_are_handled() {
     assert_eq!(store.list("photos", None).await.unwrap(), ["a"]);
     assert_eq!(store.list("photos", None).await.unwrap(), ["b"]);
     store.delete("photos", "c").await.unwrap();
+}
+
+#[tokio::test]
+async fn uploads_are_repeated_in_full_and_keep_their_connection() {
+    let ok = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nETag: tag\r\n\r\n";
+    let busy = "HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n";
+    let begun = "HTTP/1.1 200 OK\r\nContent-Length: 85\r\n\r\n\
+                 <InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
+    let joined = "HTTP/1.1 200 OK\r\nContent-Length: 32\r\n\r\n<CompleteMultipartUploadResult/>";
+    // Each write begins by looking up its container.
+    let script = [&[ok, ok][..], &[ok, busy, ok], &[ok, begun, ok, ok, joined], &[ok, busy, busy, busy]].concat();
+    let (store, network) = open(&scripted_server(vec![script]).await, "secret").await;
+
+    for length in [0, 300_000, PART_SIZE + 1] {
+        store.write("photos", "a", content(&vec![b'\n'; length])).await.unwrap();
+    }
+    let error = store.write("photos", "a", content(b"x")).await.unwrap_err().to_string();
+    assert!(error.ends_with("is unavailable: status 503 Service Unavailable"), "{error}");
+    assert_eq!(network.0.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test]
