@@ -29,7 +29,7 @@ fn send(socket: &OsStr, message: &str) -> io::Result<()> {
     };
     let sender = UnixDatagram::unbound()?;
     sender.set_write_timeout(Some(SEND_TIMEOUT))?;
-    wasm::retry_interrupted(|| sender.send_to_addr(message.as_bytes(), &address)).map(drop)
+    std_ext::retry_interrupted(|| sender.send_to_addr(message.as_bytes(), &address)).map(drop)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Small additions to the standard library that crates of every layer use.
 
 mod error_chain;
+mod interrupted;
 
 pub use error_chain::error_chain;
+pub use interrupted::retry_interrupted;

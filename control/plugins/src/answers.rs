@@ -3,9 +3,8 @@
 use api::operation::Operation;
 use api::plugins::{AdmissionPlugins, ReviewAnswer, ReviewedRequest};
 use async_trait::async_trait;
+use plugin_protocol::{Call, Reply, admission};
 use serde_json::Value;
-use wasm::plugins::admission;
-use wasm::plugins::protocol::{Call, Reply};
 
 use crate::error::PluginError;
 use crate::follow::Plugins;

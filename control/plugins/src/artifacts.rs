@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 
 use api::view::View;
 use async_trait::async_trait;
+use plugin_protocol::World;
 use serde_json::Value;
-use wasm::plugins::{World, world_of};
+use wasm::plugins::world_of;
 use wasm::{Cache, CompileLimits, Digest};
 
 use crate::error::LoadError;

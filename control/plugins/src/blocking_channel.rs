@@ -5,8 +5,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use wasm::plugins::protocol::{Call, CallError, FromPlugins, Reply, ToPlugins};
-use wasm::plugins::{FrameError, encode_frame, read_frame};
+use plugin_protocol::{Call, CallError, FrameError, FromPlugins, Reply, ToPlugins, encode_frame, read_frame};
 
 use crate::process::GRACE;
 
@@ -88,7 +87,7 @@ impl BlockingChannel {
 
 /// Reads or writes at least one byte.
 fn transfer(attempt: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {
-    match wasm::retry_interrupted(attempt)? {
+    match std_ext::retry_interrupted(attempt)? {
         0 => Err(io::Error::other(crate::process::EXITED)),
         count => Ok(count),
     }

@@ -14,9 +14,9 @@ use api::record::Record;
 use api::requester::Requester;
 use api::verbs::Verbs;
 use api::view::Event;
+use plugin_protocol::cloud::{Instance, Pool};
+use plugin_protocol::{Call, CloudCall, CloudReply, Reply};
 use seam::Seam;
-use wasm::plugins::cloud::{Instance, Pool};
-use wasm::plugins::protocol::{Call, CloudCall, CloudReply, Reply};
 
 use crate::error::PluginError;
 use crate::plugin::Plugin;
@@ -183,7 +183,7 @@ impl Cloud {
         }
     }
 
-    async fn set_load_balancer(&mut self, service: &BalancedService, wanted: wasm::plugins::cloud::LoadBalancer) {
+    async fn set_load_balancer(&mut self, service: &BalancedService, wanted: plugin_protocol::cloud::LoadBalancer) {
         let subject = service.record.key.to_string();
         let about = Some((&*service.record, "SyncLoadBalancerFailed"));
         let question =

@@ -16,10 +16,10 @@ use api::requester::Requester;
 use api::status::Status;
 use api::verbs::Verbs;
 use api::view::View;
+use plugin_protocol::controller::Outcome;
+use plugin_protocol::{Call, Reply};
 use seam::Seam;
 use serde_json::json;
-use wasm::plugins::controller::Outcome;
-use wasm::plugins::protocol::{Call, Reply};
 
 use crate::error::PluginError;
 use crate::plugin::Plugin;

@@ -3,8 +3,8 @@
 use api::plugins::ReviewAnswer;
 use api_wire::limits::{self, LENGTH_MAX};
 use api_wire::patch::{OPERATIONS_MAX, pointer};
+use plugin_protocol::admission::{Annotation, Effect, Field};
 use serde_json::Value;
-use wasm::plugins::admission::{Annotation, Effect, Field};
 
 /// Characters of a pointer that a message shows.
 const POINTER_SHOWN_MAX: usize = 200;

@@ -7,10 +7,11 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use plugin_protocol::{CallError, FrameError, World};
 use std_ext::error_chain;
-use wasm::plugins::protocol::CallError;
-use wasm::plugins::{FrameError, HostPatternError, World, WorldError};
+use wasm::plugins::WorldError;
 use wasm::{CacheError, InspectError};
+use wasm_primitives::HostPatternError;
 
 /// A call of a plugin that has no usable result.
 #[derive(Debug, thiserror::Error)]

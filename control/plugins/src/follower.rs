@@ -7,9 +7,9 @@ use api::json::{integer, text};
 use api::meta::{Epoch, Resource};
 use api::plugins::{GROUP, PLURAL};
 use api::view::View;
+use plugin_protocol::World;
 use seam::Task;
 use serde_json::Value;
-use wasm::plugins::World;
 
 use crate::artifacts::{ArtifactSource, ResolvedArtifact};
 use crate::audit;

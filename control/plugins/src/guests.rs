@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use api::meta::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
+use plugin_protocol::{FoundObjects, ObjectQuery};
 use tokio::net::TcpStream;
-use wasm::plugins::protocol::{FoundObjects, ObjectQuery};
-use wasm::plugins::{AllowedHosts, HostPatternError};
+use wasm_primitives::{AllowedHosts, HostPatternError};
 
 use crate::object_source::ObjectSource;
 use crate::output_log::OutputLog;

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use api::plugins::{ReviewAnswer, ReviewedRequest, SchedulingPlugin};
 use futures::future::LocalBoxFuture;
+use plugin_protocol::controller::Change;
+use plugin_protocol::{Call, CloudCall, CloudReply, Reply, World};
 use serde_json::Value;
 use wasm::Cache;
-use wasm::plugins::World;
-use wasm::plugins::controller::Change;
-use wasm::plugins::protocol::{Call, CloudCall, CloudReply, Reply};
 
 use crate::artifacts::compile;
 use crate::error::{LoadError, PluginError};

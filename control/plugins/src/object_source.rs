@@ -11,8 +11,8 @@ use api::plugins::{GROUP, PLURAL};
 use api::record::Record;
 use api::verbs::Verbs;
 use api::view::View;
+use plugin_protocol::{FoundObjects, ObjectQuery};
 use serde_json::Value;
-use wasm::plugins::protocol::{FoundObjects, ObjectQuery};
 
 use crate::reconcile::parse_resource;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use wasm::plugins::protocol::{Call, Reply};
+use plugin_protocol::{Call, Reply};
 
 use crate::call_record::CallRecord;
 use crate::error::PluginError;

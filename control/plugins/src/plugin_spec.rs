@@ -8,10 +8,9 @@ use api::quantity::Quantity;
 use api::view::View;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use plugin_protocol::{PluginSpec, World};
 use serde_json::Value;
-use wasm::Secret;
-use wasm::plugins::World;
-use wasm::plugins::protocol::PluginSpec;
+use wasm_primitives::Secret;
 
 /// Memory of an instance if the object names none.
 pub(crate) const DEFAULT_MEMORY: u64 = 64 << 20;

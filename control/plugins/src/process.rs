@@ -11,14 +11,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use plugin_protocol::{
+    CHILD_ROLE, Call, CallError, FrameError, FrameReader, FromPlugins, ObjectQuery, Reply, ToPlugins, encode_frame,
+};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{oneshot, watch};
-use wasm::plugins::protocol::{Call, CallError, FromPlugins, ObjectQuery, Reply, ToPlugins};
-use wasm::plugins::{CHILD_ROLE, FrameError, FrameReader, encode_frame};
-use wasm::worker::shared::StdioChannel;
+use wasm_primitives::{StdioChannel, register_output, send_with_fds};
 
 use crate::blocking_channel::BlockingChannel;
 use crate::error::LoadError;
@@ -85,7 +86,7 @@ impl MessageSender {
             sender.writable().await?;
             let descriptors: Vec<_> = attached.filter(|_| sent == 0).map(AsFd::as_fd).into_iter().collect();
             let socket: &UnixStream = sender.as_ref();
-            let send = || wasm::send_with_fds(socket.as_fd(), &frame[sent..], &descriptors);
+            let send = || send_with_fds(socket.as_fd(), &frame[sent..], &descriptors);
             match socket.try_io(Interest::WRITABLE, send) {
                 Ok(count) => sent += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
@@ -126,7 +127,7 @@ impl PluginProcess {
         let (sender, guests) = (Arc::new(MessageSender(sender.into())), Arc::new(guests));
         let connector = Connector { sender: Arc::clone(&sender), guests: Arc::clone(&guests) };
         tokio::spawn(receive(receiver, Arc::clone(&answers), connector, end));
-        let output = wasm::register_output(output)?;
+        let output = register_output(output)?;
         tokio::spawn(read_output(output, Arc::clone(&guests)));
         Ok(Self { sender, answers, guests, ended, child })
     }

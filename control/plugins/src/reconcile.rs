@@ -10,8 +10,8 @@ use api::record::Record;
 use api::view::View;
 use api_wire::limits::LENGTH_MAX;
 use api_wire::patch::PatchType;
+use plugin_protocol::controller;
 use serde_json::{Value, json};
-use wasm::plugins::controller;
 
 /// The resources of a controller component.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,9 +9,8 @@ use api::plugins::{
     Column, FieldValue, NodeAnswer, NodeAnswers, NodeColumns, NodeField, PodField, SchedulingNeeds, SchedulingPlugin,
 };
 use parking_lot::Mutex;
+use plugin_protocol::{Call, Reply, World, scheduler};
 use serde_json::Value;
-use wasm::plugins::protocol::{Call, Reply};
-use wasm::plugins::{World, scheduler};
 
 use crate::error::{PluginError, shorten};
 use crate::follow::SchedulingPlugins;

@@ -5,10 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use plugin_protocol::{Call, CallError, Details, Reply, World, scheduler};
 use tracing::{Instrument, Span};
-use wasm::Digest;
-use wasm::plugins::protocol::{Call, CallError, Details, Reply};
-use wasm::plugins::{World, scheduler};
+use wasm_primitives::Digest;
 
 use crate::artifacts::CompiledComponent;
 use crate::blocking_channel::BlockingChannel;

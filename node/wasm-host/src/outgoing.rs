@@ -1,6 +1,5 @@
 //! Outgoing HTTP of guests, plain or over TLS, to the hosts that the pod allows.
 
-mod allowed_hosts;
 mod body;
 mod client;
 mod connector;
@@ -19,13 +18,13 @@ use std::sync::{Arc, Weak};
 use futures::future::{BoxFuture, ready};
 use http_body_util::BodyExt;
 use tokio::net::TcpStream;
+use wasm_primitives::{AllowedHosts, HostPatternError};
 use wasm_types::{AccessKind, ServiceNames, WorkerSpec};
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use crate::interfaces::AccessLog;
 use crate::output::Output;
 use crate::tracing::Tracer;
-pub use allowed_hosts::{AllowedHosts, HostPatternError};
 use body::InstanceBody;
 pub(crate) use client::HttpClient;
 pub(crate) use container_network::ContainerNetwork;

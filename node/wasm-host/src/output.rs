@@ -4,7 +4,6 @@
 //! and deadlines, nor lose data when the guest ends. So all writes go through one bounded queue to one thread, even
 //! those of a shared worker's many guests.
 
-mod stdio_channel;
 mod unfinished_line;
 
 use std::collections::VecDeque;
@@ -20,10 +19,10 @@ use std::thread::{self, JoinHandle};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::io::AsyncWrite;
+use wasm_primitives::StdioChannel;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
-pub use stdio_channel::{StdioChannel, StdioPacket};
 pub use unfinished_line::LineBuffering;
 
 /// Queued bytes before guests have to wait: the size of a pipe's buffer.

@@ -9,7 +9,6 @@ mod exit;
 mod grants;
 mod metrics;
 mod reuse;
-mod secret;
 mod service_names;
 mod spec;
 
@@ -19,6 +18,6 @@ pub use exit::{CODE_TRAP, ExitReason, WorkerExit, shortened};
 pub use grants::{AccessKind, BackendSettings, GrantSource, Grants};
 pub use metrics::{HttpRequestMetrics, LATENCY_BOUNDS, WasmMetrics};
 pub use reuse::{Reuse, ReuseError};
-pub use secret::Secret;
 pub use service_names::{ServiceEndpoints, ServiceNames};
 pub use spec::{BinaryFormat, EntryPoint, Preopen, WorkerSpec};
+pub use wasm_primitives::Secret;

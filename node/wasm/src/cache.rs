@@ -6,7 +6,6 @@
 
 mod baseline;
 mod cleanup;
-mod digest;
 mod fingerprint;
 mod incremental;
 mod signature;
@@ -24,9 +23,9 @@ use rand::TryRng;
 use rand::rngs::SysRng;
 use ring::hmac;
 
-pub use digest::{Digest, DigestError};
 pub(crate) use fingerprint::stable_hash;
 pub use signature::{PublicKey, PublicKeyError, Signer};
+pub use wasm_primitives::{Digest, DigestError};
 
 use crate::compile::{CompileError, CompileLimits, Method, compile_with};
 use crate::engine::EngineError;

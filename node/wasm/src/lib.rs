@@ -44,10 +44,10 @@ pub use inspect::{
     Artifact, InspectError, MissingImport, Unsupported, inspect, leading_imports, missing_imports,
     unimplemented_imports,
 };
-pub use sys::{receive_with_fds, register_output, retry_interrupted, send_with_fds};
 pub use tmp::{TMP, needs_tmp};
 pub use wasm_host::Abi;
 pub use wasm_host::interfaces::unimplemented::{is_stubbed, stub_imports};
+pub use wasm_primitives::{receive_with_fds, send_with_fds};
 pub use wasm_types::{
     AccessKind, AccessList, AccessRecord, AccessReport, BackendSettings, BinaryFormat, EntryPoint, ExitReason,
     GrantSource, Grants, HttpRequestMetrics, LATENCY_BOUNDS, LISTEN_PREFIX, Preopen, Reuse, ReuseError, Secret,

@@ -1,14 +1,12 @@
-//! Unsafe system calls: loading verified native code, releasing memory, and passing descriptors.
+//! Unsafe system calls: loading verified native code, and releasing memory.
 #![allow(unsafe_code, reason = "mapping native code is unsafe by nature; the cache proves where it came from")]
 
 use std::fs::File;
-use std::io::{self, IoSlice, IoSliceMut, Read, Seek};
-use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
+use std::io::{Read, Seek};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
-use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
 use tokio::io::unix::AsyncFd;
-use wasm_host::output::StdioChannel;
 use wasmtime::component::Component;
 use wasmtime::{Engine, Module, Result};
 
@@ -40,64 +38,6 @@ pub(crate) fn load_module(engine: &Engine, code: File) -> Result<Module> {
 pub(crate) fn register_link(link: Arc<Link>) -> std::io::Result<AsyncFd<Arc<Link>>> {
     // SAFETY: the link owns its descriptor for as long as it lives, and has no other.
     Ok(unsafe { AsyncFd::register(link) }?)
-}
-
-/// Registers the output of guests with the tokio runtime.
-///
-/// # Errors
-/// The runtime has no room for it.
-pub fn register_output(output: StdioChannel) -> io::Result<AsyncFd<StdioChannel>> {
-    // SAFETY: the channel owns its descriptor for as long as it lives, and has no other.
-    Ok(unsafe { AsyncFd::register(output) }?)
-}
-
-/// Repeats a system call while signals interrupt it. The kernel does not restart a call on a socket that has a timeout,
-/// even for a handler with `SA_RESTART` (see signal(7)).
-///
-/// # Errors
-/// Those of the call, except `EINTR`.
-pub fn retry_interrupted<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    loop {
-        match call() {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            result => return result,
-        }
-    }
-}
-
-/// Receives bytes and at most `MAX` descriptors; zero bytes mean the end.
-///
-/// # Errors
-/// Those of recvmsg(2).
-pub fn receive_with_fds<const MAX: usize>(
-    socket: BorrowedFd<'_>,
-    buffer: &mut [u8],
-) -> io::Result<(usize, Vec<OwnedFd>)> {
-    let mut space = nix::cmsg_space!([RawFd; MAX]);
-    retry_interrupted(|| {
-        let mut parts = [IoSliceMut::new(buffer)];
-        let message = recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut space), MsgFlags::MSG_CMSG_CLOEXEC)?;
-        let mut descriptors = Vec::new();
-        for control in message.cmsgs()? {
-            if let ControlMessageOwned::ScmRights(raw) = control {
-                // SAFETY: the kernel made these descriptors for this call, and nobody else knows them.
-                descriptors.extend(raw.into_iter().map(|fd| unsafe { OwnedFd::from_raw_fd(fd) }));
-            }
-        }
-        Ok((message.bytes, descriptors))
-    })
-}
-
-/// Sends bytes with descriptors. Returns the number of bytes sent.
-///
-/// # Errors
-/// Those of sendmsg(2).
-pub fn send_with_fds(socket: BorrowedFd<'_>, bytes: &[u8], descriptors: &[BorrowedFd<'_>]) -> io::Result<usize> {
-    let raw: Vec<RawFd> = descriptors.iter().map(AsRawFd::as_raw_fd).collect();
-    let rights = [ControlMessage::ScmRights(&raw)];
-    let control: &[ControlMessage<'_>] = if raw.is_empty() { &[] } else { &rights };
-    let parts = [IoSlice::new(bytes)];
-    retry_interrupted(|| Ok(sendmsg::<()>(socket.as_raw_fd(), &parts, control, MsgFlags::MSG_NOSIGNAL, None)?))
 }
 
 /// Stack below the running function that is left alone, because its callees use it.

@@ -7,8 +7,8 @@ use api::json::{entries, integer, items, text};
 use api::meta::Resource;
 use api::record::Record;
 use api::view::View;
+use plugin_protocol::cloud::{Endpoint, LoadBalancer, Port};
 use serde_json::{Value, json};
-use wasm::plugins::cloud::{Endpoint, LoadBalancer, Port};
 
 use super::nodes::CloudNode;
 use super::pools::REMOVED;

@@ -7,8 +7,8 @@ use api::json::{items, text};
 use api::meta::Resource;
 use api::record::Record;
 use api::view::View;
+use plugin_protocol::cloud::{Instance, Node};
 use serde_json::{Value, json};
-use wasm::plugins::cloud::{Instance, Node};
 
 use super::{event, patch};
 

@@ -9,9 +9,9 @@ use api::meta::{Resource, Revision};
 use api::record::Record;
 use api::view::{Event, View};
 use api_wire::decode::{Target, decode_returned};
+use plugin_protocol::cloud::{Instance, Pool};
 use scheduler::{Placement, Scheduler};
 use serde_json::{Value, json};
-use wasm::plugins::cloud::{Instance, Pool};
 
 use super::nodes::CloudNode;
 use super::patch;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use backends::redis::RedisAddress;
 use backends::{Backends, Network, RuntimeConfig};
+use wasm_primitives::AllowedHosts;
 use wasm_types::{AccessKind, Grants, WorkerExit, WorkerSpec};
 
 use super::access_log::{AccessDenied, AccessLog};
 use crate::ComponentGrants;
-use crate::outgoing::AllowedHosts;
 use crate::output::{Output, Stream};
 
 /// The grants of a component and the backends of its container. All its instances share one.

@@ -1,27 +1,4 @@
-//! Code generated from the worlds in `wit/`. Parent and child exchange its types.
-
-/// Types of `bireme:admission`.
-pub mod admission {
-    pub use super::admission_world::bireme::admission::types::{Annotation, Effect, Field, Operation, Request, User};
-}
-
-/// Types of `bireme:cloud`.
-pub mod cloud {
-    pub use super::cloud_world::bireme::cloud::types::{Endpoint, Instance, LoadBalancer, Node, Pool, Port};
-}
-
-/// Types of `bireme:controller`.
-pub mod controller {
-    pub use super::controller_world::bireme::controller::types::{Change, Declaration, Outcome, OwnedObject};
-}
-
-/// Types of `bireme:scheduler`.
-pub mod scheduler {
-    pub use super::scheduler_world::bireme::scheduler::details::{NodeDetail, PodDetail};
-    pub use super::scheduler_world::bireme::scheduler::types::{
-        Column, Declaration, Function, NodeField, Nodes, PodField, Refusal, Value,
-    };
-}
+//! Code generated from the worlds in `wit/`.
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated from wit/admission")]
 pub(super) mod admission_world {
@@ -31,7 +8,6 @@ pub(super) mod admission_world {
         imports: { default: trappable, "bireme:admission/cluster": async | trappable },
         exports: { default: async },
         with: { "bireme:admission/objects.object": crate::plugins::objects::KeptObject },
-        additional_derives: [PartialEq, serde::Serialize, serde::Deserialize],
     });
 }
 
@@ -42,7 +18,6 @@ pub(super) mod cloud_world {
         world: "bireme:cloud/cloud",
         imports: { default: trappable, "bireme:cloud/http.send": async | trappable },
         exports: { default: async },
-        additional_derives: [PartialEq, serde::Serialize, serde::Deserialize],
     });
 }
 
@@ -54,7 +29,6 @@ pub(super) mod controller_world {
         imports: { default: trappable, "bireme:controller/http.send": async | trappable },
         exports: { default: async },
         with: { "bireme:controller/objects.object": crate::plugins::objects::KeptObject },
-        additional_derives: [PartialEq, serde::Serialize, serde::Deserialize],
     });
 }
 
@@ -65,6 +39,5 @@ pub(super) mod scheduler_world {
         world: "bireme:scheduler/scheduler",
         imports: { default: trappable },
         exports: { default: async },
-        additional_derives: [PartialEq, serde::Serialize, serde::Deserialize],
     });
 }

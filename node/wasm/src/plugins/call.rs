@@ -1,13 +1,14 @@
 //! Calls of a plugin's functions.
 
+use plugin_protocol::{Call, CallError, Reply};
 use wasm_host::ComponentState;
 use wasmtime::Store;
 use wasmtime::component::Resource;
 
 use super::cloud_call;
+use super::convert::Convert;
 use super::loaded::{Guest, Instance, LoadedPlugin};
 use super::objects::KeptObject;
-use super::protocol::{Call, CallError, Reply};
 use super::state::PluginState;
 
 impl LoadedPlugin {
@@ -42,9 +43,11 @@ impl Instance {
             (Guest::Admission(guest), Call::Review { request, new, old }) => {
                 let new = new.map(|json| keep(store, json)).transpose()?;
                 let old = old.map(|json| keep(store, json)).transpose()?;
-                Reply::Effects(guest.call_review(&mut *store, &request, new, old).await?)
+                Reply::Effects(guest.call_review(&mut *store, &request.convert(), new, old).await?.convert())
             }
-            (Guest::Controller(guest), Call::Declare) => Reply::Resources(guest.call_declare(&mut *store).await?),
+            (Guest::Controller(guest), Call::Declare) => {
+                Reply::Resources(guest.call_declare(&mut *store).await?.convert())
+            }
             (Guest::Controller(guest), Call::Reconcile { object, owned, read, is_deleted }) => {
                 let object = keep(store, object)?;
                 let mut keep_all = |all: Vec<String>| all.into_iter().map(|json| keep(store, json)).collect();
@@ -53,24 +56,24 @@ impl Instance {
                     (Err(error), _) | (_, Err(error)) => return Err(error),
                 };
                 Reply::Outcome(match is_deleted {
-                    true => guest.call_clean_up(&mut *store, object, &owned, &read).await?,
-                    false => guest.call_reconcile(&mut *store, object, &owned, &read).await?,
+                    true => guest.call_clean_up(&mut *store, object, &owned, &read).await?.convert(),
+                    false => guest.call_reconcile(&mut *store, object, &owned, &read).await?.convert(),
                 })
             }
             (Guest::Cloud(guest), Call::Cloud(call)) => Reply::Cloud(cloud_call::run(guest, store, call).await?),
             (Guest::Scheduler(guest), Call::Declare) => {
                 let declaration = guest.call_declare(&mut *store).await?;
                 let details = PluginState::of(store.data_mut()).map(|plugin| plugin.details.clone());
-                Reply::Declaration(declaration, details.unwrap_or_default())
+                Reply::Declaration(declaration.convert(), details.unwrap_or_default())
             }
             (Guest::Scheduler(guest), Call::Filter { pod, nodes }) => {
-                Reply::Refusals(guest.call_filter(&mut *store, &pod, &nodes).await?)
+                Reply::Refusals(guest.call_filter(&mut *store, &pod.convert(), &nodes.convert()).await?.convert())
             }
             (Guest::Scheduler(guest), Call::Score { pod, nodes }) => {
-                Reply::Scores(guest.call_score(&mut *store, &pod, &nodes).await?)
+                Reply::Scores(guest.call_score(&mut *store, &pod.convert(), &nodes.convert()).await?)
             }
             (Guest::Scheduler(guest), Call::Order { pods }) => {
-                Reply::Ranks(guest.call_order(&mut *store, &pods).await?)
+                Reply::Ranks(guest.call_order(&mut *store, &pods.convert()).await?)
             }
             _ => return Ok(None),
         }))

@@ -9,25 +9,22 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use plugin_protocol::{CallError, FrameError, FrameReader, FromPlugins, ToPlugins, encode_frame};
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::time::timeout;
 use wasm_host::outgoing::prepare_tls;
-use wasm_host::output::{Output, Sink, StdioChannel};
+use wasm_host::output::{Output, Sink};
+use wasm_primitives::StdioChannel;
 
 use super::cluster::{ClusterReader, PendingQueries};
 use super::confine::confine;
-use super::frames::{FrameError, FrameReader, encode_frame};
 use super::loaded::{LoadedPlugin, linker};
-use super::protocol::{CallError, FromPlugins, ToPlugins};
 use super::server_network::{RequestedConnections, ServerNetwork};
 use crate::engine::Compiler;
 use crate::linkers::ComponentLinkers;
 use crate::worker::{GuestScheduler, WorkerProcess};
-
-/// First argument of our own executable in this role.
-pub const CHILD_ROLE: &str = "plugins-role";
 
 /// File descriptors of the process: its channels, and the streams of its instances.
 const DESCRIPTORS_MAX: u64 = 1024;

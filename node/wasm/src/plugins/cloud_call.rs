@@ -1,10 +1,11 @@
 //! Calls of a cloud component's functions.
 
+use plugin_protocol::{CloudCall, CloudReply};
 use wasm_host::ComponentState;
 use wasmtime::Store;
 
 use super::bindings::cloud_world::Cloud;
-use super::protocol::{CloudCall, CloudReply};
+use super::convert::Convert;
 
 /// Calls a function. The inner error is that of the component.
 pub(super) async fn run(
@@ -14,14 +15,18 @@ pub(super) async fn run(
 ) -> wasmtime::Result<Result<CloudReply, String>> {
     let done = |result: Result<(), String>| result.map(|()| CloudReply::Done);
     Ok(match call {
-        CloudCall::FindInstances(nodes) => guest.call_find_instances(store, &nodes).await?.map(CloudReply::Instances),
-        CloudCall::SetLoadBalancer(wanted) => {
-            guest.call_set_load_balancer(store, &wanted).await?.map(CloudReply::Endpoints)
+        CloudCall::FindInstances(nodes) => {
+            guest.call_find_instances(store, &nodes.convert()).await?.map(Convert::convert).map(CloudReply::Instances)
         }
+        CloudCall::SetLoadBalancer(wanted) => guest
+            .call_set_load_balancer(store, &wanted.convert())
+            .await?
+            .map(Convert::convert)
+            .map(CloudReply::Endpoints),
         CloudCall::RemoveLoadBalancer(name) => done(guest.call_remove_load_balancer(store, &name).await?),
-        CloudCall::SetRoutes(nodes) => done(guest.call_set_routes(store, &nodes).await?),
-        CloudCall::ListPools => guest.call_list_pools(store).await?.map(CloudReply::Pools),
+        CloudCall::SetRoutes(nodes) => done(guest.call_set_routes(store, &nodes.convert()).await?),
+        CloudCall::ListPools => guest.call_list_pools(store).await?.map(Convert::convert).map(CloudReply::Pools),
         CloudCall::GrowPool { name, size } => done(guest.call_grow_pool(store, &name, size).await?),
-        CloudCall::RemoveMachine(node) => done(guest.call_remove_machine(store, &node).await?),
+        CloudCall::RemoveMachine(node) => done(guest.call_remove_machine(store, &node.convert()).await?),
     })
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use plugin_protocol::{FoundObjects, FromPlugins, ObjectQuery};
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::oneshot;
 use wasm_host::ComponentState;
@@ -13,7 +14,6 @@ use wasmtime::component::Resource;
 use super::bindings::admission_world::bireme::admission::cluster;
 use super::child::send;
 use super::objects::KeptObject;
-use super::protocol::{FoundObjects, FromPlugins, ObjectQuery};
 use super::state::PluginState;
 
 /// Maximum length of the names in a query, in bytes.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
+use plugin_protocol::{CallError, Details, PluginSpec};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -18,7 +19,6 @@ use wasmtime_wasi::{HostMonotonicClock, HostWallClock, WasiCtxBuilder};
 
 use super::bindings::{admission_world, cloud_world, controller_world, scheduler_world};
 use super::cluster::ClusterReader;
-use super::protocol::{CallError, Details, PluginSpec};
 use super::server_network::ServerNetwork;
 use super::{PluginState, World};
 use crate::linkers::ComponentLinkers;

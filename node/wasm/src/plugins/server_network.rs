@@ -6,13 +6,13 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use plugin_protocol::FromPlugins;
 use tokio::net::TcpStream;
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::Mutex;
 use wasm_host::outgoing::RemoteNetwork;
 
 use super::child::send;
-use super::protocol::FromPlugins;
 use crate::worker::shared::PendingSockets;
 
 /// Connections that were requested from the server.

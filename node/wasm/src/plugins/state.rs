@@ -1,10 +1,11 @@
 //! The part of a store's state that only plugins have.
 
+use plugin_protocol::Details;
 use wasm_host::ComponentState;
 
 use super::bindings::scheduler_world::bireme::scheduler::details::{self, NodeDetail, PodDetail};
 use super::cluster::ClusterReader;
-use super::protocol::Details;
+use super::convert::Convert;
 
 /// State of a plugin's instance.
 pub(crate) struct PluginState {
@@ -23,7 +24,7 @@ impl PluginState {
 impl details::Host for ComponentState {
     fn request(&mut self, node: Vec<NodeDetail>, pod: Vec<PodDetail>) -> wasmtime::Result<()> {
         if let Some(plugin) = PluginState::of(self) {
-            plugin.details = Details { node, pod };
+            plugin.details = Details { node: node.convert(), pod: pod.convert() };
         }
         Ok(())
     }

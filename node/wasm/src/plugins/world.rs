@@ -1,62 +1,36 @@
-//! The worlds, and which of them a component has.
+//! Finds out which world a component has.
 
-use serde::{Deserialize, Serialize};
+use plugin_protocol::World;
 use wasm_types::BinaryFormat;
 
 use crate::inspect::{Artifact, is_host_interface};
 
-/// A world for plugins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum World {
-    /// `bireme:admission`.
-    Admission,
-    /// `bireme:cloud`.
-    Cloud,
-    /// `bireme:controller`.
-    Controller,
-    /// `bireme:scheduler`.
-    Scheduler,
-}
-
 /// All worlds.
 const WORLDS: [World; 4] = [World::Admission, World::Cloud, World::Controller, World::Scheduler];
 
-impl World {
-    /// The name of its package.
-    #[must_use]
-    pub fn package(self) -> &'static str {
-        match self {
-            Self::Admission => "bireme:admission",
-            Self::Cloud => "bireme:cloud",
-            Self::Controller => "bireme:controller",
-            Self::Scheduler => "bireme:scheduler",
-        }
+/// The newest version that this release provides. Components of an older one with the same major number work.
+fn provided_version(world: World) -> (u32, u32) {
+    match world {
+        World::Cloud => (1, 0),
+        World::Admission | World::Controller | World::Scheduler => (1, 1),
     }
+}
 
-    /// The newest version that this release provides. Components of an older one with the same major number work.
-    fn version(self) -> (u32, u32) {
-        match self {
-            Self::Cloud => (1, 0),
-            Self::Admission | Self::Controller | Self::Scheduler => (1, 1),
-        }
-    }
-
-    /// Functions that a component has to export.
-    fn exports(self) -> &'static [&'static str] {
-        match self {
-            Self::Admission => &["review"],
-            Self::Cloud => &[
-                "find-instances",
-                "set-load-balancer",
-                "remove-load-balancer",
-                "set-routes",
-                "list-pools",
-                "grow-pool",
-                "remove-machine",
-            ],
-            Self::Controller => &["declare", "reconcile", "clean-up"],
-            Self::Scheduler => &["declare", "filter", "score", "order"],
-        }
+/// Functions that a component has to export.
+fn required_exports(world: World) -> &'static [&'static str] {
+    match world {
+        World::Admission => &["review"],
+        World::Cloud => &[
+            "find-instances",
+            "set-load-balancer",
+            "remove-load-balancer",
+            "set-routes",
+            "list-pools",
+            "grow-pool",
+            "remove-machine",
+        ],
+        World::Controller => &["declare", "reconcile", "clean-up"],
+        World::Scheduler => &["declare", "filter", "score", "order"],
     }
 }
 
@@ -140,14 +114,14 @@ pub fn world_of(artifact: &Artifact) -> Result<World, WorldError> {
     }
     let exports = |name: &str| artifact.exports.iter().any(|export| export == name);
     let is_imported = |world: &World| artifact.imports.iter().any(|import| package_version(import, *world).is_some());
-    let is_exported = |world: &World| world.exports().iter().all(|name| exports(name));
+    let is_exported = |world: &World| required_exports(*world).iter().all(|name| exports(name));
     let world = WORLDS.into_iter().find(is_imported).or_else(|| WORLDS.into_iter().find(is_exported));
     let world = world.ok_or_else(|| {
         let names = artifact.exports.join(", ");
         WorldError::Unknown(if names.is_empty() { "nothing".to_owned() } else { names })
     })?;
     for version in artifact.imports.iter().filter_map(|import| package_version(import, world)) {
-        let (major, minor) = world.version();
+        let (major, minor) = provided_version(world);
         let mut numbers = version.split('.').map(str::parse::<u32>);
         let is_provided = matches!(
             (numbers.next(), numbers.next()),
@@ -163,7 +137,7 @@ pub fn world_of(artifact: &Artifact) -> Result<World, WorldError> {
     if let Some(import) = foreign {
         return Err(WorldError::Import(import.clone()));
     }
-    match world.exports().iter().find(|name| !exports(name)) {
+    match required_exports(world).iter().find(|name| !exports(name)) {
         Some(export) => Err(WorldError::Export { package: world.package(), export }),
         None => Ok(world),
     }

@@ -11,9 +11,8 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, recv, socketpair};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use wasm_primitives::{receive_with_fds, send_with_fds};
 use wasm_types::{WasmMetrics, WorkerExit};
-
-use crate::sys;
 
 /// Protocol version of this release.
 const VERSION: u8 = 1;
@@ -149,7 +148,7 @@ impl Link {
         if packet.len() > MAX_PACKET {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the message is too long for a packet"));
         }
-        sys::send_with_fds(self.as_fd(), &packet, descriptors).map(drop)
+        send_with_fds(self.as_fd(), &packet, descriptors).map(drop)
     }
 
     /// Sends a message, and waits for a slow reader.
@@ -195,7 +194,7 @@ impl Link {
             length => length?,
         };
         let mut packet = vec![0; length.min(MAX_PACKET)];
-        let (_, descriptors) = sys::receive_with_fds::<MAX_DESCRIPTORS>(self.as_fd(), &mut packet)?;
+        let (_, descriptors) = receive_with_fds::<MAX_DESCRIPTORS>(self.as_fd(), &mut packet)?;
         match packet.split_first() {
             None => Ok(None),
             Some((&VERSION, body)) if length <= MAX_PACKET => Ok(Some((serde_json::from_slice(body)?, descriptors))),

@@ -29,7 +29,7 @@ pub(super) use network::PodNetwork;
 pub use protocol::{DnsFiles, FromShared, GuestUsage, SocketKind, ToShared};
 pub(crate) use sockets::PendingSockets;
 pub(super) use sockets::ShimSender;
-pub use wasm_host::output::{StdioChannel, StdioPacket};
+pub use wasm_primitives::{StdioChannel, StdioPacket};
 
 use super::call::{ExportCalls, too_many_calls};
 use super::call_channel::{CallChannel, ReceivedMessage};

@@ -8,8 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::Interest;
 use tokio::net::UnixStream;
-
-use crate::sys;
+use wasm_primitives::receive_with_fds;
 
 /// Longest message: two objects of maximum size, or the columns of fifty thousand nodes.
 const LENGTH_MAX: usize = 64 << 20;
@@ -100,7 +99,7 @@ impl FrameReader {
         self.chunk.resize(CHUNK, 0);
         loop {
             socket.readable().await?;
-            let receive = || sys::receive_with_fds::<1>(socket.as_fd(), &mut self.chunk);
+            let receive = || receive_with_fds::<1>(socket.as_fd(), &mut self.chunk);
             match socket.try_io(Interest::READABLE, receive) {
                 Ok((count, descriptors)) => {
                     self.received.extend_from_slice(self.chunk.get(..count).unwrap_or_default());

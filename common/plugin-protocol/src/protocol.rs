@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use wasm_types::Secret;
+use wasm_primitives::Secret;
 
 use super::World;
 use super::admission::{Effect, Request};
@@ -22,7 +22,7 @@ pub struct PluginSpec {
     pub settings: Vec<(String, String)>,
     /// Values of its secret settings.
     pub secrets: Vec<(String, Secret)>,
-    /// Hosts that it may reach by HTTP, as [`AllowedHosts`](super::AllowedHosts) has them.
+    /// Hosts that it may reach by HTTP, as [`AllowedHosts`](wasm_primitives::AllowedHosts) has them.
     pub outgoing_hosts: Vec<String>,
     /// Limit of linear memory for all its instances together, in bytes.
     pub memory: u64,

@@ -62,7 +62,10 @@ impl StdioChannel {
     }
 
     /// Sends output of a guest, and waits for a slow reader.
-    pub(crate) fn write(&self, guest: u64, is_error: bool, text: &[u8]) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// The other end is closed.
+    pub fn write(&self, guest: u64, is_error: bool, text: &[u8]) -> io::Result<()> {
         for part in text.chunks(MAX_CONTENT) {
             let mut packet = Vec::with_capacity(HEADER + part.len());
             packet.extend_from_slice(&guest.to_le_bytes());

@@ -1,0 +1,23 @@
+//! The protocol between a server and the process that runs its plugins.
+//!
+//! The server sends [`ToPlugins`] and receives [`FromPlugins`], each in a frame ([`encode_frame`]). The modules
+//! [`admission`], [`cloud`], [`controller`] and [`scheduler`] have the types of the worlds in `wit/` as plain Rust types,
+//! so that the server needs no Wasm engine. The WIT files document them in full.
+
+pub mod admission;
+pub mod cloud;
+pub mod controller;
+mod frames;
+mod protocol;
+pub mod scheduler;
+mod world;
+
+pub use frames::{FrameError, FrameReader, encode_frame, read_frame};
+pub use protocol::{
+    Call, CallError, CloudCall, CloudReply, Details, FoundObjects, FromPlugins, ObjectQuery, PluginSpec, Reply,
+    ToPlugins,
+};
+pub use world::World;
+
+/// First argument of our own executable as the process of plugins.
+pub const CHILD_ROLE: &str = "plugins-role";
