@@ -17,7 +17,9 @@ mod test;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 
+use ::wasm::plugins::CachingCompiler;
 use anyhow::Context;
 use cli::arguments::{Plugin, PluginCommand, Push};
 use plugins::{FixedObjects, LocalPlugin};
@@ -63,6 +65,11 @@ fn with_tasks<T>(work: impl AsyncFnOnce(&Path) -> anyhow::Result<T>) -> anyhow::
     tasks.context("cannot start the async runtime")?.block_on(work(code.path()))
 }
 
+/// Returns a compiler that keeps its code in this directory.
+fn compiler(code: &Path) -> Arc<CachingCompiler> {
+    Arc::new(CachingCompiler::new(Path::new(OWN_BINARY), code))
+}
+
 /// Loads a component. All its HTTP requests reach `server`, and it may read `objects`.
 async fn load(
     code: &Path,
@@ -72,12 +79,12 @@ async fn load(
     objects: FixedObjects,
 ) -> anyhow::Result<LocalPlugin> {
     let program = PathBuf::from(OWN_BINARY);
-    let loaded = LocalPlugin::load(&program, code, component, settings, server, objects).await;
+    let loaded = LocalPlugin::load(&program, compiler(code), component, settings, server, objects).await;
     loaded.map_err(|error| anyhow::anyhow!("cannot load {}: {error}", component.display()))
 }
 
 /// Loads a component with the specification of a Plugin object.
 async fn load_object(code: &Path, component: &Path, object: &serde_json::Value) -> anyhow::Result<LocalPlugin> {
-    let loaded = LocalPlugin::load_object(Path::new(OWN_BINARY), code, component, object).await;
+    let loaded = LocalPlugin::load_object(Path::new(OWN_BINARY), compiler(code), component, object).await;
     loaded.map_err(|error| anyhow::anyhow!("cannot load {}: {error}", component.display()))
 }

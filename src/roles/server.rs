@@ -173,7 +173,8 @@ fn open_plugins(launch: &ServerLaunch, seam: &Seam) -> anyhow::Result<Plugins> {
     let artifacts = PulledArtifacts::open(client, &directory, launch.plugin_signatures.clone());
     let artifacts = artifacts.context("cannot use the plugins directory")?;
     let program = PathBuf::from(OWN_BINARY);
-    Ok(Plugins::new(PluginConfig { program, directory, artifacts: Arc::new(artifacts) }, seam.clone()))
+    let compiler = Arc::new(wasm::plugins::CachingCompiler::new(&program, &directory.join("code")));
+    Ok(Plugins::new(PluginConfig { program, compiler, artifacts: Arc::new(artifacts) }, seam.clone()))
 }
 
 /// Opens the store of this member, which takes part in the cluster through the bound server.

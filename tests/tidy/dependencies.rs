@@ -62,7 +62,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("store", &["api", "seam"]),
     ("server", &["api", "api-wire", "api-kinds", "crypto", "seam", "store", "file-io"]),
     ("manager", &["api", "seam", "scheduler", "controllers"]),
-    ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "plugin-protocol", "wasm-primitives", "wasm"]),
+    ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "plugin-protocol", "wasm-primitives"]),
     ("runtime-contract", &["registry-client", "streams", "wasm-types", "file-io"]),
     ("runtime", &["file-io", "spin", "wasm", "registry-client", "runtime-contract", "streams"]),
     ("builder", &["dockerfile", "registry-client", "runtime", "runtime-contract", "file-io"]),
@@ -194,6 +194,23 @@ fn pure_packages_have_no_dependency_with_side_effects() {
                 package.name,
                 package.name,
             ));
+        }
+    }
+    check(findings);
+}
+
+#[test]
+fn the_control_plane_builds_without_wasmtime() {
+    let mut findings = Vec::new();
+    for package in metadata().workspace_packages().iter().filter(|package| manifest(package).starts_with("control/")) {
+        // The package's tests and build script count too.
+        let node = metadata().resolve.as_ref().unwrap().nodes.iter().find(|node| node.id == package.id).unwrap();
+        for direct in &node.dependencies {
+            let name = metadata()[direct].name.to_string();
+            if all_dependencies(direct).iter().chain([&name]).any(|name| name.starts_with("wasmtime")) {
+                findings
+                    .push(format!("{}: {name} needs wasmtime: use a trait that node/ implements", manifest(package)));
+            }
         }
     }
     check(findings);

@@ -2,16 +2,19 @@
 //!
 //! The server sends [`ToPlugins`] and receives [`FromPlugins`], each in a frame ([`encode_frame`]). The modules
 //! [`admission`], [`cloud`], [`controller`] and [`scheduler`] have the types of the worlds in `wit/` as plain Rust types,
-//! so that the server needs no Wasm engine. The WIT files document them in full.
+//! so that the server needs no Wasm engine. The WIT files document them in full. The engine also implements
+//! [`PluginCompiler`], which gives the server the code of a component.
 
 pub mod admission;
 pub mod cloud;
+mod compiler;
 pub mod controller;
 mod frames;
 mod protocol;
 pub mod scheduler;
 mod world;
 
+pub use compiler::{CompiledComponent, CompilerError, PluginCompiler};
 pub use frames::{FrameError, FrameReader, encode_frame, read_frame};
 pub use protocol::{
     Call, CallError, CloudCall, CloudReply, Details, FoundObjects, FromPlugins, ObjectQuery, PluginSpec, Reply,

@@ -1,19 +1,14 @@
-//! Artifacts of plugins: where they come from, and their compiled code.
+//! Artifacts of plugins: where they come from.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
-use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use api::view::View;
 use async_trait::async_trait;
-use plugin_protocol::World;
 use serde_json::Value;
-use wasm::plugins::world_of;
-use wasm::{Cache, CompileLimits, Digest};
 
-use crate::error::LoadError;
 use crate::plugin_spec::{NamespacedName, PluginObject};
 
 /// An artifact that a reference names.
@@ -62,40 +57,4 @@ pub trait Artifacts: Send + Sync + Debug {
     /// # Errors
     /// If the disk cannot be read or written.
     fn retain(&self, digests: &BTreeSet<String>) -> io::Result<()>;
-}
-
-/// A component, ready to be loaded.
-#[derive(Debug)]
-pub(crate) struct CompiledComponent {
-    pub(crate) world: World,
-    /// Digest of the component, under which its code is cached.
-    pub(crate) digest: Digest,
-    pub(crate) code: File,
-}
-
-/// Compiles the component at this path, unless its code is cached. Blocks.
-pub(crate) fn compile(cache: &Cache, program: &Path, component: &Path) -> Result<CompiledComponent, LoadError> {
-    let bytes = std::fs::read(component).map_err(|source| LoadError::Read { path: component.to_owned(), source })?;
-    let artifact = wasm::inspect(&bytes)?;
-    let world = world_of(&artifact)?;
-    let digest = Digest::of(&bytes);
-    let code = cache.get_or_compile(program, component, digest, CompileLimits::default());
-    Ok(CompiledComponent { world, digest, code: code? })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_missing_file_is_told_from_one_that_is_not_a_plugin() {
-        let directory = tempfile::tempdir().unwrap();
-        let cache = Cache::open(&directory.path().join("code")).unwrap();
-        let path = directory.path().join("plugin.wasm");
-        let error = || compile(&cache, &directory.path().join("unused compiler"), &path).unwrap_err();
-        assert!(matches!(error(), LoadError::Read { source, .. } if source.kind() == io::ErrorKind::NotFound));
-
-        std::fs::write(&path, "this is not WebAssembly").unwrap();
-        assert!(matches!(error(), LoadError::Inspect(_)));
-    }
 }

@@ -4,13 +4,9 @@
 //! its causes, and refers to the plugin as "it".
 
 use std::io;
-use std::path::PathBuf;
 use std::time::Duration;
 
-use plugin_protocol::{CallError, FrameError, World};
-use std_ext::error_chain;
-use wasm::plugins::WorldError;
-use wasm::{CacheError, InspectError};
+use plugin_protocol::{CallError, CompilerError, FrameError, World};
 use wasm_primitives::HostPatternError;
 
 /// A call of a plugin that has no usable result.
@@ -72,26 +68,12 @@ pub enum LoadError {
     /// The artifact cannot be pulled; the message comes from [`crate::Artifacts`].
     #[error("{0}")]
     Pull(String),
-    /// The file of the component cannot be read.
-    #[error("cannot read {}: {source}", .path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
-    /// The file is not valid WebAssembly.
-    #[error("{}", error_chain(.0))]
-    Inspect(#[from] InspectError),
-    /// The component implements no plugin world.
-    #[error("{}", error_chain(.0))]
-    World(#[from] WorldError),
     /// The component implements this world, and the Plugin object configures another.
     #[error("it implements {}, but the Plugin's spec configures a different type of plugin: set spec.{} instead", .0.package(), spec_field(*.0))]
     WrongWorld(World),
-    /// The component cannot be compiled, or the cache of compiled code cannot be used.
-    #[error("{}", error_chain(.0))]
-    Compile(#[from] CacheError),
+    /// The component is not a plugin, or cannot be compiled.
+    #[error(transparent)]
+    Compile(#[from] CompilerError),
     /// The task that waits for the compiler panicked or was cancelled.
     #[error("the compilation was interrupted: {0}")]
     Interrupted(#[from] tokio::task::JoinError),
@@ -130,12 +112,5 @@ mod tests {
         let error = PluginError::from(trap.clone());
         assert!(error.to_string().ends_with("unreachable"), "{error}");
         assert_eq!(error.source().unwrap().downcast_ref::<CallError>(), Some(&trap));
-    }
-
-    #[test]
-    fn a_message_includes_the_root_cause() {
-        let cause = CacheError::Io { attempt: "create", path: "code".into(), cause: io::Error::other("disk full") };
-        let message = LoadError::from(cause).to_string();
-        assert!(message.ends_with("code: disk full"), "{message}");
     }
 }

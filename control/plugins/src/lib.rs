@@ -3,6 +3,8 @@
 //! [`Plugins`] follows the Plugin objects of the cluster: it fetches their artifacts, compiles them, and runs them in a
 //! child process that holds no key and no file. The API server and the scheduler ask them through the traits of
 //! [`api::plugins`]. A plugin's only effect is its answer.
+//!
+//! This crate does not depend on the Wasm engine: its caller passes in a [`plugin_protocol::PluginCompiler`].
 
 mod answers;
 mod artifacts;

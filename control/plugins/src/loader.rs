@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use api::view::View;
+use plugin_protocol::PluginCompiler;
 use serde_json::Value;
 use std_ext::error_chain;
-use wasm::{Cache, CacheError};
 
-use crate::artifacts::{ArtifactSource, Artifacts, compile};
+use crate::artifacts::{ArtifactSource, Artifacts};
 use crate::error::LoadError;
 use crate::guests::Guests;
 use crate::object_source::ObjectSource;
@@ -20,22 +20,15 @@ use crate::process::PluginProcess;
 use crate::status::StoredVersion;
 use crate::version::PluginVersion;
 
-/// Program, directory and source of artifacts.
+/// Program, compiler and source of artifacts.
 #[derive(Clone, Debug)]
 pub struct PluginConfig {
-    /// Our own executable, which also compiles and runs plugins.
+    /// Our own executable, which also runs plugins.
     pub program: PathBuf,
-    /// Directory for compiled code.
-    pub directory: PathBuf,
+    /// Compiler of components, with its cache.
+    pub compiler: Arc<dyn PluginCompiler>,
     /// Source of components.
     pub artifacts: Arc<dyn Artifacts>,
-}
-
-impl PluginConfig {
-    /// Directory for native code.
-    fn code(&self) -> PathBuf {
-        self.directory.join("code")
-    }
 }
 
 /// A plugin that was loaded, or the reason why not.
@@ -47,7 +40,6 @@ pub(crate) struct PluginLoader {
     config: PluginConfig,
     /// The running process, while there are plugins.
     process: Option<Arc<PluginProcess>>,
-    cache: Option<Arc<Cache>>,
     /// Digests of the artifacts on the disk, once others were removed.
     kept: Option<BTreeSet<String>>,
     output: Arc<OutputLog>,
@@ -57,7 +49,7 @@ pub(crate) struct PluginLoader {
 impl PluginLoader {
     /// `output` keeps what the plugins print, and `objects` has what they may read.
     pub(crate) fn new(config: PluginConfig, output: Arc<OutputLog>, objects: Arc<dyn ObjectSource>) -> Self {
-        Self { config, process: None, cache: None, kept: None, output, objects }
+        Self { config, process: None, kept: None, output, objects }
     }
 
     /// Loads a version of a Plugin object, unless it is among the running ones.
@@ -80,8 +72,8 @@ impl PluginLoader {
         let component = component.map_err(LoadError::Pull)?;
 
         // Compiling blocks until the compiler process exits, so it stays off the threads of the async runtime.
-        let (program, cache) = (self.config.program.clone(), self.open_cache()?);
-        let compiled = tokio::task::spawn_blocking(move || compile(&cache, &program, &component)).await??;
+        let compiler = Arc::clone(&self.config.compiler);
+        let compiled = tokio::task::spawn_blocking(move || compiler.compile(&component)).await??;
         if compiled.world != PluginObject::of(plugin).world {
             return Err(LoadError::WrongWorld(compiled.world));
         }
@@ -89,14 +81,6 @@ impl PluginLoader {
         let loaded = PluginVersion::load(&self.start_process()?, object, digest.to_owned(), compiled).await?;
         tracing::info!(plugin = loaded.object.name, digest, "loaded plugin");
         Ok(Arc::new(loaded))
-    }
-
-    fn open_cache(&mut self) -> Result<Arc<Cache>, CacheError> {
-        if let Some(cache) = &self.cache {
-            return Ok(Arc::clone(cache));
-        }
-        let cache = Cache::open(&self.config.code())?;
-        Ok(Arc::clone(self.cache.insert(Arc::new(cache))))
     }
 
     fn start_process(&mut self) -> Result<Arc<PluginProcess>, LoadError> {
@@ -130,12 +114,9 @@ impl PluginLoader {
         }
 
         let components = versions().map(|version| version.component).collect();
-        let mut remove = || {
+        let remove = || {
             self.config.artifacts.retain(&used)?;
-            // A cluster that never had a plugin gets no cache.
-            if self.config.code().exists() {
-                self.open_cache()?.retain(&components)?;
-            }
+            self.config.compiler.retain(&components)?;
             Ok::<(), Box<dyn std::error::Error>>(())
         };
         match remove() {

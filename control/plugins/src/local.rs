@@ -8,11 +8,9 @@ use std::time::Duration;
 use api::plugins::{ReviewAnswer, ReviewedRequest, SchedulingPlugin};
 use futures::future::LocalBoxFuture;
 use plugin_protocol::controller::Change;
-use plugin_protocol::{Call, CloudCall, CloudReply, Reply, World};
+use plugin_protocol::{Call, CloudCall, CloudReply, PluginCompiler, Reply, World};
 use serde_json::Value;
-use wasm::Cache;
 
-use crate::artifacts::compile;
 use crate::error::{LoadError, PluginError};
 use crate::guests::Guests;
 use crate::object_source::FixedObjects;
@@ -48,9 +46,8 @@ pub struct LocalPlugin {
 /// The process of a component, and all that is needed to load it.
 #[derive(Debug)]
 struct LocalHost {
-    program: PathBuf,
     component: PathBuf,
-    cache: Cache,
+    compiler: Arc<dyn PluginCompiler>,
     process: Arc<PluginProcess>,
     output: Arc<OutputLog>,
 }
@@ -58,7 +55,7 @@ struct LocalHost {
 impl LocalHost {
     /// Loads the component as a cluster does, whatever world the object names.
     async fn load(self: Arc<Self>, object: PluginObject) -> Result<LocalPlugin, LoadError> {
-        let compiled = compile(&self.cache, &self.program, &self.component)?;
+        let compiled = self.compiler.compile(&self.component)?;
         let object = PluginObject { world: compiled.world, ..object };
         let version = PluginVersion::load(&self.process, object, String::new(), compiled).await?;
         Ok(LocalPlugin { plugin: Arc::new(Plugin::new(Arc::new(version), None, Arc::default())), host: self })
@@ -66,14 +63,14 @@ impl LocalHost {
 }
 
 impl LocalPlugin {
-    /// Loads a component with the limits that a cluster sets by default. `program` is our own executable, and `directory`
-    /// keeps compiled code. All its HTTP requests reach `only_server`, and it may read `objects`.
+    /// Loads a component with the limits that a cluster sets by default. `program` is our own executable.
+    /// All its HTTP requests reach `only_server`, and it may read `objects`.
     ///
     /// # Errors
     /// If the component cannot be read, compiled or instantiated.
     pub async fn load(
         program: &Path,
-        directory: &Path,
+        compiler: Arc<dyn PluginCompiler>,
         component: &Path,
         settings: Vec<(String, String)>,
         only_server: Option<SocketAddr>,
@@ -98,7 +95,7 @@ impl LocalPlugin {
             idle_limit: Duration::ZERO,
             audited_spec: Value::Null,
         };
-        Self::start(program, directory, component, object, only_server, objects).await
+        Self::start(program, compiler, component, object, only_server, objects).await
     }
 
     /// Loads a component with the settings and limits of a Plugin object.
@@ -107,28 +104,26 @@ impl LocalPlugin {
     /// If the component cannot be read, compiled or instantiated.
     pub async fn load_object(
         program: &Path,
-        directory: &Path,
+        compiler: Arc<dyn PluginCompiler>,
         component: &Path,
         object: &Value,
     ) -> Result<Self, LoadError> {
-        Self::start(program, directory, component, PluginObject::of(object), None, FixedObjects::default()).await
+        Self::start(program, compiler, component, PluginObject::of(object), None, FixedObjects::default()).await
     }
 
     fn start<'a>(
         program: &'a Path,
-        directory: &'a Path,
+        compiler: Arc<dyn PluginCompiler>,
         component: &'a Path,
         object: PluginObject,
         only_server: Option<SocketAddr>,
         objects: FixedObjects,
     ) -> LocalBoxFuture<'a, Result<Self, LoadError>> {
         Box::pin(async move {
-            let cache = Cache::open(directory)?;
             let output = Arc::new(OutputLog::default());
             let guests = Guests::new(Arc::clone(&output), Arc::new(objects)).with_only_server(only_server);
             let process = Arc::new(PluginProcess::start(program, guests).map_err(LoadError::StartProcess)?);
-            let host =
-                LocalHost { program: program.to_owned(), component: component.to_owned(), cache, process, output };
+            let host = LocalHost { component: component.to_owned(), compiler, process, output };
             Arc::new(host).load(object).await
         })
     }

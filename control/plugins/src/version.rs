@@ -5,11 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use plugin_protocol::{Call, CallError, Details, Reply, World, scheduler};
+use plugin_protocol::{Call, CallError, CompiledComponent, Details, Reply, World, scheduler};
 use tracing::{Instrument, Span};
 use wasm_primitives::Digest;
 
-use crate::artifacts::CompiledComponent;
 use crate::blocking_channel::BlockingChannel;
 use crate::call_record::FAILURES_MAX;
 use crate::error::{LoadError, PluginError};

@@ -56,8 +56,8 @@ async fn load_one(object: &Value, dir: &Path) -> anyhow::Result<Arc<dyn Scheduli
     let reference: Reference = text(object, "/spec/artifact").parse()?;
     let pulled = tokio::time::timeout(PULL_MAX, pull(&reference.pinned(&digest), dir)).await;
     let component = pulled.with_context(|| format!("the pull timed out after {PULL_MAX:?}"))??;
-    let code = dir.join("compiled");
+    let code = Arc::new(::wasm::plugins::CachingCompiler::new(Path::new(OWN_BINARY), &dir.join("compiled")));
     let plugin =
-        LocalPlugin::load_object(Path::new(OWN_BINARY), &code, &component, object).await.map_err(anyhow::Error::msg)?;
+        LocalPlugin::load_object(Path::new(OWN_BINARY), code, &component, object).await.map_err(anyhow::Error::msg)?;
     plugin.scheduling().map_err(anyhow::Error::msg)
 }
