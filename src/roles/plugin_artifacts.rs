@@ -1,6 +1,7 @@
 //! Artifacts of plugins: pulled from registries with the settings of the nodes, and kept on the disk of this member.
 
 use std::collections::{BTreeSet, HashSet};
+use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,17 +10,55 @@ use api::json::text;
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use plugins::{ArtifactSource, Artifacts, ResolvedArtifact};
+use plugins::{ArtifactError, ArtifactSource, Artifacts, ResolvedArtifact};
+use registry_client::digest::NotADigest;
 use registry_client::docker_config::{DockerConfig, Keyring};
 use registry_client::manifest::{Descriptor, ImageConfig, Manifest};
+use registry_client::reference::NotAReference;
 use registry_client::signature::SignaturePolicy;
 use registry_client::{BlobStore, Client, Credentials, Digest, Reference};
-use runtime::images::detect::{ManifestKind, detect};
+use runtime::images::detect::{ManifestKind, UnsupportedManifest, detect};
 use serde_json::Value;
 use std_ext::error_chain;
 
 /// Annotation of a manifest with the version of its content.
 const VERSION: &str = "org.opencontainers.image.version";
+
+/// Reason why an artifact is not available. Each message includes its causes.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    #[error("{0:?} is not a valid OCI reference: {1}")]
+    Reference(String, #[source] NotAReference),
+    #[error("{0:?} is not a valid digest")]
+    Digest(String, #[source] NotADigest),
+    #[error("there are no credentials to try")]
+    NoCredentials,
+    /// A request failed, or the signature is not acceptable.
+    #[error("{}", error_chain(&**.0))]
+    Registry(#[source] Box<dyn Error + Send + Sync>),
+    #[error("cannot write {path}: {1}", path = .0.display())]
+    WriteSigner(PathBuf, #[source] io::Error),
+    #[error("cannot read {0}: {1}")]
+    ReadBlob(Digest, #[source] io::Error),
+    #[error("cannot remove {0}: {1}")]
+    RemoveBlob(Digest, #[source] io::Error),
+    #[error("{0} was damaged on disk")]
+    Damaged(Digest),
+    #[error(transparent)]
+    Manifest(#[from] serde_json::Error),
+    #[error(transparent)]
+    Unsupported(#[from] UnsupportedManifest),
+    #[error("it is a container image, not a component: push it with `bireme plugin push`")]
+    ContainerImage,
+    #[error("it is a Spin application, not a component")]
+    SpinApplication,
+}
+
+impl From<FetchError> for ArtifactError {
+    fn from(error: FetchError) -> Self {
+        Self(error.into())
+    }
+}
 
 /// Artifacts that were pulled to a directory.
 #[derive(Debug)]
@@ -38,7 +77,7 @@ impl PulledArtifacts {
     }
 
     /// Checks the signature of a manifest, if it needs one. The result is kept, so that a restart needs no registry.
-    async fn verify(&self, source: &ArtifactSource, digest: &Digest) -> Result<(), String> {
+    async fn verify(&self, source: &ArtifactSource, digest: &Digest) -> Result<(), FetchError> {
         let pinned = &parse(&source.reference)?.pinned(digest);
         let Some(keys) = self.signatures.required_keys(pinned) else { return Ok(()) };
         let file = self.signers.join(digest.hex());
@@ -53,43 +92,40 @@ impl PulledArtifacts {
         let verified = try_each(credentials(pinned, &source.secrets), verify).await?;
         let written =
             std::fs::create_dir_all(&self.signers).and_then(|()| std::fs::write(&file, verified.key.as_str()));
-        written.map_err(|error| format!("cannot write {}: {error}", file.display()))
+        written.map_err(|error| FetchError::WriteSigner(file, error))
     }
 
     /// The path of a component whose manifest is on disk.
-    fn find(&self, manifest: &Digest) -> Result<PathBuf, String> {
-        let manifest: Manifest =
-            serde_json::from_slice(&self.read_intact(manifest)?).map_err(|error| error.to_string())?;
+    fn find(&self, manifest: &Digest) -> Result<PathBuf, FetchError> {
+        let manifest: Manifest = serde_json::from_slice(&self.read_intact(manifest)?)?;
         let component = component(&manifest)?;
         self.read_intact(&component.digest)?;
         Ok(self.blobs.path(&component.digest))
     }
 
     /// Reads a blob. One that does not match its digest is removed, so that the next pull fetches it again.
-    fn read_intact(&self, digest: &Digest) -> Result<Vec<u8>, String> {
-        let bytes = self.blobs.read(digest).map_err(|error| format!("cannot read {digest}: {error}"))?;
+    fn read_intact(&self, digest: &Digest) -> Result<Vec<u8>, FetchError> {
+        let bytes = self.blobs.read(digest).map_err(|error| FetchError::ReadBlob(digest.clone(), error))?;
         if Digest::of(&bytes) == *digest {
             return Ok(bytes);
         }
 
-        std::fs::remove_file(self.blobs.path(digest)).map_err(|error| format!("cannot remove {digest}: {error}"))?;
-        Err(format!("{digest} was damaged on disk"))
+        std::fs::remove_file(self.blobs.path(digest)).map_err(|error| FetchError::RemoveBlob(digest.clone(), error))?;
+        Err(FetchError::Damaged(digest.clone()))
     }
 }
 
-fn parse(reference: &str) -> Result<Reference, String> {
-    reference.parse().map_err(|error| format!("{reference:?} is not a valid OCI reference: {error}"))
+fn parse(reference: &str) -> Result<Reference, FetchError> {
+    reference.parse().map_err(|error| FetchError::Reference(reference.to_owned(), error))
 }
 
 /// The layer with the component.
-fn component(manifest: &Manifest) -> Result<Descriptor, String> {
+fn component(manifest: &Manifest) -> Result<Descriptor, FetchError> {
     match detect(manifest, &ImageConfig::default()) {
         Ok(ManifestKind::Artifact(layer)) => Ok(layer),
-        Ok(ManifestKind::WasmImage | ManifestKind::Image) => {
-            Err("it is a container image, not a component: push it with `bireme plugin push`".to_owned())
-        }
-        Ok(ManifestKind::Spin) => Err("it is a Spin application, not a component".to_owned()),
-        Err(error) => Err(error.to_string()),
+        Ok(ManifestKind::WasmImage | ManifestKind::Image) => Err(FetchError::ContainerImage),
+        Ok(ManifestKind::Spin) => Err(FetchError::SpinApplication),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -109,13 +145,13 @@ fn credentials(reference: &Reference, secrets: &[Value]) -> Vec<Option<Credentia
 }
 
 /// Tries credentials until a registry accepts them. The error is that of the last ones.
-async fn try_each<T, E: std::error::Error, F: Future<Output = Result<T, E>>>(
+async fn try_each<T, E: Error + Send + Sync + 'static, F: Future<Output = Result<T, E>>>(
     credentials: Vec<Option<Credentials>>,
     attempt: impl Fn(Option<Credentials>) -> F,
-) -> Result<T, String> {
-    let mut result = Err("there are no credentials to try".to_owned());
+) -> Result<T, FetchError> {
+    let mut result = Err(FetchError::NoCredentials);
     for credentials in credentials {
-        result = attempt(credentials).await.map_err(|error| error_chain(&error));
+        result = attempt(credentials).await.map_err(|error| FetchError::Registry(error.into()));
         if result.is_ok() {
             break;
         }
@@ -125,7 +161,7 @@ async fn try_each<T, E: std::error::Error, F: Future<Output = Result<T, E>>>(
 
 #[async_trait]
 impl Artifacts for PulledArtifacts {
-    async fn resolve(&self, source: &ArtifactSource) -> Result<ResolvedArtifact, String> {
+    async fn resolve(&self, source: &ArtifactSource) -> Result<ResolvedArtifact, ArtifactError> {
         let reference = &parse(&source.reference)?;
         let resolve = |credentials: Option<Credentials>| async move {
             self.client.resolve(reference, credentials.as_ref()).await
@@ -137,8 +173,8 @@ impl Artifacts for PulledArtifacts {
         Ok(ResolvedArtifact { digest: image.digest.to_string(), version })
     }
 
-    async fn fetch(&self, source: &ArtifactSource, digest: &str) -> Result<PathBuf, String> {
-        let digest: Digest = digest.parse().map_err(|_| format!("{digest:?} is not a valid digest"))?;
+    async fn fetch(&self, source: &ArtifactSource, digest: &str) -> Result<PathBuf, ArtifactError> {
+        let digest: Digest = digest.parse().map_err(|error| FetchError::Digest(digest.to_owned(), error))?;
         // Here and not in `resolve`, because every member checks what it runs, whatever the status of the Plugin says.
         self.verify(source, &digest).await?;
         if let Ok(path) = self.find(&digest) {
@@ -149,7 +185,7 @@ impl Artifacts for PulledArtifacts {
             self.client.pull(pinned, credentials.as_ref(), &self.blobs, None).await
         };
         try_each(credentials(pinned, &source.secrets), pull).await?;
-        self.find(&digest)
+        Ok(self.find(&digest)?)
     }
 
     fn retain(&self, digests: &BTreeSet<String>) -> io::Result<()> {

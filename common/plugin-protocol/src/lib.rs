@@ -9,16 +9,17 @@ pub mod admission;
 pub mod cloud;
 mod compiler;
 pub mod controller;
+mod error;
 mod frames;
 mod protocol;
 pub mod scheduler;
 mod world;
 
 pub use compiler::{CompiledComponent, CompilerError, PluginCompiler};
+pub use error::{CallError, InvalidResource, LinkError, ProviderError, QueryError};
 pub use frames::{FrameError, FrameReader, encode_frame, read_frame};
 pub use protocol::{
-    Call, CallError, CloudCall, CloudReply, Details, FoundObjects, FromPlugins, ObjectQuery, PluginSpec, Reply,
-    ToPlugins,
+    Call, CloudCall, CloudReply, Details, FoundObjects, FromPlugins, ObjectQuery, PluginSpec, Reply, ToPlugins,
 };
 pub use world::World;
 

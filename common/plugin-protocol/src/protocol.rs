@@ -9,6 +9,7 @@ use super::World;
 use super::admission::{Effect, Request};
 use super::cloud::{Endpoint, Instance, LoadBalancer, Node, Pool};
 use super::controller;
+use super::error::{CallError, LinkError, ProviderError, QueryError};
 use super::scheduler::{Declaration, NodeDetail, Nodes, PodDetail, Refusal, Value};
 
 /// Everything that a plugin is granted.
@@ -79,8 +80,8 @@ pub enum FromPlugins {
     Loaded {
         /// Number of the plugin.
         plugin: u64,
-        /// Error message.
-        result: Result<(), String>,
+        /// Result.
+        result: Result<(), LinkError>,
     },
     /// A call has ended.
     Answer {
@@ -123,7 +124,7 @@ pub struct ObjectQuery {
 }
 
 /// Objects as JSON, or the reason why the plugin does not get them.
-pub type FoundObjects = Result<Vec<String>, String>;
+pub type FoundObjects = Result<Vec<String>, QueryError>;
 
 /// Further fields that a scheduler component reads, after those of its declaration.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -194,7 +195,7 @@ pub enum Reply {
     /// Of [`Call::Reconcile`].
     Outcome(controller::Outcome),
     /// Of [`Call::Cloud`], or the error of the component.
-    Cloud(Result<CloudReply, String>),
+    Cloud(Result<CloudReply, ProviderError>),
     /// Of [`Call::Filter`].
     Refusals(Vec<Refusal>),
     /// Of [`Call::Score`].
@@ -238,21 +239,4 @@ pub enum CloudReply {
     Pools(Vec<Pool>),
     /// Of all others.
     Done,
-}
-
-/// Reason why a call has no result.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum CallError {
-    /// The guest trapped.
-    #[error("it trapped: {0}")]
-    Trap(String),
-    /// The guest reached its memory limit.
-    #[error("it needs more than its {0} bytes of memory: raise spec.memory")]
-    Memory(u64),
-    /// The deadline has passed.
-    #[error("it did not respond within {0:?}")]
-    Deadline(Duration),
-    /// The plugin is not loaded, or has no such function.
-    #[error("it cannot be called: {0}")]
-    NotCallable(String),
 }

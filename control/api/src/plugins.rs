@@ -1,5 +1,6 @@
 //! Plugins, as those parts of the control plane see them that ask them. Plugin objects configure them.
 
+use std::error::Error;
 use std::fmt::Debug;
 
 use async_trait::async_trait;
@@ -66,6 +67,17 @@ pub struct ReviewAnswer {
     pub annotations: Vec<(String, String)>,
 }
 
+/// Reason why an admission plugin did not answer. The message includes its causes.
+#[derive(Debug, thiserror::Error)]
+pub enum ReviewError {
+    /// The plugin is not loaded.
+    #[error(transparent)]
+    NotLoaded(Box<dyn Error + Send + Sync>),
+    /// The call failed, or its result is invalid.
+    #[error(transparent)]
+    Call(Box<dyn Error + Send + Sync>),
+}
+
 /// Asks admission plugins.
 #[async_trait]
 pub trait AdmissionPlugins: Send + Sync + Debug {
@@ -73,7 +85,7 @@ pub trait AdmissionPlugins: Send + Sync + Debug {
     ///
     /// # Errors
     /// The reason why it did not answer.
-    async fn review(&self, plugin: &str, request: &ReviewedRequest<'_>) -> Result<ReviewAnswer, String>;
+    async fn review(&self, plugin: &str, request: &ReviewedRequest<'_>) -> Result<ReviewAnswer, ReviewError>;
 
     /// The last lines that a plugin has printed on this member; `None` if there are none.
     fn log(&self, plugin: &str) -> Option<String>;

@@ -1,7 +1,7 @@
 //! Questions of the API server to admission components, and their answers.
 
 use api::operation::Operation;
-use api::plugins::{AdmissionPlugins, ReviewAnswer, ReviewedRequest};
+use api::plugins::{AdmissionPlugins, ReviewAnswer, ReviewError, ReviewedRequest};
 use async_trait::async_trait;
 use plugin_protocol::{Call, Reply, admission};
 use serde_json::Value;
@@ -14,8 +14,9 @@ use crate::{effects, validity};
 
 #[async_trait]
 impl AdmissionPlugins for Plugins {
-    async fn review(&self, plugin: &str, request: &ReviewedRequest<'_>) -> Result<ReviewAnswer, String> {
-        review(&*self.find(plugin).await?, request).await.map_err(|error| error.to_string())
+    async fn review(&self, plugin: &str, request: &ReviewedRequest<'_>) -> Result<ReviewAnswer, ReviewError> {
+        let plugin = self.find(plugin).await.map_err(|error| ReviewError::NotLoaded(error.into()))?;
+        review(&plugin, request).await.map_err(|error| ReviewError::Call(error.into()))
     }
 
     fn log(&self, plugin: &str) -> Option<String> {
@@ -44,9 +45,9 @@ fn to_call(request: &ReviewedRequest<'_>) -> Call {
 
 fn to_answer(request: &ReviewedRequest<'_>, reply: Reply) -> Result<ReviewAnswer, PluginError> {
     let Reply::Effects(effects) = reply else { return Err(PluginError::UnexpectedReply) };
-    let answer = effects::apply(effects, request.new).map_err(PluginError::InvalidReply)?;
+    let answer = effects::apply(effects, request.new)?;
     if let (Some(changed), None) = (&answer.changed, &answer.refusal) {
-        validity::check(request, changed).map_err(PluginError::InvalidReply)?;
+        validity::check(request, changed)?;
     }
     Ok(answer)
 }

@@ -1,6 +1,7 @@
 //! Artifacts of plugins: where they come from.
 
 use std::collections::BTreeSet;
+use std::error::Error;
 use std::fmt::Debug;
 use std::io;
 use std::path::PathBuf;
@@ -37,20 +38,25 @@ impl ArtifactSource {
     }
 }
 
+/// The error of an implementation of [`Artifacts`]. Its message must include its causes, because users see only that.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct ArtifactError(pub Box<dyn Error + Send + Sync>);
+
 /// A store of artifacts: registries, and the disk of this machine.
 #[async_trait]
 pub trait Artifacts: Send + Sync + Debug {
     /// Finds the artifact that a reference names now.
     ///
     /// # Errors
-    /// The message for people.
-    async fn resolve(&self, source: &ArtifactSource) -> Result<ResolvedArtifact, String>;
+    /// The registry or the disk fails, or the artifact is not an acceptable component.
+    async fn resolve(&self, source: &ArtifactSource) -> Result<ResolvedArtifact, ArtifactError>;
 
     /// Returns the path of a component that was resolved before. It stays on disk, so that a restart needs no registry.
     ///
     /// # Errors
-    /// The message for people.
-    async fn fetch(&self, source: &ArtifactSource, digest: &str) -> Result<PathBuf, String>;
+    /// The registry or the disk fails, or the artifact is not an acceptable component.
+    async fn fetch(&self, source: &ArtifactSource, digest: &str) -> Result<PathBuf, ArtifactError>;
 
     /// Removes all artifacts from the disk but those with these digests.
     ///

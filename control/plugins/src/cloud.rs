@@ -15,11 +15,12 @@ use api::requester::Requester;
 use api::verbs::Verbs;
 use api::view::Event;
 use plugin_protocol::cloud::{Instance, Pool};
-use plugin_protocol::{Call, CloudCall, CloudReply, Reply};
+use plugin_protocol::{Call, CloudCall, CloudReply, ProviderError, Reply};
 use seam::Seam;
 
 use crate::error::PluginError;
 use crate::plugin::Plugin;
+use crate::reply_error::ReplyError;
 use load_balancers::{BalancedService, Step};
 use pools::{IdleNode, idle_node};
 
@@ -95,10 +96,12 @@ impl Cloud {
 
         let answer = self.plugin.call(&Call::Cloud(call.clone()), |reply| accept(&call, reply)).await;
         // An error of the provider is no reason to pause the component.
-        let count_error = |why: &String| {
+        let count_error = |why: &ProviderError| {
             self.plugin.record.add_error(&format!("the cloud provider returned an error for {subject}: {why}"));
         };
-        let answer = answer.map_err(|error| error.to_string()).and_then(|answer| answer.inspect_err(count_error));
+        let answer = answer
+            .map_err(|error| error.to_string())
+            .and_then(|answer| answer.inspect_err(count_error).map_err(|own| own.0));
 
         match answer {
             Ok(reply) => {
@@ -251,20 +254,15 @@ impl Cloud {
 }
 
 /// Checks the reply to a call. The inner error is that of the provider.
-pub(crate) fn accept(call: &CloudCall, reply: Reply) -> Result<Result<CloudReply, String>, PluginError> {
+pub(crate) fn accept(call: &CloudCall, reply: Reply) -> Result<Result<CloudReply, ProviderError>, PluginError> {
     let Reply::Cloud(answer) = reply else { return Err(PluginError::UnexpectedReply) };
     match (call, &answer) {
         (CloudCall::FindInstances(nodes), Ok(CloudReply::Instances(instances))) if instances.len() != nodes.len() => {
-            return Err(PluginError::InvalidReply(format!(
-                "it returned {} instances for {} nodes",
-                instances.len(),
-                nodes.len()
-            )));
+            return Err(ReplyError::InstanceCount { instances: instances.len(), nodes: nodes.len() }.into());
         }
         (_, Ok(CloudReply::Pools(pools))) => {
             for pool in pools {
-                let invalid = |why| format!("the node template of its pool {} is not a valid Node: {why}", pool.name);
-                pools::template(pool).map_err(|why| PluginError::InvalidReply(invalid(why)))?;
+                pools::template(pool).map_err(|why| ReplyError::Template(pool.name.clone(), why.into()))?;
             }
         }
         _ => {}
@@ -312,7 +310,7 @@ mod tests {
         let too_many = Reply::Cloud(Ok(CloudReply::Instances(vec![None])));
         assert!(matches!(accept(&call, too_many), Err(PluginError::InvalidReply(_))));
 
-        let refused = Reply::Cloud(Err("quota exceeded".to_owned()));
-        assert!(matches!(accept(&call, refused), Ok(Err(why)) if why == "quota exceeded"));
+        let refused = Reply::Cloud(Err(ProviderError("quota exceeded".to_owned())));
+        assert!(matches!(accept(&call, refused), Ok(Err(why)) if why.0 == "quota exceeded"));
     }
 }

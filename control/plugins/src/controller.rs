@@ -48,6 +48,25 @@ enum ReconcileOutcome {
     Changed,
 }
 
+/// Reason why an object was not reconciled.
+#[derive(Debug, thiserror::Error)]
+enum ReconcileError {
+    #[error(transparent)]
+    Call(#[from] PluginError),
+    #[error(transparent)]
+    Change(#[from] ChangeError),
+    #[error("{user} may not {verb} {target} in the namespace {namespace:?}: grant it a role")]
+    Forbidden { user: String, verb: &'static str, target: String, namespace: String },
+    #[error("plugins cannot make this type of change")]
+    UnsupportedChange,
+    #[error(transparent)]
+    Write(Box<Status>),
+    #[error("cannot set the finalizers of {0}: {1}")]
+    Finalizers(Key, #[source] Box<Status>),
+    #[error("it keeps changing {0} and is being rate-limited: check whether another controller reverts its changes")]
+    Loop(Key),
+}
+
 impl Controller {
     /// `resources` are those that the plugin has declared.
     pub(crate) fn new(
@@ -133,9 +152,7 @@ impl Controller {
             Ok(ReconcileOutcome::Settled) => backoff.settle(),
             Ok(ReconcileOutcome::Changed) => {
                 if backoff.change(self.seam.now()) {
-                    let why = format!(
-                        "it keeps changing {key} and is being rate-limited: check whether another controller reverts its changes"
-                    );
+                    let why = ReconcileError::Loop(key.clone());
                     self.warn(&snapshot.object, "ReconcileLoop", &self.count_error(why)).await;
                 }
             }
@@ -151,13 +168,13 @@ impl Controller {
     }
 
     /// Counts an error for the status of the Plugin. Failed calls are counted already.
-    fn count_error(&self, why: String) -> String {
-        self.plugin.record.add_error(&why);
+    fn count_error(&self, why: ReconcileError) -> ReconcileError {
+        self.plugin.record.add_error(&why.to_string());
         why
     }
 
     /// Writes a warning to the log, and as an event of the object.
-    async fn warn(&self, object: &Record, reason: &'static str, why: &str) {
+    async fn warn(&self, object: &Record, reason: &'static str, why: &ReconcileError) {
         let (plugin, about) = (&self.plugin.object().name, object.key.clone());
         tracing::warn!(plugin, key = %about, "plugin cannot reconcile an object: {why}");
         let message = format!("plugin \"{plugin}\": {why}");
@@ -167,7 +184,7 @@ impl Controller {
         }
     }
 
-    async fn reconcile(&mut self, view: &View, snapshot: &Snapshot) -> Result<ReconcileOutcome, String> {
+    async fn reconcile(&mut self, view: &View, snapshot: &Snapshot) -> Result<ReconcileOutcome, ReconcileError> {
         let finalizer = format!("{FINALIZER_PREFIX}{}", self.plugin.object().name);
         let finalizers = finalizers(&snapshot.object);
         let has_finalizer = finalizers.contains(&finalizer);
@@ -199,13 +216,12 @@ impl Controller {
                 changes => Ok((changes, again_after, is_empty)),
             }
         };
-        let (changes, again_after, is_empty) =
-            self.plugin.call(&call, accept).await.map_err(|error| error.to_string())?;
+        let (changes, again_after, is_empty) = self.plugin.call(&call, accept).await?;
 
         if let Some(seconds) = again_after {
             self.push(snapshot.object.key.clone(), Duration::from_secs(seconds.max(1).into()));
         }
-        let changes = changes.map_err(|error| self.count_error(error.to_string()))?;
+        let changes = changes.map_err(|error| self.count_error(error.into()))?;
         if is_deleted && is_empty {
             let others = finalizers.into_iter().filter(|other| *other != finalizer).collect();
             return self.set_finalizers(&snapshot.object, others).await;
@@ -214,7 +230,7 @@ impl Controller {
     }
 
     /// Writes changes in order until one fails.
-    async fn write(&self, view: &View, changes: Vec<Change>) -> Result<ReconcileOutcome, String> {
+    async fn write(&self, view: &View, changes: Vec<Change>) -> Result<ReconcileOutcome, ReconcileError> {
         let mut turn = ReconcileOutcome::Settled;
         for change in changes {
             self.check_write(view, &change)?;
@@ -222,7 +238,7 @@ impl Controller {
             match results.into_iter().next() {
                 // The object has changed since, and its event makes this one due again.
                 Some(Err(status)) if status.code == 409 => return Ok(ReconcileOutcome::Changed),
-                Some(Err(status)) => return Err(status.to_string()),
+                Some(Err(status)) => return Err(ReconcileError::Write(status.into())),
                 Some(Ok(_)) | None => turn = ReconcileOutcome::Changed,
             }
         }
@@ -230,14 +246,18 @@ impl Controller {
     }
 
     /// Sets the finalizers of an object, which the host owns.
-    async fn set_finalizers(&self, object: &Record, finalizers: Vec<String>) -> Result<ReconcileOutcome, String> {
+    async fn set_finalizers(
+        &self,
+        object: &Record,
+        finalizers: Vec<String>,
+    ) -> Result<ReconcileOutcome, ReconcileError> {
         let patch = json!({"metadata": {"finalizers": finalizers}});
         let change =
             Change::Patch { key: object.key.clone(), subresource: None, if_revision: Some(object.revision), patch };
         match self.write_as_host(change).await {
             // After a conflict, the event of the other write makes the object due again.
             None | Some(Status { code: 404 | 409, .. }) => Ok(ReconcileOutcome::Changed),
-            Some(status) => Err(self.count_error(format!("cannot set the finalizers of {}: {status}", object.key))),
+            Some(status) => Err(self.count_error(ReconcileError::Finalizers(object.key.clone(), status.into()))),
         }
     }
 
@@ -247,14 +267,14 @@ impl Controller {
         results.into_iter().find_map(Result::err)
     }
 
-    fn check_reads(&self, view: &View, snapshot: &Snapshot) -> Result<(), String> {
+    fn check_reads(&self, view: &View, snapshot: &Snapshot) -> Result<(), ReconcileError> {
         let namespace = snapshot.object.key.namespace();
         let resources =
             std::iter::once(&self.resources.reconciles).chain(&self.resources.owns).chain(&self.resources.reads);
         resources.into_iter().try_for_each(|resource| self.check(view, "list", resource, "", namespace, ""))
     }
 
-    fn check_write(&self, view: &View, change: &Change) -> Result<(), String> {
+    fn check_write(&self, view: &View, change: &Change) -> Result<(), ReconcileError> {
         match change {
             Change::Create { resource, object } => {
                 self.check(view, "create", resource, "", api::json::text(object, "/metadata/namespace"), "")
@@ -264,7 +284,7 @@ impl Controller {
             }
             Change::Delete { key, .. } => self.check(view, "delete", &key.resource(), "", key.namespace(), key.name()),
             Change::Bind { .. } | Change::FinalizeNamespace { .. } | Change::Event { .. } => {
-                Err("plugins cannot make this type of change".to_owned())
+                Err(ReconcileError::UnsupportedChange)
             }
         }
     }
@@ -273,21 +293,21 @@ impl Controller {
     fn check(
         &self,
         view: &View,
-        verb: &str,
+        verb: &'static str,
         resource: &Resource,
         subresource: &str,
         namespace: &str,
         name: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), ReconcileError> {
         let target = Target::Resource { group: &resource.group, resource: &resource.plural, subresource, name };
         let action = Action { verb, target };
         let is_allowed = view.grants().of(&self.requester, namespace).any(|grant| grant.allows(&action));
         let part = if subresource.is_empty() { String::new() } else { format!("/{subresource}") };
-        is_allowed.then_some(()).ok_or_else(|| {
-            format!(
-                "{} may not {verb} {resource}{part} in the namespace {namespace:?}: grant it a role",
-                self.requester.user
-            )
+        is_allowed.then_some(()).ok_or_else(|| ReconcileError::Forbidden {
+            user: self.requester.user.to_string(),
+            verb,
+            target: format!("{resource}{part}"),
+            namespace: namespace.to_owned(),
         })
     }
 }

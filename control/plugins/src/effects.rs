@@ -6,6 +6,8 @@ use api_wire::patch::{OPERATIONS_MAX, pointer};
 use plugin_protocol::admission::{Annotation, Effect, Field};
 use serde_json::Value;
 
+use crate::reply_error::ReplyError;
+
 /// Characters of a pointer that a message shows.
 const POINTER_SHOWN_MAX: usize = 200;
 
@@ -13,13 +15,13 @@ const POINTER_SHOWN_MAX: usize = 200;
 ///
 /// # Errors
 /// One of them is not possible, or they exceed a limit.
-pub(crate) fn apply(effects: Vec<Effect>, object: &Value) -> Result<ReviewAnswer, String> {
+pub(crate) fn apply(effects: Vec<Effect>, object: &Value) -> Result<ReviewAnswer, ReplyError> {
     if effects.len() > OPERATIONS_MAX {
-        return Err(format!("it returned {} effects, but the limit is {OPERATIONS_MAX}", effects.len()));
+        return Err(ReplyError::TooManyEffects(effects.len()));
     }
     let bytes: usize = effects.iter().map(length).sum();
     if bytes > LENGTH_MAX {
-        return Err(format!("it returned effects of {bytes} bytes, but the limit is {LENGTH_MAX}"));
+        return Err(ReplyError::TooLong("effects", bytes));
     }
 
     let mut answer = ReviewAnswer::default();
@@ -32,8 +34,11 @@ pub(crate) fn apply(effects: Vec<Effect>, object: &Value) -> Result<ReviewAnswer
                 set(answer.changed.get_or_insert_with(|| object.clone()), &pointer, value.into())?;
             }
             Effect::SetJson(Field { pointer, value }) => {
-                let value = serde_json::from_str(&value)
-                    .map_err(|error| format!("it sets {pointer} to {value:?}, which is not valid JSON: {error}"))?;
+                let value = serde_json::from_str(&value).map_err(|source| ReplyError::FieldNotJson {
+                    pointer: pointer.clone(),
+                    value,
+                    source,
+                })?;
                 set(answer.changed.get_or_insert_with(|| object.clone()), &pointer, value)?;
             }
             Effect::Remove(field) => pointer::remove(answer.changed.get_or_insert_with(|| object.clone()), &field),
@@ -41,7 +46,7 @@ pub(crate) fn apply(effects: Vec<Effect>, object: &Value) -> Result<ReviewAnswer
     }
 
     if let Some(changed) = &answer.changed {
-        limits::check(changed, object).map_err(|status| format!("its change is refused: {}", status.message))?;
+        limits::check(changed, object).map_err(|status| ReplyError::ChangeRefused(status.into()))?;
     }
     Ok(answer)
 }
@@ -57,9 +62,9 @@ fn length(effect: &Effect) -> usize {
     }
 }
 
-fn set(object: &mut Value, field: &str, value: Value) -> Result<(), String> {
+fn set(object: &mut Value, field: &str, value: Value) -> Result<(), ReplyError> {
     let shown = &field[..field.floor_char_boundary(POINTER_SHOWN_MAX)];
-    pointer::set(object, field, value).map_err(|why| format!("it sets {shown:?}, {why}"))
+    pointer::set(object, field, value).map_err(|why| ReplyError::SetField(shown.to_owned(), why))
 }
 
 #[cfg(test)]
@@ -105,7 +110,7 @@ mod tests {
             (vec![Effect::Warn(half.clone()); 3], "effects of 4718592 bytes"),
             (vec![Effect::SetText(field("/b", &half))], "its change is refused"),
         ] {
-            let error = apply(effects, &json!({"large": half})).unwrap_err();
+            let error = apply(effects, &json!({"large": half})).unwrap_err().to_string();
             assert!(error.contains(why) && error.len() < 300, "{error}");
         }
     }
@@ -125,7 +130,7 @@ mod tests {
                 "it sets /list to \"b\", which is not valid JSON: expected value at line 1 column 1",
             ),
         ] {
-            assert_eq!(apply(vec![effect], &object).unwrap_err(), message);
+            assert_eq!(apply(vec![effect], &object).unwrap_err().to_string(), message);
         }
     }
 }

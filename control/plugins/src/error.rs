@@ -4,10 +4,14 @@
 //! its causes, and refers to the plugin as "it".
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
-use plugin_protocol::{CallError, CompilerError, FrameError, World};
+use plugin_protocol::{CallError, CompilerError, FrameError, LinkError, World};
 use wasm_primitives::HostPatternError;
+
+use crate::artifacts::ArtifactError;
+use crate::reply_error::ReplyError;
 
 /// A call of a plugin that has no usable result.
 #[derive(Debug, thiserror::Error)]
@@ -18,9 +22,9 @@ pub enum PluginError {
     /// The reply is that of another function; the plugin process would have to be of another release.
     #[error("it returned an unexpected reply type")]
     UnexpectedReply,
-    /// The reply breaks a rule of the plugin's world, which the string explains.
-    #[error("{}", shorten(.0))]
-    InvalidReply(String),
+    /// The reply breaks a rule of the plugin's world.
+    #[error("{}", shorten(&.0.to_string()))]
+    InvalidReply(ReplyError),
     /// The plugin was not called, because it failed too often.
     #[error("it is paused for {pause:?} after {failures} consecutive failures; last error: {last_error}")]
     Paused {
@@ -34,6 +38,13 @@ pub enum PluginError {
     /// The component implements this world, and not that of the scheduler.
     #[error("it implements {}, so it is not a scheduler plugin", .0.package())]
     NotScheduler(World),
+}
+
+// Not `#[from]`: as a source, the message would appear in error chains at its full length.
+impl From<ReplyError> for PluginError {
+    fn from(error: ReplyError) -> Self {
+        Self::InvalidReply(error)
+    }
 }
 
 /// The message without the backtrace of a trap, which goes to the logs of the server and the plugin.
@@ -63,11 +74,11 @@ fn spec_field(world: World) -> &'static str {
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// A Secret or key that `spec.secretSettings` names does not exist.
-    #[error("{0}")]
-    MissingSecret(String),
-    /// The artifact cannot be pulled; the message comes from [`crate::Artifacts`].
-    #[error("{0}")]
-    Pull(String),
+    #[error(transparent)]
+    MissingSecret(#[from] MissingSecret),
+    /// The artifact cannot be pulled.
+    #[error(transparent)]
+    Pull(#[from] ArtifactError),
     /// The component implements this world, and the Plugin object configures another.
     #[error("it implements {}, but the Plugin's spec configures a different type of plugin: set spec.{} instead", .0.package(), spec_field(*.0))]
     WrongWorld(World),
@@ -92,12 +103,63 @@ pub enum LoadError {
     /// The plugin process did not answer within this time.
     #[error("it was not loaded within {0:?}")]
     Timeout(Duration),
-    /// The plugin process rejected the compiled code with this message.
-    #[error("{0}")]
-    Rejected(String),
+    /// The plugin process rejected the compiled code.
+    #[error(transparent)]
+    Rejected(LinkError),
     /// The call of `declare` failed.
     #[error("`declare` failed: {0}")]
     Declare(#[source] PluginError),
+}
+
+/// A secret setting without a value.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MissingSecret {
+    /// The Secret does not exist.
+    #[error("the Secret {namespace}/{name} is missing")]
+    Object {
+        /// Namespace of the Secret.
+        namespace: String,
+        /// Name of the Secret.
+        name: String,
+    },
+    /// The Secret lacks the key.
+    #[error("the Secret {namespace}/{name} has no key {key:?}")]
+    Key {
+        /// Namespace of the Secret.
+        namespace: String,
+        /// Name of the Secret.
+        name: String,
+        /// The missing key.
+        key: String,
+    },
+}
+
+/// Reason why a plugin does not run on this member. It is kept, and returned to every caller.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum NotLoaded {
+    #[error(transparent)]
+    Failed(Arc<LoadError>),
+    /// The leader could not load it, and has written this message to its status.
+    #[error("{0}")]
+    Reported(String),
+    #[error("only one cloud plugin can run, and {0} takes precedence")]
+    Rival(String),
+    #[error("it has no version")]
+    NoVersion,
+    #[error("it is being loaded")]
+    Loading,
+    #[error("it was not loaded within {0:?}")]
+    Timeout(Duration),
+    #[error("it was removed")]
+    Removed,
+    #[error("the server is stopping")]
+    Stopping,
+}
+
+impl From<LoadError> for NotLoaded {
+    fn from(error: LoadError) -> Self {
+        Self::Failed(Arc::new(error))
+    }
 }
 
 #[cfg(test)]

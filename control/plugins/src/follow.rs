@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use seam::Seam;
 use tokio::sync::watch;
 
+use crate::error::NotLoaded;
 use crate::follower::{Follower, plugin_objects};
 use crate::loader::{Loaded, PluginConfig};
 use crate::output_log::OutputLog;
@@ -68,14 +69,14 @@ impl Plugins {
         let known = self.seam.timeout(LOAD_WAIT, loaded.wait_for(|loaded| loaded.contains_key(name))).await;
         let Ok(known) = known else {
             // Later requests need not wait as well.
-            let why = format!("it was not loaded within {LOAD_WAIT:?}");
+            let why = NotLoaded::Timeout(LOAD_WAIT);
             self.loaded.send_modify(|loaded| {
                 loaded.entry(name.to_owned()).or_insert_with(|| Err(why.clone()));
             });
             return Err(why);
         };
-        let known = known.map_err(|_| "the server is stopping".to_owned())?;
-        known.get(name).cloned().unwrap_or_else(|| Err("it was removed".to_owned()))
+        let known = known.map_err(|_| NotLoaded::Stopping)?;
+        known.get(name).cloned().unwrap_or(Err(NotLoaded::Removed))
     }
 
     /// Follows the Plugin objects until it is dropped. `revisions` announces each write to the cluster, and `member` is the

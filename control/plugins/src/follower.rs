@@ -16,6 +16,7 @@ use crate::audit;
 use crate::call_record::CallRecord;
 use crate::cloud::Cloud;
 use crate::controller::Controller;
+use crate::error::{LoadError, NotLoaded};
 use crate::follow::Plugins;
 use crate::loader::{Loaded, PluginLoader};
 use crate::object_source::ClusterObjects;
@@ -28,7 +29,7 @@ use crate::version::{Declaration, PluginVersion};
 type Attempt = (PluginObject, ArtifactSource, Option<ResolvedArtifact>);
 
 /// The versions that run as a specification demands, or the reason why it was not loaded.
-pub(crate) type Readiness = Result<Vec<StoredVersion>, String>;
+pub(crate) type Readiness = Result<Vec<StoredVersion>, NotLoaded>;
 
 /// Loads, replaces and unloads the plugins of this member.
 pub(crate) struct Follower {
@@ -40,7 +41,7 @@ pub(crate) struct Follower {
     /// Counts of calls by uid of the Plugin. They outlast versions and the process.
     records: HashMap<String, Arc<CallRecord>>,
     /// Attempts that have failed since the last report, by name, with their errors. They are not repeated before the next.
-    failures: HashMap<String, (Attempt, String)>,
+    failures: HashMap<String, (Attempt, NotLoaded)>,
 }
 
 impl Drop for Follower {
@@ -69,7 +70,7 @@ impl Follower {
         for value in &objects {
             let readiness = match rival(&objects, value) {
                 Some(rival) => {
-                    let why = format!("only one cloud plugin can run, and {rival} takes precedence");
+                    let why = NotLoaded::Rival(rival.to_owned());
                     self.install(value, Err(why.clone()));
                     Some(Err(why))
                 }
@@ -100,13 +101,14 @@ impl Follower {
             Some(resolved) => Ok(resolved),
             None if leads => self.plugins.config.artifacts.resolve(&attempt.1).await,
             None => {
-                self.keep_earlier(value, view, status.problem()).await;
+                let problem = status.problem().map(|message| NotLoaded::Reported(message.to_owned()));
+                self.keep_earlier(value, view, problem.as_ref()).await;
                 return None;
             }
         };
         let readiness = match resolved.map(|resolved| self.next_versions(value, &resolved)) {
             Ok(versions) => self.load(value, &versions, view).await.map(|()| versions),
-            Err(why) => Err(why),
+            Err(error) => Err(LoadError::Pull(error).into()),
         };
         if let Err(why) = &readiness {
             tracing::warn!(plugin = name_of(value), "cannot load a plugin: {why}");
@@ -120,7 +122,7 @@ impl Follower {
     }
 
     /// Runs the version that was loaded last, also after a restart. Without one, callers get the problem at once.
-    async fn keep_earlier(&mut self, value: &Value, view: &View, problem: Option<&str>) {
+    async fn keep_earlier(&mut self, value: &Value, view: &View, problem: Option<&NotLoaded>) {
         let stored = PluginStatus::of(value).versions();
         if stored.first().is_some_and(|first| !first.is_of(value))
             && let Err(why) = self.load(value, &stored, view).await
@@ -128,7 +130,7 @@ impl Follower {
             tracing::warn!(plugin = name_of(value), "cannot load the earlier version of a plugin: {why}");
         }
         if let Some(problem) = problem.filter(|_| self.current(name_of(value)).is_none()) {
-            self.install(value, Err(problem.to_owned()));
+            self.install(value, Err(problem.clone()));
         }
     }
 
@@ -145,12 +147,12 @@ impl Follower {
         std::iter::once(StoredVersion::new(value, resolved)).chain(last_good.cloned()).collect()
     }
 
-    /// Runs these versions from the next call on. The error is the message for the status of the Plugin.
-    async fn load(&mut self, value: &Value, versions: &[StoredVersion], view: &View) -> Result<(), String> {
+    /// Runs these versions from the next call on.
+    async fn load(&mut self, value: &Value, versions: &[StoredVersion], view: &View) -> Result<(), NotLoaded> {
         let current = self.current(name_of(value));
         let running: Vec<Arc<PluginVersion>> = current.iter().flat_map(|plugin| plugin.versions()).cloned().collect();
-        let (first, earlier) = versions.split_first().ok_or("it has no version")?;
-        let version = self.loader.load(value, first, view, &running).await.map_err(|error| error.to_string())?;
+        let (first, earlier) = versions.split_first().ok_or(NotLoaded::NoVersion)?;
+        let version = self.loader.load(value, first, view, &running).await?;
         let mut last_good = None;
         if let Some(earlier) = earlier.first().filter(|_| version.object.failure_policy == FailurePolicy::LastGood) {
             match self.loader.load(value, earlier, view, &running).await {

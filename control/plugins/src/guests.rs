@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use api::meta::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
-use plugin_protocol::{FoundObjects, ObjectQuery};
+use plugin_protocol::{FoundObjects, ObjectQuery, QueryError};
 use tokio::net::TcpStream;
 use wasm_primitives::{AllowedHosts, HostPatternError};
 
@@ -81,7 +81,7 @@ impl Guests {
 
     /// Reads objects for a plugin, if it is granted their resource.
     pub(crate) fn read(&self, number: u64, query: &ObjectQuery) -> FoundObjects {
-        let name = self.lock().get(&number).map(|guest| guest.name.clone()).ok_or("the plugin was unloaded")?;
+        let name = self.lock().get(&number).map(|guest| guest.name.clone()).ok_or(QueryError::Unloaded)?;
         self.objects.read(&name, query)
     }
 

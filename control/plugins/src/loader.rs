@@ -10,7 +10,7 @@ use serde_json::Value;
 use std_ext::error_chain;
 
 use crate::artifacts::{ArtifactSource, Artifacts};
-use crate::error::LoadError;
+use crate::error::{LoadError, NotLoaded};
 use crate::guests::Guests;
 use crate::object_source::ObjectSource;
 use crate::output_log::OutputLog;
@@ -32,7 +32,7 @@ pub struct PluginConfig {
 }
 
 /// A plugin that was loaded, or the reason why not.
-pub(crate) type Loaded = Result<Arc<Plugin>, String>;
+pub(crate) type Loaded = Result<Arc<Plugin>, NotLoaded>;
 
 /// Loads versions of plugins, and keeps their files.
 #[derive(Debug)]
@@ -68,8 +68,7 @@ impl PluginLoader {
             return Err(LoadError::MissingSecret(missing.clone()));
         }
 
-        let component = self.config.artifacts.fetch(&ArtifactSource::of(&object, view), digest).await;
-        let component = component.map_err(LoadError::Pull)?;
+        let component = self.config.artifacts.fetch(&ArtifactSource::of(&object, view), digest).await?;
 
         // Compiling blocks until the compiler process exits, so it stays off the threads of the async runtime.
         let compiler = Arc::clone(&self.config.compiler);

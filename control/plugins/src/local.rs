@@ -8,7 +8,7 @@ use std::time::Duration;
 use api::plugins::{ReviewAnswer, ReviewedRequest, SchedulingPlugin};
 use futures::future::LocalBoxFuture;
 use plugin_protocol::controller::Change;
-use plugin_protocol::{Call, CloudCall, CloudReply, PluginCompiler, Reply, World};
+use plugin_protocol::{Call, CloudCall, CloudReply, PluginCompiler, ProviderError, Reply, World};
 use serde_json::Value;
 
 use crate::error::{LoadError, PluginError};
@@ -18,6 +18,7 @@ use crate::output_log::OutputLog;
 use crate::plugin::Plugin;
 use crate::plugin_spec::{DEFAULT_MEMORY, FailurePolicy, NamespacedName, PluginObject};
 use crate::process::PluginProcess;
+use crate::reply_error::ReplyError;
 use crate::scheduling::SchedulerComponent;
 use crate::version::PluginVersion;
 use crate::{answers, cloud};
@@ -187,22 +188,15 @@ impl LocalPlugin {
 
             let mut answer = ReconcileAnswer::default();
             let parse = |json: &str| {
-                serde_json::from_str(json).map_err(|error| {
-                    PluginError::InvalidReply(format!("it returned {json:?}, which is not valid JSON: {error}"))
-                })
+                serde_json::from_str(json).map_err(|error| ReplyError::TextNotJson(json.to_owned(), error))
             };
             for change in outcome.changes {
                 match change {
                     Change::Apply(object) => answer.applied.push(parse(&object.json)?),
                     Change::SetStatus(status) => answer.statuses.push(parse(&status)?),
                     Change::Delete(index) => {
-                        let unknown = || {
-                            PluginError::InvalidReply(format!(
-                                "it deletes the owned object at index {index}, but there are only {}",
-                                owned.len()
-                            ))
-                        };
-                        answer.deleted.push(owned.get(index as usize).ok_or_else(unknown)?.clone());
+                        let unknown = ReplyError::UnknownObject { index, count: owned.len() };
+                        answer.deleted.push(owned.get(index as usize).ok_or(unknown)?.clone());
                     }
                 }
             }
@@ -214,7 +208,10 @@ impl LocalPlugin {
     ///
     /// # Errors
     /// The reason why it did not answer. The inner error is its own.
-    pub fn ask_provider(&self, call: CloudCall) -> LocalBoxFuture<'_, Result<Result<CloudReply, String>, PluginError>> {
+    pub fn ask_provider(
+        &self,
+        call: CloudCall,
+    ) -> LocalBoxFuture<'_, Result<Result<CloudReply, ProviderError>, PluginError>> {
         Box::pin(async move { self.plugin.call(&Call::Cloud(call.clone()), |reply| cloud::accept(&call, reply)).await })
     }
 

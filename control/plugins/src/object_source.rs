@@ -11,7 +11,7 @@ use api::plugins::{GROUP, PLURAL};
 use api::record::Record;
 use api::verbs::Verbs;
 use api::view::View;
-use plugin_protocol::{FoundObjects, ObjectQuery};
+use plugin_protocol::{FoundObjects, ObjectQuery, QueryError};
 use serde_json::Value;
 
 use crate::reconcile::parse_resource;
@@ -37,8 +37,7 @@ impl ObjectSource for ClusterObjects {
         // The current specification decides, so that a revocation also reaches an earlier version that still runs.
         let plugin = view.find(GROUP, PLURAL, "", plugin).and_then(|record| record.to_value().ok()).unwrap_or_default();
         if !items(&plugin, "/spec/admission/reads").iter().any(|granted| *granted == *query.resource) {
-            let name = &query.resource;
-            return Err(format!("reading {name} is not granted: add it to spec.admission.reads of the Plugin"));
+            return Err(QueryError::NotGranted(query.resource.clone()));
         }
 
         let resource = find_resource(&view, &query.resource)?;
@@ -52,12 +51,11 @@ impl ObjectSource for ClusterObjects {
 }
 
 /// Looks a resource up by name. An unknown one is an error, because an empty list would let a policy pass everything.
-fn find_resource(view: &View, name: &str) -> Result<Resource, String> {
+fn find_resource(view: &View, name: &str) -> Result<Resource, QueryError> {
     let resource = parse_resource(name)?;
     let is_known = api_kinds::find_stored(&resource.group, &resource.plural).is_some()
         || custom_definition::find(view, &resource).is_some();
-    let unknown = || format!("the cluster has no resource {name}: use its plural and group, as in deployments.apps");
-    is_known.then_some(resource).ok_or_else(unknown)
+    is_known.then_some(resource).ok_or_else(|| QueryError::UnknownResource(name.to_owned()))
 }
 
 /// Objects by the name of their resource, for a component that runs without a cluster. It is granted exactly these.
@@ -66,12 +64,7 @@ pub struct FixedObjects(pub BTreeMap<String, Vec<Value>>);
 
 impl ObjectSource for FixedObjects {
     fn read(&self, _: &str, query: &ObjectQuery) -> FoundObjects {
-        let objects = self.0.get(&query.resource).ok_or_else(|| {
-            format!(
-                "reading {} is not granted: add it to spec.admission.reads, and to `read` in test cases",
-                query.resource
-            )
-        })?;
+        let objects = self.0.get(&query.resource).ok_or_else(|| QueryError::NotProvided(query.resource.clone()))?;
 
         let is_wanted = |object: &&Value| {
             let is_in_namespace = text(object, "/metadata/namespace") == query.namespace;
@@ -90,7 +83,7 @@ fn limited(objects: impl Iterator<Item = String>) -> FoundObjects {
     for object in objects {
         bytes += object.len();
         if found.len() == OBJECTS_MAX || bytes > BYTES_MAX {
-            return Err(format!("there are more than {OBJECTS_MAX} objects or {BYTES_MAX} bytes: list one namespace"));
+            return Err(QueryError::AnswerTooLong { objects: OBJECTS_MAX, bytes: BYTES_MAX });
         }
         found.push(object);
     }

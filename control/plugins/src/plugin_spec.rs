@@ -12,6 +12,8 @@ use plugin_protocol::{PluginSpec, World};
 use serde_json::Value;
 use wasm_primitives::Secret;
 
+use crate::error::MissingSecret;
+
 /// Memory of an instance if the object names none.
 pub(crate) const DEFAULT_MEMORY: u64 = 64 << 20;
 
@@ -48,7 +50,7 @@ pub(crate) struct PluginObject {
     /// Secrets with credentials for the registry.
     pub(crate) pull_secrets: Vec<NamespacedName>,
     /// Values of its secret settings, or which of them is missing.
-    pub(crate) secrets: Result<Vec<(String, Secret)>, String>,
+    pub(crate) secrets: Result<Vec<(String, Secret)>, MissingSecret>,
     /// Hosts that it may reach by HTTP.
     pub(crate) outgoing_hosts: Vec<String>,
     /// Time after which a cloud component removes a machine without pods.
@@ -125,10 +127,10 @@ impl PluginObject {
 }
 
 /// The value of a key in a Secret.
-fn read_secret(reference: &Value, view: &View) -> Result<Secret, String> {
+fn read_secret(reference: &Value, view: &View) -> Result<Secret, MissingSecret> {
     let (NamespacedName { namespace, name }, key) = (NamespacedName::of(reference), text(reference, "/key"));
     let secret = view.find("", "secrets", &namespace, &name).and_then(|secret| secret.to_value().ok());
-    let secret = secret.ok_or_else(|| format!("the Secret {namespace}/{name} is missing"))?;
+    let Some(secret) = secret else { return Err(MissingSecret::Object { namespace, name }) };
     let value = secret["data"][key].as_str().and_then(|value| STANDARD.decode(value).ok());
-    Ok(value.ok_or_else(|| format!("the Secret {namespace}/{name} has no key {key:?}"))?.into())
+    Ok(value.ok_or_else(|| MissingSecret::Key { namespace, name, key: key.to_owned() })?.into())
 }

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use plugin_protocol::LinkError;
 use plugin_protocol::{
     CHILD_ROLE, Call, CallError, FrameError, FrameReader, FromPlugins, ObjectQuery, Reply, ToPlugins, encode_frame,
 };
@@ -68,7 +69,7 @@ impl<T> Waiting<T> {
 
 #[derive(Debug, Default)]
 struct Answers {
-    loaded: Waiting<Result<(), String>>,
+    loaded: Waiting<Result<(), LinkError>>,
     calls: Waiting<Result<Reply, CallError>>,
 }
 

@@ -10,8 +10,10 @@ use api::record::Record;
 use api::view::View;
 use api_wire::limits::LENGTH_MAX;
 use api_wire::patch::PatchType;
-use plugin_protocol::controller;
+use plugin_protocol::{InvalidResource, controller};
 use serde_json::{Value, json};
+
+use crate::reply_error::ReplyError;
 
 /// The resources of a controller component.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,41 +36,33 @@ pub(crate) struct Snapshot {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChangeError {
     /// No cluster would accept them.
-    #[error("{0}")]
-    Invalid(String),
+    #[error(transparent)]
+    Invalid(#[from] ReplyError),
     /// The component could not see that the name of an object is taken.
     #[error("{0} already exists and is not owned by the reconciled object: delete or rename it")]
     Taken(Key),
 }
 
-impl From<String> for ChangeError {
-    fn from(why: String) -> Self {
-        Self::Invalid(why)
-    }
-}
-
 /// Parses a declared resource. No plugin is called for those that are needed to repair a cluster.
-fn parse_declared(name: &str) -> Result<Resource, String> {
+fn parse_declared(name: &str) -> Result<Resource, ReplyError> {
     let resource = parse_resource(name)?;
     match (&*resource.group, &*resource.plural) {
         (GROUP, PLURAL) | ("rbac.authorization.k8s.io", _) | ("coordination.k8s.io", "leases") => {
-            Err(format!("it declares {name}, but plugins are never called for Plugins, RBAC objects or Leases"))
+            Err(ReplyError::ProtectedResource(name.to_owned()))
         }
         _ => Ok(resource),
     }
 }
 
 /// Parses `deployments.apps` and the like.
-pub(crate) fn parse_resource(name: &str) -> Result<Resource, String> {
+pub(crate) fn parse_resource(name: &str) -> Result<Resource, InvalidResource> {
     let (plural, group) = name.split_once('.').unwrap_or((name, ""));
     let is_valid = !plural.is_empty() && !name.contains('/');
-    is_valid.then(|| Resource::new(group, plural)).ok_or_else(|| {
-        format!("it names the invalid resource {name:?}: expected a name such as `pods` or `deployments.apps`")
-    })
+    is_valid.then(|| Resource::new(group, plural)).ok_or_else(|| InvalidResource(name.to_owned()))
 }
 
 impl Resources {
-    pub(crate) fn of(declaration: &controller::Declaration) -> Result<Self, String> {
+    pub(crate) fn of(declaration: &controller::Declaration) -> Result<Self, ReplyError> {
         let all = |names: &[String]| names.iter().map(|name| parse_declared(name)).collect::<Result<Vec<_>, _>>();
         Ok(Self {
             reconciles: parse_declared(&declaration.reconciles)?,
@@ -133,9 +127,7 @@ pub(crate) fn to_changes(
             controller::Change::Apply(object) => changes.extend(apply(view, resources, snapshot, &object)?),
             controller::Change::Delete(index) => {
                 let record = snapshot.owned.get(index as usize);
-                let record = record.ok_or_else(|| {
-                    format!("it deletes the owned object at index {index}, but there are only {}", snapshot.owned.len())
-                })?;
+                let record = record.ok_or(ReplyError::UnknownObject { index, count: snapshot.owned.len() })?;
                 if record.header.deletion.is_none() {
                     changes.push(Change::Delete {
                         key: record.key.clone(),
@@ -156,12 +148,12 @@ pub(crate) fn to_changes(
 }
 
 /// Parses JSON that a component has returned, with the limits of a request body.
-pub(crate) fn parse(json: &str, what: &str) -> Result<Value, String> {
+pub(crate) fn parse(json: &str, what: &'static str) -> Result<Value, ReplyError> {
     if json.len() > LENGTH_MAX {
-        return Err(format!("it returned {what} of {} bytes, but the limit is {LENGTH_MAX}", json.len()));
+        return Err(ReplyError::TooLong(what, json.len()));
     }
 
-    serde_json::from_str(json).map_err(|error| format!("it returned {what} that is not valid JSON: {error}"))
+    serde_json::from_str(json).map_err(|error| ReplyError::NotJson(what, error))
 }
 
 /// Creates an object, or sets its fields if it belongs to the reconciled one.
@@ -171,9 +163,9 @@ fn apply(
     snapshot: &Snapshot,
     wanted: &controller::OwnedObject,
 ) -> Result<Option<Change>, ChangeError> {
-    let resource = parse_resource(&wanted.resource)?;
+    let resource = parse_resource(&wanted.resource).map_err(ReplyError::from)?;
     if !resources.owns.contains(&resource) {
-        return Err(format!("it creates {}, which it does not declare as an owned resource", wanted.resource).into());
+        return Err(ReplyError::UndeclaredResource(wanted.resource.clone()).into());
     }
     let mut object = parse(&wanted.json, "an object")?;
     let owner = &snapshot.object;
@@ -182,15 +174,14 @@ fn apply(
         namespace => namespace.to_owned(),
     };
     let key = Key::new(&resource, &namespace, text(&object, "/metadata/name"));
-    let key =
-        key.map_err(|error| format!("it creates an object of {} without a valid name: {error}", wanted.resource))?;
+    let key = key.map_err(|error| ReplyError::InvalidName(wanted.resource.clone(), error))?;
     if let Some(existing) = view.get(&key) {
         if existing.header.owners.iter().all(|other| other.uid != owner.header.uid) {
             return Err(ChangeError::Taken(key));
         }
         return Ok(patch(existing, None, object)?);
     }
-    let described: Value = owner.decode().map_err(|error| error.to_string())?;
+    let described: Value = owner.decode().map_err(ReplyError::from)?;
     if !namespace.is_empty() {
         object["metadata"]["namespace"] = namespace.into();
     }
@@ -202,9 +193,10 @@ fn apply(
 }
 
 /// Sets fields of an object, unless they have their values already.
-fn patch(record: &Record, subresource: Option<&'static str>, patch: Value) -> Result<Option<Change>, String> {
-    let current: Value = record.decode().map_err(|error| error.to_string())?;
-    let next = PatchType::Merge.apply(&current, patch.to_string().as_bytes(), None).map_err(|error| error.message)?;
+fn patch(record: &Record, subresource: Option<&'static str>, patch: Value) -> Result<Option<Change>, ReplyError> {
+    let current: Value = record.decode()?;
+    let next = PatchType::Merge.apply(&current, patch.to_string().as_bytes(), None);
+    let next = next.map_err(|status| ReplyError::Malformed(status.into()))?;
     let change = || Change::Patch { key: record.key.clone(), subresource, if_revision: Some(record.revision), patch };
     Ok((next != current).then(change))
 }

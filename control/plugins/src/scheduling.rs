@@ -12,15 +12,16 @@ use parking_lot::Mutex;
 use plugin_protocol::{Call, Reply, World, scheduler};
 use serde_json::Value;
 
-use crate::error::{PluginError, shorten};
+use crate::error::{NotLoaded, PluginError, shorten};
 use crate::follow::SchedulingPlugins;
 use crate::loader::Loaded;
 use crate::plugin::Plugin;
 use crate::plugin_spec::{FailurePolicy, PluginObject};
+use crate::reply_error::ReplyError;
 use crate::version::{Declaration, PluginVersion};
 
 /// Highest score of a node.
-const SCORE_MAX: u8 = 100;
+pub(crate) const SCORE_MAX: u8 = 100;
 /// Most ranks of pods that are kept. Beyond it, all are forgotten.
 const RANKS_MAX: usize = 4096;
 
@@ -29,7 +30,8 @@ pub(crate) fn rules(objects: &[Value], loaded: &HashMap<String, Loaded>) -> Sche
     let mut objects: Vec<&Value> = objects.iter().collect();
     objects.sort_by_key(|object| integer(object, "/spec/order"));
     let rule = |object: PluginObject| -> Option<Arc<dyn SchedulingPlugin>> {
-        let loaded = loaded.get(&object.name).cloned().unwrap_or_else(|| Err("it is being loaded".to_owned()));
+        let loaded =
+            loaded.get(&object.name).cloned().unwrap_or(Err(NotLoaded::Loading)).map_err(|error| error.to_string());
         match loaded.and_then(|plugin| SchedulerComponent::of(plugin).map_err(|error| error.to_string())) {
             Ok(component) => Some(Arc::new(component)),
             Err(_) if object.failure_policy == FailurePolicy::Ignore => None,
@@ -126,15 +128,10 @@ impl SchedulerComponent {
             let call = Call::Score { pod: pod.to_vec(), nodes: nodes.clone() };
             let Reply::Scores(scores) = version.call_blocking(call)? else { return Err(PluginError::UnexpectedReply) };
             if scores.len() != count {
-                return Err(PluginError::InvalidReply(format!(
-                    "it returned {} scores for {count} nodes",
-                    scores.len()
-                )));
+                return Err(ReplyError::ScoreCount { scores: scores.len(), nodes: count }.into());
             }
             if let Some(score) = scores.iter().find(|score| **score > SCORE_MAX) {
-                return Err(PluginError::InvalidReply(format!(
-                    "it returned the score {score}, but scores must be between 0 and {SCORE_MAX}"
-                )));
+                return Err(ReplyError::ScoreTooHigh(*score).into());
             }
             answers = scores.into_iter().map(|score| NodeAnswer::Accepted(score.into())).collect();
         }
@@ -145,12 +142,8 @@ impl SchedulerComponent {
                 return Err(PluginError::UnexpectedReply);
             };
             for scheduler::Refusal { node, reason } in refusals {
-                let unknown = || {
-                    PluginError::InvalidReply(format!(
-                        "it rejected the node at index {node}, but there are only {count} nodes"
-                    ))
-                };
-                *answers.get_mut(node as usize).ok_or_else(unknown)? = NodeAnswer::Refused(shorten(&reason).to_owned());
+                let unknown = ReplyError::UnknownNode { index: node, count };
+                *answers.get_mut(node as usize).ok_or(unknown)? = NodeAnswer::Refused(shorten(&reason).to_owned());
             }
         }
 
@@ -200,9 +193,7 @@ impl SchedulingPlugin for SchedulerComponent {
         let asked = self.plugin.call_blocking(|version| {
             match version.call_blocking(Call::Order { pods: vec![pod.iter().map(to_value).collect()] })? {
                 Reply::Ranks(ranks) if ranks.len() == 1 => Ok(ranks[0]),
-                Reply::Ranks(ranks) => {
-                    Err(PluginError::InvalidReply(format!("it returned {} ranks for one pod", ranks.len())))
-                }
+                Reply::Ranks(ranks) => Err(ReplyError::RankCount(ranks.len()).into()),
                 _ => Err(PluginError::UnexpectedReply),
             }
         });

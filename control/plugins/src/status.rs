@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use crate::artifacts::ResolvedArtifact;
 use crate::call_record::CallCounts;
+use crate::error::NotLoaded;
 use crate::follower::Readiness;
 use crate::plugin::Plugin;
 use crate::plugin_spec::PluginObject;
@@ -132,7 +133,7 @@ impl StatusWriter {
                 ("False", FAILING, format!("its calls are failing: {}", text(object, "/status/lastError")))
             }
             Ok(_) => ("True", "Loaded", String::new()),
-            Err(why) => ("False", "NotLoaded", why.clone()),
+            Err(why) => ("False", "NotLoaded", why.to_string()),
         };
         let changed_at = match known.ready().filter(|ready| ready["status"] == value) {
             Some(ready) => ready["lastTransitionTime"].clone(),
@@ -163,7 +164,7 @@ impl StatusWriter {
     }
 
     /// Reports that this member cannot load a version that the leader has loaded.
-    pub(crate) async fn write_member_problem(&self, object: &Value, why: &str) {
+    pub(crate) async fn write_member_problem(&self, object: &Value, why: &NotLoaded) {
         self.write(
             object,
             None,

@@ -8,12 +8,14 @@ use api::status::Status;
 use api_wire::decode::decode_returned;
 use serde_json::Value;
 
+use crate::reply_error::ReplyError;
+
 /// Checks the changed object of a request. Custom resources and subresources are left to the server, which refuses the
 /// request later.
 ///
 /// # Errors
 /// The errors that the change has added.
-pub(crate) fn check(request: &ReviewedRequest<'_>, changed: &Value) -> Result<(), String> {
+pub(crate) fn check(request: &ReviewedRequest<'_>, changed: &Value) -> Result<(), ReplyError> {
     let is_written = matches!(request.operation, Operation::Create | Operation::Update);
     let is_kind = |kind: &Kind| {
         (&*kind.group, &*kind.version, &*kind.kind) == (request.group, request.version, request.kind)
@@ -39,7 +41,7 @@ pub(crate) fn check(request: &ReviewedRequest<'_>, changed: &Value) -> Result<()
             Status::invalid(&kind.group, &kind.kind, request.name, &added)
         }
     };
-    Err(format!("its change makes the object invalid: {}", status.message))
+    Err(ReplyError::ObjectInvalid(status.into()))
 }
 
 /// The invalid fields of an object, or the error of decoding it.
@@ -82,7 +84,7 @@ fn a_component_is_blamed_for_its_own_mistakes_alone() {
             new: &new,
             old: &Value::Null,
         };
-        check(&request, &changed)
+        check(&request, &changed).map_err(|error| error.to_string())
     };
     assert_eq!(check(pod(&["main"]), pod(&["proxy", "main"])), Ok(()));
     assert_eq!(check(pod(&["Main"]), pod(&["proxy", "Main"])), Ok(()));

@@ -102,7 +102,7 @@ impl Case {
     pub(super) async fn run(&self, plugin: &LocalPlugin, provider: &Provider) -> anyhow::Result<()> {
         let ask = async || {
             let answer = plugin.ask_provider(self.call.parse()?).await;
-            anyhow::Ok(answer.unwrap_or_else(|error| Err(error.to_string())))
+            anyhow::Ok(answer.map_err(|error| error.to_string()).and_then(|answer| answer.map_err(|own| own.0)))
         };
         let answer = ask().await?;
         let mut problems = match (&answer, self.want.error.as_str()) {

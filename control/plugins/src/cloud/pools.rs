@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::nodes::CloudNode;
 use super::patch;
+use crate::reply_error::ReplyError;
 
 /// Taint of a node whose machine is about to be removed. Load balancers of other programs know it from the cluster autoscaler.
 pub(super) const REMOVED: &str = "ToBeDeletedByClusterAutoscaler";
@@ -54,13 +55,14 @@ pub(super) fn wanted_sizes(view: &View, pools: &[Pool], instances: &HashMap<Stri
 ///
 /// # Errors
 /// The reason why the template is no Node.
-pub(super) fn template(pool: &Pool) -> Result<Value, String> {
+pub(super) fn template(pool: &Pool) -> Result<Value, ReplyError> {
     let mut node = crate::reconcile::parse(&pool.node, "a template")?;
     // Its type is implied.
     if let Some(fields) = node.as_object_mut() {
         fields.retain(|name, _| name != "apiVersion" && name != "kind");
     }
-    decode_returned(node, &Value::Null, Target::of("", "v1", "Node")).map_err(|status| status.message)
+    decode_returned(node, &Value::Null, Target::of("", "v1", "Node"))
+        .map_err(|status| ReplyError::Malformed(status.into()))
 }
 
 /// A scheduler that places pods on machines which do not exist yet.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use plugin_protocol::{CallError, FrameError, FrameReader, FromPlugins, ToPlugins, encode_frame};
+use plugin_protocol::{CallError, FrameError, FrameReader, FromPlugins, LinkError, ToPlugins, encode_frame};
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio::net::unix::OwnedWriteHalf;
@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use wasm_host::outgoing::prepare_tls;
 use wasm_host::output::{Output, Sink};
 use wasm_primitives::StdioChannel;
+use wasm_types::WorkerExit;
 
 use super::cluster::{ClusterReader, PendingQueries};
 use super::confine::confine;
@@ -43,14 +44,29 @@ pub fn child_main() -> ExitCode {
     }
 }
 
-fn run() -> Result<(), String> {
-    let text = |error: &dyn std::fmt::Display| error.to_string();
-    let [channel, output] = take_channels().map_err(|error| text(&error))?;
+/// A failure that ends the process.
+#[derive(Debug, thiserror::Error)]
+enum ChildError {
+    #[error(transparent)]
+    TakeChannels(io::Error),
+    #[error(transparent)]
+    Confine(nix::Error),
+    #[error("{0}")]
+    Link(wasmtime::Error),
+    #[error("{}", .0.message)]
+    Start(Box<WorkerExit>),
+    #[error(transparent)]
+    Serve(FrameError),
+}
+
+fn run() -> Result<(), ChildError> {
+    let [channel, output] = take_channels().map_err(ChildError::TakeChannels)?;
     prepare_tls();
-    confine().map_err(|error| text(&error))?;
-    let linkers = ComponentLinkers::new(Compiler::Optimizing, linker).map_err(|error| text(&error))?;
+    confine().map_err(ChildError::Confine)?;
+    let linkers = ComponentLinkers::new(Compiler::Optimizing, linker).map_err(ChildError::Link)?;
     let sink = Sink::Shared(StdioChannel::from(output));
-    let process = WorkerProcess::start(&linkers.engines(), sink, DESCRIPTORS_MAX).map_err(|exit| exit.message)?;
+    let process = WorkerProcess::start(&linkers.engines(), sink, DESCRIPTORS_MAX);
+    let process = process.map_err(|exit| ChildError::Start(Box::new(exit)))?;
     let plugins = Arc::new(PluginTable {
         linkers,
         output: process.output.clone(),
@@ -59,7 +75,7 @@ fn run() -> Result<(), String> {
     });
     let served = process.runtime.block_on(plugins.serve(channel));
     process.shut_down();
-    served.map_err(|error| text(&error))
+    served.map_err(ChildError::Serve)
 }
 
 /// Takes the channels from the standard descriptors, which plugins could use otherwise.
@@ -101,7 +117,7 @@ impl PluginTable {
                     let network = ServerNetwork { connections: Arc::clone(&connections), plugin };
                     let cluster = ClusterReader { queries: Arc::clone(&queries), plugin };
                     let loaded = LoadedPlugin::load(&self.linkers, spec, File::from(code), output, network, cluster);
-                    let result = loaded.map_err(|error| format!("{error:#}")).map(|loaded| {
+                    let result = loaded.map_err(|error| LinkError(format!("{error:#}"))).map(|loaded| {
                         self.lock().insert(plugin, Arc::new(loaded));
                     });
                     send(&sender, &FromPlugins::Loaded { plugin, result }).await?;

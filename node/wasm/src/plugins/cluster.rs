@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use plugin_protocol::{FoundObjects, FromPlugins, ObjectQuery};
+use plugin_protocol::{FoundObjects, FromPlugins, ObjectQuery, QueryError};
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::oneshot;
 use wasm_host::ComponentState;
@@ -53,7 +53,7 @@ impl ClusterReader {
         // The server would not accept a message of any length, and all plugins share the channel.
         let length = query.resource.len() + query.namespace.len() + query.name.as_ref().map_or(0, String::len);
         if length > QUERY_LENGTH_MAX {
-            return Ok(Err(format!("the resource, namespace and name have more than {QUERY_LENGTH_MAX} bytes")));
+            return Ok(Err(QueryError::QueryTooLong(QUERY_LENGTH_MAX)));
         }
 
         let Self { queries, plugin } = self;
@@ -68,17 +68,17 @@ impl ClusterReader {
     }
 }
 
-/// Handles of objects, or the reason why the plugin does not get them.
+/// Handles of objects, or the reason why the plugin does not get them, as WIT defines it.
 type Handles = Result<Vec<Resource<KeptObject>>, String>;
 
 /// Asks the server for objects, and keeps them for the guest.
 async fn read_objects(state: &mut ComponentState, query: ObjectQuery) -> wasmtime::Result<Handles> {
     let Some(reader) = PluginState::of(state).map(|plugin| plugin.cluster.clone()) else {
-        return Ok(Err("only plugins can read objects".to_owned()));
+        return Ok(Err(QueryError::NotAPlugin.to_string()));
     };
     let objects = match reader.read(query).await? {
         Ok(objects) => objects,
-        Err(why) => return Ok(Err(why)),
+        Err(why) => return Ok(Err(why.to_string())),
     };
     let handles = objects.into_iter().map(|json| state.table.push(KeptObject::new(json)));
     Ok(Ok(handles.collect::<Result<_, _>>()?))

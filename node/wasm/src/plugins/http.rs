@@ -1,9 +1,22 @@
 //! The interface `http` of cloud and controller components.
 
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
 use wasm_host::ComponentState;
 
 use super::bindings::{cloud_world, controller_world};
+
+/// A request of a component that cannot be sent.
+#[derive(Debug, thiserror::Error)]
+enum InvalidRequest {
+    #[error("{0:?}: {1}")]
+    Method(String, #[source] http::method::InvalidMethod),
+    #[error("{0:?}: {1}")]
+    Url(String, #[source] http::uri::InvalidUri),
+    #[error("header {0:?}: {1}")]
+    HeaderName(String, #[source] http::header::InvalidHeaderName),
+    #[error("header {0}: {1}")]
+    HeaderValue(String, #[source] http::header::InvalidHeaderValue),
+}
 
 /// Parses a request, whose parts may be anything.
 fn to_request(
@@ -11,13 +24,15 @@ fn to_request(
     url: &str,
     headers: Vec<(String, String)>,
     body: Vec<u8>,
-) -> Result<Request<bytes::Bytes>, String> {
+) -> Result<Request<bytes::Bytes>, InvalidRequest> {
     let mut request = Request::new(body.into());
-    *request.method_mut() = Method::from_bytes(method.as_bytes()).map_err(|error| format!("{method:?}: {error}"))?;
-    *request.uri_mut() = url.parse::<Uri>().map_err(|error| format!("{url:?}: {error}"))?;
+    *request.method_mut() =
+        Method::from_bytes(method.as_bytes()).map_err(|error| InvalidRequest::Method(method.to_owned(), error))?;
+    *request.uri_mut() = url.parse::<Uri>().map_err(|error| InvalidRequest::Url(url.to_owned(), error))?;
     for (name, value) in headers {
-        let value = HeaderValue::from_str(&value).map_err(|error| format!("header {name}: {error}"))?;
-        let name = HeaderName::from_bytes(name.as_bytes()).map_err(|error| format!("header {name:?}: {error}"))?;
+        let value = HeaderValue::from_str(&value).map_err(|error| InvalidRequest::HeaderValue(name.clone(), error))?;
+        let name =
+            HeaderName::from_bytes(name.as_bytes()).map_err(|error| InvalidRequest::HeaderName(name.clone(), error))?;
         request.headers_mut().append(name, value);
     }
     Ok(request)
@@ -41,11 +56,10 @@ macro_rules! serve_http {
                     request: interface::Request,
                 ) -> wasmtime::Result<Result<interface::Response, String>> {
                     let interface::Request { method, url, headers, body } = request;
-                    let response: Result<Response<bytes::Bytes>, String> =
-                        match to_request(&method, &url, headers, body) {
-                            Ok(request) => self.exchange(request).await.map_err(|error| error.to_string()),
-                            Err(error) => Err(error),
-                        };
+                    let response = match to_request(&method, &url, headers, body) {
+                        Ok(request) => self.exchange(request).await.map_err(|error| error.to_string()),
+                        Err(error) => Err(error.to_string()),
+                    };
                     Ok(response.map(|response| interface::Response {
                         status: response.status().as_u16(),
                         headers: to_pairs(response.headers()),

@@ -72,7 +72,7 @@ pub(super) async fn review(attributes: &Attributes<'_>, object: &mut Value) -> R
             Ok(answer) => answer,
             Err(why) if plugin.fails_open => {
                 tracing::warn!(plugin = plugin.name, "plugin failed: {why}; failing open");
-                request_notes::annotate(format!("{FAILED_OPEN}{}", plugin.name), why);
+                request_notes::annotate(format!("{FAILED_OPEN}{}", plugin.name), why.to_string());
                 continue;
             }
             Err(why) => return Err(super::internal(format!("failed calling plugin \"{}\": {why}", plugin.name))),
