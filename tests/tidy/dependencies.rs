@@ -30,10 +30,24 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("backends", &["crypto", "file-io", "http-util"]),
     ("why", &["api", "api-client", "api-kinds", "cli", "registry-client", "scheduler"]),
     ("spin", &["file-io"]),
-    ("wasm-types", &["backends"]),
-    ("wasm-host", &["backends", "crypto", "http-util", "spin", "wasm-types"]),
+    ("wasm-primitives", &[]),
+    ("plugin-protocol", &["wasm-primitives"]),
+    ("wasm-types", &["backends", "wasm-primitives"]),
+    ("wasm-host", &["backends", "crypto", "http-util", "spin", "wasm-primitives", "wasm-types"]),
     ("filter-protocol", &[]),
-    ("wasm", &["backends", "filter-protocol", "spin", "wasm-host", "wasm-types", "file-io"]),
+    (
+        "wasm",
+        &[
+            "backends",
+            "filter-protocol",
+            "plugin-protocol",
+            "spin",
+            "wasm-host",
+            "wasm-primitives",
+            "wasm-types",
+            "file-io",
+        ],
+    ),
     ("streams", &[]),
     ("node-plugins", &[]),
     ("volume-transfer", &[]),
@@ -66,7 +80,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("store", &["api", "seam"]),
     ("server", &["api", "api-wire", "api-kinds", "crypto", "seam", "store", "file-io"]),
     ("manager", &["api", "seam", "scheduler", "controllers"]),
-    ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "wasm"]),
+    ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "plugin-protocol", "wasm-primitives"]),
     ("runtime-contract", &["registry-client", "streams", "wasm-types", "file-io"]),
     ("runtime", &["api-wire", "file-io", "spin", "wasm", "registry-client", "runtime-contract", "streams"]),
     ("builder", &["dockerfile", "registry-client", "runtime", "runtime-contract", "file-io"]),
@@ -220,6 +234,23 @@ fn pure_packages_have_no_dependency_with_side_effects() {
                 package.name,
                 package.name,
             ));
+        }
+    }
+    check(findings);
+}
+
+#[test]
+fn the_control_plane_builds_without_wasmtime() {
+    let mut findings = Vec::new();
+    for package in metadata().workspace_packages().iter().filter(|package| manifest(package).starts_with("control/")) {
+        // The package's tests and build script count too.
+        let node = metadata().resolve.as_ref().unwrap().nodes.iter().find(|node| node.id == package.id).unwrap();
+        for direct in &node.dependencies {
+            let name = metadata()[direct].name.to_string();
+            if all_dependencies(direct).iter().chain([&name]).any(|name| name.starts_with("wasmtime")) {
+                findings
+                    .push(format!("{}: {name} needs wasmtime: use a trait that node/ implements", manifest(package)));
+            }
         }
     }
     check(findings);
