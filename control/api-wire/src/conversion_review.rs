@@ -2,9 +2,80 @@
 
 use api::meta::ANNOTATIONS_MAX;
 use api::name;
+use api::status::Status;
 use serde_json::Value;
 
 use crate::decode::{Target, decode_returned};
+
+/// A response of a conversion webhook that cannot be used. Each message includes its cause.
+#[derive(Debug, thiserror::Error)]
+pub enum ConversionError {
+    /// It answers another request.
+    #[error("expected response.uid={expected:?}, got {actual}")]
+    WrongUid {
+        /// UID of the request.
+        expected: String,
+        /// UID in the response.
+        actual: Value,
+    },
+    /// The webhook reports a failure, perhaps with a message.
+    #[error("{}", .0.as_deref().unwrap_or("response.result.status is not \"Success\""))]
+    Failed(Option<String>),
+    /// It has more or fewer objects than the request.
+    #[error("the webhook returned {actual} objects, expected {expected}")]
+    WrongCount {
+        /// Number of objects in the request.
+        expected: usize,
+        /// Number of objects in the response.
+        actual: usize,
+    },
+    /// An object is not in the requested version.
+    #[error("invalid groupVersion at index {index}: {actual}, expected {expected}")]
+    WrongVersion {
+        /// Position of the object.
+        index: usize,
+        /// The requested `apiVersion`.
+        expected: String,
+        /// The returned one.
+        actual: Value,
+    },
+    /// An object has another kind than before.
+    #[error("invalid kind at index {index}: {actual}, expected {expected}")]
+    WrongKind {
+        /// Position of the object.
+        index: usize,
+        /// The original kind.
+        expected: Value,
+        /// The returned one.
+        actual: Value,
+    },
+    /// An object has another name, namespace or UID than before.
+    #[error("metadata.{field} of the object at index {index} was changed by the webhook")]
+    ChangedIdentity {
+        /// Position of the object.
+        index: usize,
+        /// The field of the metadata.
+        field: &'static str,
+    },
+    /// An object would be refused if a client sent it.
+    #[error("invalid object at index {index}: {source}")]
+    InvalidObject {
+        /// Position of the object.
+        index: usize,
+        /// The refusal.
+        source: Box<Status>,
+    },
+    /// An object has invalid labels or annotations.
+    #[error("invalid object at index {index}: metadata.{field}: {why}")]
+    InvalidMetadata {
+        /// Position of the object.
+        index: usize,
+        /// `labels` or `annotations`.
+        field: &'static str,
+        /// The message of the validation.
+        why: String,
+    },
+}
 
 /// Checks the `response` of a `ConversionReview`, and returns its objects, decoded like those of a client. A webhook may change
 /// everything but the metadata, of which it may change labels and annotations.
@@ -16,44 +87,53 @@ pub fn converted_objects(
     uid: &str,
     target: Target<'_>,
     originals: &[Value],
-) -> Result<Vec<Value>, String> {
+) -> Result<Vec<Value>, ConversionError> {
     if response["uid"] != uid {
-        return Err(format!("expected response.uid={uid:?}, got {}", response["uid"]));
+        return Err(ConversionError::WrongUid { expected: uid.to_owned(), actual: response["uid"].clone() });
     }
     if response["result"]["status"] != "Success" {
         let message = response["result"]["message"].as_str().filter(|message| !message.is_empty());
-        return Err(message.unwrap_or("response.result.status is not \"Success\"").to_owned());
+        return Err(ConversionError::Failed(message.map(str::to_owned)));
     }
     let converted = api::json::items(response, "/convertedObjects");
     if converted.len() != originals.len() {
-        return Err(format!("the webhook returned {} objects, expected {}", converted.len(), originals.len()));
+        return Err(ConversionError::WrongCount { expected: originals.len(), actual: converted.len() });
     }
 
     let accept = |(index, (object, original)): (usize, (&Value, &Value))| {
         check_identity(object, original, &target.api_version(), index)?;
-        decode(object, original, target).map_err(|why| format!("invalid object at index {index}: {why}"))
+        decode(object, original, target, index)
     };
     converted.iter().zip(originals).enumerate().map(accept).collect()
 }
 
-fn check_identity(object: &Value, original: &Value, version: &str, index: usize) -> Result<(), String> {
+fn check_identity(object: &Value, original: &Value, version: &str, index: usize) -> Result<(), ConversionError> {
     if object["apiVersion"] != version {
-        return Err(format!("invalid groupVersion at index {index}: {}, expected {version}", object["apiVersion"]));
+        return Err(ConversionError::WrongVersion {
+            index,
+            expected: version.to_owned(),
+            actual: object["apiVersion"].clone(),
+        });
     }
     if object["kind"] != original["kind"] {
-        return Err(format!("invalid kind at index {index}: {}, expected {}", object["kind"], original["kind"]));
+        return Err(ConversionError::WrongKind {
+            index,
+            expected: original["kind"].clone(),
+            actual: object["kind"].clone(),
+        });
     }
     for field in ["name", "namespace", "uid"] {
         if object["metadata"][field] != original["metadata"][field] {
-            return Err(format!("metadata.{field} of the object at index {index} was changed by the webhook"));
+            return Err(ConversionError::ChangedIdentity { index, field });
         }
     }
     Ok(())
 }
 
 /// The converted object with the metadata of the original, except for labels and annotations.
-fn decode(object: &Value, original: &Value, target: Target<'_>) -> Result<Value, String> {
-    let mut object = decode_returned(object.clone(), original, target).map_err(|status| status.message)?;
+fn decode(object: &Value, original: &Value, target: Target<'_>, index: usize) -> Result<Value, ConversionError> {
+    let decoded = decode_returned(object.clone(), original, target);
+    let mut object = decoded.map_err(|status| ConversionError::InvalidObject { index, source: Box::new(status) })?;
     let mut changed = std::mem::replace(&mut object["metadata"], original["metadata"].clone());
 
     let Some(metadata) = object["metadata"].as_object_mut() else { return Ok(object) };
@@ -62,7 +142,7 @@ fn decode(object: &Value, original: &Value, target: Target<'_>) -> Result<Value,
             None | Some(Value::Null) => drop(metadata.remove(field)),
             Some(value) if metadata.get(field) == Some(&value) => {}
             Some(value) => match first_error(&value) {
-                Some(why) => return Err(format!("metadata.{field}: {why}")),
+                Some(why) => return Err(ConversionError::InvalidMetadata { index, field, why }),
                 None => drop(metadata.insert(field.to_owned(), value)),
             },
         }
@@ -99,7 +179,7 @@ mod tests {
     use crate::limits::{DEPTH_MAX, LENGTH_MAX};
 
     /// Converts an object, for which the webhook returns these fields in addition to its identity.
-    fn convert(mut fields: Value) -> Result<Value, String> {
+    fn convert(mut fields: Value) -> Result<Value, ConversionError> {
         let original =
             json!({"apiVersion": "a/v1", "kind": "A", "metadata": {"name": "n", "uid": "u", "finalizers": ["f"]}});
         for (pointer, value) in
@@ -120,7 +200,7 @@ mod tests {
         assert_eq!((&converted["metadata"], &converted["spec"]), (&expected, &json!({})));
 
         let refusal = json!({"uid": "1", "result": {"status": "Failure", "message": "no"}});
-        assert_eq!(converted_objects(&refusal, "1", Target::of("a", "v2", "A"), &[]), Err("no".to_owned()));
+        assert_eq!(converted_objects(&refusal, "1", Target::of("a", "v2", "A"), &[]).unwrap_err().to_string(), "no");
     }
 
     #[test]
@@ -137,7 +217,7 @@ mod tests {
             (json!({"spec": deep}), "116 levels deep"),
             (json!({"spec": "x".repeat(LENGTH_MAX)}), "bytes, but the limit is"),
         ] {
-            let error = convert(fields).unwrap_err();
+            let error = convert(fields).unwrap_err().to_string();
             assert!(error.contains(why), "{error}");
         }
     }

@@ -28,7 +28,7 @@ pub(crate) async fn answer(core: &Core, requester: &Requester, mut review: Value
         Ok(user) => {
             json!({"authenticated": true, "user": user.requester.user_info(), "audiences": user.audiences})
         }
-        Err(why) => json!({"user": {}, "error": why}),
+        Err(error) => json!({"user": {}, "error": error.to_string()}),
     };
     Ok(review)
 }

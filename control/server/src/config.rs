@@ -74,7 +74,7 @@ pub enum StartError {
     Tokens(#[from] KeyError),
     /// The configuration of authentication is not valid.
     #[error("authentication: {0}")]
-    Authentication(String),
+    Authentication(crate::AuthenticationConfigError),
     /// The audit log or webhook cannot be used.
     #[error("{0}")]
     Audit(std::io::Error),

@@ -4,6 +4,7 @@
 //! managers work on the version of the request. The versions of all other kinds are converted without a call: see
 //! [`api::kind::Conversion`].
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -138,7 +139,7 @@ impl Core {
 
     async fn convert_one(&self, to: &Kind, webhook: &ConversionWebhook, object: Value) -> Result<Value, Status> {
         let converted = self.convert(to, webhook, vec![object]).await?;
-        converted.into_iter().next().ok_or_else(|| failed(to, "it returned no object"))
+        converted.into_iter().next().ok_or_else(|| failed(to, &"it returned no object"))
     }
 
     /// Converts objects to the version of a kind by one call of the webhook. Fields that this version does not have are
@@ -151,14 +152,14 @@ impl Core {
             "request": {"uid": uid, "desiredAPIVersion": version, "objects": objects},
         });
         let response = self.webhooks.post(&self.store.view(), &webhook.client_config, TIMEOUT, &review).await;
-        let response = response.map_err(|error| failed(to, &error.to_string()))?;
-        converted_objects(&response["response"], &uid, to.into(), &objects).map_err(|why| failed(to, &why))
+        let response = response.map_err(|error| failed(to, &error))?;
+        converted_objects(&response["response"], &uid, to.into(), &objects).map_err(|error| failed(to, &error))
     }
 }
 
 /// A record with the body and header of another object.
 pub(crate) fn with_object(kind: &Kind, record: &Record, object: &Value) -> Result<Arc<Record>, Status> {
-    let body = Body::encode(object).map_err(|error| failed(kind, &error.to_string()))?;
+    let body = Body::encode(object).map_err(|error| failed(kind, &error))?;
     Ok(Arc::new(Record {
         key: record.key.clone(),
         revision: record.revision,
@@ -177,7 +178,7 @@ pub(crate) fn needs_webhook(kind: &Kind) -> bool {
     converter(kind).is_some()
 }
 
-fn failed(kind: &Kind, why: &str) -> Status {
+fn failed(kind: &Kind, why: &dyn Display) -> Status {
     Status::new(
         500,
         "InternalError",

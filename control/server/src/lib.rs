@@ -100,7 +100,8 @@ pub use pki::NodeBundle;
 pub use route::Verb;
 pub use server::{RunningServer, Server};
 pub use tokens::{
-    AnonymousCondition, AnonymousConfig, AuthenticationConfig, ClaimMappings, ClaimOrExpression, ClaimRule,
-    ExtraMapping, IssuerConfig, JwtConfig, KeyError, PrefixedClaimOrExpression, TokenAlgorithm, UserRule,
+    AnonymousCondition, AnonymousConfig, AuthenticationConfig, AuthenticationConfigError, ClaimMappings,
+    ClaimOrExpression, ClaimRule, ExtraMapping, IssuerConfig, JwtConfig, KeyError, PrefixedClaimOrExpression,
+    TokenAlgorithm, UserRule,
 };
 pub use web_socket::take_token as take_web_socket_token;

@@ -1,7 +1,9 @@
 //! Bearer tokens: of service accounts (KEP-1205), of machines that join, and of outside issuers (OpenID Connect).
 
 mod claim_expressions;
+mod config_error;
 mod documents;
+mod error;
 mod issuer;
 mod issuer_keys;
 mod issuers;
@@ -12,6 +14,7 @@ mod own_issuer;
 mod service_account;
 mod signer;
 
+pub use config_error::AuthenticationConfigError;
 pub(crate) use documents::openid_configuration;
 pub(crate) use issuers::Issuers;
 pub use issuers::{
@@ -34,6 +37,7 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
 use crate::core::Core;
+use error::TokenError;
 use jwt::Token;
 
 /// Difference between clocks that is tolerated, in seconds; as in Kubernetes.
@@ -54,7 +58,7 @@ impl Core {
     ///
     /// # Errors
     /// The reasons why no authenticator accepts the token, in the words of Kubernetes.
-    pub(crate) async fn authenticate_token(&self, token: &str, audiences: &[String]) -> Result<TokenUser, String> {
+    pub(crate) async fn authenticate_token(&self, token: &str, audiences: &[String]) -> Result<TokenUser, TokenError> {
         let now = self.seam.now();
         let view = self.store.view();
         let for_api: Vec<String> =
@@ -64,26 +68,25 @@ impl Core {
         {
             // The holder of a leaked credential may have created it. The rotation ends by deleting all of them.
             if self.keyring.is_rotating() {
-                return Err(refusal("machines cannot join while the cluster's CAs are being rotated"));
+                return Err(TokenError::JoinDuringRotation);
             }
             return Ok(TokenUser { requester, audiences: for_api, used_secret: None });
         }
 
         // The issuer is not verified yet. It only selects the authenticator, which then checks the signature.
-        let Some(token) = Token::parse(token) else { return Err(refusal("")) };
+        let token = Token::parse(token).ok_or(TokenError::Unknown)?;
         let user = match self.issuers.find(token.issuer()) {
             // Its tokens are for the API, whatever the issuer calls it.
-            Some(_) if for_api.is_empty() => Err(String::new()),
+            Some(_) if for_api.is_empty() => return Err(TokenError::Unknown),
             Some(issuer) => {
-                let requester = issuer.authenticate(&token, &self.seam).await;
-                requester.map(|requester| TokenUser { requester, audiences: for_api, used_secret: None })
+                let requester = issuer.authenticate(&token, &self.seam).await?;
+                TokenUser { requester, audiences: for_api, used_secret: None }
             }
             None => {
                 let active = self.keyring.active();
-                active.tokens.verifier(&token).authenticate(&token, &self.own_issuer, audiences, &view, now)
+                active.tokens.verifier(&token).authenticate(&token, &self.own_issuer, audiences, &view, now)?
             }
         };
-        let user = user.map_err(|why| refusal(&why))?;
 
         if let Some(secret) = &user.used_secret {
             last_use::record(self, secret).await;
@@ -95,7 +98,7 @@ impl Core {
     ///
     /// # Errors
     /// As [`Core::authenticate_token`].
-    pub(crate) async fn authenticate_bearer(&self, headers: &HeaderMap) -> Option<Result<Requester, String>> {
+    pub(crate) async fn authenticate_bearer(&self, headers: &HeaderMap) -> Option<Result<Requester, TokenError>> {
         let token = bearer_token(headers)?;
         // Boxed: few requests have a token, and this future is larger than most.
         let user = Box::pin(self.authenticate_token(token, &self.own_issuer.api_audiences)).await;
@@ -108,12 +111,6 @@ fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.trim().split_once(' ')?;
     let token = token.trim();
     (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty()).then_some(token)
-}
-
-/// The error for a token that one authenticator refuses for a reason, and the others do not know.
-fn refusal(why: &str) -> String {
-    let unknown = "invalid bearer token";
-    if why.is_empty() { unknown.to_owned() } else { format!("[{unknown}, {why}]") }
 }
 
 /// The user of a bootstrap token, as long as its Secret exists.

@@ -24,25 +24,33 @@ pub struct WebhookConfig {
     pub token: Option<String>,
 }
 
-/// A webhook file that cannot be used.
+/// A webhook file that cannot be used. Each message includes its cause.
 #[derive(Debug, thiserror::Error)]
 pub enum WebhookConfigError {
     /// Its text is invalid.
     #[error("invalid YAML: {0}")]
-    Text(String),
+    Text(yaml::SyntaxError),
     /// It names something that is missing.
     #[error("it has no {0}")]
     Missing(String),
     /// The address cannot be used.
     #[error("{0}: expected a URL such as https://audit.example.com/events")]
     Url(String),
-    /// A file or text that it refers to cannot be read.
-    #[error("{field}: {why}")]
-    Field {
+    /// The data in this field is not base64.
+    #[error("{0}: {1}")]
+    NotBase64(String, base64::DecodeError),
+    /// The data in this field is not text.
+    #[error("{0}: {1}")]
+    NotText(String, std::string::FromUtf8Error),
+    /// A file that it names cannot be read.
+    #[error("{field}: cannot read {path}: {cause}")]
+    File {
         /// Name of the field.
         field: String,
+        /// The path, as the field has it.
+        path: String,
         /// The cause.
-        why: String,
+        cause: std::io::Error,
     },
 }
 
@@ -59,7 +67,7 @@ impl WebhookConfig {
     /// # Errors
     /// If something is missing or invalid.
     pub fn parse(text: &[u8], folder: &Path) -> Result<Self, WebhookConfigError> {
-        let config = yaml::read_document(text).map_err(|error| WebhookConfigError::Text(error.to_string()))?.value;
+        let config = yaml::read_document(text).map_err(WebhookConfigError::Text)?.value;
         let context = config["current-context"].as_str().unwrap_or_default();
         let contexts = config["contexts"].as_array().map_or(&[][..], Vec::as_slice);
         let (cluster, user) = match named(contexts, context) {
@@ -99,16 +107,14 @@ fn named<'a>(entries: &'a [Value], name: &str) -> Option<&'a Value> {
 
 /// The text in `FIELD-data`, or in the file that `FIELD` names.
 fn content(section: &Value, field: &str, folder: &Path) -> Result<Option<String>, WebhookConfigError> {
-    let invalid = |field: String, why: String| WebhookConfigError::Field { field, why };
     let data_field = format!("{field}-data");
     if let Some(data) = section[&data_field].as_str() {
-        let text = STANDARD.decode(data).map_err(|error| error.to_string());
-        let text = text.and_then(|text| String::from_utf8(text).map_err(|error| error.to_string()));
-        return text.map(Some).map_err(|why| invalid(data_field, why));
+        let bytes = STANDARD.decode(data).map_err(|cause| WebhookConfigError::NotBase64(data_field.clone(), cause))?;
+        return String::from_utf8(bytes).map(Some).map_err(|cause| WebhookConfigError::NotText(data_field, cause));
     }
     let Some(path) = section[field].as_str().filter(|path| !path.is_empty()) else { return Ok(None) };
     let text = std::fs::read_to_string(folder.join(path));
-    text.map(Some).map_err(|error| invalid(field.to_owned(), format!("cannot read {path}: {error}")))
+    text.map(Some).map_err(|cause| WebhookConfigError::File { field: field.to_owned(), path: path.to_owned(), cause })
 }
 
 #[cfg(test)]

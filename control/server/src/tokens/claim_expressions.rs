@@ -5,6 +5,8 @@ use api::requester::Extra;
 use api_kinds::cel::{Bindings, CostBudget, Environment, Program, ReturnType};
 use serde_json::{Value, json};
 
+use super::config_error::{JwtConfigError, MappingError};
+use super::error::{ExpressionError, OidcError};
 use super::issuers::{ClaimMappings, JwtConfig};
 
 /// Variables, each with its type: the claims of a token, or the user that they describe.
@@ -36,7 +38,7 @@ impl ClaimExpressions {
     ///
     /// # Errors
     /// The first problem, with the field that causes it.
-    pub(super) fn compile(config: &JwtConfig) -> Result<Self, String> {
+    pub(super) fn compile(config: &JwtConfig) -> Result<Self, JwtConfigError> {
         let ClaimMappings { username, groups, uid, extra } = &config.claim_mappings;
         let mapping = |field: &str, expression: &str| {
             let field = format!("claimMappings.{field}");
@@ -72,39 +74,35 @@ impl ClaimExpressions {
     }
 
     /// Refuses names from addresses that nobody has verified: somebody else's would be enough to become that user.
-    fn check_email(&self) -> Result<(), String> {
+    fn check_email(&self) -> Result<(), MappingError> {
         let uses = |program: &Program, claim: &str| program.uses_field(CLAIMS.0, claim);
         let conditions = self.claim_conditions.iter().map(|condition| &condition.program);
         let mut others = self.username.iter().chain(self.extra.iter().map(|(_, program)| program)).chain(conditions);
         if self.username.as_ref().is_some_and(|username| uses(username, "email"))
             && !others.any(|program| uses(program, "email_verified"))
         {
-            return Err(
-                "claimMappings.username.expression: it uses claims.email: also check claims.email_verified, such \
-                        as with the claimValidationRules expression claims.?email_verified.orValue(true) == true"
-                    .to_owned(),
-            );
+            return Err(MappingError::UnverifiedEmail);
         }
         Ok(())
     }
 
     /// The user's name; `None` if it is the value of a claim.
-    pub(super) fn username(&self, claims: &Value) -> Result<Option<String>, String> {
+    pub(super) fn username(&self, claims: &Value) -> Result<Option<String>, OidcError> {
         self.username.as_ref().map(|program| text(program, claims, "username")).transpose()
     }
 
     /// The user's uid; `None` if it is the value of a claim, or there is none.
-    pub(super) fn uid(&self, claims: &Value) -> Result<Option<String>, String> {
+    pub(super) fn uid(&self, claims: &Value) -> Result<Option<String>, OidcError> {
         self.uid.as_ref().map(|program| text(program, claims, "uid")).transpose()
     }
 
     /// The user's groups; `None` if they are the values of a claim, or there are none.
-    pub(super) fn groups(&self, claims: &Value) -> Result<Option<Vec<String>>, String> {
+    pub(super) fn groups(&self, claims: &Value) -> Result<Option<Vec<String>>, OidcError> {
         self.groups.as_ref().map(|program| texts(program, claims, "group")).transpose()
     }
 
     /// Further attributes of the user.
-    pub(super) fn extra(&self, claims: &Value) -> Result<Extra, String> {
+    pub(super) fn extra(&self, claims: &Value) -> Result<Extra, OidcError> {
         let mut extra = Extra::new();
         for (key, program) in &self.extra {
             let values = texts(program, claims, "extra")?;
@@ -116,13 +114,15 @@ impl ClaimExpressions {
     }
 
     /// Refuses claims that do not meet all conditions.
-    pub(super) fn check_claims(&self, claims: &Value) -> Result<(), String> {
-        let failed = |why| format!("oidc: error evaluating claim validation expression: {why}");
-        self.claim_conditions.iter().try_for_each(|condition| condition.check(CLAIMS.0, claims)).map_err(failed)
+    pub(super) fn check_claims(&self, claims: &Value) -> Result<(), OidcError> {
+        self.claim_conditions
+            .iter()
+            .try_for_each(|condition| condition.check(CLAIMS.0, claims))
+            .map_err(OidcError::ClaimRule)
     }
 
     /// Refuses a user, given as `UserInfo`, who does not meet all conditions.
-    pub(super) fn check_user(&self, info: &Value) -> Result<(), String> {
+    pub(super) fn check_user(&self, info: &Value) -> Result<(), OidcError> {
         if self.user_conditions.is_empty() {
             return Ok(());
         }
@@ -131,8 +131,10 @@ impl ClaimExpressions {
         for (field, value) in info.as_object().into_iter().flatten() {
             user[field] = value.clone();
         }
-        let failed = |why| format!("oidc: error evaluating user info validation rule: {why}");
-        self.user_conditions.iter().try_for_each(|condition| condition.check(USER.0, &user)).map_err(failed)
+        self.user_conditions
+            .iter()
+            .try_for_each(|condition| condition.check(USER.0, &user))
+            .map_err(OidcError::UserRule)
     }
 }
 
@@ -142,15 +144,15 @@ impl Condition {
         expression: &str,
         message: &str,
         variable: (&'static str, &'static str),
-    ) -> Result<Self, String> {
+    ) -> Result<Self, JwtConfigError> {
         let program = compile(field, expression, variable, ReturnType::Bool)?;
         Ok(Self { program, expression: expression.to_owned(), message: message.to_owned() })
     }
 
-    fn check(&self, variable: &str, value: &Value) -> Result<(), String> {
+    fn check(&self, variable: &str, value: &Value) -> Result<(), ExpressionError> {
         match evaluate(&self.program, variable, value)? {
             Value::Bool(true) => Ok(()),
-            _ => Err(format!("validation expression '{}' failed: {}", self.expression, self.message)),
+            _ => Err(ExpressionError::NotTrue { expression: self.expression.clone(), message: self.message.clone() }),
         }
     }
 }
@@ -160,32 +162,32 @@ fn compile(
     expression: &str,
     variable: (&'static str, &'static str),
     return_type: ReturnType,
-) -> Result<Program, String> {
+) -> Result<Program, JwtConfigError> {
     if expression.trim().is_empty() {
-        return Err(format!("{field}: specify an expression that uses {}", variable.0));
+        return Err(JwtConfigError::EmptyExpression { field: field.to_owned(), variable: variable.0 });
     }
     let program = Program::compile(expression, &Environment::new(&[variable], return_type));
-    program.map_err(|errors| format!("{field}: {}", errors.join("\n")))
+    program.map_err(|errors| JwtConfigError::InvalidExpression { field: field.to_owned(), errors })
 }
 
-fn evaluate(program: &Program, variable: &str, value: &Value) -> Result<Value, String> {
+fn evaluate(program: &Program, variable: &str, value: &Value) -> Result<Value, ExpressionError> {
     let mut budget = CostBudget::new(CostBudget::VALIDATION);
-    program.evaluate(&Bindings::new().with(variable, Some(value)), &mut budget).map_err(|error| error.to_string())
+    Ok(program.evaluate(&Bindings::new().with(variable, Some(value)), &mut budget)?)
 }
 
 /// The value of an expression that must be a text.
-fn text(program: &Program, claims: &Value, what: &str) -> Result<String, String> {
+fn text(program: &Program, claims: &Value, attribute: &'static str) -> Result<String, OidcError> {
     let value = evaluate(program, CLAIMS.0, claims);
     let value = value.and_then(|value| match value {
         Value::String(text) => Ok(text),
-        _ => Err(format!("{what} claim expression must return a string")),
+        _ => Err(ExpressionError::NotString { attribute }),
     });
-    value.map_err(|why| format!("oidc: error evaluating {what} claim expression: {why}"))
+    value.map_err(|source| OidcError::Mapping { attribute, source })
 }
 
 /// The value of an expression that is a text or a list of texts. Empty ones do not count.
-fn texts(program: &Program, claims: &Value, what: &str) -> Result<Vec<String>, String> {
-    let failed = |why| format!("oidc: error evaluating {what} claim expression: {why}");
+fn texts(program: &Program, claims: &Value, attribute: &'static str) -> Result<Vec<String>, OidcError> {
+    let failed = |source| OidcError::Mapping { attribute, source };
     let values = match evaluate(program, CLAIMS.0, claims).map_err(failed)? {
         Value::Null => Vec::new(),
         Value::Array(values) => values,
@@ -193,7 +195,7 @@ fn texts(program: &Program, claims: &Value, what: &str) -> Result<Vec<String>, S
     };
     let texts = values.into_iter().map(|value| match value {
         Value::String(text) => Ok(text),
-        _ => Err(failed("expression must return a string or a list of strings".to_owned())),
+        _ => Err(failed(ExpressionError::NotStrings)),
     });
     texts.filter(|text| text.as_ref().map_or(true, |text| !text.is_empty())).collect()
 }

@@ -8,6 +8,8 @@ use serde_json::Value;
 
 use super::LEEWAY_SECONDS;
 use super::claim_expressions::ClaimExpressions;
+use super::config_error::JwtConfigError;
+use super::error::OidcError;
 use super::issuer_keys::IssuerKeys;
 use super::issuers::{JwtConfig, PrefixedClaimOrExpression};
 use super::jwt::Token;
@@ -23,8 +25,8 @@ pub(super) struct Issuer {
 
 impl Issuer {
     /// An issuer, whose keys are fetched with its first token.
-    pub(super) fn of(config: &JwtConfig) -> Result<Self, String> {
-        let keys = IssuerKeys::of(&config.issuer).map_err(|error| format!("issuer.certificateAuthority: {error}"))?;
+    pub(super) fn of(config: &JwtConfig) -> Result<Self, JwtConfigError> {
+        let keys = IssuerKeys::of(&config.issuer).map_err(JwtConfigError::CertificateAuthority)?;
         Ok(Self { config: config.clone(), expressions: ClaimExpressions::compile(config)?, keys: Arc::new(keys) })
     }
 
@@ -37,13 +39,13 @@ impl Issuer {
     ///
     /// # Errors
     /// The reason to refuse it.
-    pub(super) async fn authenticate(&self, token: &Token<'_>, seam: &Seam) -> Result<Requester, String> {
+    pub(super) async fn authenticate(&self, token: &Token<'_>, seam: &Seam) -> Result<Requester, OidcError> {
         let claims = self.keys.verify(token, seam).await?;
         self.user(claims, seam.now().as_second())
     }
 
     /// The user that verified claims describe.
-    fn user(&self, claims: &Value, now: i64) -> Result<Requester, String> {
+    fn user(&self, claims: &Value, now: i64) -> Result<Requester, OidcError> {
         self.check(claims, now)?;
         let (mappings, expressions) = (&self.config.claim_mappings, &self.expressions);
         let name = match expressions.username(claims)? {
@@ -51,7 +53,7 @@ impl Issuer {
             None => username(claims, &mappings.username)?,
         };
         if name.is_empty() {
-            return Err("oidc: the username is empty".to_owned());
+            return Err(OidcError::EmptyUsername);
         }
         let mut groups = match (expressions.groups(claims)?, &mappings.groups) {
             (Some(groups), _) => groups,
@@ -77,31 +79,34 @@ impl Issuer {
     }
 
     /// Checks audience, times and required claims.
-    fn check(&self, claims: &Value, now: i64) -> Result<(), String> {
+    fn check(&self, claims: &Value, now: i64) -> Result<(), OidcError> {
         let audiences = match &claims["aud"] {
             Value::Array(all) => all.iter().filter_map(Value::as_str).collect(),
             other => other.as_str().into_iter().collect::<Vec<_>>(),
         };
         let wanted = &self.config.issuer.audiences;
         if !wanted.iter().any(|wanted| audiences.contains(&wanted.as_str())) {
-            return Err(format!("oidc: verify token: expected audience in {wanted:?} got {audiences:?}"));
+            let actual = audiences.into_iter().map(str::to_owned).collect();
+            return Err(OidcError::Audience { actual, wanted: wanted.clone() });
         }
         let time = |name: &str| claims[name].as_f64();
         if time("exp").is_none_or(|end| end <= now as f64) {
-            return Err("oidc: verify token: token is expired".to_owned());
+            return Err(OidcError::Expired);
         }
         if time("nbf").is_some_and(|start| start > (now + LEEWAY_SECONDS) as f64) {
-            return Err("oidc: verify token: current time is before the nbf (not before) time".to_owned());
+            return Err(OidcError::NotValidYet);
         }
         for rule in self.config.claim_validation_rules.iter().filter(|rule| !rule.claim.is_empty()) {
             let (name, wanted) = (&rule.claim, &rule.required_value);
             let Some(value) = claims.get(name) else {
-                return Err(format!("oidc: required claim {name} not present in ID token"));
+                return Err(OidcError::RequiredClaimMissing { claim: name.clone() });
             };
             if value.as_str() != Some(wanted) {
-                return Err(format!(
-                    "oidc: required claim {name} value does not match. Got = {value}, want = {wanted}"
-                ));
+                return Err(OidcError::RequiredClaimDiffers {
+                    claim: name.clone(),
+                    actual: value.clone(),
+                    wanted: wanted.clone(),
+                });
             }
         }
         self.expressions.check_claims(claims)
@@ -109,16 +114,16 @@ impl Issuer {
 }
 
 /// The text of a claim.
-fn text<'a>(claims: &'a Value, name: &str) -> Result<&'a str, String> {
-    let value = claims.get(name).ok_or_else(|| format!("oidc: parse claim {name:?}: claim not present"))?;
-    value.as_str().ok_or_else(|| format!("oidc: parse claim {name:?}: the value is not a string"))
+fn text<'a>(claims: &'a Value, name: &str) -> Result<&'a str, OidcError> {
+    let value = claims.get(name).ok_or_else(|| OidcError::ClaimMissing { claim: name.to_owned() })?;
+    value.as_str().ok_or_else(|| OidcError::ClaimNotString { claim: name.to_owned() })
 }
 
-fn username(claims: &Value, mapping: &PrefixedClaimOrExpression) -> Result<String, String> {
+fn username(claims: &Value, mapping: &PrefixedClaimOrExpression) -> Result<String, OidcError> {
     let name = text(claims, &mapping.claim)?;
     // Somebody else's address would otherwise be enough to become that user.
     if mapping.claim == "email" && claims.get("email_verified").is_some_and(|verified| verified != true) {
-        return Err("oidc: email not verified".to_owned());
+        return Err(OidcError::EmailNotVerified);
     }
     Ok(with_prefix(mapping, name))
 }
@@ -128,16 +133,14 @@ fn with_prefix(mapping: &PrefixedClaimOrExpression, name: &str) -> String {
 }
 
 /// The groups of a claim, which holds one or a list. A token without the claim has none.
-fn user_groups(claims: &Value, mapping: &PrefixedClaimOrExpression) -> Result<Vec<String>, String> {
+fn user_groups(claims: &Value, mapping: &PrefixedClaimOrExpression) -> Result<Vec<String>, OidcError> {
     let values = match claims.get(&mapping.claim) {
         None | Some(Value::Null) => &[],
         Some(Value::Array(values)) => values.as_slice(),
         Some(one) => std::slice::from_ref(one),
     };
     let group = |value: &Value| {
-        let name = value
-            .as_str()
-            .ok_or_else(|| format!("oidc: parse groups claim {:?}: the value is not a string", mapping.claim))?;
+        let name = value.as_str().ok_or_else(|| OidcError::GroupNotString { claim: mapping.claim.clone() })?;
         Ok(with_prefix(mapping, name))
     };
     values.iter().map(group).collect()
@@ -183,7 +186,7 @@ mod tests {
             let mut all = claims(&json!({"email": "jane@example.com", "hd": "example.com"}));
             all.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
             let outcome = issuer.user(&all, NOW).map(|user| user.user.to_string());
-            let text = outcome.unwrap_or_else(|why| why);
+            let text = outcome.unwrap_or_else(|error| error.to_string());
             assert!(text.contains(expected), "{text}");
         };
         check(json!({}), "jane@example.com");
@@ -218,7 +221,7 @@ mod tests {
         let expected = json!({"username": "login:jane", "uid": "7", "groups": ["role:dev", "system:authenticated"],
             "extra": {"example.com/team": ["a"]}});
         assert_eq!(made, expected);
-        let refusal = |more| user(more).unwrap_err();
+        let refusal = |more| user(more).unwrap_err().to_string();
         let long = refusal(json!({"iat": NOW - 7200, "id": "7", "team": "a"}));
         assert!(long.ends_with("'claims.exp - claims.iat <= 3600' failed: too long"), "{long}");
         assert!(refusal(json!({"iat": NOW, "id": "7", "team": "a", "roles": ["root"]})).ends_with("failed: no root"));

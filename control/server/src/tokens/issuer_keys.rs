@@ -10,6 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 use seam::{Elapsed, Moment, Seam};
 use serde_json::Value;
 
+use super::error::OidcError;
 use super::issuers::IssuerConfig;
 use super::jwt::{PublicKey, Token};
 use crate::http_client::{self, HttpError};
@@ -128,7 +129,11 @@ impl IssuerKeys {
     ///
     /// # Errors
     /// If no key of the issuer has signed it, or the issuer cannot be reached.
-    pub(super) async fn verify<'a>(self: &Arc<Self>, token: &'a Token<'_>, seam: &Seam) -> Result<&'a Value, String> {
+    pub(super) async fn verify<'a>(
+        self: &Arc<Self>,
+        token: &'a Token<'_>,
+        seam: &Seam,
+    ) -> Result<&'a Value, OidcError> {
         let id = token.key_id();
         // Each key is tried once.
         let mut tried = Vec::new();
@@ -155,13 +160,9 @@ impl IssuerKeys {
 
         match verify() {
             Some(claims) => Ok(claims),
-            None if !tried.is_empty() => {
-                Err("oidc: verify token: failed to verify signature: failed to verify id token signature".to_owned())
-            }
-            None if self.cache().failed => {
-                Err(format!("oidc: authenticator for issuer {:?} is not initialized", self.url))
-            }
-            None => Err(format!("oidc: verify token: the issuer has no key {id:?}")),
+            None if !tried.is_empty() => Err(OidcError::Signature),
+            None if self.cache().failed => Err(OidcError::KeysUnavailable { issuer: self.url.clone() }),
+            None => Err(OidcError::UnknownKey { id: id.to_owned() }),
         }
     }
 

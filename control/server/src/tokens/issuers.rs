@@ -6,11 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::TokenAlgorithm;
 use super::claim_expressions::ClaimExpressions;
+use super::config_error::{AuthenticationConfigError, JwtConfigError, MappingError, SettingError};
 use super::issuer::Issuer;
 use super::own_issuer::{self, DEFAULT_ISSUER, LEGACY_ISSUER};
 
 /// Most outside issuers; as in Kubernetes.
-const ISSUERS_MAX: usize = 64;
+pub(super) const ISSUERS_MAX: usize = 64;
 
 /// The cluster's ServiceAccount tokens, and the credentials that are accepted besides them and certificates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,25 +201,26 @@ impl AuthenticationConfig {
     ///
     /// # Errors
     /// The first problem, with the field that causes it and a remedy.
-    pub fn validate(&self) -> Result<(), String> {
+    pub fn validate(&self) -> Result<(), AuthenticationConfigError> {
+        self.check_settings().map_err(AuthenticationConfigError)
+    }
+
+    fn check_settings(&self) -> Result<(), SettingError> {
         if !self.anonymous.enabled && !self.anonymous.conditions.is_empty() {
-            return Err(
-                "anonymous.conditions: anonymous requests are disabled: remove the conditions, or set enabled: true"
-                    .into(),
-            );
+            return Err(SettingError::AnonymousConditions);
         }
         let algorithms = &self.service_account_algorithms;
         if !matches!(algorithms[..], [_] | [_, _]) || algorithms.first() == algorithms.get(1) {
-            return Err("serviceAccountAlgorithms: list ES256, RS256, or each of them once".into());
+            return Err(SettingError::Algorithms);
         }
-        own_issuer::validate(self).map_err(|error| error.to_string())?;
+        own_issuer::validate(self)?;
         if self.jwt.len() > ISSUERS_MAX {
-            return Err(format!("jwt: {} issuers are configured, but the maximum is {ISSUERS_MAX}", self.jwt.len()));
+            return Err(SettingError::TooManyIssuers(self.jwt.len()));
         }
         let mut urls = BTreeSet::from([DEFAULT_ISSUER, LEGACY_ISSUER]);
         urls.extend(self.service_account_issuers.iter().map(String::as_str));
         for (index, jwt) in self.jwt.iter().enumerate() {
-            jwt.validate(&mut urls).map_err(|why| format!("jwt[{index}].{why}"))?;
+            jwt.validate(&mut urls).map_err(|source| SettingError::Jwt { index, source })?;
         }
         Ok(())
     }
@@ -226,32 +228,28 @@ impl AuthenticationConfig {
 
 impl JwtConfig {
     /// `urls` are those of other issuers.
-    fn validate<'a>(&'a self, urls: &mut BTreeSet<&'a str>) -> Result<(), String> {
+    fn validate<'a>(&'a self, urls: &mut BTreeSet<&'a str>) -> Result<(), JwtConfigError> {
         let IssuerConfig { url, discovery_url, audiences, audience_match_policy, .. } = &self.issuer;
         for (field, url) in [("url", Some(url)), ("discoveryURL", discovery_url.as_ref())] {
             if let Some(why) = url.and_then(|url| url_problem(url)) {
-                return Err(format!("issuer.{field}: {why}"));
+                return Err(JwtConfigError::InvalidUrl { field, why });
             }
         }
         if !urls.insert(url) {
-            return Err(format!("issuer.url: {url} is the URL of another issuer, or of this cluster's own tokens"));
+            return Err(JwtConfigError::RepeatedUrl(url.clone()));
         }
         if discovery_url.as_ref() == Some(url) {
-            return Err("issuer.discoveryURL: it is the same as url: leave it out".into());
+            return Err(JwtConfigError::RedundantDiscoveryUrl);
         }
         if audiences.is_empty() || audiences.iter().any(String::is_empty) {
-            return Err("issuer.audiences: name at least one audience, such as the client ID of kubectl".into());
+            return Err(JwtConfigError::NoAudience);
         }
         match audience_match_policy.as_deref() {
-            None | Some("") if audiences.len() > 1 => {
-                Err("issuer.audienceMatchPolicy: several audiences need MatchAny".into())
-            }
+            None | Some("") if audiences.len() > 1 => Err(JwtConfigError::NoMatchPolicy),
             None | Some("" | "MatchAny") => Ok(()),
-            Some(other) => Err(format!(
-                "issuer.audienceMatchPolicy: unsupported value {other}: the only supported value is MatchAny"
-            )),
+            Some(other) => Err(JwtConfigError::UnknownMatchPolicy(other.to_owned())),
         }?;
-        self.claim_mappings.validate().map_err(|why| format!("claimMappings.{why}"))?;
+        self.claim_mappings.validate()?;
         for (index, rule) in self.claim_validation_rules.iter().enumerate() {
             let is_valid = if rule.claim.is_empty() {
                 !rule.expression.is_empty() && rule.required_value.is_empty()
@@ -259,9 +257,7 @@ impl JwtConfig {
                 rule.expression.is_empty() && rule.message.is_empty()
             };
             if !is_valid {
-                return Err(format!(
-                    "claimValidationRules[{index}]: specify either claim and requiredValue, or expression and message"
-                ));
+                return Err(JwtConfigError::ClaimRule { index });
             }
         }
         ClaimExpressions::compile(self).map(drop)
@@ -269,19 +265,19 @@ impl JwtConfig {
 }
 
 impl ClaimMappings {
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), MappingError> {
         let Self { username, groups, uid, extra } = self;
         if username.claim.is_empty() && username.expression.is_empty() {
-            return Err("username: name a claim, such as sub, or specify an expression".into());
+            return Err(MappingError::NoUsername);
         }
         for (field, mapping) in [("username", Some(username)), ("groups", groups.as_ref())] {
             let Some(PrefixedClaimOrExpression { claim, prefix, expression }) = mapping else { continue };
             check_source(field, claim, expression)?;
             if !claim.is_empty() && prefix.is_none() {
-                return Err(format!("{field}.prefix: a claim needs a prefix, which may be empty"));
+                return Err(MappingError::NoPrefix { field });
             }
             if !expression.is_empty() && prefix.is_some() {
-                return Err(format!("{field}.prefix: put the prefix into the expression"));
+                return Err(MappingError::PrefixAndExpression { field });
             }
         }
         if let Some(ClaimOrExpression { claim, expression }) = uid {
@@ -303,17 +299,17 @@ impl ClaimMappings {
                 }
                 _ => "it must begin with a domain, such as example.com/team",
             };
-            return Err(format!("extra[{index}].key: {key}: {why}"));
+            return Err(MappingError::ExtraKey { index, key: key.clone(), why });
         }
         Ok(())
     }
 }
 
 /// Refuses an attribute with both a claim and an expression, or with neither.
-fn check_source(field: &str, claim: &str, expression: &str) -> Result<(), String> {
+fn check_source(field: &'static str, claim: &str, expression: &str) -> Result<(), MappingError> {
     match (claim.is_empty(), expression.is_empty()) {
-        (false, false) => Err(format!("{field}: specify either a claim or an expression")),
-        (true, true) => Err(format!("{field}.claim: name a claim, such as sub")),
+        (false, false) => Err(MappingError::ClaimAndExpression { field }),
+        (true, true) => Err(MappingError::NoClaim { field }),
         _ => Ok(()),
     }
 }
@@ -347,10 +343,10 @@ impl Issuers {
     ///
     /// # Errors
     /// If the configuration is not valid, or a certificate cannot be read.
-    pub(crate) fn of(config: &AuthenticationConfig) -> Result<Self, String> {
+    pub(crate) fn of(config: &AuthenticationConfig) -> Result<Self, AuthenticationConfigError> {
         config.validate()?;
-        let open = |(index, jwt): (usize, &JwtConfig)| Issuer::of(jwt).map_err(|why| format!("jwt[{index}].{why}"));
-        config.jwt.iter().enumerate().map(open).collect::<Result<_, _>>().map(Self)
+        let open = |(index, jwt)| Issuer::of(jwt).map_err(|source| SettingError::Jwt { index, source });
+        config.jwt.iter().enumerate().map(open).collect::<Result<_, _>>().map(Self).map_err(AuthenticationConfigError)
     }
 
     /// The issuer with this URL.
@@ -365,8 +361,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn problem(config: Value) -> String {
-        let config = serde_json::from_value::<AuthenticationConfig>(config).map_err(|error| error.to_string());
-        config.and_then(|config| config.validate()).unwrap_err()
+        serde_json::from_value::<AuthenticationConfig>(config).unwrap().validate().unwrap_err().to_string()
     }
 
     #[test]

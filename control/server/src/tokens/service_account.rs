@@ -10,6 +10,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use super::error::{ServiceAccountError, TokenError};
 use super::jwt::Token;
 use super::last_use;
 use super::own_issuer::{LEGACY_ISSUER, OwnIssuer};
@@ -19,8 +20,6 @@ use crate::identity::AUTHENTICATED;
 
 /// Start of the claims of tokens in Secrets.
 const LEGACY_CLAIM: &str = "kubernetes.io/serviceaccount/";
-/// The error if an object to which the token was bound is gone.
-const INVALIDATED: &str = "service account token has been invalidated";
 
 /// The service account that a token is for.
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +64,7 @@ impl TokenSigner {
     /// The service account of a token, as long as the account and the objects to which the token is bound exist.
     ///
     /// # Errors
-    /// The reason to refuse the token, in the words of Kubernetes; empty if it is not the cluster's.
+    /// The reason to refuse the token; [`TokenError::Unknown`] if it is not the cluster's.
     pub(super) fn authenticate(
         &self,
         token: &Token<'_>,
@@ -73,10 +72,11 @@ impl TokenSigner {
         audiences: &[String],
         view: &View,
         now: Timestamp,
-    ) -> Result<TokenUser, String> {
-        let why =
-            if issuer.is_named(token.issuer()) { "go-jose/go-jose: error in cryptographic primitive" } else { "" };
-        let claims = self.verified_claims(token).ok_or(why)?;
+    ) -> Result<TokenUser, TokenError> {
+        let Some(claims) = self.verified_claims(token) else {
+            let is_own = issuer.is_named(token.issuer());
+            return Err(if is_own { ServiceAccountError::Signature.into() } else { TokenError::Unknown });
+        };
         // Tokens without an audience are for the API.
         let own: Vec<&str> = match &claims["aud"] {
             Value::Array(all) if !all.is_empty() => all.iter().filter_map(Value::as_str).collect(),
@@ -85,20 +85,14 @@ impl TokenSigner {
         };
         let matching: Vec<String> = audiences.iter().filter(|name| own.contains(&name.as_str())).cloned().collect();
         if matching.is_empty() {
-            let (own, wanted) = (quoted(&own), quoted(audiences));
-            return Err(format!("token audiences {own} is invalid for the target audiences {wanted}"));
+            let actual = own.into_iter().map(str::to_owned).collect();
+            return Err(ServiceAccountError::Audience { actual, wanted: audiences.to_vec() }.into());
         }
         let bindings = Bindings { claims, view, now };
         let (requester, used_secret) =
             if token.issuer() == LEGACY_ISSUER { bindings.legacy_user(token.text)? } else { (bindings.user()?, None) };
         Ok(TokenUser { requester, audiences: matching, used_secret })
     }
-}
-
-/// A list as Go prints it.
-fn quoted(names: &[impl AsRef<str>]) -> String {
-    let names: Vec<String> = names.iter().map(|name| format!("{:?}", name.as_ref())).collect();
-    format!("[{}]", names.join(" "))
 }
 
 /// Time by which the clock of the member that issued a token may be ahead, in seconds.
@@ -113,16 +107,16 @@ struct Bindings<'a> {
 
 impl Bindings<'_> {
     /// The user of a token that ends.
-    fn user(&self) -> Result<Requester, String> {
+    fn user(&self) -> Result<Requester, ServiceAccountError> {
         let time = |name: &str| self.claims[name].as_f64();
         let (now, leeway) = (self.now.as_second() as f64, LEEWAY_SECONDS as f64);
         if time("exp").is_none_or(|end| now - leeway > end) {
-            return Err("service account token has expired".to_owned());
+            return Err(ServiceAccountError::Expired);
         }
         // A token that was valid when it was issued can only seem early if the clocks differ, or one was set back.
         let early_leeway = if time("nbf") == time("iat") { ISSUER_SKEW_SECONDS } else { leeway };
         if time("nbf").is_some_and(|start| now + early_leeway < start) {
-            return Err("service account token is not valid yet".to_owned());
+            return Err(ServiceAccountError::NotValidYet);
         }
         let kubernetes = &self.claims["kubernetes.io"];
         let text = |reference: &str, field: &str| kubernetes[reference][field].as_str().unwrap_or_default();
@@ -154,25 +148,27 @@ impl Bindings<'_> {
     }
 
     /// The user of the token in a Secret, and the Secret if its last use is not noted yet.
-    fn legacy_user(&self, token: &str) -> Result<(Requester, Option<api::meta::Key>), String> {
+    fn legacy_user(&self, token: &str) -> Result<(Requester, Option<api::meta::Key>), ServiceAccountError> {
         let claim = |name: &str| self.claims[format!("{LEGACY_CLAIM}{name}")].as_str().unwrap_or_default();
         let (namespace, secret_name) = (claim("namespace"), claim("secret.name"));
         let (account, uid) = (claim("service-account.name"), claim("service-account.uid"));
         let secret = self.view.find("", "secrets", namespace, secret_name);
-        let secret = secret.filter(|secret| secret.header.deletion.is_none()).ok_or("Token has been invalidated")?;
-        let object = secret.to_value().map_err(|error| error.to_string())?;
+        let secret =
+            secret.filter(|secret| secret.header.deletion.is_none()).ok_or(ServiceAccountError::SecretDeleted)?;
+        let object = secret.to_value().map_err(ServiceAccountError::SecretUnreadable)?;
         let stored = object["data"]["token"].as_str().and_then(|text| STANDARD.decode(text).ok()).unwrap_or_default();
         // Comparing digests keeps the duration independent of the content.
         if Sha256::digest(stored) != Sha256::digest(token) {
-            return Err("Token does not match server's copy".to_owned());
+            return Err(ServiceAccountError::SecretChanged);
         }
         self.account(namespace, account, uid)?;
         if let Some(label) = last_use::invalid_since(secret) {
-            return Err(format!(
-                "the token in secret {namespace}/{secret_name} for service account {namespace}/{account} has been marked \
-                 invalid. Use tokens from the TokenRequest API or manually created secret-based tokens, or remove the \
-                 '{label}' label from the secret to temporarily allow use of this token"
-            ));
+            return Err(ServiceAccountError::MarkedInvalid {
+                namespace: namespace.to_owned(),
+                secret: secret_name.to_owned(),
+                account: account.to_owned(),
+                label,
+            });
         }
         let used = last_use::is_outdated(secret, self.now).then(|| secret.key.clone());
         Ok((self.requester(namespace).with(uid, Extra::new()), used))
@@ -189,27 +185,34 @@ impl Bindings<'_> {
         record.header.deletion.is_some_and(|end| end < self.now.as_second() - LEEWAY_SECONDS)
     }
 
-    fn account(&self, namespace: &str, name: &str, uid: &str) -> Result<(), String> {
+    fn account(&self, namespace: &str, name: &str, uid: &str) -> Result<(), ServiceAccountError> {
         let account = self.view.find("", "serviceaccounts", namespace, name);
-        let account = account.ok_or_else(|| format!("serviceaccounts \"{name}\" not found"))?;
+        let account = account.ok_or_else(|| ServiceAccountError::AccountNotFound { name: name.to_owned() })?;
         if self.is_deleted(account) {
-            return Err(format!("service account {namespace}/{name} has been deleted"));
+            return Err(ServiceAccountError::AccountDeleted { namespace: namespace.to_owned(), name: name.to_owned() });
         }
         let current = account.header.uid.as_str();
         if current == uid {
             Ok(())
         } else {
-            Err(format!("service account UID ({current}) does not match claim ({uid})"))
+            Err(ServiceAccountError::AccountReplaced { current: current.to_owned(), claimed: uid.to_owned() })
         }
     }
 
     /// Checks an object to which the token is bound.
-    fn bound(&self, kind: &str, plural: &str, namespace: &str, name: &str, uid: &str) -> Result<(), String> {
+    fn bound(
+        &self,
+        kind: &'static str,
+        plural: &str,
+        namespace: &str,
+        name: &str,
+        uid: &str,
+    ) -> Result<(), ServiceAccountError> {
         let object = self.view.find("", plural, namespace, name).filter(|object| !self.is_deleted(object));
-        let current = object.ok_or(INVALIDATED)?.header.uid.as_str();
+        let current = object.ok_or(ServiceAccountError::BoundObjectDeleted)?.header.uid.as_str();
         if current == uid {
             return Ok(());
         }
-        Err(format!("{kind} UID ({current}) does not match service account {kind} ref claim ({uid})"))
+        Err(ServiceAccountError::BoundObjectReplaced { kind, current: current.to_owned(), claimed: uid.to_owned() })
     }
 }

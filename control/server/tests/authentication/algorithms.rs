@@ -46,6 +46,6 @@ fn each_algorithm_is_listed_at_most_once() {
     for algorithms in [json!([]), json!(["RS256", "RS256"]), json!(["RS256", "ES256", "RS256"])] {
         let config =
             serde_json::from_value::<server::AuthenticationConfig>(json!({"serviceAccountAlgorithms": algorithms}));
-        assert!(config.unwrap().validate().unwrap_err().starts_with("serviceAccountAlgorithms: "));
+        assert!(config.unwrap().validate().unwrap_err().to_string().starts_with("serviceAccountAlgorithms: "));
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::attributes::Attributes;
 use super::reinvocation::Reinvocation;
-use super::webhooks::{Refusal, Webhook, WebhookResponse};
+use super::webhooks::{Refusal, Webhook, WebhookError, WebhookResponse};
 use crate::admit::metrics::Phase;
 use crate::request_notes;
 
@@ -42,11 +42,11 @@ pub(super) async fn call_webhooks(
         reinvocation.record(&webhook.id(), has_changed, webhook.sees_later_changes);
         match result {
             Ok(_) => {}
-            Err(Refusal::Failed(why)) if webhook.fails_open => {
-                tracing::warn!(webhook = webhook.name, "{why}; failing open");
+            Err(Refusal::Failed(failure)) if webhook.fails_open => {
+                tracing::warn!(webhook = webhook.name, "{failure}; failing open");
                 request_notes::annotate(format!("failed-open.{MUTATION}{call}"), &*webhook.name);
             }
-            Err(Refusal::Failed(why)) => return Err(super::internal(why)),
+            Err(Refusal::Failed(failure)) => return Err(super::internal(failure.to_string())),
             Err(Refusal::Denied(status)) => return Err(status),
         }
     }
@@ -63,13 +63,13 @@ async fn patch(
     object: &mut Value,
     call: &str,
 ) -> Result<bool, Refusal> {
-    answer.check_patch().map_err(|why| webhook.failure(&why))?;
+    answer.check_patch().map_err(|error| webhook.failure(error))?;
     if answer.patch.is_empty() {
         return Ok(false);
     }
-    let operations: Vec<Value> = serde_json::from_slice(&answer.patch).map_err(|error| {
-        let why = api_wire::describe_syntax_error(&answer.patch, &error);
-        webhook.failure(&format!("received undecodable patch in webhook response: {why}"))
+    let operations: Vec<Value> = serde_json::from_slice(&answer.patch).map_err(|source| {
+        let detail = api_wire::describe_syntax_error(&answer.patch, &source);
+        webhook.failure(WebhookError::UndecodablePatch { detail, source })
     })?;
     if operations.is_empty() {
         return Ok(false);

@@ -28,18 +28,18 @@ pub(super) async fn call_webhooks(attributes: &Attributes<'_>, object: &Value) -
     let calls = matching.into_iter().enumerate().map(|(index, (webhook, kind))| async move {
         let started = attributes.review.core.seam.moment();
         let result = match webhook.call(attributes, &kind, object).await {
-            Ok(answer) => answer.refuse_patch().map_err(|why| webhook.failure(&why)),
+            Ok(answer) => answer.refuse_patch().map_err(|error| webhook.failure(error)),
             Err(refusal) => Err(refusal),
         };
         webhook.record(attributes, Phase::Validating, started, result.as_ref().err());
         match result {
             Ok(()) => Ok(()),
-            Err(Refusal::Failed(why)) if webhook.fails_open => {
-                tracing::warn!(webhook = webhook.name, "{why}; failing open");
+            Err(Refusal::Failed(failure)) if webhook.fails_open => {
+                tracing::warn!(webhook = webhook.name, "{failure}; failing open");
                 request_notes::annotate(format!("{FAILED_OPEN}round_0_index_{index}"), &*webhook.name);
                 Ok(())
             }
-            Err(Refusal::Failed(why)) => Err(super::internal(why)),
+            Err(Refusal::Failed(failure)) => Err(super::internal(failure.to_string())),
             Err(Refusal::Denied(status)) => Err(status),
         }
     });

@@ -1,5 +1,6 @@
 //! Webhooks of the cluster: their configuration, and one call.
 
+mod failure;
 mod response;
 mod review;
 
@@ -17,7 +18,9 @@ use super::constraints::Constraints;
 use super::values::Values;
 use crate::admit::metrics::{Phase, WebhookOutcome};
 use crate::{request_notes, system_fields};
+use failure::Failure;
 
+pub(super) use failure::WebhookError;
 pub(super) use response::{WebhookResponse, known_reason};
 pub(super) use review::admission_request;
 
@@ -49,12 +52,12 @@ pub(super) struct Webhook {
 }
 
 /// The reason why a webhook does not let a request pass.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) enum Refusal {
     /// It has refused the request, or cannot be asked about it.
     Denied(Status),
     /// It does not work, which its failure policy may allow.
-    Failed(String),
+    Failed(Box<Failure>),
 }
 
 impl Webhook {
@@ -117,17 +120,14 @@ impl Webhook {
             let message = format!("admission webhook \"{}\" does not support dry run", self.name);
             return Err(Refusal::Denied(Status::bad_request(message)));
         }
-        let version = self.version.ok_or_else(|| {
-            let why = "webhook does not accept known AdmissionReview versions (v1, v1beta1)";
-            self.failure(&format!("could not create admission objects: {why}"))
-        })?;
+        let version = self.version.ok_or_else(|| self.failure(WebhookError::NoKnownVersion))?;
         let uid = core.seam.uuid().to_string();
         let request =
             review::admission_review(attributes, version, &uid, kind, object).await.map_err(Refusal::Denied)?;
         let response = core.webhooks.post(&core.store.view(), &self.client_config, self.timeout, &request).await;
-        let response = response.map_err(|error| self.failure(&format!("failed to call webhook: {error}")))?;
+        let response = response.map_err(|error| self.failure(error.into()))?;
         let answer = WebhookResponse::of(&response, version, &uid);
-        let answer = answer.map_err(|why| self.failure(&format!("received invalid webhook response: {why}")))?;
+        let answer = answer.map_err(|error| self.failure(error.into()))?;
         request_notes::warn(answer.warnings.iter().cloned());
         for (key, value) in &answer.audit_annotations {
             request_notes::annotate(format!("{}/{key}", self.name), value);
@@ -158,7 +158,7 @@ impl Webhook {
     }
 
     /// A failure with the message of Kubernetes.
-    pub(super) fn failure(&self, why: &str) -> Refusal {
-        Refusal::Failed(format!("failed calling webhook \"{}\": {why}", self.name))
+    pub(super) fn failure(&self, source: WebhookError) -> Refusal {
+        Refusal::Failed(Box::new(Failure { webhook: self.name.clone(), source }))
     }
 }

@@ -7,6 +7,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
+use super::failure::{ResponseError, WebhookError};
+
 /// The checked response of a webhook.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in super::super) struct WebhookResponse {
@@ -25,30 +27,29 @@ impl WebhookResponse {
     ///
     /// # Errors
     /// If the review is no valid response; the message is that of Kubernetes.
-    pub(super) fn of(review: &Value, version: &str, uid: &str) -> Result<Self, String> {
+    pub(super) fn of(review: &Value, version: &str, uid: &str) -> Result<Self, ResponseError> {
         let response = &review["response"];
         if !response.is_object() {
-            return Err("webhook response was absent".to_owned());
+            return Err(ResponseError::Absent);
         }
         // Early webhooks left out the UID and their kind.
         if version == "v1" {
             let actual = response["uid"].as_str().unwrap_or_default();
             if actual != uid {
-                return Err(format!("expected response.uid=\"{uid}\", got \"{actual}\""));
+                return Err(ResponseError::WrongUid { expected: uid.to_owned(), actual: actual.to_owned() });
             }
             let api_version = review["apiVersion"].as_str().unwrap_or_default();
             let kind = review["kind"].as_str().unwrap_or_default();
             if (api_version, kind) != ("admission.k8s.io/v1", "AdmissionReview") {
                 let api_version =
                     if api_version.contains('/') { api_version.to_owned() } else { format!("/{api_version}") };
-                let expected = "admission.k8s.io/v1, Kind=AdmissionReview";
-                return Err(format!("expected webhook response of {expected}, got {api_version}, Kind={kind}"));
+                return Err(ResponseError::WrongKind { api_version, kind: kind.to_owned() });
             }
         }
         let patch = STANDARD.decode(response["patch"].as_str().unwrap_or_default());
         let texts = response["warnings"].as_array().into_iter().flatten();
         let annotations = response["auditAnnotations"].as_object().into_iter().flatten();
-        let patch = patch.map_err(|error| format!("illegal base64 data in response.patch: {error}"))?;
+        let patch = patch.map_err(ResponseError::PatchNotBase64)?;
         let patch_type = response["patchType"].as_str().map(str::to_owned);
         Ok(Self {
             allowed: response["allowed"] == true,
@@ -63,28 +64,23 @@ impl WebhookResponse {
     }
 
     /// Checks the patch of a webhook that may change objects.
-    pub(in super::super) fn check_patch(&self) -> Result<(), String> {
+    pub(in super::super) fn check_patch(&self) -> Result<(), WebhookError> {
         match (&self.patch_type, self.patch.is_empty()) {
-            (None, false) => {
-                Err("received invalid webhook response: webhook returned response.patch but not response.patchType")
-            }
-            (Some(_), true) => {
-                Err("received invalid webhook response: webhook returned response.patchType but not response.patch")
-            }
-            (Some(kind), false) if kind != "JSONPatch" => return Err(format!("unsupported patch type \"{kind}\"")),
+            (None, false) => Err(ResponseError::PatchWithoutType.into()),
+            (Some(_), true) => Err(ResponseError::TypeWithoutPatch.into()),
+            (Some(kind), false) if kind != "JSONPatch" => Err(WebhookError::UnsupportedPatchType(kind.clone())),
             _ => Ok(()),
         }
-        .map_err(str::to_owned)
     }
 
     /// Refuses the patch of a webhook that may not change objects.
-    pub(in super::super) fn refuse_patch(&self) -> Result<(), String> {
+    pub(in super::super) fn refuse_patch(&self) -> Result<(), WebhookError> {
         let field = match (self.patch.is_empty(), &self.patch_type) {
             (false, _) => "response.patch",
             (true, Some(_)) => "response.patchType",
             (true, None) => return Ok(()),
         };
-        Err(format!("received invalid webhook response: validating webhook may not return {field}"))
+        Err(ResponseError::PatchNotAllowed { field }.into())
     }
 
     /// The error for the client if the webhook has refused the request.
