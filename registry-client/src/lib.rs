@@ -20,6 +20,7 @@ mod manifest_cache;
 pub mod progress;
 pub mod proxy;
 pub mod image_builder;
+mod image_index;
 pub mod pull;
 pub mod push;
 mod redirect;

@@ -10,25 +10,27 @@ use crate::go_json::{null_or, nullable_map};
 
 /// Media types that are read or written.
 pub mod media {
+    use oci_distribution::manifest as oci;
+
     /// OCI manifest.
-    pub const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+    pub const MANIFEST: &str = oci::OCI_IMAGE_MEDIA_TYPE;
     /// OCI index.
-    pub const INDEX: &str = "application/vnd.oci.image.index.v1+json";
+    pub const INDEX: &str = oci::OCI_IMAGE_INDEX_MEDIA_TYPE;
     /// Docker's manifest, schema 2.
-    pub const DOCKER_MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
+    pub const DOCKER_MANIFEST: &str = oci::IMAGE_MANIFEST_MEDIA_TYPE;
     /// Docker's manifest list.
-    pub const DOCKER_LIST: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
+    pub const DOCKER_LIST: &str = oci::IMAGE_MANIFEST_LIST_MEDIA_TYPE;
     /// OCI image config.
-    pub const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
+    pub const CONFIG: &str = oci::IMAGE_CONFIG_MEDIA_TYPE;
     /// Plain tar layer.
-    pub const LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
+    pub const LAYER: &str = oci::IMAGE_LAYER_MEDIA_TYPE;
     /// Gzip layer.
-    pub const LAYER_GZIP: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
+    pub const LAYER_GZIP: &str = oci::IMAGE_LAYER_GZIP_MEDIA_TYPE;
     /// Zstandard layer.
     pub const LAYER_ZSTD: &str = "application/vnd.oci.image.layer.v1.tar+zstd";
     /// Docker's gzip layer.
-    pub const DOCKER_LAYER_GZIP: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";
-    /// CNCF Wasm artifact: config.
+    pub const DOCKER_LAYER_GZIP: &str = oci::IMAGE_DOCKER_LAYER_GZIP_MEDIA_TYPE;
+    /// CNCF Wasm artifact: config. The Wasm media types of `oci-client` are those of an older layout.
     pub const WASM_CONFIG: &str = "application/vnd.wasm.config.v0+json";
     /// CNCF Wasm artifact: layer.
     pub const WASM_LAYER: &str = "application/wasm";

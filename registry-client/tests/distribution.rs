@@ -3,6 +3,10 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert")]
 
+mod distribution {
+    mod oci_client;
+}
+
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -25,7 +29,7 @@ struct TestRegistry {
     folder: tempfile::TempDir,
     store: Arc<RepositoryStore>,
     registry: Registry,
-    _tasks: tokio::runtime::Runtime,
+    tasks: tokio::runtime::Runtime,
 }
 
 impl TestRegistry {
@@ -44,7 +48,7 @@ fn serve(change: impl FnOnce(&mut RegistryConfig)) -> TestRegistry {
     let mut config = RegistryConfig::plain("127.0.0.1:0".parse().unwrap(), Rights::Push);
     change(&mut config);
     let registry = tasks.block_on(Registry::start(config, Arc::clone(&store))).unwrap();
-    TestRegistry { folder, store, registry, _tasks: tasks }
+    TestRegistry { folder, store, registry, tasks }
 }
 
 #[derive(Debug)]

@@ -113,7 +113,8 @@ const FOR_ALL: &str = "std-ext";
 const PURE: [&str; 6] = ["api", "api-wire", "api-kinds", "scheduler", "controllers", "dockerfile"];
 const SIDE_EFFECTS: [&str; 6] = ["tokio", "hyper", "redb", "openraft", "rand", "socket2"];
 /// External packages, by the start of their names, with the only packages of the workspace that may use them.
-const WRAPPED: [(&str, &[&str]); 5] = [
+const WRAPPED: [(&str, &[&str]); 6] = [
+    ("oci-", &["registry-client"]),
     ("rustic", &["backup-repository"]),
     ("openraft", &["store"]),
     ("redb", &["store"]),

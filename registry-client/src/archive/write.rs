@@ -1,15 +1,17 @@
 //! Writes image archives.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Write};
 
+use oci_distribution::manifest::ImageIndexEntry;
 use serde_json::{Value, json};
 
 use super::image_name::{IMAGE_NAME, REF_NAME};
 use super::{BLOBS, DOCKER_INDEX, INDEX, LAYOUT};
 use crate::blobs::BlobStore;
 use crate::digest::Digest;
+use crate::image_index::{image_index, index_entry};
 use crate::local::{read_document, referenced_blobs};
 use crate::manifest::{Document, Manifest, media};
 use crate::reference::Reference;
@@ -46,7 +48,8 @@ pub fn write(images: &[ExportedImage], blobs: &BlobStore, out: impl Write) -> io
     }
     let mut tar = tar::Builder::new(out);
     append_file(&mut tar, LAYOUT, br#"{"imageLayoutVersion":"1.0.0"}"#)?;
-    let index = json!({"schemaVersion": 2, "mediaType": media::INDEX, "manifests": index});
+    // A `Value` sorts its keys, so an archive's checksum does not depend on the order of the library's fields.
+    let index = serde_json::to_value(image_index(index))?;
     append_file(&mut tar, INDEX, index.to_string().as_bytes())?;
     if !docker.is_empty() {
         append_file(&mut tar, DOCKER_INDEX, Value::from(docker).to_string().as_bytes())?;
@@ -65,16 +68,14 @@ pub fn write(images: &[ExportedImage], blobs: &BlobStore, out: impl Write) -> io
 }
 
 /// Builds an entry of the OCI layout's index.
-fn layout_entry(image: &ExportedImage, media_type: &str, length: usize) -> Value {
-    let mut entry = json!({"mediaType": media_type, "digest": image.digest, "size": length});
-    if let Some(reference) = &image.reference {
-        let mut annotations = json!({IMAGE_NAME: reference.to_string()});
-        if let Some(tag) = reference.tag() {
-            annotations[REF_NAME] = tag.into();
-        }
-        entry["annotations"] = annotations;
-    }
-    entry
+fn layout_entry(image: &ExportedImage, media_type: &str, length: usize) -> ImageIndexEntry {
+    let annotations = image.reference.as_ref().map(|reference| {
+        let mut names = BTreeMap::new();
+        names.insert(IMAGE_NAME.to_owned(), reference.to_string());
+        names.extend(reference.tag().map(|tag| (REF_NAME.to_owned(), tag.to_owned())));
+        names
+    });
+    ImageIndexEntry { annotations, ..index_entry(media_type, &image.digest, length) }
 }
 
 /// Builds an entry of Docker's `manifest.json`.

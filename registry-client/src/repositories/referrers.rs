@@ -1,13 +1,15 @@
 //! Referrers of manifests: signatures, software bills of materials, attestations (distribution specification, "Listing
 //! Referrers").
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use serde_json::{Value, json};
+use oci_distribution::manifest::ImageIndexEntry;
 
 use super::manifest_links::ManifestLinks;
 use super::{Repository, RepositoryError, RepositoryStore, Result, disk, links};
 use crate::digest::Digest;
+use crate::image_index::index_entry;
 
 impl RepositoryStore {
     /// Lists the descriptors of the manifests whose subject is the given digest, of one artifact type or of all.
@@ -19,7 +21,7 @@ impl RepositoryStore {
         repository: &Repository,
         subject: &Digest,
         artifact_type: Option<&str>,
-    ) -> Result<Vec<Value>> {
+    ) -> Result<Vec<ImageIndexEntry>> {
         let dir = self.referrers_dir(repository, subject);
         let mut descriptors = Vec::new();
         for name in links::list(&dir).map_err(disk(&dir))? {
@@ -34,16 +36,11 @@ impl RepositoryStore {
             if artifact_type.is_some() && manifest_links.artifact_type() != artifact_type {
                 continue;
             }
-            let mut descriptor = json!({
-                "mediaType": document.media_type, "digest": digest, "size": document.bytes.len(),
+            descriptors.push(ImageIndexEntry {
+                artifact_type: manifest_links.artifact_type().map(str::to_owned),
+                annotations: manifest_links.annotations.map(without_nulls),
+                ..index_entry(&document.media_type, &digest, document.bytes.len())
             });
-            if let Some(artifact_type) = manifest_links.artifact_type() {
-                descriptor["artifactType"] = artifact_type.into();
-            }
-            if let Some(annotations) = &manifest_links.annotations {
-                descriptor["annotations"] = json!(annotations);
-            }
-            descriptors.push(descriptor);
         }
         Ok(descriptors)
     }
@@ -61,4 +58,11 @@ impl RepositoryStore {
     fn referrers_dir(&self, repository: &Repository, subject: &Digest) -> PathBuf {
         self.dir.join(repository.as_str()).join("_referrers").join(subject.hex())
     }
+}
+
+/// Replaces `null` by the empty string, as Go reads it. Other clients would refuse the whole list.
+fn without_nulls(annotations: BTreeMap<String, Option<String>>) -> BTreeMap<String, String> {
+    let mut texts = BTreeMap::new();
+    texts.extend(annotations.into_iter().map(|(key, value)| (key, value.unwrap_or_default())));
+    texts
 }

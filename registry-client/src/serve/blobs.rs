@@ -8,6 +8,7 @@ use futures::TryStreamExt;
 use http::{HeaderMap, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
+use oci_distribution::errors::OciErrorCode;
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 
 use super::response::{ErrorResponse, ResponseBuilder};
@@ -55,8 +56,11 @@ impl RegistryService {
             None | Some(ByteRange::All) => None,
             Some(ByteRange::Part(first, last)) => Some((first, last)),
             Some(ByteRange::Unsatisfiable) => {
-                let error =
-                    ErrorResponse::new(StatusCode::RANGE_NOT_SATISFIABLE, "SIZE_INVALID", "the blob is shorter");
+                let error = ErrorResponse::new(
+                    StatusCode::RANGE_NOT_SATISFIABLE,
+                    OciErrorCode::SizeInvalid,
+                    "the blob is shorter",
+                );
                 return Ok(error.into_response().header(header::CONTENT_RANGE, &format!("bytes */{length}")));
             }
         };

@@ -3,12 +3,14 @@
 use http::{HeaderName, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body, Incoming};
+use oci_distribution::errors::OciErrorCode;
 use serde_json::json;
 
 use super::response::{ErrorResponse, ResponseBuilder};
 use super::route::{ManifestReference, query_parameter};
 use super::service::RegistryService;
 use crate::digest::Digest;
+use crate::image_index::image_index;
 use crate::manifest::{DOCUMENT_LENGTH_MAX, media};
 use crate::repositories::{Repository, RepositoryError};
 
@@ -104,7 +106,11 @@ impl RegistryService {
         let name = repository.clone();
         let tags = self.with_store(move |store| Ok(store.has_manifests(&name).then_some(store.tags(&name)?))).await?;
         let tags = tags.ok_or_else(|| {
-            ErrorResponse::new(StatusCode::NOT_FOUND, "NAME_UNKNOWN", format!("there is no repository {repository}"))
+            ErrorResponse::new(
+                StatusCode::NOT_FOUND,
+                OciErrorCode::NameUnknown,
+                format!("there is no repository {repository}"),
+            )
         })?;
         let page = Page::select(tags.iter().map(|tag| tag.as_str()).collect(), query)?;
         let response =
@@ -134,7 +140,7 @@ impl RegistryService {
         let filtered = artifact_type.is_some();
         let referrers =
             self.with_store(move |store| store.referrers(&repository, &subject, artifact_type.as_deref())).await?;
-        let index = json!({"schemaVersion": 2, "mediaType": media::INDEX, "manifests": referrers});
+        let index = json!(image_index(referrers));
         let response = ResponseBuilder::json(media::INDEX, &index);
         Ok(if filtered { response.header(FILTERS_HEADER, "artifactType") } else { response })
     }
@@ -156,7 +162,7 @@ impl<'a> Page<'a> {
             Some(text) => text.parse::<usize>().map(|count| count.min(PAGE_MAX)).map_err(|_| {
                 ErrorResponse::new(
                     StatusCode::BAD_REQUEST,
-                    "PAGINATION_NUMBER_INVALID",
+                    OciErrorCode::Other("PAGINATION_NUMBER_INVALID".into()),
                     format!("n: \"{text}\" is not a number"),
                 )
             })?,

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full, combinators::BoxBody};
+use oci_distribution::errors::{OciEnvelope, OciError, OciErrorCode};
 use serde_json::{Value, json};
 
 use crate::digest::Digest;
@@ -65,59 +66,68 @@ pub(super) fn full_body(bytes: Bytes) -> Body {
 }
 
 /// Error response: a status, one of the specification's codes, and a message for people.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct ErrorResponse {
     pub(super) status: StatusCode,
-    pub(super) code: &'static str,
+    pub(super) code: OciErrorCode,
     pub(super) message: String,
 }
 
 impl ErrorResponse {
-    pub(super) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
+    pub(super) fn new(status: StatusCode, code: OciErrorCode, message: impl Into<String>) -> Self {
         Self { status, code, message: message.into() }
     }
 
     pub(super) fn no_path() -> Self {
-        Self::new(StatusCode::NOT_FOUND, "UNSUPPORTED", "the distribution specification has no such path")
+        Self::new(StatusCode::NOT_FOUND, OciErrorCode::Unsupported, "the distribution specification has no such path")
     }
 
     pub(super) fn no_method() -> Self {
-        Self::new(StatusCode::METHOD_NOT_ALLOWED, "UNSUPPORTED", "the endpoint does not support this method")
+        Self::new(
+            StatusCode::METHOD_NOT_ALLOWED,
+            OciErrorCode::Unsupported,
+            "the endpoint does not support this method",
+        )
     }
 
     pub(super) fn invalid_name(error: &impl std::fmt::Display) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, "NAME_INVALID", error.to_string())
+        Self::new(StatusCode::BAD_REQUEST, OciErrorCode::NameInvalid, error.to_string())
     }
 
     pub(super) fn invalid_digest(error: &impl std::fmt::Display) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, "DIGEST_INVALID", error.to_string())
+        Self::new(StatusCode::BAD_REQUEST, OciErrorCode::DigestInvalid, error.to_string())
     }
 
     pub(super) fn manifest_unknown(error: &impl std::fmt::Display) -> Self {
-        Self::new(StatusCode::NOT_FOUND, "MANIFEST_UNKNOWN", error.to_string())
+        Self::new(StatusCode::NOT_FOUND, OciErrorCode::ManifestUnknown, error.to_string())
     }
 
     pub(super) fn invalid_upload(message: impl Into<String>) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, "BLOB_UPLOAD_INVALID", message)
+        Self::new(StatusCode::BAD_REQUEST, OciErrorCode::BlobUploadInvalid, message)
     }
 
     pub(super) fn too_long() -> Self {
         let message = format!("a manifest has at most {DOCUMENT_LENGTH_MAX} bytes");
-        Self::new(StatusCode::PAYLOAD_TOO_LARGE, "MANIFEST_INVALID", message)
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, OciErrorCode::ManifestInvalid, message)
     }
 
     /// Converts an error of the disk.
     pub(super) fn disk(error: &std::io::Error) -> Self {
         if matches!(error.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded) {
             let message = "the disk of the registry is full: free up disk space on the node, and push again";
-            return Self::new(StatusCode::INSUFFICIENT_STORAGE, "DENIED", message);
+            return Self::new(StatusCode::INSUFFICIENT_STORAGE, OciErrorCode::Denied, message);
         }
         tracing::warn!(%error, "the registry cannot use its disk");
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "UNKNOWN", "the registry cannot use its disk: see the node's log")
+        Self::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            OciErrorCode::Other("UNKNOWN".into()),
+            "the registry cannot use its disk: see the node's log",
+        )
     }
 
     pub(super) fn into_response(self) -> ResponseBuilder {
-        let errors = json!({"errors": [{"code": self.code, "message": self.message}]});
+        let error = OciError { code: self.code, message: self.message, detail: Value::Null };
+        let errors = json!(OciEnvelope { errors: vec![error] });
         ResponseBuilder::bytes(self.status, "application/json", errors.to_string())
     }
 }
@@ -127,11 +137,13 @@ impl From<RepositoryError> for ErrorResponse {
         let bad_request = |code| Self::new(StatusCode::BAD_REQUEST, code, error.to_string());
         match &error {
             RepositoryError::ManifestUnknown { .. } => Self::manifest_unknown(&error),
-            RepositoryError::BlobUnknown { .. } => Self::new(StatusCode::NOT_FOUND, "BLOB_UNKNOWN", error.to_string()),
-            RepositoryError::Incomplete { .. } => bad_request("MANIFEST_BLOB_UNKNOWN"),
-            RepositoryError::Manifest(_) => bad_request("MANIFEST_INVALID"),
-            RepositoryError::Mismatch { .. } => bad_request("DIGEST_INVALID"),
-            RepositoryError::Name(_) => bad_request("NAME_INVALID"),
+            RepositoryError::BlobUnknown { .. } => {
+                Self::new(StatusCode::NOT_FOUND, OciErrorCode::BlobUnknown, error.to_string())
+            }
+            RepositoryError::Incomplete { .. } => bad_request(OciErrorCode::ManifestBlobUnknown),
+            RepositoryError::Manifest(_) => bad_request(OciErrorCode::ManifestInvalid),
+            RepositoryError::Mismatch { .. } => bad_request(OciErrorCode::DigestInvalid),
+            RepositoryError::Name(_) => bad_request(OciErrorCode::NameInvalid),
             RepositoryError::Disk { cause, .. } => Self::disk(cause),
         }
     }

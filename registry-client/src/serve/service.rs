@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::{Method, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
+use oci_distribution::errors::OciErrorCode;
 
 use super::access::{Access, AccessDecision, InvalidCredentials, Rights, Scheme};
 use super::response::{Body, ErrorResponse, ResponseBuilder};
@@ -74,7 +75,7 @@ impl RegistryService {
             AccessDecision::Granted | AccessDecision::Unauthenticated => Err(self.challenge(request, endpoint, needed)),
             AccessDecision::Denied => {
                 let message = "you may pull from this registry, not push to it";
-                Err(ErrorResponse::new(StatusCode::FORBIDDEN, "DENIED", message).into_response())
+                Err(ErrorResponse::new(StatusCode::FORBIDDEN, OciErrorCode::Denied, message).into_response())
             }
         }
     }
@@ -83,7 +84,7 @@ impl RegistryService {
     fn challenge(&self, request: &Request<Incoming>, endpoint: &Endpoint, needed: Rights) -> ResponseBuilder {
         let error = ErrorResponse::new(
             StatusCode::UNAUTHORIZED,
-            "UNAUTHORIZED",
+            OciErrorCode::Unauthorized,
             "authentication required: log in to this registry",
         );
         let challenge = match self.access.scheme() {
@@ -112,10 +113,12 @@ impl RegistryService {
                 let body = serde_json::json!({"token": token, "access_token": token, "expires_in": lifetime.as_secs()});
                 ResponseBuilder::json("application/json", &body)
             }
-            Err(InvalidCredentials) => {
-                ErrorResponse::new(StatusCode::UNAUTHORIZED, "UNAUTHORIZED", "user name or password is wrong")
-                    .into_response()
-            }
+            Err(InvalidCredentials) => ErrorResponse::new(
+                StatusCode::UNAUTHORIZED,
+                OciErrorCode::Unauthorized,
+                "user name or password is wrong",
+            )
+            .into_response(),
         }
     }
 
@@ -133,7 +136,11 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     function: impl FnOnce() -> Result<T, ErrorResponse> + Send + 'static,
 ) -> Result<T, ErrorResponse> {
     let interrupted = |error: tokio::task::JoinError| {
-        ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, "UNKNOWN", format!("the registry is stopping: {error}"))
+        ErrorResponse::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            OciErrorCode::Other("UNKNOWN".into()),
+            format!("the registry is stopping: {error}"),
+        )
     };
     tokio::task::spawn_blocking(function).await.map_err(interrupted)?
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use http::{HeaderMap, HeaderName, StatusCode, header};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use oci_distribution::errors::OciErrorCode;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
@@ -66,7 +67,7 @@ impl Uploads {
         let mut uploads = self.lock();
         if uploads.len() >= UPLOADS_MAX {
             let message = format!("{UPLOADS_MAX} uploads are in progress: try again when one is done");
-            return Err(ErrorResponse::new(StatusCode::TOO_MANY_REQUESTS, "TOOMANYREQUESTS", message));
+            return Err(ErrorResponse::new(StatusCode::TOO_MANY_REQUESTS, OciErrorCode::Toomanyrequests, message));
         }
         let id = uuid::Uuid::new_v4().to_string();
         uploads.insert(id.clone(), Arc::new(AsyncMutex::new(upload)));
@@ -81,7 +82,7 @@ impl Uploads {
     ) -> Result<OwnedMutexGuard<Upload>, ErrorResponse> {
         let unknown = || {
             let message = format!("there is no upload {id}: it is finished, was cancelled, or has expired");
-            ErrorResponse::new(StatusCode::NOT_FOUND, "BLOB_UPLOAD_UNKNOWN", message)
+            ErrorResponse::new(StatusCode::NOT_FOUND, OciErrorCode::BlobUploadUnknown, message)
         };
         let upload_lock = self.lock().get(id).cloned().ok_or_else(unknown)?;
         let mut upload = upload_lock.lock_owned().await;
@@ -143,7 +144,7 @@ fn quota_exceeded(quota: Option<u64>) -> ErrorResponse {
     let quota = quota.unwrap_or_default();
     let message =
         format!("the registry may hold {quota} bytes, and has no space for this: delete images that are not needed");
-    ErrorResponse::new(StatusCode::INSUFFICIENT_STORAGE, "DENIED", message)
+    ErrorResponse::new(StatusCode::INSUFFICIENT_STORAGE, OciErrorCode::Denied, message)
 }
 
 impl Upload {
@@ -164,7 +165,7 @@ impl Upload {
         let range = text.trim_start_matches("bytes ").split('/').next().and_then(|range| range.split_once('-'));
         let numbers = range.and_then(|(first, last)| Some((first.parse::<u64>().ok()?, last.parse::<u64>().ok()?)));
         let invalid = |message: String| {
-            Err(ErrorResponse::new(StatusCode::RANGE_NOT_SATISFIABLE, "BLOB_UPLOAD_INVALID", message))
+            Err(ErrorResponse::new(StatusCode::RANGE_NOT_SATISFIABLE, OciErrorCode::BlobUploadInvalid, message))
         };
         match numbers {
             Some((first, last)) if first == self.length() && last >= first => Ok(()),

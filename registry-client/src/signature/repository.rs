@@ -50,22 +50,25 @@ impl SignedRepository<'_> {
 
     /// Lists the manifests that refer to a digest, with an error if the list may be incomplete.
     pub(super) async fn referrers(&self, subject: &Digest) -> (Vec<Digest>, Option<PullError>) {
-        let (mut descriptors, mut failure) = match self {
+        let (mut digests, mut failure) = match self {
             Self::Remote(source) => remote_referrers(source, subject).await,
             Self::Local(store, _) => {
                 let list = |name| store.referrers(&name, subject, None).map_err(|error| self.unreadable(&error));
-                self.name().and_then(list).map_or_else(|error| (Vec::new(), Some(error)), |found| (found, None))
+                match self.name().and_then(list) {
+                    Ok(entries) => (entries.iter().filter_map(|entry| entry.digest.parse().ok()).collect(), None),
+                    Err(error) => (Vec::new(), Some(error)),
+                }
             }
         };
 
         // Without this API, clients maintain an index under a tag (distribution specification, "Referrers Tag Schema").
-        if descriptors.is_empty() {
+        if digests.is_empty() {
             match self.manifest(&format!("sha256-{}", subject.hex())).await {
-                Ok(index) => descriptors = entries(&index.unwrap_or_default()),
+                Ok(index) => digests = listed_digests(&index.unwrap_or_default()),
                 Err(error) => failure = Some(error),
             }
         }
-        (descriptors.iter().filter_map(|descriptor| descriptor["digest"].as_str()?.parse().ok()).collect(), failure)
+        (digests, failure)
     }
 
     /// Reads a small blob.
@@ -90,17 +93,17 @@ impl SignedRepository<'_> {
 }
 
 /// Collects the referrers that the mirrors and the registry list, and the failures of those that are unavailable.
-async fn remote_referrers(source: &ImageSource, subject: &Digest) -> (Vec<Value>, Option<PullError>) {
-    let (mut descriptors, mut failures) = (Vec::new(), Failures::new(source, "the list of signatures"));
+async fn remote_referrers(source: &ImageSource, subject: &Digest) -> (Vec<Digest>, Option<PullError>) {
+    let (mut digests, mut failures) = (Vec::new(), Failures::new(source, "the list of signatures"));
     for (remote, _) in &source.remotes {
         match remote.fetch_pages(&format!("referrers/{subject}")).await {
-            Ok(pages) => descriptors.extend(pages.iter().flat_map(|page| entries(page))),
+            Ok(pages) => digests.extend(pages.iter().flat_map(|page| listed_digests(page))),
             Err(error @ RequestError::Transient { .. }) => failures.add(remote, error),
             // Registries without this API refuse the request in many ways.
             Err(_) => {}
         }
     }
-    (descriptors, (!failures.is_empty()).then(|| failures.into_error()))
+    (digests, (!failures.is_empty()).then(|| failures.into_error()))
 }
 
 /// Reads a manifest of the built-in registry by tag or digest.
@@ -116,8 +119,9 @@ fn read_manifest(
     digest.map(|digest| Ok(store.manifest(repository, &digest)?.bytes)).transpose()
 }
 
-/// The descriptors in an index; none if it is invalid.
-fn entries(index: &[u8]) -> Vec<Value> {
+/// The valid digests in an index; none if it is invalid.
+fn listed_digests(index: &[u8]) -> Vec<Digest> {
     let index: Value = serde_json::from_slice(index).unwrap_or_default();
-    index["manifests"].as_array().cloned().unwrap_or_default()
+    let entries = index["manifests"].as_array().into_iter().flatten();
+    entries.filter_map(|entry| entry["digest"].as_str()?.parse().ok()).collect()
 }
