@@ -19,6 +19,7 @@ pub mod manifest;
 mod manifest_cache;
 pub mod progress;
 pub mod image_builder;
+mod image_index;
 pub mod pull;
 pub mod push;
 mod redirect;
