@@ -22,7 +22,6 @@
 pub(crate) mod up;
 pub(crate) mod child;
 pub(crate) mod launch;
-pub(crate) mod parent_pipe;
 pub(crate) mod logging;
 mod local_nodes;
 mod systemd;
@@ -41,7 +40,6 @@ pub(crate) mod audit;
 // The data directory and the processes of one cluster on this machine.
 pub(crate) mod instance;
 pub(crate) mod private_files;
-pub(crate) mod process;
 pub(crate) mod process_setup;
 pub(crate) mod oom_score;
 
@@ -56,7 +54,6 @@ mod machine_id;
 pub(crate) mod server;
 pub(crate) mod backup;
 pub(crate) mod server_files;
-pub(crate) mod dashboard;
 pub(crate) mod plugin_artifacts;
 pub(crate) mod registry_imports;
 
@@ -67,7 +64,7 @@ pub(crate) mod host_network;
 pub(crate) mod firewall;
 mod pod_network;
 pub(crate) mod peer_probes;
-pub(crate) mod rootless;
+mod port_warnings;
 mod ruleset_repair;
 pub(crate) mod registry;
 pub(crate) mod registry_hosting;

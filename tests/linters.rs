@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::support::{repository, tool};
 
 /// Directory with the files of the dashboard.
-const DASHBOARD: &str = "src/roles/dashboard/web";
+const DASHBOARD: &str = "control/dashboard/web";
 
 /// Runs a checker in the repository, and returns its standard output if it finds nothing.
 #[track_caller]

@@ -5,10 +5,9 @@ use std::process::{Command, Stdio};
 use anyhow::Context;
 use cli::arguments::Dashboard;
 use cli::{Client, CommandError};
+use dashboard::{ANY_PORT, LINK_FILE, Page};
 use http::Method;
 use tokio::net::TcpListener;
-
-use crate::roles::dashboard::{ANY_PORT, LINK_FILE, Page};
 
 /// Opens the page of the server that wrote the kubeconfig. For other kubeconfigs it serves one until it is interrupted.
 pub(crate) async fn run(client: &Client, options: &Dashboard) -> Result<(), CommandError> {

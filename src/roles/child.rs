@@ -9,14 +9,16 @@ use anyhow::Context;
 use cli::progress::Progress;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+pub(crate) use processes::OWN_BINARY;
+use processes::parent_pipe::LENGTH_MAX;
+use processes::{NOTIFY_SOCKET, Report};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{ChildStdin, ChildStdout, Command};
 
-use super::launch::{Report, SERVER};
+use super::launch::SERVER;
 use super::logging::{ChildLog, LogRelay};
-use super::parent_pipe::LENGTH_MAX;
 use super::server::REMOVED;
 
 /// Time within which a child must report; more than a minute means that it hangs. A server has no such limit, because
@@ -24,10 +26,6 @@ use super::server::REMOVED;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time within which a child must stop when it is asked to; then it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Path of the running binary. It works even if the file was replaced, or is below directories that the child may not
-/// enter.
-pub(crate) const OWN_BINARY: &str = "/proc/self/exe";
 
 /// User as which a child runs.
 #[derive(Clone, Copy, Debug)]
@@ -73,9 +71,9 @@ impl Child {
         on_start: impl FnOnce(u32) -> anyhow::Result<()>,
     ) -> anyhow::Result<(Self, R)> {
         let mut command = Command::new(OWN_BINARY);
-        command.env_remove(super::systemd::NOTIFY_SOCKET);
+        command.env_remove(NOTIFY_SOCKET);
         if role == super::launch::NODE && !nix::unistd::geteuid().is_root() {
-            command.env("PATH", super::rootless::search_path());
+            command.env("PATH", rootless::search_path());
         }
         let relay = log.attach(&mut command).with_context(|| format!("cannot open the log {}", log.display()))?;
         command.arg(role).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
@@ -216,6 +214,6 @@ impl Child {
     }
 }
 
-fn print_warning(message: &str) {
+pub(super) fn print_warning(message: &str) {
     Progress::new().print_line(&format!("warning: {message}"));
 }

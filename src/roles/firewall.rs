@@ -10,14 +10,13 @@ use agent::NodeWarnings;
 use network::contract::{PortAddress, Protocol};
 use network::firewall::{BlockedTraffic, Exposure, ForeignRules, HostFirewall, PodTraffic, PortUser, has_legacy_rules};
 use network::{Network, NetworkError};
+use processes::{Report, parent_pipe};
 use runtime_contract::runfile;
 use tokio::sync::watch;
 
 use super::instance::Instance;
-use super::launch::Report;
 use super::network_settings::machine_addresses;
 use super::node_config::network_config;
-use super::parent_pipe;
 use super::settings::Settings;
 
 /// Time for which changes are collected. A firewall loads its rules in many steps.

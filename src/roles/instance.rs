@@ -15,13 +15,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use nix::fcntl::{Flock, FlockArg};
+use processes::{Process, boot_id};
 use runtime_contract::privileges::Privileges;
 use seam::Disk;
 use serde::{Deserialize, Serialize};
 
 use super::addresses::Ranges;
 use super::network_settings::machine_addresses;
-use super::process::Process;
 
 /// Number of address slots: pods in 10.64.0.0/16 and up, Services in 10.128.0.0/16 and up, nodes in 10.192.0.0/24
 /// and up.
@@ -39,8 +39,6 @@ const CLUSTER_STATE: [&str; 2] = ["server/store", "identity.json"];
 /// Advice for a lost or damaged file.
 const REMEDY: &str = "restore it from a copy, or write it again as \"Recreating place.json\" in \
                       docs/reference/data-directory.md describes";
-/// File with an id that the kernel chooses at each boot (random(4)).
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// Length and letters of an instance id.
 const ID_LENGTH: usize = 6;
 const ID_LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz";
@@ -322,10 +320,6 @@ pub(crate) fn has_cluster(data: &Path) -> bool {
 /// still use the slot's addresses, and `bireme down --leftovers` finds the mounts by the claim.
 fn needs_slot(data: &Path) -> bool {
     has_cluster(data) || data.join("node/pods").exists()
-}
-
-pub(crate) fn boot_id() -> Option<String> {
-    fs::read_to_string(BOOT_ID).ok().map(|id| id.trim().to_owned())
 }
 
 fn random_id() -> anyhow::Result<String> {

@@ -9,16 +9,16 @@ use std::path::Path;
 use anyhow::Context;
 use file_io::file_tree::{Entry, MountPoints, walk};
 use nix::sys::signal::{SigSet, Signal};
+use processes::{Process, Report, parent_pipe};
 use runtime::local::writable_layers;
 use runtime_contract::mount_table::{MountEntry, unmount_below, unmount_matching};
 use runtime_contract::privileges::Privileges;
 
 use super::instance::Instance;
-use super::launch::{JanitorLaunch, Report};
+use super::launch::JanitorLaunch;
 use super::leftovers::names_in;
 use super::node_config::{network_config, runtime_config};
-use super::process::Process;
-use super::{parent_pipe, remote_runtime};
+use super::remote_runtime;
 
 /// Maximum number of files for whose deletion the parent waits.
 const AWAITED_FILES_MAX: usize = 10_000;
@@ -61,7 +61,7 @@ fn has_many_files(directory: &Path) -> bool {
 /// Deletes the data directory of a cluster whose pods are gone.
 pub(crate) fn remove_data(instance: &Instance) -> anyhow::Result<()> {
     if instance.privileges == Privileges::Rootless {
-        return super::rootless::remove_files(vec![instance.data.clone()]);
+        return rootless::remove_files(vec![instance.data.clone()]);
     }
     writable_layers::unmount(&instance.data).context("cannot unmount the writable layers of containers")?;
     remove(&instance.data)
@@ -83,7 +83,7 @@ fn detach_from_parent() -> anyhow::Result<()> {
 /// files.
 pub(crate) fn clean(instance: &Instance) -> anyhow::Result<()> {
     if instance.privileges == Privileges::Rootless {
-        return super::rootless::stop(instance);
+        return rootless::stop(&instance.run_dir(), &runtime_config(instance, None)?);
     }
     let pods = pods(instance)?;
     // If another runtime fails to stop pods, their processes are killed with their cgroup. The error is returned at the

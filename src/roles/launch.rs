@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 
+use dashboard::DashboardSettings;
 use registry_client::ClientConfig;
 use registry_client::signature::SignaturePolicy;
 use runtime::config::CodeSharing;
@@ -14,7 +15,6 @@ use server::audit::AuditConfig;
 
 use super::addresses::{JoinTarget, Ranges};
 use super::cri::CriSettings;
-use super::dashboard::DashboardSettings;
 use super::docker::DockerSettings;
 use super::identity::NodeCredentials;
 use super::instance::Instance;
@@ -25,7 +25,6 @@ use super::remote_runtime::RemoteRuntimeSettings;
 pub(crate) const SERVER: &str = allocator::SERVER_ROLE;
 pub(crate) const NODE: &str = "node-role";
 pub(crate) const JANITOR: &str = "janitor-role";
-pub(crate) const ROOTLESS: &str = "rootless-role";
 pub(crate) const VOLUME_BACKUP: &str = "volume-backup-role";
 
 /// File in the node's directory with new [`NodeCredentials`], which the node reads and removes on `SIGUSR1`. They are not sent
@@ -91,7 +90,7 @@ pub(crate) struct NodeLaunch {
     pub(crate) default_ulimits: Vec<runtime_contract::Ulimit>,
     /// Network namespace of the node; that of this process by default.
     pub(crate) network_namespace: Option<PathBuf>,
-    pub(crate) rootless: Option<super::rootless::RootlessLaunch>,
+    pub(crate) rootless: Option<rootless::RootlessLaunch>,
     pub(crate) identity: NodeCredentials,
     pub(crate) instance: Instance,
     pub(crate) ephemeral: bool,
@@ -121,34 +120,4 @@ pub(crate) struct JanitorLaunch {
     pub(crate) data: PathBuf,
     /// Sockets of the node, which may be outside the data directory.
     pub(crate) sockets: Vec<PathBuf>,
-}
-
-/// Report of a child: its data once it is ready, or the reason why it failed.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Report<T> {
-    Ready(T),
-    Failed(String),
-    /// The child is not ready yet, for this reason. Another report follows.
-    Waiting(String),
-    /// A message for the operator. A child may send this at any time.
-    Warning(String),
-    /// The cluster's CAs are being rotated, and credentials must be renewed. A child that is ready may send this at any time.
-    CredentialsOutdated,
-}
-
-impl<T> Report<T> {
-    /// Converts the report into a result.
-    pub(crate) fn outcome(self) -> anyhow::Result<T> {
-        match self {
-            Self::Ready(ready) => Ok(ready),
-            Self::Failed(why) | Self::Waiting(why) => anyhow::bail!(why),
-            Self::CredentialsOutdated | Self::Warning(_) => anyhow::bail!("the child sent no report"),
-        }
-    }
-}
-
-impl<T> From<anyhow::Result<T>> for Report<T> {
-    fn from(outcome: anyhow::Result<T>) -> Self {
-        outcome.map_or_else(|error| Self::Failed(format!("{error:#}")), Self::Ready)
-    }
 }

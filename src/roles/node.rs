@@ -13,7 +13,9 @@ use agent::{Agent, AgentConfig, PodNetworking, StaticPods};
 use anyhow::Context;
 use network::firewall::PortUser;
 use nix::sys::signal::Signal;
+use processes::{Report, parent_pipe};
 use registry_client::serve::Registry;
+use rootless::HostPorts;
 use runtime::config::CodeSharing;
 use runtime::local::LocalRuntime;
 use runtime_contract::Runtime;
@@ -25,12 +27,12 @@ use tokio::task::JoinSet;
 use super::firewall::{Firewall, tcp_port};
 use super::host_network::HostNetwork;
 use super::identity::NodeCredentials;
-use super::launch::{NEW_CREDENTIALS, NodeLaunch, Report};
+use super::launch::{NEW_CREDENTIALS, NodeLaunch};
 use super::node_config::{cluster_dns, runtime_config};
 use super::pod_network::Networking;
+use super::port_warnings::PortEvents;
 use super::remote_runtime::{self, RemoteRuntimeSettings};
-use super::rootless::HostPorts;
-use super::{parent_pipe, peer_probes, process_setup, ruleset_repair};
+use super::{peer_probes, process_setup, ruleset_repair};
 
 /// Version of the kubelet: the served level of the Kubernetes API, and the version of Bireme.
 const VERSION: &str = concat!("v1.37.0+bireme.", env!("CARGO_PKG_VERSION"));
@@ -151,7 +153,7 @@ struct Servers {
 async fn start(launch: &NodeLaunch, host: Option<HostPorts>) -> anyhow::Result<(agent::RunningAgent, Servers)> {
     let mut host_tasks = JoinSet::new();
     let endpoint_port = match host.as_ref().zip(launch.rootless.as_ref()) {
-        Some((host, rootless)) => host.open(rootless, &mut host_tasks).await?,
+        Some((host, rootless)) => host.open(rootless, agent::KUBELET_PORT, &mut host_tasks).await?,
         None => agent::KUBELET_PORT,
     };
     let containers = async {
@@ -174,7 +176,7 @@ async fn start(launch: &NodeLaunch, host: Option<HostPorts>) -> anyhow::Result<(
     let docker_volumes = config.docker_volumes.clone();
     let agent = Agent::start(config, Arc::clone(&runtime), Arc::clone(&networking), Seam::real()).await;
     let agent = agent.context("cannot start the node agent")?;
-    let publisher = host.map(|host| host.publisher(&agent));
+    let publisher = host.map(|host| host.publisher(Arc::new(PortEvents::new(&agent))));
     if let Some((publisher, network)) = publisher.clone().zip(network.as_ref()) {
         host_tasks.spawn(publisher.follow(network.exposure()));
     }

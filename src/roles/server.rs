@@ -9,24 +9,25 @@ use anyhow::Context;
 use api::plugins::AdmissionPlugins;
 use api::wasm_imports::ImportInspector;
 use cli::Client;
+use dashboard::Page;
 use futures::StreamExt;
 use plugins::{PluginConfig, Plugins};
+use processes::{Report, parent_pipe};
 use registry_client::manifest::PlatformPreference;
 use seam::Seam;
 use server::{BoundServer, Component, ServerConfig};
 use store::{Start, Store, StoreConfig, WaitStatus};
 use tokio::sync::watch;
 
-use super::addresses::{JoinTarget, Ranges};
+use super::addresses::{JoinTarget, LISTEN, Ranges};
 use super::backup::metrics::BackupCollector;
 use super::backup::settings::SavedSettings;
 use super::child::OWN_BINARY;
-use super::dashboard::Page;
 use super::identity::NodeCredentials;
-use super::launch::{Report, ServerLaunch, ServerReport};
+use super::launch::{ServerLaunch, ServerReport};
 use super::plugin_artifacts::PulledArtifacts;
 use super::registry_imports::RegistryImports;
-use super::{machine_id, member_join, parent_pipe, process_setup, server_files};
+use super::{machine_id, member_join, process_setup, server_files};
 
 /// Components that the manager runs, under their names in Kubernetes.
 const MANAGED: [&str; 2] = ["scheduler", "controller-manager"];
@@ -128,7 +129,7 @@ async fn start(launch: &ServerLaunch) -> anyhow::Result<Running> {
         audit: launch.audit.clone(),
     };
     let bound_server = BoundServer::open(config, seam.clone()).await?;
-    let browsers = launch.dashboard.listen(launch.listen).await?;
+    let browsers = launch.dashboard.listen(launch.listen.port() == LISTEN.port()).await?;
     let reachable = bound_server.address();
     let (bound_server, store) = open(bound_server, launch, &seam).await?;
     server_files::finish_first_start()?;

@@ -8,9 +8,8 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 use cli::progress::Progress;
+use processes::NOTIFY_SOCKET;
 
-/// Environment variable with the address of the service manager. Children must not inherit it.
-pub(super) const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
 /// Timeout of sending to a service manager whose queue is full.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -29,9 +29,10 @@ use super::instance::{Instance, start_checks};
 use super::launch::{JANITOR, JanitorLaunch, NODE, NodeLaunch, SERVER, ServerLaunch, ServerReport};
 use super::logging::{ChildLog, LogSettings};
 use super::network_settings::NetworkEncryption;
+use super::node_config::runtime_config;
 use super::private_files::{private_dir, write_private};
 use super::settings::{Parts, Settings, validate_node_name};
-use super::{ephemeral_dir, firewall, local_nodes, machine_id, node_address, oom_score, rootless};
+use super::{ephemeral_dir, firewall, local_nodes, machine_id, node_address, oom_score};
 use signals::{Signals, StopReason};
 
 /// User and group of the server: outside the ranges that distributions and systemd use for people and services.
@@ -210,7 +211,7 @@ impl Cluster {
         self.instance.set_ranges(network)?;
         self.address = reachable;
 
-        super::dashboard::save_link(&self.instance.data, dashboard_link.as_deref())?;
+        dashboard::save_link(&self.instance.data, dashboard_link.as_deref())?;
         write_private(&self.kubeconfig, &admin_kubeconfig)?;
         if self.serves_docker {
             let path = self.instance.swarm_kubeconfig();
@@ -291,9 +292,10 @@ impl Cluster {
         if self.instance.privileges != Privileges::Rootless {
             return Ok(None);
         }
-        let mut namespaces = rootless::Namespaces::open(&self.instance)?;
+        let run_dir = self.instance.run_dir();
+        let mut namespaces = rootless::Namespaces::open(&run_dir, &runtime_config(&self.instance, None)?)?;
         // A cluster also works offline.
-        if let Err(error) = namespaces.connect(&self.instance) {
+        if let Err(error) = namespaces.connect(&run_dir) {
             progress.print_line(&format!("warning: until the next start, pods cannot reach other machines: {error:#}"));
         }
         Ok(Some(namespaces))

@@ -21,14 +21,15 @@ const EXEMPT: [&str; 13] = [
     "src/commands/ci/detached.rs",
     "src/commands/wasm/store.rs",
     "src/roles/cni.rs",
-    "src/roles/parent_pipe.rs",
+    "common/processes/src/parent_pipe.rs",
 ];
 
 const UNESCAPED: [&str; 5] = ["stdout()", "stderr()", "io::stdout", "io::stderr", "output::raw"];
 
 #[test]
 fn commands_print_only_escaped_text() {
-    let is_command = |path: &str| path.starts_with("src/") || path.starts_with("control/cli/");
+    let directories = ["src/", "control/cli/", "control/dashboard/", "node/rootless/", "common/processes/"];
+    let is_command = |path: &str| directories.iter().any(|directory| path.starts_with(directory));
     let mut findings = Vec::new();
     for (path, code) in
         product_code().into_iter().filter(|(path, _)| is_command(path) && !EXEMPT.contains(&path.as_str()))

@@ -169,7 +169,7 @@ fn controllers() -> [Vec<String>; 2] {
 /// Checks whether `nft` is installed and, as root, whether it can read the rules of the kernel.
 fn nft(privileges: Privileges) -> Result<(), String> {
     let mut command = Command::new("nft");
-    command.env("PATH", crate::roles::rootless::search_path());
+    command.env("PATH", rootless::search_path());
     command.arg(if privileges == Privileges::Root { "list" } else { "--version" });
     if privileges == Privileges::Root {
         command.arg("tables");

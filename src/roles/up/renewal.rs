@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 use cli::progress::Progress;
+use processes::Report;
 
 use super::{Cluster, Signals, StopReason};
 use crate::roles::child::ChildEvent;
 use crate::roles::identity::{self, Identity, NodeCredentials};
-use crate::roles::launch::Report;
 use crate::roles::settings::Settings;
 
 /// Timeout of new certificates of the server on this machine, which issues them without other members.

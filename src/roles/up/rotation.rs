@@ -5,7 +5,7 @@ use futures::stream::FuturesUnordered;
 use nix::sys::signal::Signal;
 
 use super::Cluster;
-use crate::roles::child::{Child, ChildEvent};
+use crate::roles::child::{Child, ChildEvent, print_warning};
 use crate::roles::identity::Identity;
 use crate::roles::launch::NEW_CREDENTIALS;
 use crate::roles::private_files::write_private;
@@ -29,7 +29,7 @@ impl Cluster {
         let mut others: FuturesUnordered<_> = self.others.iter_mut().map(|node| Box::pin(node.next_event())).collect();
         let connection = async {
             match &mut self.namespaces {
-                Some(namespaces) => namespaces.keep_connected(&self.instance).await,
+                Some(namespaces) => namespaces.keep_connected(&self.instance.run_dir(), print_warning).await,
                 None => std::future::pending().await,
             }
         };

@@ -7,10 +7,10 @@ use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 
 /// Longest line. Certificates and keys take a few KiB.
-pub(crate) const LENGTH_MAX: u64 = 256 << 10;
+pub const LENGTH_MAX: u64 = 256 << 10;
 
 /// Reads one line from standard input, which stays open.
-pub(crate) fn read<T: DeserializeOwned>() -> io::Result<T> {
+pub fn read<T: DeserializeOwned>() -> io::Result<T> {
     let mut line = Vec::new();
     // This uses the buffer of the standard library, so that data after the line can still be read later.
     let mut input = io::stdin().lock().take(LENGTH_MAX);
@@ -19,7 +19,7 @@ pub(crate) fn read<T: DeserializeOwned>() -> io::Result<T> {
 }
 
 /// Writes one line to standard output.
-pub(crate) fn write<T: Serialize>(value: &T) -> io::Result<()> {
+pub fn write<T: Serialize>(value: &T) -> io::Result<()> {
     let mut line = serde_json::to_vec(value)?;
     line.push(b'\n');
     let mut out = io::stdout().lock();
@@ -28,13 +28,13 @@ pub(crate) fn write<T: Serialize>(value: &T) -> io::Result<()> {
 }
 
 /// Blocks until standard input ends: the parent is gone, or wants this process to stop.
-pub(crate) fn wait_for_end() -> io::Result<()> {
+pub fn wait_for_end() -> io::Result<()> {
     io::copy(&mut io::stdin().lock(), &mut io::sink()).map(drop)
 }
 
 /// Returns a channel that receives an item for each further line of the parent, which requests another report. It
 /// closes when standard input ends. A thread reads the lines, since nothing else waits for standard input.
-pub(crate) fn report_requests() -> mpsc::Receiver<()> {
+pub fn report_requests() -> mpsc::Receiver<()> {
     let (sender, requests) = mpsc::channel(1);
     std::thread::spawn(move || {
         let mut bytes = io::stdin().lock().bytes();

@@ -11,17 +11,24 @@ use serde::{Deserialize, Serialize};
 const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Interval at which the process is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// File with an id that the kernel chooses at each boot (random(4)).
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+/// Returns the id of this boot. A [`Process`] that was recorded in another one is gone, whatever its start time.
+pub fn boot_id() -> Option<String> {
+    std::fs::read_to_string(BOOT_ID).ok().map(|id| id.trim().to_owned())
+}
 
 /// A process that was asked to stop. Its start time distinguishes it from a later one with the same id.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Process {
+pub struct Process {
     pid: i32,
     started: String,
 }
 
 impl Process {
     /// Returns the running process with this id.
-    pub(crate) fn of(pid: i32) -> Option<Self> {
+    pub fn of(pid: i32) -> Option<Self> {
         /// Index of the start time in `/proc/PID/stat`, counted after the parenthesis of the name (proc(5), field 22).
         const START: usize = 19;
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -31,16 +38,18 @@ impl Process {
         (!is_zombie).then_some(Self { pid, started })
     }
 
-    pub(crate) fn id(&self) -> i32 {
+    /// Process id.
+    pub fn id(&self) -> i32 {
         self.pid
     }
 
-    pub(crate) fn is_running(&self) -> bool {
+    /// Whether this very process still runs.
+    pub fn is_running(&self) -> bool {
         Self::of(self.pid).as_ref() == Some(self)
     }
 
     /// Kills processes, and waits until they have exited.
-    pub(crate) fn kill_all<'a>(processes: impl IntoIterator<Item = &'a Self>) -> anyhow::Result<()> {
+    pub fn kill_all<'a>(processes: impl IntoIterator<Item = &'a Self>) -> anyhow::Result<()> {
         let running: Vec<&Self> = processes.into_iter().filter(|process| process.is_running()).collect();
         for process in &running {
             // It may just have exited. Otherwise the wait fails.
@@ -50,7 +59,7 @@ impl Process {
     }
 
     /// Waits until the process has exited, and kills it if it takes too long.
-    pub(crate) fn wait(&self) -> anyhow::Result<()> {
+    pub fn wait(&self) -> anyhow::Result<()> {
         let waiting_since = Instant::now();
         let mut killed = false;
         while self.is_running() {

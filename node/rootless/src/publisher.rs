@@ -4,39 +4,51 @@
 //! only on loopback, where every client really is on this machine.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
-use agent::{HostPortWarnings, NodeWarnings};
 use futures::future::{BoxFuture, FutureExt, ready};
 use network::contract::PortAddress;
 use network::firewall::{Exposure, PortUser};
+use processes::{Report, parent_pipe};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::NODE_ADDRESS;
 use super::forward::{Listener, Side};
-use crate::roles::launch::Report;
-use crate::roles::parent_pipe;
 
 /// Interval at which a port that is taken on the host is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Reason of the events about such a port.
 const REASON: &str = "HostPortUnavailable";
 
+/// Receiver of the warnings about ports that cannot be opened on the host.
+pub trait PortWarnings: Debug + Send + Sync {
+    /// Warns the node's operator. This is called once for a port.
+    fn warn_node(&self, reason: &'static str, message: String);
+
+    /// Warns the pods that have the port. This is called after every failed attempt.
+    fn warn_pods(&self, port: PortAddress, reason: &'static str, message: &str);
+}
+
 /// Forwards ports of the host's loopback interface to the node.
 #[derive(Clone, Debug)]
-pub(crate) struct Publisher {
+pub struct Publisher {
     pub(super) host: Side,
     pub(super) node: Side,
-    pub(super) warnings: NodeWarnings,
-    pub(super) pods: HostPortWarnings,
+    pub(super) warnings: Arc<dyn PortWarnings>,
 }
 
 impl Publisher {
     /// Keeps the ports of the cluster open, until the task is aborted.
-    pub(crate) async fn follow(self, mut exposure: watch::Receiver<Exposure>) {
+    pub fn follow(self, exposure: watch::Receiver<Exposure>) -> BoxFuture<'static, ()> {
+        self.keep_open(exposure).boxed()
+    }
+
+    async fn keep_open(self, mut exposure: watch::Receiver<Exposure>) {
         let mut open: BTreeMap<PortAddress, (SocketAddr, JoinHandle<()>)> = BTreeMap::new();
         loop {
             let wanted = cluster_ports(&exposure.borrow_and_update());
@@ -81,9 +93,9 @@ impl Publisher {
             let message =
                 format!("{protocol} port {} is not reachable from the host at {}: {error}", port.port, port.address);
             // Each time, because the port may pass to another pod.
-            self.pods.record(port, REASON, &message);
+            self.warnings.warn_pods(port, REASON, &message);
             if !std::mem::replace(&mut has_warned, true) {
-                self.warnings.record(REASON, message.clone());
+                self.warnings.warn_node(REASON, message.clone());
                 // If the parent is gone, this process ends anyway.
                 parent_pipe::write(&Report::<()>::Warning(message)).unwrap_or_default();
             }

@@ -4,14 +4,15 @@
 //! token is the user's own. There are no cookies: browsers would send them to every other port of this machine as well.
 
 use std::convert::Infallible;
+use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use api_client::ResponseBody;
-use cli::Client;
+use api_client::{Client, ResponseBody};
+use futures::future::BoxFuture;
 use http::header::{
     AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, COOKIE, HOST, ORIGIN, UPGRADE,
     X_CONTENT_TYPE_OPTIONS,
@@ -52,7 +53,7 @@ const API_POLICY: &str = "sandbox; default-src 'none'";
 type Body = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
 
 /// The page of a cluster.
-pub(crate) struct Page {
+pub struct Page {
     /// Has the credentials for which the key stands.
     owner: RwLock<Client>,
     /// Has no credentials, so the API sees only the token of the request.
@@ -62,9 +63,16 @@ pub(crate) struct Page {
     diagnostics: DiagnosticRunner,
 }
 
+impl fmt::Debug for Page {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The key is a credential.
+        formatter.debug_struct("Page").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
 impl Page {
     /// A page at an address, with a new key for the credentials of a client. It keeps temporary files in `scratch`.
-    pub(crate) fn new(owner: Client, mut address: SocketAddr, scratch: PathBuf) -> anyhow::Result<Arc<Self>> {
+    pub fn new(owner: Client, mut address: SocketAddr, scratch: PathBuf) -> anyhow::Result<Arc<Self>> {
         // The address is only used in the link, and a browser needs a concrete one.
         if address.ip().is_unspecified() {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
@@ -82,20 +90,24 @@ impl Page {
     }
 
     /// The link that signs its reader in. The key is in the fragment, which browsers send nowhere.
-    pub(crate) fn link(&self) -> String {
+    pub fn link(&self) -> String {
         let visitor = self.visitor.read();
         format!("http://{}/#token={}&namespace={}", self.address, self.key, visitor.namespace)
     }
 
     /// Replaces the credentials for which the key stands, and the trusted CAs.
-    pub(crate) fn renew(&self, owner: Client) -> anyhow::Result<()> {
+    pub fn renew(&self, owner: Client) -> anyhow::Result<()> {
         *self.visitor.write() = owner.without_credentials()?;
         *self.owner.write() = owner;
         Ok(())
     }
 
     /// Serves browsers until it is dropped.
-    pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener) {
+    pub fn serve(self: Arc<Self>, listener: TcpListener) -> BoxFuture<'static, ()> {
+        Box::pin(self.accept(listener))
+    }
+
+    async fn accept(self: Arc<Self>, listener: TcpListener) {
         let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
 
         // The permit is taken before accepting, so that surplus connections wait in the kernel's backlog.

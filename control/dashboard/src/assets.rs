@@ -3,7 +3,7 @@
 /// Pairs the path of each file in `web` with its content.
 macro_rules! embed {
     ($($name:literal),* $(,)?) => {
-        &[$((concat!("/", $name), include_str!(concat!("web/", $name)))),*]
+        &[$((concat!("/", $name), include_str!(concat!("../web/", $name)))),*]
     };
 }
 
@@ -62,8 +62,8 @@ const MODULES: &[(&str, &str)] = embed![
 /// Returns the media type and the content of the file at a path.
 pub(super) fn find(path: &str) -> Option<(&'static str, &'static str)> {
     match path {
-        "/" => Some(("text/html; charset=utf-8", include_str!("web/index.html"))),
-        "/style.css" => Some(("text/css; charset=utf-8", include_str!("web/style.css"))),
+        "/" => Some(("text/html; charset=utf-8", include_str!("../web/index.html"))),
+        "/style.css" => Some(("text/css; charset=utf-8", include_str!("../web/style.css"))),
         _ => MODULES.iter().find(|(name, _)| *name == path).map(|(_, code)| ("text/javascript; charset=utf-8", *code)),
     }
 }

@@ -9,8 +9,10 @@
 //! namespaces:   └────── node ── pods ─────────┘      holder (outlives `up`, as pods do)
 //! ```
 
+#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert"))]
+
 mod forward;
-pub(crate) mod holder;
+pub mod holder;
 mod host_ports;
 mod namespaces;
 mod prerequisites;
@@ -18,12 +20,13 @@ mod publisher;
 
 use std::net::Ipv4Addr;
 
-pub(crate) use self::host_ports::{HostPorts, RootlessLaunch};
-pub(crate) use self::namespaces::{Namespaces, remove_files, stop};
-pub(crate) use self::prerequisites::{check_prerequisites, search_path};
+pub use self::host_ports::{HostPorts, RootlessLaunch};
+pub use self::namespaces::{Namespaces, remove_files, stop};
+pub use self::prerequisites::{check_prerequisites, search_path};
+pub use self::publisher::{PortWarnings, Publisher};
 
 /// Addresses of the node and of its gateway in the network namespace, and the length of their prefix. They are outside
 /// the default ranges of clusters and Docker networks.
-pub(crate) const NODE_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 255, 255, 2);
+pub const NODE_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 255, 255, 2);
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 255, 255, 1);
 const PREFIX_LENGTH: u8 = 30;

@@ -12,11 +12,13 @@ use anyhow::Context;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{getgid, getuid};
+use processes::{NOTIFY_SOCKET, OWN_BINARY, Report, parent_pipe};
 use serde::{Deserialize, Serialize};
 
 use super::prerequisites::{SUBGID, SUBUID, subordinate_ids};
-use crate::roles::launch::{ROOTLESS, Report};
-use crate::roles::parent_pipe;
+
+/// Hidden first argument of the role.
+pub const ROLE: &str = "rootless-role";
 
 const CGROUPS: &str = "/sys/fs/cgroup";
 /// The cgroup of the holder and the node, below the delegated one. A cgroup with controllers cannot have processes itself.
@@ -34,7 +36,7 @@ pub(super) enum Task {
 }
 
 /// Runs the role.
-pub(crate) fn run() -> anyhow::Result<()> {
+pub fn run() -> anyhow::Result<()> {
     let created = unshare(CloneFlags::CLONE_NEWUSER).context("cannot create a user namespace");
     parent_pipe::write(&Report::from(created.map(|()| false)))?;
 
@@ -88,7 +90,7 @@ pub(super) struct Helper(Child);
 impl Helper {
     /// Starts the role, optionally in a new scope of the user's systemd, and maps the user's IDs into its namespace.
     pub(super) fn start(scope: Option<&str>) -> anyhow::Result<Self> {
-        let mut command = Command::new(crate::roles::child::OWN_BINARY);
+        let mut command = Command::new(OWN_BINARY);
         if let Some(scope) = scope {
             command = Command::new("systemd-run");
             command.args([
@@ -103,7 +105,7 @@ impl Helper {
             ]);
             command.arg(std::env::current_exe().context("cannot find the running binary")?);
         }
-        command.arg(ROOTLESS).current_dir("/").env_remove(crate::roles::systemd::NOTIFY_SOCKET);
+        command.arg(ROLE).current_dir("/").env_remove(NOTIFY_SOCKET);
         let process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
         let mut helper = Self(process.context("cannot start the process for the user namespace")?);
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::Context;
 use network::contract::Protocol;
@@ -14,31 +15,30 @@ use tokio::task::JoinSet;
 
 use super::NODE_ADDRESS;
 use super::forward::Side;
-use super::publisher::Publisher;
-use crate::roles::process_setup::single_threaded_runtime;
+use super::publisher::{PortWarnings, Publisher};
 
 const DNS_PORT: u16 = 53;
 
 /// Launch data of a rootless node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct RootlessLaunch {
+pub struct RootlessLaunch {
     /// Process ID of the holder of the namespaces.
-    pub(crate) holder: i32,
+    pub holder: i32,
     /// The address on which the API server listens.
-    pub(crate) api: SocketAddr,
+    pub api: SocketAddr,
     /// The file with the DNS servers of pods, which may not be those of the host.
-    pub(crate) resolv_conf: PathBuf,
+    pub resolv_conf: PathBuf,
     /// Ports of the host's loopback interface that the node and its pods may reach.
-    pub(crate) allowed_ports: Vec<u16>,
+    pub allowed_ports: Vec<u16>,
 }
 
 /// The node's remaining access to the host's network namespace.
 #[derive(Clone, Debug)]
-pub(crate) struct HostPorts(Side);
+pub struct HostPorts(Side);
 
 impl HostPorts {
     /// Moves this process, which must have one thread, into the holder's namespaces. A new thread stays on the host's network.
-    pub(crate) fn enter(launch: &RootlessLaunch) -> anyhow::Result<Self> {
+    pub fn enter(launch: &RootlessLaunch) -> anyhow::Result<Self> {
         let enter = |name: &str, kind| {
             let entered =
                 File::open(format!("/proc/{}/ns/{name}", launch.holder)).and_then(|file| Ok(setns(file, kind)?));
@@ -49,7 +49,8 @@ impl HostPorts {
         enter("mnt", CloneFlags::CLONE_NEWNS)?;
         std::env::set_current_dir(directory).context("cannot return to the node's directory")?;
 
-        let runtime = single_threaded_runtime()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.context("cannot start the async runtime")?;
         let host = Side(runtime.handle().clone());
         let thread = std::thread::Builder::new().name("host-network".into());
         thread.spawn(move || runtime.block_on(std::future::pending::<()>())).context("cannot start a thread")?;
@@ -58,8 +59,8 @@ impl HostPorts {
         Ok(Self(host))
     }
 
-    /// Forwards the ports that the node needs from its start. Returns the port for its endpoint.
-    pub(crate) async fn open(&self, launch: &RootlessLaunch, tasks: &mut JoinSet<()>) -> anyhow::Result<u16> {
+    /// Forwards the ports that the node needs from its start. Returns the port for its endpoint: `usual_port`, if it is free.
+    pub async fn open(&self, launch: &RootlessLaunch, usual_port: u16, tasks: &mut JoinSet<()>) -> anyhow::Result<u16> {
         network::local_nodes::configure_loopback(NODE_ADDRESS).await?;
         let node = Side(Handle::current());
 
@@ -71,7 +72,7 @@ impl HostPorts {
             tasks.spawn(listener.forward(self.0.clone(), target));
         }
 
-        let endpoint = match self.0.listen(Protocol::Tcp, (Ipv4Addr::LOCALHOST, agent::KUBELET_PORT).into()).await {
+        let endpoint = match self.0.listen(Protocol::Tcp, (Ipv4Addr::LOCALHOST, usual_port).into()).await {
             // Another cluster on this machine has it.
             Err(_) => self.0.listen(Protocol::Tcp, (Ipv4Addr::LOCALHOST, 0).into()).await,
             listener => listener,
@@ -83,13 +84,8 @@ impl HostPorts {
     }
 
     /// Returns the publisher of the node's ports.
-    pub(crate) fn publisher(self, agent: &agent::RunningAgent) -> Publisher {
-        Publisher {
-            host: self.0,
-            node: Side(Handle::current()),
-            warnings: agent.warnings(),
-            pods: agent.host_port_warnings(),
-        }
+    pub fn publisher(self, warnings: Arc<dyn PortWarnings>) -> Publisher {
+        Publisher { host: self.0, node: Side(Handle::current()), warnings }
     }
 }
 

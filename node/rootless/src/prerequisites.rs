@@ -63,7 +63,7 @@ pub(super) fn subordinate_ids((file, option): (&str, &str)) -> Result<Vec<IdRang
 }
 
 /// Returns the `PATH` of a rootless node. That of an ordinary user often lacks the directories with `nft`.
-pub(crate) fn search_path() -> OsString {
+pub fn search_path() -> OsString {
     let mut path = std::env::var_os("PATH").filter(|path| !path.is_empty()).unwrap_or_else(|| "/usr/bin:/bin".into());
     path.push(":/usr/sbin:/sbin");
     path
@@ -93,7 +93,7 @@ fn apparmor_problem() -> Option<String> {
 }
 
 /// Fails with a list of everything that is missing.
-pub(crate) fn check_prerequisites() -> anyhow::Result<()> {
+pub fn check_prerequisites() -> anyhow::Result<()> {
     let mut problems = Vec::new();
     for (program, debian, fedora) in PROGRAMS.into_iter().filter(|(program, ..)| !is_installed(program)) {
         problems

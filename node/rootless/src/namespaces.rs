@@ -1,21 +1,19 @@
 //! The lifetime of a rootless node's namespaces: from the first `up` until `down` or a reboot.
 
 use std::fs;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::Context;
-use cli::progress::Progress;
+use processes::{Process, boot_id};
+use runtime::config::LocalConfig;
 use runtime_contract::runfile;
 use serde::{Deserialize, Serialize};
 
 use super::holder::{Helper, LEAF, Task};
 use super::{GATEWAY, NODE_ADDRESS, PREFIX_LENGTH};
-use crate::roles::instance::{Instance, boot_id};
-use crate::roles::node_config::runtime_config;
-use crate::roles::private_files::private_dir;
-use crate::roles::process::Process;
 
 /// Maximum number of passes that kill the processes in the namespaces. A process can fork during a pass.
 const KILL_PASSES_MAX: usize = 100;
@@ -26,7 +24,7 @@ const PASTA_RESTARTS_MAX: u32 = 30;
 
 /// The processes that keep a node's namespaces alive and connected. This is also the content of their run file.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Namespaces {
+pub struct Namespaces {
     boot: Option<String>,
     holder: Process,
     pasta: Option<Process>,
@@ -34,8 +32,8 @@ pub(crate) struct Namespaces {
     scope: Option<String>,
 }
 
-fn record_path(instance: &Instance) -> PathBuf {
-    instance.run_dir().join("namespaces.json")
+fn record_path(run_dir: &Path) -> PathBuf {
+    run_dir.join("namespaces.json")
 }
 
 /// Whether the machine has cgroup v2, and the user's systemd has a bus.
@@ -59,25 +57,26 @@ pub(super) fn run_program(command: &mut Command) -> anyhow::Result<()> {
 
 impl Namespaces {
     /// Returns the namespaces of this boot, even if their holder has died.
-    fn recorded(instance: &Instance) -> anyhow::Result<Option<Self>> {
-        Ok(runfile::read::<Self>(&record_path(instance))?.filter(|recorded| recorded.boot == boot_id()))
+    fn recorded(run_dir: &Path) -> anyhow::Result<Option<Self>> {
+        Ok(runfile::read::<Self>(&record_path(run_dir))?.filter(|recorded| recorded.boot == boot_id()))
     }
 
-    fn save(&self, instance: &Instance) -> anyhow::Result<()> {
-        Ok(runfile::write(&record_path(instance), self)?)
+    fn save(&self, run_dir: &Path) -> anyhow::Result<()> {
+        Ok(runfile::write(&record_path(run_dir), self)?)
     }
 
     /// Returns the namespaces of an instance, and creates them if necessary. The caller holds the instance's lock.
-    pub(crate) fn open(instance: &Instance) -> anyhow::Result<Self> {
-        if let Some(existing) = Self::recorded(instance)?.filter(|recorded| recorded.holder.is_running()) {
+    pub fn open(run_dir: &Path, config: &LocalConfig) -> anyhow::Result<Self> {
+        if let Some(existing) = Self::recorded(run_dir)?.filter(|recorded| recorded.holder.is_running()) {
             return Ok(existing);
         }
         // The run files describe namespaces that are gone, as after a reboot of a node with root.
-        stop(instance)?;
-        private_dir(&instance.run_dir())?;
+        stop(run_dir, config)?;
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(run_dir);
+        created.with_context(|| format!("cannot create {}", run_dir.display()))?;
 
         // The name is new each time, because systemd forgets an earlier scope only a moment after its end.
-        let scope = format!("{}-{}.scope", instance.cgroup(), std::process::id());
+        let scope = format!("{}-{}.scope", config.cgroup_root, std::process::id());
         let in_scope = can_delegate().then(|| Helper::start(Some(&scope)).ok());
         let (helper, is_delegated) = match in_scope.flatten() {
             Some(helper) => (helper, true),
@@ -87,22 +86,24 @@ impl Namespaces {
         // The holder stays only after it has got its task, so no process is ever left without a record.
         let holder = Process::of(i32::try_from(helper.id())?).context("the process for the namespaces has exited")?;
         let mut namespaces = Self { boot: boot_id(), holder, pasta: None, scope: None };
-        namespaces.save(instance)?;
+        namespaces.save(run_dir)?;
         namespaces.scope = helper.perform(&Task::Hold { is_delegated })?.then_some(scope);
-        namespaces.save(instance)?;
+        namespaces.save(run_dir)?;
         Ok(namespaces)
     }
 
-    pub(crate) fn holder(&self) -> i32 {
+    /// Process ID of the holder.
+    pub fn holder(&self) -> i32 {
         self.holder.id()
     }
 
-    pub(crate) fn has_cgroups(&self) -> bool {
+    /// Whether pods get cgroups.
+    pub fn has_cgroups(&self) -> bool {
         self.scope.is_some()
     }
 
     /// Connects the namespaces to other machines, unless they are connected. This fails on a machine without a network.
-    pub(crate) fn connect(&mut self, instance: &Instance) -> anyhow::Result<()> {
+    pub fn connect(&mut self, run_dir: &Path) -> anyhow::Result<()> {
         if self.pasta.as_ref().is_some_and(Process::is_running) {
             return Ok(());
         }
@@ -120,12 +121,11 @@ impl Namespaces {
         let pid = fs::read_to_string(&pid_file).context("pasta has written no process ID")?;
         let pid = pid.trim().parse().context("pasta has written an invalid process ID")?;
         self.pasta = Some(Process::of(pid).context("pasta has exited")?);
-        self.save(instance)
+        self.save(run_dir)
     }
 
     /// Restarts pasta whenever it exits. This never returns, and may be cancelled at any time.
-    pub(crate) async fn keep_connected(&mut self, instance: &Instance) -> std::convert::Infallible {
-        let warn = |message: &str| Progress::new().print_line(&format!("warning: {message}"));
+    pub async fn keep_connected(&mut self, run_dir: &Path, warn: fn(&str)) -> std::convert::Infallible {
         let mut restarts = 0;
         // Without pasta, the cluster is offline until its next start.
         while self.pasta.is_some() {
@@ -141,7 +141,7 @@ impl Namespaces {
             restarts += 1;
             // The ID of a dead holder may be that of another process.
             let restarted = match self.holder.is_running() {
-                true if restarts <= PASTA_RESTARTS_MAX => self.connect(instance),
+                true if restarts <= PASTA_RESTARTS_MAX => self.connect(run_dir),
                 true => Err(anyhow::anyhow!("pasta keeps exiting")),
                 false => Err(anyhow::anyhow!("the process that holds the node's namespaces has exited")),
             };
@@ -156,7 +156,7 @@ impl Namespaces {
     }
 
     /// Moves a node into the delegated cgroup. Only systemd can move a process out of a login session's cgroup.
-    pub(crate) fn attach(&self, node: u32) -> anyhow::Result<()> {
+    pub fn attach(&self, node: u32) -> anyhow::Result<()> {
         let Some(scope) = &self.scope else { return Ok(()) };
         let mut busctl = Command::new("busctl");
         // The variable may name the bus of a desktop, or that of the user who has called `su`.
@@ -188,19 +188,18 @@ impl Namespaces {
 }
 
 /// Stops all pods of an instance. Their mounts, interfaces, rules and cgroups disappear with the namespaces.
-pub(crate) fn stop(instance: &Instance) -> anyhow::Result<()> {
-    let config = runtime_config(instance, None)?;
-    if let Some(namespaces) = Namespaces::recorded(instance)? {
+pub fn stop(run_dir: &Path, config: &LocalConfig) -> anyhow::Result<()> {
+    if let Some(namespaces) = Namespaces::recorded(run_dir)? {
         if !namespaces.holder.is_running() {
-            runtime::cleanup::stop_shims(&config).context("cannot stop the pods")?;
+            runtime::cleanup::stop_shims(config).context("cannot stop the pods")?;
         }
         namespaces.kill()?;
     }
-    remove_files(vec![runtime::cleanup::writable_layers_directory(&config), instance.run_dir()])
+    remove_files(vec![runtime::cleanup::writable_layers_directory(config), run_dir.to_owned()])
 }
 
 /// Deletes trees in which files belong to the user's subordinate IDs.
-pub(crate) fn remove_files(mut paths: Vec<PathBuf>) -> anyhow::Result<()> {
+pub fn remove_files(mut paths: Vec<PathBuf>) -> anyhow::Result<()> {
     paths.retain(|path| path.exists());
     if paths.is_empty() { Ok(()) } else { Helper::start(None)?.perform(&Task::Remove(paths)).map(drop) }
 }

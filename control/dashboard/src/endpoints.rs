@@ -1,6 +1,6 @@
 //! Endpoints below `/dashboard/`: the few things that the page needs and the API does not offer.
 
-use cli::Client;
+use api_client::Client;
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method, Request, StatusCode};
 use hyper::body::{Bytes, Incoming};
@@ -20,7 +20,7 @@ pub(super) enum EndpointError {
     #[error("the API server did not accept the token: {0}")]
     Refused(StatusCode),
     #[error("cannot check the token")]
-    Upstream(#[from] cli::CommandError),
+    Upstream(#[from] api_client::CommandError),
     #[error("{0:#}")]
     Body(anyhow::Error),
     #[error(transparent)]

@@ -9,13 +9,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use http::StatusCode;
+use processes::OWN_BINARY;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 use tokio::sync::Semaphore;
-
-use crate::roles::child::OWN_BINARY;
 
 /// Maximum number of commands that run at once. Further requests are refused.
 const CONCURRENCY_MAX: usize = 2;

@@ -1,0 +1,17 @@
+//! What the processes of one cluster know about each other: the pipe between a role and its parent, and the identity of
+//! a process that an earlier run has started.
+
+#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert"))]
+
+pub mod parent_pipe;
+mod process;
+mod report;
+
+pub use process::{Process, boot_id};
+pub use report::Report;
+
+/// Path of the running binary. It works even if the file was replaced, or is below directories that the child may not
+/// enter.
+pub const OWN_BINARY: &str = "/proc/self/exe";
+/// Environment variable with the address of the service manager. Children must not inherit it.
+pub const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
