@@ -9,6 +9,7 @@ use registry_client::ClientConfig;
 use registry_client::signature::SignaturePolicy;
 use runtime::config::CodeSharing;
 use seam::EncryptionKeys;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use server::AuthenticationConfig;
 use server::audit::AuditConfig;
@@ -30,6 +31,11 @@ pub(crate) const VOLUME_BACKUP: &str = "volume-backup-role";
 /// File in the node's directory with new [`NodeCredentials`], which the node reads and removes on `SIGUSR1`. They are not sent
 /// on standard input, because the pods of an ephemeral cluster stop when that becomes readable.
 pub(crate) const NEW_CREDENTIALS: &str = "new-credentials.json";
+
+/// Reads launch data that contains sections of the configuration file, with the deserializer of that file.
+pub(crate) fn read<T: DeserializeOwned>() -> anyhow::Result<T> {
+    Ok(api_wire::yaml::decode_config(processes::parent_pipe::read()?)?)
+}
 
 /// Launch data of the server. Its working directory is its data directory.
 #[derive(Debug, Serialize, Deserialize)]

@@ -49,7 +49,7 @@ const PODS_REMAIN: &str = "this machine cannot be the node (`bireme down` stops 
 
 /// Runs the role until standard input ends.
 pub(crate) fn run() -> anyhow::Result<()> {
-    let mut launch: NodeLaunch = parent_pipe::read().context("cannot read the launch data")?;
+    let mut launch: NodeLaunch = super::launch::read().context("cannot read the launch data")?;
     launch.instance = launch
         .instance
         .with_data_dir(std::env::current_dir()?.parent().context("the node has no data directory")?.to_owned());

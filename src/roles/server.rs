@@ -44,7 +44,7 @@ pub(crate) const REMOVED: i32 = 3;
 
 /// Runs the role until standard input ends.
 pub(crate) fn run() -> anyhow::Result<()> {
-    let launch: ServerLaunch = parent_pipe::read().context("cannot read the launch data")?;
+    let launch: ServerLaunch = super::launch::read().context("cannot read the launch data")?;
     process_setup::raise_open_files()?;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     runtime

@@ -20,7 +20,7 @@ use std::borrow::Cow;
 use granit_parser::{ErrorKind, Parser};
 use serde_json::Value;
 
-pub use config::{ConfigError, read_config};
+pub use config::{ConfigError, decode_config, read_config};
 use scalar::Scalars;
 pub use write::{WriteError, write, write_json};
 

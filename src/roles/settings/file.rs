@@ -14,7 +14,8 @@ pub(super) fn read(path: &Path) -> anyhow::Result<ConfigFile> {
         && api::json::text(&document.value, "/apiVersion").starts_with(kind::GROUP)
     {
         let (config, nodes) = kind::translate(&document.value).with_context(|| path.display().to_string())?;
-        return Ok(ConfigFile { text: format!("{config:#}"), nodes: Some(nodes), ..serde_json::from_value(config)? });
+        let text = format!("{config:#}");
+        return Ok(ConfigFile { text, nodes: Some(nodes), ..api_wire::yaml::decode_config(config)? });
     }
 
     let file: ConfigFile = api_wire::yaml::read_config(&text).with_context(|| {

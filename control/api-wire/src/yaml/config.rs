@@ -7,7 +7,7 @@ use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 use serde::forward_to_deserialize_any;
 use serde_json::{Map, Value};
 
-use super::scalar::{PLAIN, Scalar, Scalars};
+use super::scalar::{PLAIN, QUOTED, Scalar, Scalars};
 use super::{Document, SyntaxError, encoding, locate, only_document, read_yaml};
 
 /// A configuration that cannot be read.
@@ -31,21 +31,48 @@ pub enum ConfigError {
 /// # Errors
 /// When the text cannot be read, or does not describe a `T`.
 pub fn read_config<T: DeserializeOwned>(text: &[u8]) -> Result<T, ConfigError> {
-    let text = encoding::decode(text);
-    let documents = read_yaml(&text.text, 0, text.has_replacements, Scalars::Marked)?;
-    let Document { value, duplicates, .. } = only_document(documents)?;
-    let invalid = |path: &str, cause: String| ConfigError::Field { line: locate::line_of(&text.text, path), cause };
-    if let Some(path) = duplicates.first() {
-        return Err(invalid(path, format!("duplicate field \"{path}\"")));
-    }
+    serde_path_to_error::deserialize(Setting::read(text)?).map_err(|error| {
+        let line = locate::line_of(&encoding::decode(text).text, &error.path().to_string());
+        ConfigError::Field { line, cause: error.to_string() }
+    })
+}
+
+/// Decodes JSON with the deserializer of [`read_config`], so that the code of a type that both read is compiled once.
+/// The keys of its maps must be texts or unit variants.
+///
+/// # Errors
+/// When the value does not describe a `T`.
+pub fn decode_config<T: DeserializeOwned>(mut value: Value) -> Result<T, ConfigError> {
+    mark_as_quoted(&mut value);
     serde_path_to_error::deserialize(Setting(value))
-        .map_err(|error| invalid(&error.path().to_string(), error.to_string()))
+        .map_err(|error| ConfigError::Field { line: None, cause: error.to_string() })
+}
+
+fn mark_as_quoted(value: &mut Value) {
+    match value {
+        Value::String(text) => text.insert(0, QUOTED),
+        Value::Array(items) => items.iter_mut().for_each(mark_as_quoted),
+        Value::Object(fields) => fields.values_mut().for_each(mark_as_quoted),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
 }
 
 /// A value whose scalars are marked texts.
 struct Setting(Value);
 
 impl Setting {
+    /// Reads the only document of a file.
+    fn read(text: &[u8]) -> Result<Self, ConfigError> {
+        let text = encoding::decode(text);
+        let documents = read_yaml(&text.text, 0, text.has_replacements, Scalars::Marked)?;
+        let Document { value, duplicates, .. } = only_document(documents)?;
+        if let Some(path) = duplicates.first() {
+            let cause = format!("duplicate field \"{path}\"");
+            return Err(ConfigError::Field { line: locate::line_of(&text.text, path), cause });
+        }
+        Ok(Self(value))
+    }
+
     /// Splits a scalar into its text and whether that has no quotes.
     fn scalar(&self) -> Option<(&str, bool)> {
         let Value::String(marked) = &self.0 else { return None };
@@ -54,7 +81,7 @@ impl Setting {
         Some((text.as_str(), mark == Some(PLAIN)))
     }
 
-    /// The scalar with the type that its text has.
+    /// The scalar with the type that its text has. Lists and objects stay as they are.
     fn resolve(self) -> Result<Value, serde_json::Error> {
         let Some((text, is_plain)) = self.scalar() else { return Ok(self.0) };
         let scalar = if is_plain { Scalar::of_plain(text.into()) } else { Scalar::Text(Cow::Borrowed(text)) };
@@ -80,10 +107,14 @@ impl<'de> Deserializer<'de> for Setting {
     type Error = serde_json::Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Self::Error> {
-        match self.0 {
+        // Passing a scalar to the deserializer of `Value` would compile the visitor and all below it a second time.
+        match self.resolve()? {
+            Value::Null => visitor.visit_unit(),
+            Value::Bool(flag) => visitor.visit_bool(flag),
+            Value::Number(number) => number.deserialize_any(visitor),
+            Value::String(text) => visitor.visit_string(text),
             Value::Array(items) => visitor.visit_seq(SeqDeserializer::new(items.into_iter().map(Setting))),
             Value::Object(fields) => visitor.visit_map(settings(fields)),
-            _ => self.resolve()?.deserialize_any(visitor),
         }
     }
 

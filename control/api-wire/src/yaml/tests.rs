@@ -258,3 +258,39 @@ fn settings_take_scalars_as_their_types() {
     assert_eq!((config.flag, config.mode, config.missing), (true, Some(0o755), None));
     assert_eq!((config.list, config.other), (vec!["10".to_owned(), "on".to_owned()], serde_json::json!([true, "1"])));
 }
+
+#[test]
+fn serialized_settings_are_decoded_unchanged() {
+    use std::collections::BTreeMap;
+    use std::net::{IpAddr, SocketAddr};
+    use std::time::Duration;
+
+    #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+    enum Choice {
+        One,
+        Pair(u32, u64),
+    }
+    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    struct Keys(Vec<Option<[u8; 2]>>);
+    #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+    struct Config {
+        texts: Vec<Option<String>>,
+        choices: BTreeMap<Choice, Choice>,
+        addresses: (IpAddr, SocketAddr, std::path::PathBuf),
+        keys: Keys,
+        time: Option<Duration>,
+        other: Value,
+    }
+    let config = Config {
+        texts: ["", "~", "=", "null", "yes", "1"].map(|text| Some(text.to_owned())).into_iter().chain([None]).collect(),
+        choices: [(Choice::One, Choice::Pair(1, u64::MAX))].into(),
+        addresses: ("::1".parse().unwrap(), "127.0.0.1:80".parse().unwrap(), "/run".into()),
+        keys: Keys(vec![None, Some([0, 255])]),
+        time: Some(Duration::from_millis(1500)),
+        other: serde_json::json!({"a": ["on", true, -1.5, null]}),
+    };
+
+    assert_eq!(decode_config::<Config>(serde_json::to_value(&config).unwrap()).unwrap(), config);
+    let error = decode_config::<Config>(serde_json::json!({"keys": [["1", 2]]})).unwrap_err().to_string();
+    assert!(error.starts_with("keys[0][0]: invalid type: string \"1\""), "{error}");
+}
