@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 pub use config::{Config, ExecConfig, Healthcheck};
 pub use host_config::{HostConfig, LogConfig, MountSpec, PortBinding, RestartPolicy, UlimitSpec};
-pub use lenient::{decode, parse};
+pub use lenient::{decode, decode_record, parse};
 pub use network::{EndpointSettings, IpamPool, NetworkConnection, NetworkSpec, NetworkingConfig};
 
 /// Labels of an object.

@@ -150,6 +150,8 @@ impl Collection {
 }
 
 fn write(directory: &Path, record: &impl Serialize) -> io::Result<()> {
+    // Responses contain the same types as values, so this compiles their encoders once.
+    let record = serde_json::to_value(record)?;
     Disk::real().write_durably(&directory.join(RECORD), &serde_json::to_vec(&Versioned { version: VERSION, record })?)
 }
 
@@ -158,7 +160,7 @@ fn read<T: DeserializeOwned>(directory: &Path) -> io::Result<T> {
     if version != VERSION {
         return Err(io::Error::other(format!("it has version {version}, and this release reads {VERSION}")));
     }
-    Ok(serde_json::from_value(record)?)
+    crate::model::decode_record(record).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 fn names_in(directory: &Path) -> Result<Vec<String>> {

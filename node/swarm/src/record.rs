@@ -136,8 +136,10 @@ impl<T: DeserializeOwned> Annotated<T> {
 }
 
 fn decode<T: DeserializeOwned>(object: &Value, record: &Value) -> Result<T> {
-    serde_json::from_str(record.as_str().unwrap_or_default())
-        .map_err(Error::system(format!("read Docker's specification in the object {}", object::name(object))))
+    let attempt = || format!("read Docker's specification in the object {}", object::name(object));
+    let record =
+        serde_json::from_str(record.as_str().unwrap_or_default()).map_err(|error| Error::system(attempt())(error))?;
+    docker::model::decode_record(record).map_err(|error| Error::system(attempt())(error))
 }
 
 /// A node.
@@ -207,5 +209,25 @@ impl Inventory {
         let network = by_id.or_else(|| self.networks.iter().find(|network| network.spec.name == target));
         network
             .ok_or_else(|| Error::NotFound(format!("network {target} not found: a service needs an overlay network")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_is_read_as_it_was_stored() {
+        let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "a", "Args": []}}, "Mode": {"Global": {}}});
+        let current = Definition { spec: docker::model::decode(spec).unwrap(), ..Definition::default() };
+        let service = Service {
+            previous: Some(current.clone()),
+            current,
+            rollout: Some(Rollout::Rollback),
+            ..Service::default()
+        };
+
+        let config_map = json!({"data": {SERVICE_RECORD: json!(service).to_string()}});
+        assert_eq!(json!(Service::read(&config_map).unwrap()), json!(service));
     }
 }

@@ -143,3 +143,41 @@ impl ContainerRecord {
         self.mounts.iter().filter_map(MountPoint::volume)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::model::decode_record;
+
+    #[test]
+    fn a_stored_container_is_read_as_a_strict_decoder_reads_it() {
+        let mount = |source| json!({"source": source, "destination": "/data", "readOnly": true, "mode": ""});
+        let bind = json!({"path": "/srv", "propagation": "rprivate", "isCreated": false, "keepsInnerWritable": false});
+        let volume = json!({"spec": {"Name": "data"}, "isAnonymous": false, "noCopy": true});
+        let interface =
+            json!({"name": "eth0", "peer": "v1", "addresses": [["10.9.0.2", 24]], "linkAddress": [2, 0, 0, 0, 0, 1]});
+        let attachment = json!({
+            "endpoints": {"bridge": {"interface": interface, "hasPeer": true}},
+            "routes": [{"destination": ["0.0.0.0", 0], "interface": "eth0", "gateway": null}],
+            "ports": [{"host": "0.0.0.0:8080", "port": {"number": 80, "transport": "udp"}}],
+        });
+        let stored = json!({
+            "id": "a1", "name": "web", "created": 1, "image": "sha256:1", "kind": "wasm",
+            "config": {"Cmd": [], "Entrypoint": null, "ExposedPorts": {"80/udp": {}}, "Labels": {"a": "1", "A": "2"}},
+            "hostConfig": {"ConsoleSize": [24, 80], "MemorySwap": -1, "Init": null},
+            "mounts": [mount(json!({"bind": bind})), mount(json!({"volume": volume}))],
+            "networks": {"bridge": {"IPAMConfig": null}},
+            "state": {
+                "phase": "paused",
+                "health": {"Status": "healthy", "FailingStreak": 0, "Log": []},
+                "run": {"sandbox": "s", "container": "c", "pid": 7, "netns": null, "attachment": attachment},
+            },
+        });
+
+        let record: ContainerRecord = decode_record(stored.clone()).unwrap();
+        let strict: ContainerRecord = serde_json::from_value(stored).unwrap();
+        assert_eq!(json!(record), json!(strict));
+    }
+}

@@ -1,8 +1,11 @@
 //! Decodes JSON as leniently as Go does, which clients rely on: keys match in any case, `null` stands for any empty
 //! value, and a string stands for a list of one.
 
+use std::convert::Infallible;
+use std::fmt;
+
 use serde::de::value::{MapDeserializer, SeqDeserializer};
-use serde::de::{DeserializeOwned, IntoDeserializer, Visitor};
+use serde::de::{DeserializeOwned, Expected, IntoDeserializer, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::Value;
 
@@ -24,7 +27,34 @@ pub fn parse(body: &[u8]) -> Result<Value> {
 /// # Errors
 /// A value has the wrong type; the message names it.
 pub fn decode<T: DeserializeOwned>(value: Value) -> Result<T> {
-    serde_path_to_error::deserialize(Lenient(value)).map_err(|error| Error::Invalid(format!("invalid JSON: {error}")))
+    decode_record(value).map_err(|error| Error::Invalid(format!("invalid JSON: {error}")))
+}
+
+/// Decodes a stored record. Records contain the types of requests, which a second deserializer would compile again.
+///
+/// # Errors
+/// A value has the wrong type, or is missing; the message names it.
+pub fn decode_record<T: DeserializeOwned>(
+    value: Value,
+) -> std::result::Result<T, serde_path_to_error::Error<serde_json::Error>> {
+    serde_path_to_error::deserialize(Lenient(value))
+}
+
+/// Returns the error for a value of the wrong type. The deserializer of `Value` would report the same, but compile the
+/// visitor and all below it a second time.
+fn wrong_type(value: Value, expected: &dyn Expected) -> serde_json::Error {
+    struct Refusal<'a>(&'a dyn Expected);
+
+    impl Visitor<'_> for Refusal<'_> {
+        type Value = Infallible;
+
+        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+            Expected::fmt(self.0, formatter)
+        }
+    }
+
+    let Err(error) = value.deserialize_any(Refusal(expected));
+    error
 }
 
 struct Lenient(Value);
@@ -59,7 +89,7 @@ impl<'de> Deserializer<'de> for Lenient {
             Value::Null => Vec::new(),
             Value::Array(items) => items,
             word @ Value::String(_) => vec![word],
-            other => return other.deserialize_seq(visitor),
+            other => return Err(wrong_type(other, &visitor)),
         };
         SeqDeserializer::new(items.into_iter().map(Self)).deserialize_any(visitor)
     }
@@ -68,7 +98,7 @@ impl<'de> Deserializer<'de> for Lenient {
         let entries = match self.0 {
             Value::Null => serde_json::Map::new(),
             Value::Object(entries) => entries,
-            other => return other.deserialize_map(visitor),
+            other => return Err(wrong_type(other, &visitor)),
         };
         MapDeserializer::new(entries.into_iter().map(|(key, value)| (key, Self(value)))).deserialize_any(visitor)
     }
@@ -86,9 +116,18 @@ impl<'de> Deserializer<'de> for Lenient {
         Self(Value::Object(known.collect())).deserialize_map(visitor)
     }
 
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Decoded<V::Value> {
+        self.0.deserialize_enum(name, variants, visitor)
+    }
+
     forward_to_deserialize_any! {
         bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str bytes byte_buf unit unit_struct newtype_struct tuple
-        tuple_struct enum identifier ignored_any
+        tuple_struct identifier ignored_any
     }
 }
 
@@ -114,5 +153,10 @@ mod tests {
     fn a_wrong_type_is_reported_with_its_path() {
         let error = decode::<Config>(json!({"Healthcheck": {"Retries": "3"}})).unwrap_err().to_string();
         assert!(error.starts_with("invalid JSON: Healthcheck.Retries: invalid type"), "{error}");
+
+        let error = decode::<Config>(json!({"Env": 1})).unwrap_err().to_string();
+        assert_eq!(error, "invalid JSON: Env: invalid type: integer `1`, expected a sequence");
+        let error = decode::<Config>(json!({"Labels": []})).unwrap_err().to_string();
+        assert_eq!(error, "invalid JSON: Labels: invalid type: sequence, expected a map");
     }
 }
