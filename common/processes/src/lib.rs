@@ -1,5 +1,4 @@
-//! What the processes of one cluster know about each other: the pipe between a role and its parent, and the identity of
-//! a process that an earlier run has started.
+//! The pipe between a role and its parent, and the identity of a process that an earlier run has started.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert"))]
 
