@@ -5,7 +5,7 @@ use super::code::lines_with;
 use super::files::product_code;
 
 /// Directories with the code of commands.
-const COMMANDS: [&str; 5] = ["control/backup/src/", "src/", "control/cli/", "control/why/", "node/sdk/"];
+const COMMANDS: [&str; 8] = ["control/dashboard/", "node/rootless/", "common/processes/", "control/backup/src/", "src/", "control/cli/", "control/why/", "node/sdk/"];
 
 /// Files that use the standard streams themselves.
 const EXEMPT: [&str; 13] = [
@@ -24,7 +24,7 @@ const EXEMPT: [&str; 13] = [
     "src/commands/ci/detached.rs",
     "node/sdk/src/wasm/store.rs",
     "src/roles/cni.rs",
-    "src/roles/parent_pipe.rs",
+    "common/processes/src/parent_pipe.rs",
 ];
 
 const UNESCAPED: [&str; 5] = ["stdout()", "stderr()", "io::stdout", "io::stderr", "output::raw"];
