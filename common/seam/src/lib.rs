@@ -31,7 +31,7 @@ pub use keys::EncryptionKeys;
 pub use metrics::Metrics;
 pub use random::Random;
 pub use socket::Sockets;
-pub use task::Task;
+pub use task::{Task, blocking};
 pub use worker::Worker;
 
 use clock::Clock;

@@ -1,4 +1,4 @@
-//! A background task and its handle.
+//! A background task and its handle, and blocking work that a task waits for.
 
 use futures::future::{AbortHandle, Abortable, FutureExt};
 use tokio::sync::watch;
@@ -44,5 +44,17 @@ impl Task {
     pub async fn ended(&self) {
         let mut ended = self.ended.clone();
         while ended.changed().await.is_ok() {}
+    }
+}
+
+/// Runs blocking work outside the async tasks, in the current tracing span. It needs tokio, and cannot be simulated.
+pub async fn blocking<T: Send + 'static, E: Send + 'static>(
+    work: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, E> {
+    let span = tracing::Span::current();
+    match tokio::task::spawn_blocking(move || span.in_scope(work)).await {
+        Ok(outcome) => outcome,
+        // The work is never aborted, so only its own panic ends it without a result.
+        Err(error) => std::panic::resume_unwind(error.into_panic()),
     }
 }

@@ -4,12 +4,11 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
-use runtime_contract::Exit;
 use seam::Timestamp;
 
 use crate::history::UNKNOWN_EXIT_CODE;
-use crate::observed::{ObservedPod, SandboxState};
-use crate::plan::restart_all;
+use crate::observed::completion::{Outcome, completion};
+use crate::observed::{ObservedPod, SandboxState, restart_all};
 use crate::pod::{self, ContainerRole};
 use crate::termination::Termination;
 use crate::time::later;
@@ -37,15 +36,6 @@ pub(crate) enum DesiredState {
         /// A shorter grace period than its own, if the node has less time.
         grace: Option<Duration>,
     },
-}
-
-/// Outcome of a pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    /// Every container exited with code 0.
-    Succeeded,
-    /// At least one container exited with another code.
-    Failed,
 }
 
 /// Decides whether a pod should run.
@@ -104,24 +94,6 @@ pub(crate) fn outcome(spec: &PodSpec, observed: &ObservedPod) -> Option<Outcome>
     }
     let completed = completion(spec, observed).map(|(outcome, _)| outcome);
     completed.or_else(|| needs_no_new_sandbox(spec, observed).then_some(Outcome::Failed))
-}
-
-/// Outcome by the final exits of init containers and main containers, and the time of the deciding exit in nanoseconds.
-pub(crate) fn completion(spec: &PodSpec, observed: &ObservedPod) -> Option<(Outcome, i64)> {
-    let final_exit = |container: &Container, role| {
-        let state = observed.containers.get(&container.name).filter(|state| !state.replaced)?;
-        state.exit().filter(|exit| !pod::should_restart(spec, role, container, exit.code))
-    };
-    let init = pod::init_containers(spec).iter();
-    let mut init_exits = init.filter_map(|init| final_exit(init, ContainerRole::of_init(init)));
-    if let Some(failed) = init_exits.find(|exit| exit.code != 0) {
-        return Some((Outcome::Failed, failed.finished_at));
-    }
-
-    let exits: Vec<&Exit> =
-        spec.containers.iter().map(|main| final_exit(main, ContainerRole::Main)).collect::<Option<_>>()?;
-    let outcome = if exits.iter().all(|exit| exit.code == 0) { Outcome::Succeeded } else { Outcome::Failed };
-    Some((outcome, exits.iter().map(|exit| exit.finished_at).max()?))
 }
 
 /// Whether the pod lost its sandbox after some of its containers ran, and none of its main containers may restart. The

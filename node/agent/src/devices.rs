@@ -19,17 +19,16 @@ use node_plugins::{Routes, Status};
 use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::runfile::{self, RunFileError};
 use runtime_contract::{ContainerDevices, KeyedLocks, Mount};
-use seam::{Moment, Task};
 use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
 use crate::kubelet_dir::{DEVICE_PLUGINS, POD_RESOURCES};
 use crate::node_state::DeviceCount;
 use crate::pods::Pods;
-use crate::steps::blocking;
 pub(crate) use allocate::allocate;
 use plugin::Plugin;
 pub(crate) use plugin::register;
+use seam::{Moment, Task, blocking};
 
 /// The version of the device plugin API.
 pub(crate) const API_VERSION: &str = "v1beta1";

@@ -12,8 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use runtime_contract::{Container, ContainerId, ContainerState, Exit, SandboxId, SandboxKind};
 use seam::Timestamp;
 
-use crate::observed::{ObservedPod, SandboxState, is_restarting_all, started_at, state_rank};
-use crate::plan::restart_all;
+use crate::observed::{ObservedPod, SandboxState, is_restarting_all, restart_all, started_at, state_rank};
 use crate::pod::{self, ContainerRole};
 use crate::status::OWN_ID_PREFIX;
 use crate::time::to_nanoseconds;

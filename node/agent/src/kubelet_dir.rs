@@ -14,12 +14,12 @@ use std::sync::Arc;
 use nix::mount::{MsFlags, mount};
 use parking_lot::Mutex;
 use runtime_contract::mount_table;
+use seam::blocking;
 use tokio::sync::watch;
 
 pub(crate) use pod_volumes::{CSI_PLUGIN, EMPTY_DIR_PLUGIN, LOCAL_PLUGIN, NFS_PLUGIN, volume_path};
 
 use crate::context::Context;
-use crate::steps::blocking;
 
 /// The path that manifests and plugins use.
 pub(crate) const KUBELET_DIR: &str = "/var/lib/kubelet";

@@ -1,6 +1,8 @@
 //! The agent's knowledge about one pod at one moment: the input of every decision about it.
 
+pub(crate) mod completion;
 mod resizing;
+pub(crate) mod restart_all;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,7 +13,6 @@ use seam::Timestamp;
 
 use crate::admission::Rejection;
 use crate::backoff::{Backoff, BackoffPolicy};
-use crate::plan::restart_all;
 use crate::pod::{self, ContainerRole};
 use crate::resize::ResizeStatus;
 use crate::resources::Resources;

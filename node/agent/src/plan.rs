@@ -7,7 +7,7 @@ mod terminate;
 mod run;
 mod replace_sandbox;
 pub(crate) mod resize;
-pub(crate) mod restart_all;
+mod restart_all;
 
 #[cfg(test)]
 mod tests;

@@ -13,8 +13,9 @@ use std::net::IpAddr;
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, HostIP, Pod, PodIP, PodSpec, PodStatus};
 use seam::Timestamp;
 
-use crate::desired_state::{self, DesiredState, Outcome};
+use crate::desired_state::{self, DesiredState};
 use crate::observed::ObservedPod;
+use crate::observed::completion::Outcome;
 use crate::plan::Plan;
 use crate::pod::{self, ContainerRole};
 use crate::resources::Resources;

@@ -96,15 +96,3 @@ impl StepRunner {
         self.context.events.record(NewEvent::for_pod(&self.pod, container, event_type, reason, message.into()));
     }
 }
-
-/// Runs blocking work outside the async tasks.
-pub(crate) async fn blocking<T: Send + 'static, E: Send + 'static>(
-    work: impl FnOnce() -> Result<T, E> + Send + 'static,
-) -> Result<T, E> {
-    let span = tracing::Span::current();
-    match tokio::task::spawn_blocking(move || span.in_scope(work)).await {
-        Ok(outcome) => outcome,
-        // The work is never aborted, so only its own panic ends it without a result.
-        Err(error) => std::panic::resume_unwind(error.into_panic()),
-    }
-}

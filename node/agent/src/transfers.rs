@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use runtime_contract::runfile::RunFileError;
 use runtime_contract::{KeyedLocks, RuntimeError};
-use seam::Task;
+use seam::{Task, blocking};
 use std_ext::error_chain;
 use tokio::sync::Notify;
 use volume_transfer::VolumeId;
@@ -28,7 +28,6 @@ pub(crate) use self::freeze::Freezer;
 pub(crate) use self::session::serve;
 use crate::cluster::ClusterError;
 use crate::context::Context;
-use crate::steps::blocking;
 use crate::volumes::{VolumeError, mounts};
 
 /// Maximum time to wait for another session that fills a directory of the same volume.

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use api::storage::{CsiSource, sha256_hex};
 use runtime_contract::runfile;
+use seam::blocking;
 use serde::{Deserialize, Serialize};
 
 use super::{CsiError, CsiVolumes, VolumeState};
 use crate::context::Context;
 use crate::pod_logs::entries;
-use crate::steps::blocking;
 
 /// The record of one volume. Paths are relative to the kubelet directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use node_plugins::Code;
 use node_plugins::csi::{Done, NodeUnpublishVolumeRequest, NodeUnstageVolumeRequest};
+use seam::blocking;
 
 use super::driver::{Driver, call};
 use super::records::update;
@@ -13,7 +14,6 @@ use super::{CsiError, description_file};
 use crate::context::Context;
 use crate::kubelet_dir::is_mounted;
 use crate::kubelet_dir::{plugin_path, remove_mount_point};
-use crate::steps::blocking;
 
 /// Releases all volumes of a pod whose containers have ended.
 ///

@@ -11,12 +11,12 @@ use node_plugins::device_plugin::{
     PreferredAllocationRequest,
 };
 use runtime_contract::{ContainerDevices, Device, Mount};
+use seam::blocking;
 
 use super::plugin::Plugin;
 use super::{Assignment, DeviceError};
 use crate::context::Context;
 use crate::plugin_registry::call;
-use crate::steps::blocking;
 use crate::{pod, quantity};
 
 /// Timeout of a call, as the kubelet has it for `PreStartContainer`.

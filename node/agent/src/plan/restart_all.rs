@@ -1,26 +1,14 @@
 //! Plans for a pod whose containers all restart because of the exit of one of them (`RestartAllContainers`, KEP-5532).
 
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use seam::Timestamp;
 
 use crate::backoff::Backoff;
-use crate::desired_state;
 use crate::observed::ObservedPod;
+use crate::observed::restart_all::trigger;
 use crate::plan::{Plan, Step};
 use crate::pod;
 use crate::time::from_nanoseconds;
-
-/// The container whose exit triggers the restart, if there is one. An exit that the agent has caused does not count: that
-/// of a replaced container, or of a sidecar after the pod has completed.
-pub(crate) fn trigger<'a>(spec: &'a PodSpec, observed: &ObservedPod) -> Option<&'a Container> {
-    pod::init_containers(spec).iter().chain(&spec.containers).find(|container| {
-        let state = observed.containers.get(&container.name).filter(|state| !state.replaced);
-        state.and_then(|state| state.exit()).is_some_and(|exit| {
-            pod::should_restart_all(container, exit.code)
-                && desired_state::completion(spec, observed).is_none_or(|(_, completed)| exit.finished_at <= completed)
-        })
-    })
-}
 
 /// Stops all running containers without their `preStop` hooks, and then restarts with the first init container. Returns
 /// whether such a restart is under way.

@@ -3,8 +3,7 @@
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, PodCondition, PodSpec, PodStatus};
 
 use crate::dense;
-use crate::observed::SandboxState;
-use crate::plan::restart_all;
+use crate::observed::{SandboxState, restart_all};
 use crate::pod::{self, ContainerRole};
 use crate::pod_conditions::{DISRUPTION_TARGET, RESIZE_CONDITIONS, TERMINATION_BY_KUBELET};
 use crate::status::StatusInputs;

@@ -7,9 +7,10 @@ use std::collections::btree_map::Entry;
 use std::fs;
 
 use k8s_openapi::api::core::v1::{ClusterTrustBundleProjection, PodCertificateProjection, PodSpec, VolumeProjection};
+use seam::blocking;
 use serde_json::Value;
 
-use super::{StepRunner, blocking};
+use super::StepRunner;
 use crate::events::EventType;
 use crate::pod;
 use crate::volumes::pod_certificate::{Certificate, PemFiles};

@@ -5,9 +5,10 @@
 use api::storage::{self, Claim};
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use seam::blocking;
 use serde::Deserialize;
 
-use super::{StepRunner, blocking};
+use super::StepRunner;
 use crate::admission::LabelledNode;
 use crate::cluster::ClusterError;
 use crate::pod;

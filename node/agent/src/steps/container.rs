@@ -8,10 +8,11 @@ use runtime_contract::{
     Container, ContainerConfig, ContainerId, ContainerState, Exit, Image, RuntimeError, SANDBOX_OUTDATED, SandboxKind,
     Seccomp,
 };
+use seam::blocking;
 
 use super::default_store::WAITING;
 use super::external_volumes::block_devices;
-use super::{StepFailure, StepResult, StepRunner, blocking, step_failure};
+use super::{StepFailure, StepResult, StepRunner, step_failure};
 use crate::container_records::DurableRecords;
 use crate::events::EventType;
 use crate::kubelet_dir::KUBELET_DIR;

@@ -9,8 +9,9 @@ use k8s_openapi::api::core::v1::Container;
 use runtime_contract::Device;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::runfile::RunFileError;
+use seam::blocking;
 
-use super::{StepRunner, blocking};
+use super::StepRunner;
 use crate::context::Context;
 use crate::csi::{self, CsiError, Purpose};
 use crate::kubelet_dir::{EMPTY_DIR_PLUGIN, LOCAL_PLUGIN, volume_path};

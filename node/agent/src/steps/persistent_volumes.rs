@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use api::storage::{UseRecord, Volume, use_annotation};
+use seam::blocking;
 use serde_json::json;
 
+use super::StepRunner;
 use super::external_volumes::list_volume;
-use super::{StepRunner, blocking};
 use crate::cluster::ClusterError;
 use crate::events::EventType;
 use crate::pod;

@@ -31,7 +31,7 @@ fn uses_sctp(spec: &PodSpec) -> bool {
 
 /// Reads the machine's names, which can change at any time.
 async fn read_machine_names() -> Option<MachineNames> {
-    let read = super::blocking(|| {
+    let read = seam::blocking(|| {
         let hostname = nix::unistd::gethostname()?.to_string_lossy().into_owned();
         let mut text = Vec::new();
         File::open(HOSTS)?.take(HOSTS_MAX).read_to_end(&mut text)?;

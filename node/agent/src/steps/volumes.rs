@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{ImageVolumeSource, PodSpec, Volume};
-use seam::Moment;
+use seam::{Moment, blocking};
 
 use super::external_volumes::{ReleaseError, list_volume, release_external};
-use super::{StepResult, StepRunner, blocking};
+use super::{StepResult, StepRunner};
 use crate::cluster::ClusterError;
 use crate::events::EventType;
 use crate::spec::{FetchedObjects, fields, references};

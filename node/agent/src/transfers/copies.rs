@@ -11,13 +11,13 @@ use std::{fs, io};
 
 use file_io::file_tree::remove_tree;
 use runtime_contract::runfile;
+use seam::blocking;
 use serde::{Deserialize, Serialize};
 use volume_transfer::{CopyState, SpareCopy, VolumeId};
 
 use super::docker_copies::PendingInstall;
 use super::{Result, SessionError, describe_volume, lock_volumes};
 use crate::context::Context;
-use crate::steps::blocking;
 use crate::volumes::provisioned::VolumeRoot;
 
 /// Maximum length of the ID of a copy.

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use seam::blocking;
 use serde::{Deserialize, Serialize};
 use volume_transfer::{CopyState, DockerVolume, Retention, VolumeId};
 
 use super::copies::{CopyRecord, CopyRecords};
 use super::{Result, SessionError, docker, lock_volumes};
 use crate::context::Context;
-use crate::steps::blocking;
 use crate::volumes::identity::Storage;
 
 /// The exchange of a copy with the directory of its volume.

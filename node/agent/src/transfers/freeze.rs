@@ -13,14 +13,13 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::{ContainerId, KeyedLocks, RuntimeError};
-use seam::{Moment, Task};
+use seam::{Moment, Task, blocking};
 use volume_transfer::{TransferError, Writers};
 
 use super::users::{self, FREEZE, Participant, User, VolumeReference};
 use super::{Result, SessionError, docker};
 use crate::context::Context;
 use crate::pods::Pods;
-use crate::steps::blocking;
 
 /// Timeout of a hook in milliseconds: ten minutes.
 const HOOK_TIMEOUT_MS: u64 = 600_000;

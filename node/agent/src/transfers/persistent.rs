@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use api::storage::{DIRECTORY_PROVISIONER, NODE_LABEL, UseRecord, Volume, VolumeSource};
+use seam::blocking;
 use volume_transfer::{CopyState, Retention, TransferProgress, VolumeId, VolumeState};
 
 use super::copies::{self, CopyRecord, CopyRecords};
 use super::users::VolumeReference;
 use super::{Result, SessionError, mounts_dir};
 use crate::context::Context;
-use crate::steps::blocking;
 use crate::volumes::backing::Backing;
 use crate::volumes::identity::{Storage, next_record};
 use crate::volumes::mounts;

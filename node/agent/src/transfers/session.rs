@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api::storage::TransferKind;
 use parking_lot::{Mutex, MutexGuard};
+use seam::blocking;
 use std_ext::error_chain;
 use volume_transfer::{
     CaptureReport, Connection, CopyRequest, CopyState, Destination, DockerVolume, Reply, Request, Retention, Source,
@@ -17,7 +18,6 @@ use super::users::{self, VolumeReference};
 use super::{Result, SessionError, docker, docker_copies, freeze, lock_volumes};
 use crate::context::Context;
 use crate::pods::Pods;
-use crate::steps::blocking;
 
 /// Maximum number of volumes that are captured together.
 const OPEN_VOLUMES_MAX: usize = 1024;

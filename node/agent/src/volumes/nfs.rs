@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::storage::NfsSource;
+use seam::blocking;
 
 use super::programs;
 use crate::context::Context;
 use crate::kubelet_dir::create_directories;
 use crate::kubelet_dir::is_mounted;
-use crate::steps::blocking;
 
 /// Timeout of a mount.
 const TIMEOUT: Duration = Duration::from_mins(1);

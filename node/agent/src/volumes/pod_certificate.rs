@@ -13,11 +13,10 @@ use base64::engine::general_purpose::STANDARD;
 use crypto::pod_key::{KeyError, PodKey};
 use k8s_openapi::api::core::v1::{Pod, PodCertificateProjection};
 use parking_lot::Mutex;
-use seam::Timestamp;
+use seam::{Timestamp, blocking};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, ClusterError};
-use crate::steps::blocking;
 
 /// Time for which a signer may leave a renewal unanswered without a warning, in seconds.
 const RENEWAL_GRACE_SECONDS: i64 = 5 * 60;
