@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use agent::{TraceCheck, TracePort, TraceState, TraceTarget, TracedKind, TracedObjects, trace};
 use cli::arguments::{Net, NetCommand, NetworkKind, NetworkObject, TraceConnection};
 use cli::{Client, CommandError, output, workload};
 use network::contract::Protocol;
 use serde_json::{Value, json};
+use service_proxy::{TraceCheck, TracePort, TraceState, TraceTarget, TracedKind, TracedObjects, trace};
 
 use crate::roles::node_config::CLUSTER_DOMAIN;
 

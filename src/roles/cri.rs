@@ -5,12 +5,13 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use agent::{ClientHostPorts, NetworkError, PodNetworking};
 use anyhow::Context;
 use cri::serve::{PodNetwork, ServeConfig, Server};
+use network::pod_networking::{NetworkError, PodNetworking};
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{Runtime, SandboxConfig, SandboxId};
 use serde::{Deserialize, Serialize};
+use service_proxy::ClientHostPorts;
 
 use super::instance::Instance;
 

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent::NodeWarnings;
 use network::contract::{PortAddress, Protocol};
 use network::firewall::{BlockedTraffic, Exposure, ForeignRules, HostFirewall, PodTraffic, PortUser, has_legacy_rules};
 use network::{Network, NetworkError};
+use node_client::events::NodeWarnings;
 use runtime_contract::runfile;
 use tokio::sync::watch;
 

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Once;
 
-use agent::{NetworkError, PodNetworking};
 use network::contract::{ClusterNodes, PodNetwork, Services, WireGuardEndpoint};
+use network::pod_networking::{NetworkError, PodNetworking};
 use network::policies::{DroppedPackets, PolicyRules};
 
 use super::pod_network::CANNOT_ENCRYPT;

@@ -107,7 +107,7 @@ pub(crate) struct NodeLaunch {
     pub(crate) registries: ClientConfig,
     pub(crate) image_signatures: SignaturePolicy,
     pub(crate) registry: Option<RegistrySettings>,
-    pub(crate) ingress: agent::IngressSettings,
+    pub(crate) ingress: service_proxy::IngressSettings,
     pub(crate) cri: Option<CriSettings>,
     pub(crate) docker: Option<DockerSettings>,
     pub(crate) runtime: Option<RemoteRuntimeSettings>,

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent::renewal::Credentials;
-use agent::{Agent, AgentConfig, PodNetworking, StaticPods};
+use agent::{Agent, AgentConfig, StaticPods};
 use anyhow::Context;
 use network::firewall::PortUser;
+use network::pod_networking::PodNetworking;
 use nix::sys::signal::Signal;
 use registry_client::serve::Registry;
 use runtime::config::CodeSharing;

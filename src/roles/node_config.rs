@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use agent::ClusterDns;
 use anyhow::Context;
 use network::NetworkConfig;
 use runtime::config::LocalConfig;
 use runtime::protocol::Versions;
+use service_proxy::ClusterDns;
 
 use super::addresses::nth_address;
 use super::instance::Instance;

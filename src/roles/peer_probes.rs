@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use agent::NodeWarnings;
 use network::Network;
 use network::peers::{PROBE_INTERVAL, PeerEvent, PeerMonitor, PeerReport, probe};
+use node_client::events::NodeWarnings;
 use runtime_contract::runfile;
 
 use super::instance::Instance;

@@ -5,10 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use agent::{NetworkError, PodNetworking};
 use api::ip_range::IpRange;
 use network::contract::{ClusterNodes, PodNetwork, PortAddress, Services, SysctlWarning, WireGuardEndpoint};
 use network::firewall::PortUser;
+use network::pod_networking::{NetworkError, PodNetworking};
 use network::policies::{DroppedPackets, PolicyFilter, PolicyRules};
 use network::{Network, NetworkConfig};
 use runtime_contract::privileges::Privileges;

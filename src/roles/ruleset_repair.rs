@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent::NodeWarnings;
 use network::firewall::HostFirewall;
 use network::{NetworkError, local_nodes};
+use node_client::events::NodeWarnings;
 
 use super::instance::Instance;
 use super::node_config::network_config;

@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
-use agent::{IngressSettings, UnsafeSysctls};
+use agent::UnsafeSysctls;
 use anyhow::Context;
 use cli::arguments::{Join, Node, Server, Up};
 use registry_client::ClientConfig;
@@ -20,6 +20,7 @@ use seam::EncryptionKeys;
 use serde::Deserialize;
 use server::audit::AuditConfig;
 use server::{AuthenticationConfig, NodePortRange};
+use service_proxy::IngressSettings;
 
 use super::addresses::{JoinTarget, LISTEN, Ranges, with_port};
 use super::audit::AuditSettings;

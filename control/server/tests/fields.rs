@@ -9,8 +9,17 @@ use api_kinds::field_checks;
 use serde_json::{Value, json};
 
 /// Crates that act on objects, relative to this one.
-const CONSUMERS: [&str; 7] =
-    [".", "../api", "../controllers", "../manager", "../scheduler", "../../node/agent", "../../node/ingress"];
+const CONSUMERS: [&str; 9] = [
+    ".",
+    "../api",
+    "../controllers",
+    "../manager",
+    "../scheduler",
+    "../../node/agent",
+    "../../node/ingress",
+    "../../node/node-client",
+    "../../node/service-proxy",
+];
 
 /// Types and fields that none of [`CONSUMERS`] has to read, with all that they contain.
 const NOT_CONSUMED: &[&str] = &[

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::node_affinity::{self, NodeLabels};
 use api::taints::Taint;
 use k8s_openapi::api::core::v1::{AppArmorProfile, Node, Pod, PodSpec, Toleration};
+use node_client::pod;
 
 use crate::allocation::Shortage;
 use crate::node_state::{NodeState, Pressure};
-use crate::pod;
 use crate::sysctls::{SharedNamespaces, UnsafeSysctls};
 
 /// A rejected pod: `status.reason` and message, in Kubernetes' words.

@@ -7,27 +7,26 @@ use std::sync::Arc;
 
 use api::node_owner::NameTaken;
 use futures::future::LocalBoxFuture;
-use ingress::Activity;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
+use network::pod_networking::PodNetworking;
+use node_client::cluster::{ApiServer, Cluster};
+use node_client::events::{EventRecorder, NodeWarnings};
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{KeyedLocks, Runtime, RuntimeError};
 use seam::{Seam, Task};
+use service_proxy::{ClientHostPorts, HostPortWarnings, NodeDns, PolicyWatch, ServiceWatch};
 use tokio::sync::watch;
 
 use crate::allocation::AllocationManager;
 use crate::api_failover::{ClientCredentials, FailoverConnector};
 use crate::apparmor_default::AppArmorDefault;
 use crate::capacity;
-use crate::cluster::{ApiServer, Cluster};
-use crate::cluster_dns::NodeDns;
 use crate::config::AgentConfig;
 use crate::context::{Context, TokenCache};
-use crate::contract::PodNetworking;
 use crate::csi::CsiVolumes;
 use crate::devices::Devices;
 use crate::endpoint::{Endpoint, EndpointContext, EndpointCredentials, EndpointError, configz};
-use crate::events::{EventRecorder, NodeWarnings};
 use crate::eviction::EvictionManager;
 use crate::image_gc::ImageCollector;
 use crate::images::PullContext;
@@ -39,12 +38,8 @@ use crate::node_properties::Capacity;
 use crate::node_state::NodeState;
 use crate::object_watch::ObjectWatches;
 use crate::pods::Pods;
-use crate::policies::PolicyWatch;
 use crate::protection::ShutdownGroup;
 use crate::renewal::{Credentials, Renewal};
-use crate::service_watch::ServiceWatch;
-use crate::service_watch::client_ports::ClientHostPorts;
-use crate::service_watch::port_warnings::HostPortWarnings;
 use crate::spec::NodeFacts;
 use crate::static_pods::StaticPodManager;
 use crate::steps::runtime_class::HandlerCache;
@@ -55,7 +50,7 @@ use crate::volumes::provisioned::VolumeRoot;
 use crate::volumes::source_cache::VolumeSourceCache;
 use crate::{
     ephemeral_storage, local_volumes, network_encryption, network_sysctls, node_watch, plugin_registry, pod_logs,
-    service_demand, shutdown,
+    shutdown,
 };
 
 /// Starts agents.
@@ -164,9 +159,7 @@ async fn start(
     tasks.extend(context.policies.start(&seam, &client, config.node_name.clone(), &config.dir, sandboxes));
     tasks.push(local_volumes::start(&context, client.clone()));
     tasks.push(seam.spawn("plugins", plugin_registry::run(Arc::clone(&context), Arc::clone(&pods), client.clone())));
-    let activity = Activity::default();
-    tasks.extend(service_demand::start(&context, &client, &activity));
-    tasks.extend(crate::ingress::start(&context, &client, activity, &config.ingress));
+    tasks.extend(service_proxy::start_ingress(proxy_context(&context), &client, &config.ingress));
     tasks.push(seam.spawn("watch pods", watch_own_pods(Arc::clone(&pods), client.clone(), ownership.clone())));
     let groups = config.protection.shutdown.clone();
     let (sender, ready) = watch::channel(false);
@@ -188,6 +181,18 @@ async fn start(
     tasks.push(seam.spawn("node", node.run()));
     let credentials = CredentialHandles { renewal, client: client_credentials, endpoint: endpoint_credentials };
     Ok(RunningAgent { endpoint: address, ready, context, pods, groups, tasks, credentials, ownership })
+}
+
+/// Collects what the Ingress proxy needs of the node.
+fn proxy_context(context: &Context) -> service_proxy::Context {
+    service_proxy::Context {
+        seam: context.seam.clone(),
+        node_name: context.facts.name.clone(),
+        privileges: context.privileges,
+        network: Arc::clone(&context.network),
+        services: context.services.clone(),
+        events: context.events.clone(),
+    }
 }
 
 /// Collects the state that the handlers of the endpoint share.
@@ -235,7 +240,7 @@ async fn start_context(
 ) -> Result<(Arc<Context>, Vec<Task>), StartError> {
     let cluster: Arc<dyn Cluster> = Arc::new(ApiServer(client.clone()));
     // Without root there are no rules for Services.
-    let services = ServiceWatch::new().with_direct_api(api.filter(|_| config.privileges == Privileges::None));
+    let services = ServiceWatch::default().with_direct_api(api.filter(|_| config.privileges == Privileges::None));
     let resolv_conf = &config.protection.resolv_conf;
     let saved = config.dir.join("names");
     let dns = config.cluster_dns.clone().map(|cluster| NodeDns::new(seam, cluster, resolv_conf.clone(), saved));
@@ -414,13 +419,13 @@ impl RunningAgent {
     /// Returns a recorder for warnings about the host ports of pods.
     #[must_use]
     pub fn host_port_warnings(&self) -> HostPortWarnings {
-        HostPortWarnings { services: self.context.services.clone(), events: self.context.events.clone() }
+        HostPortWarnings::new(self.context.services.clone(), self.context.events.clone())
     }
 
     /// The host ports of pods that CRI clients create.
     #[must_use]
     pub fn client_host_ports(&self) -> ClientHostPorts {
-        ClientHostPorts::new(&self.context)
+        ClientHostPorts::new(self.context.services.clone(), self.context.events.clone())
     }
 
     /// Waits until the Node is registered and reported ready, and the agent knows its pods.

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod;
 use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::runfile::{self, RunFileError};
 use seam::Timestamp;
@@ -23,7 +24,6 @@ pub(crate) use crate::allocation::resizable::{
 use crate::allocation::state::{AllocationState, PodAllocation};
 pub(crate) use crate::allocation::state::{PendingReason, ResourceAmounts};
 use crate::node_properties::Capacity;
-use crate::pod;
 use crate::resources::Resources;
 
 /// Name of the allocation file in a pod's directory.

@@ -27,6 +27,7 @@ use kube::{Client, Config};
 use parking_lot::{Mutex, MutexGuard};
 use seam::Seam;
 use serde::{Deserialize, Serialize};
+use service_proxy::ServiceWatch;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -35,7 +36,6 @@ use tower::Service;
 use tower::retry::RetryLayer;
 
 use self::requests::RequestRecorder;
-use crate::service_watch::ServiceWatch;
 
 /// Timeout of a connection to a member: one that is cut off does not answer at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -8,11 +8,10 @@ use std::time::Duration;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::Client;
+use node_client::api_watch::{ApiWatch, Changes};
 use runtime_contract::{APPARMOR_DEFAULT, Security};
 use seam::{Seam, Task};
 use tokio::sync::watch;
-
-use crate::api_watch::{ApiWatch, Changes};
 
 /// The Namespace with the cluster's setting, and its annotation.
 const NAMESPACE: &str = "kube-system";
@@ -89,11 +88,11 @@ fn is_enabled(namespace: &Namespace) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use node_client::api_watch::Change;
     use runtime_contract::APPARMOR_UNCONFINED;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::api_watch::Change;
 
     /// Returns the profile of a container in a cluster whose Namespace has these annotations.
     async fn profile(annotations: Option<Value>, mut security: Security) -> Result<Option<String>, UnknownDefault> {

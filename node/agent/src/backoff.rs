@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use node_client::time::later;
 use seam::Timestamp;
-
-use crate::time::later;
 
 /// First and longest wait between attempts of one kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,9 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use runtime_contract::privileges::Privileges;
+use service_proxy::{ClusterDns, IngressSettings};
 
-use crate::ingress::IngressSettings;
-use crate::node_properties::{Capacity, ClusterDns};
+use crate::node_properties::Capacity;
 use crate::protection::Protection;
 use crate::static_pods::StaticPods;
 use crate::sysctls::UnsafeSysctls;

@@ -7,30 +7,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
+use network::pod_networking::PodNetworking;
+use node_client::cluster::{Cluster, ClusterError, Token};
+use node_client::events::EventRecorder;
+use node_client::pod;
 use parking_lot::Mutex;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{KeyedLocks, Runtime};
 use seam::{Seam, Timestamp};
+use service_proxy::{PolicyWatch, ServiceWatch};
 use tokio::sync::watch;
 
 use crate::allocation::AllocationManager;
 use crate::apparmor_default::AppArmorDefault;
-use crate::cluster::{Cluster, ClusterError, Token};
 use crate::container_records::ContainerRecords;
-use crate::contract::PodNetworking;
 use crate::csi::CsiVolumes;
 use crate::devices::Devices;
-use crate::events::EventRecorder;
 use crate::images::PullContext;
 use crate::kubelet_dir::KubeletDirectory;
 use crate::metrics::PodMetrics;
 use crate::node_state::NodeState;
 use crate::object_watch::ObjectWatches;
-use crate::pod;
 use crate::pod_logs::PodLogs;
-use crate::policies::PolicyWatch;
 use crate::probes::ProbeMetrics;
-use crate::service_watch::ServiceWatch;
 use crate::spec::references::References;
 use crate::spec::{FetchedObjects, NodeFacts};
 use crate::static_pods::MirrorPods;
@@ -175,7 +174,7 @@ impl TokenCache {
         let lifetime = Duration::try_from(token.until.duration_since(now)).unwrap_or_default();
         // If the node's clock is behind the server's, the token seems to last longer than it does.
         let lifetime = lifetime.min(Duration::from_secs(seconds.unsigned_abs()));
-        let fresh = now..crate::time::later(now, lifetime.mul_f64(0.8));
+        let fresh = now..node_client::time::later(now, lifetime.mul_f64(0.8));
         self.0.lock().insert(key, (token.clone(), fresh));
         Ok(token.token)
     }

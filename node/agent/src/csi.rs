@@ -25,7 +25,6 @@ use runtime_contract::runfile::RunFileError;
 use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 
-use crate::cluster::ClusterError;
 use crate::kubelet_dir::{CSI_PLUGIN, volume_path};
 use crate::usage::FsStats;
 use crate::volumes::ownership::FsGroup;
@@ -33,6 +32,7 @@ use driver::Driver;
 pub(crate) use driver::{register, unregister};
 pub(crate) use maintenance::maintain;
 pub(crate) use mount::{Purpose, mount};
+use node_client::cluster::ClusterError;
 use records::VolumeRecord;
 pub(crate) use unmount::release_pod;
 

@@ -2,12 +2,9 @@
 
 pub(crate) use api::runtime_class::WASM_DENSE as CLASS;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use node_client::pod;
 
-use crate::pod;
-
-/// The condition of dense pods; its message is [`limitations`].
-pub(crate) const CONDITION: &str = "bireme.dev/SharedProcess";
-/// Reason of the event and of the condition.
+/// Reason of the event and of the condition of dense pods, whose message is [`limitations`].
 pub(crate) const REASON: &str = "SharedProcess";
 
 /// Whether a pod is of the dense class.

@@ -4,14 +4,14 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use node_client::pod::{self, ContainerRole};
+use node_client::time::later;
 use seam::Timestamp;
 
 use crate::history::UNKNOWN_EXIT_CODE;
 use crate::observed::completion::{Outcome, completion};
 use crate::observed::{ObservedPod, SandboxState, restart_all};
-use crate::pod::{self, ContainerRole};
 use crate::termination::Termination;
-use crate::time::later;
 
 /// The beginning of the status message of a pod that the node has not admitted.
 pub(crate) const REJECTED: &str = "Pod was rejected";

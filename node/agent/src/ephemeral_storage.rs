@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use node_client::{pod, quantity};
 use runtime_contract::disk::SpaceUsage;
 use runtime_contract::{Container as Running, ContainerState, DiskUsage, SandboxId};
 
 use crate::context::Context;
-use crate::pod;
 use crate::pod_handle::PodSignal;
 use crate::pods::Pods;
-use crate::quantity;
 use crate::termination::Termination;
 
 /// Interval of measuring pods with limits, the same as the kubelet's eviction checks.

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::NodeStatus;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use node_client::quantity;
 use serde_json::{Value, json};
-
-use crate::quantity;
 
 /// Amounts of resources, by name.
 type ResourceList = BTreeMap<String, Quantity>;

@@ -1,16 +1,11 @@
-//! Fakes at the outermost boundary: a runtime that starts nothing, a network without interfaces, an API in memory.
+//! A fake at the outermost boundary: a runtime that starts nothing.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use api::storage::Volume;
 use async_trait::async_trait;
-use k8s_openapi::api::core::v1::{ConfigMap, Event, Node, Pod, PodStatus, Secret, ServiceAccount};
-use network::contract::{ClusterNodes, PodNetwork, Services};
-use network::policies::{DroppedPackets, PolicyRules};
 use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::{
     Container, ContainerConfig, ContainerId, ContainerState, ContainerUsage, Credentials, DiskUsage, Duplex,
@@ -18,10 +13,7 @@ use runtime_contract::{
     Runtime, RuntimeError, RuntimeEvent, SANDBOX_OUTDATED, Sandbox, SandboxConfig, SandboxId, SandboxKind, Session,
     StreamOptions, Usage, WasmMetrics,
 };
-use tokio::sync::{mpsc, watch};
-
-use crate::cluster::{Cluster, ClusterError, Token};
-use crate::contract::{NetworkError, PodNetworking};
+use tokio::sync::mpsc;
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock()
@@ -83,7 +75,7 @@ impl FakeRuntime {
 fn exit(container: &mut Container, code: i32) {
     container.state = ContainerState::Exited(Exit {
         started_at: 1_000_000_000,
-        finished_at: crate::time::to_nanoseconds(seam::Seam::real().now()),
+        finished_at: node_client::time::to_nanoseconds(seam::Seam::real().now()),
         code,
         signal: None,
         oom_killed: false,
@@ -269,186 +261,5 @@ impl Runtime for FakeRuntime {
     }
     fn events(&self) -> mpsc::Receiver<RuntimeEvent> {
         lock(&self.receiver).take().expect("events() is called once")
-    }
-}
-
-/// A network that gives every pod the same address.
-#[derive(Debug, Default)]
-pub(crate) struct FakeNetwork {
-    /// All rules that were loaded, in order.
-    pub(crate) policies: Mutex<Vec<PolicyRules>>,
-}
-
-pub(crate) const POD_IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 1, 0, 5));
-
-#[async_trait]
-impl PodNetworking for FakeNetwork {
-    async fn attach(&self, _: &str, _: Option<OwnedFd>) -> std::result::Result<PodNetwork, NetworkError> {
-        Ok(PodNetwork { netns: Some(PathBuf::from("/netns")), addresses: vec![POD_IP] })
-    }
-    async fn detach(&self, _: &str) -> std::result::Result<(), NetworkError> {
-        Ok(())
-    }
-    async fn attached(&self) -> Vec<String> {
-        Vec::new()
-    }
-    async fn set_nodes(&self, _: &ClusterNodes) -> std::result::Result<(), NetworkError> {
-        Ok(())
-    }
-    async fn set_encryption(
-        &self,
-        _: bool,
-    ) -> std::result::Result<Option<network::contract::WireGuardEndpoint>, NetworkError> {
-        Ok(None)
-    }
-    async fn set_services(&self, _: &Services) -> std::result::Result<(), NetworkError> {
-        Ok(())
-    }
-    fn node_addresses(&self) -> Vec<IpAddr> {
-        Vec::new()
-    }
-    fn other_node_addresses(&self) -> Vec<IpAddr> {
-        Vec::new()
-    }
-    async fn set_policies(&self, rules: &PolicyRules) -> std::result::Result<(), NetworkError> {
-        self.policies.lock().push(rules.clone());
-        Ok(())
-    }
-    async fn isolate(&self, _: &[IpAddr]) -> std::result::Result<(), NetworkError> {
-        Ok(())
-    }
-    async fn dropped_packets(&self) -> std::result::Result<DroppedPackets, NetworkError> {
-        Ok(DroppedPackets::default())
-    }
-}
-
-/// An API that keeps the latest status of each pod, by its name.
-#[derive(Debug, Default)]
-pub(crate) struct FakeCluster {
-    /// PodCertificateRequests, whose names are their indexes.
-    pub(crate) certificate_requests: Mutex<Vec<serde_json::Value>>,
-    pub(crate) statuses: watch::Sender<BTreeMap<String, PodStatus>>,
-    pub(crate) phases: Mutex<Vec<String>>,
-    pub(crate) deleted: watch::Sender<bool>,
-    pub(crate) config_maps: Mutex<BTreeMap<String, Arc<ConfigMap>>>,
-    pub(crate) reasons: Mutex<Vec<String>>,
-    /// The messages of events, each after the name of its object.
-    pub(crate) messages: watch::Sender<Vec<String>>,
-    pub(crate) mirrors: Mutex<Vec<Pod>>,
-    pub(crate) claims: Mutex<BTreeMap<String, serde_json::Value>>,
-    pub(crate) volumes: Mutex<BTreeMap<String, serde_json::Value>>,
-    pub(crate) node: Mutex<Node>,
-    /// Whether requests for the Node fail.
-    pub(crate) hides_node: Mutex<bool>,
-}
-
-#[async_trait]
-impl Cluster for FakeCluster {
-    fn watch_claim(&self, _: &seam::Seam, _: &str, _: &str) -> crate::api_watch::Changes<serde_json::Value> {
-        Box::pin(futures::stream::pending())
-    }
-
-    async fn finish_expansion(
-        &self,
-        _: &str,
-        _: &str,
-        _: api::quantity::Quantity,
-    ) -> std::result::Result<bool, ClusterError> {
-        Ok(false)
-    }
-
-    async fn csi_driver(&self, _: &str) -> std::result::Result<api::storage::CsiDriver, ClusterError> {
-        Ok(api::storage::CsiDriver::default())
-    }
-
-    async fn volume_attachment(&self, _: &str) -> std::result::Result<Option<serde_json::Value>, ClusterError> {
-        Ok(None)
-    }
-
-    async fn trust_bundles(&self, _: &str) -> std::result::Result<Vec<serde_json::Value>, ClusterError> {
-        Ok(Vec::new())
-    }
-
-    async fn request_certificate(&self, _: &Pod, spec: serde_json::Value) -> std::result::Result<String, ClusterError> {
-        let mut requests = self.certificate_requests.lock();
-        requests.push(serde_json::json!({ "spec": spec }));
-        Ok((requests.len() - 1).to_string())
-    }
-
-    async fn certificate_request(
-        &self,
-        _: &Pod,
-        name: &str,
-    ) -> std::result::Result<Option<serde_json::Value>, ClusterError> {
-        Ok(self.certificate_requests.lock().get(name.parse::<usize>().unwrap()).cloned())
-    }
-
-    async fn update_status(&self, pod: &Pod, status: &PodStatus) -> std::result::Result<(), ClusterError> {
-        lock(&self.phases).extend(status.phase.clone());
-        let name = pod.metadata.name.clone().unwrap_or_default();
-        self.statuses.send_modify(|statuses| drop(statuses.insert(name, status.clone())));
-        Ok(())
-    }
-    async fn request_default_store(
-        &self,
-        _: &Pod,
-        _: Option<&str>,
-        now: seam::Timestamp,
-    ) -> std::result::Result<seam::Timestamp, ClusterError> {
-        Ok(now)
-    }
-    async fn confirm_deletion(&self, _: &Pod) -> std::result::Result<(), ClusterError> {
-        self.deleted.send_replace(true);
-        Ok(())
-    }
-    async fn create_mirror(&self, pod: &Pod) -> std::result::Result<(), ClusterError> {
-        lock(&self.mirrors).push(pod.clone());
-        Ok(())
-    }
-    async fn delete_mirror(&self, _: &str, name: &str, _: &str) -> std::result::Result<(), ClusterError> {
-        lock(&self.mirrors).retain(|pod| pod.metadata.name.as_deref() != Some(name));
-        Ok(())
-    }
-    async fn config_map(&self, _: &str, name: &str) -> std::result::Result<Option<Arc<ConfigMap>>, ClusterError> {
-        Ok(lock(&self.config_maps).get(name).cloned())
-    }
-    async fn secret(&self, _: &str, _: &str) -> std::result::Result<Option<Arc<Secret>>, ClusterError> {
-        Ok(None)
-    }
-    async fn claim_object(&self, _: &str, name: &str) -> std::result::Result<Option<serde_json::Value>, ClusterError> {
-        Ok(lock(&self.claims).get(name).cloned())
-    }
-    async fn patch_volume(&self, _: &Volume, _: serde_json::Value) -> std::result::Result<(), ClusterError> {
-        Ok(())
-    }
-
-    async fn volume(&self, name: &str) -> std::result::Result<Option<Volume>, ClusterError> {
-        Ok(lock(&self.volumes).get(name).map(Volume::of))
-    }
-    async fn service_account(
-        &self,
-        _: &str,
-        _: &str,
-    ) -> std::result::Result<Option<Arc<ServiceAccount>>, ClusterError> {
-        Ok(None)
-    }
-    async fn runtime_handler(&self, _: &str) -> std::result::Result<Option<String>, ClusterError> {
-        Ok(None)
-    }
-    async fn node(&self, _: &str) -> std::result::Result<Node, ClusterError> {
-        if *lock(&self.hides_node) {
-            return Err(ClusterError::Gone { attempt: "get the node".to_owned() });
-        }
-        Ok(lock(&self.node).clone())
-    }
-    async fn token(&self, _: &Pod, _: &str, _: i64) -> std::result::Result<Token, ClusterError> {
-        Err(ClusterError::Gone { attempt: "get a token".to_owned() })
-    }
-    async fn write_event(&self, event: &Event, _: bool) -> std::result::Result<(), ClusterError> {
-        lock(&self.reasons).extend(event.reason.clone());
-        let [name, message] =
-            [&event.involved_object.name, &event.message].map(|text| text.clone().unwrap_or_default());
-        self.messages.send_modify(|messages| messages.push(format!("{name}: {message}")));
-        Ok(())
     }
 }

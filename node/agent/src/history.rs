@@ -9,13 +9,13 @@ use std::path::PathBuf;
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use node_client::pod::{self, ContainerRole};
+use node_client::time::to_nanoseconds;
 use runtime_contract::{Container, ContainerId, ContainerState, Exit, SandboxId, SandboxKind};
 use seam::Timestamp;
 
 use crate::observed::{ObservedPod, SandboxState, is_restarting_all, restart_all, started_at, state_rank};
-use crate::pod::{self, ContainerRole};
 use crate::status::OWN_ID_PREFIX;
-use crate::time::to_nanoseconds;
 
 /// Exit code and reason of a container that ended with its machine, as a kubelet with containerd reports them.
 pub(crate) const UNKNOWN_EXIT_CODE: i32 = 255;

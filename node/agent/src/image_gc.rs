@@ -5,18 +5,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_client::events::{EventType, NewEvent};
+use node_client::pod;
+use node_client::time::later;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use runtime_contract::{Image, RuntimeError};
 use seam::Timestamp;
 
 use crate::context::Context;
-use crate::events::{EventType, NewEvent};
 use crate::images::ImageSettings;
-use crate::pod;
 use crate::pods::Pods;
 use crate::spec::forced_kind;
-use crate::time::later;
 
 /// Interval of disk checks. A kubelet checks every five minutes, in which a fast link can fill many disks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);

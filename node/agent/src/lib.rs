@@ -1,8 +1,9 @@
 //! The node agent: runs the pods of its node as sandboxes and containers of a [`runtime_contract::Runtime`].
 //!
-//! The modules below are in reading order: settings and boundaries (`config` and further), the data of pods and nodes
-//! (`time`), decisions as pure functions (`backoff`), clients that all pods share (`cluster`), running pods (`pods`),
-//! the node itself (`agent`), its resources (`usage`), and its endpoint for the API server (`endpoint`).
+//! The modules below are in reading order: settings (`config` and further), the data of pods and nodes (`resources`),
+//! decisions as pure functions (`backoff`), clients that all pods share (`api_failover`), running pods (`pods`), the node
+//! itself (`agent`), its resources (`usage`), and its endpoint for the API server (`endpoint`). The agent also starts
+//! [`service_proxy`], and reaches the API through [`node_client`].
 //!
 //! Forbidden here: any knowledge of how a container runs (namespaces, Wasm, cgroups) or how a packet travels; clocks
 //! and tasks other than those of [`seam`]; decisions inside the code that acts upon them.
@@ -22,13 +23,8 @@ mod node_properties;
 mod protection;
 mod setting_error;
 mod sysctls;
-mod contract;
 
-mod time;
-mod quantity;
 mod resources;
-mod pod;
-mod pod_conditions;
 mod dense;
 mod observed;
 mod node_state;
@@ -42,17 +38,12 @@ mod desired_state;
 mod history;
 mod plan;
 mod resize;
-mod services;
 mod spec;
 mod status;
 mod imports;
 mod wasm_trap;
 
-mod cluster;
 mod api_failover;
-mod raw_object;
-mod api_watch;
-mod events;
 mod dial;
 mod context;
 
@@ -63,7 +54,6 @@ mod reporter;
 mod steps;
 mod pod_logs;
 mod container_records;
-mod required_file;
 mod images;
 mod apparmor_default;
 mod volumes;
@@ -77,16 +67,11 @@ mod probes;
 mod agent;
 mod node;
 mod capacity;
-mod service_watch;
-mod cluster_dns;
 mod node_watch;
 mod name_ownership;
 pub mod renewal;
 pub mod network_encryption;
 mod network_sysctls;
-mod policies;
-mod service_demand;
-mod ingress;
 mod static_pods;
 mod local_volumes;
 mod transfers;
@@ -101,28 +86,20 @@ mod shutdown;
 
 mod endpoint;
 mod logs;
-mod trace;
 
 #[cfg(test)]
 mod fake;
 
-pub use self::ingress::IngressSettings;
 pub use agent::{Agent, RunningAgent, StartError};
 pub use api_failover::known_members;
 pub use config::AgentConfig;
-pub use contract::{NetworkError, PodNetworking};
 pub use dial::insecure_client_config;
 pub use endpoint::{EndpointError, KUBELET_PORT};
-pub use events::NodeWarnings;
-pub use node_properties::{Capacity, ClusterDns};
+pub use node_properties::Capacity;
 pub use pod_logs::remove_logs;
 pub use protection::{PriorityGracePeriod, Protection, ProtectionConfig};
-pub use service_watch::client_ports::ClientHostPorts;
-pub use service_watch::port_warnings::HostPortWarnings;
-pub use services::host_ports::HostPortInUse;
 pub use setting_error::SettingError;
 pub use spec::wasm_config_from_labels;
 pub use static_pods::StaticPods;
 pub use sysctls::{NotNamespaced, SAFE_SYSCTLS, UnsafeSysctls};
-pub use trace::{TraceCheck, TracePort, TraceState, TraceTarget, TracedKind, TracedObjects, trace, trace_pod_port};
 pub use transfers::{DockerContainer, DockerVolumeStore, DockerVolumes};

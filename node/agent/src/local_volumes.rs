@@ -17,13 +17,13 @@ use file_io::file_tree::{clear_directory, remove_tree};
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Client;
+use node_client::api_watch::{ApiWatch, Change, Changes};
+use node_client::events::{EventType, NewEvent};
+use node_client::raw_object::RawApi;
 use seam::{Task, blocking};
 use serde_json::{Value, json};
 
-use crate::api_watch::{ApiWatch, Change, Changes};
 use crate::context::Context;
-use crate::events::{EventType, NewEvent};
-use crate::raw_object::RawApi;
 use crate::volumes::backing::Backing;
 use crate::volumes::provisioned::VolumeRoot;
 

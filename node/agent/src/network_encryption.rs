@@ -12,9 +12,9 @@ use futures::StreamExt;
 use k8s_openapi::api::core::v1::{Namespace, Node};
 use kube::{Client, ResourceExt};
 use network::contract::WireGuardEndpoint;
+use node_client::api_watch::ApiWatch;
 use tokio::sync::watch;
 
-use crate::api_watch::ApiWatch;
 use crate::context::Context;
 use crate::node_state::NetworkState;
 

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use network::contract::SysctlWarning;
+use network::pod_networking::PodNetworking;
+use node_client::events::NodeWarnings;
 use seam::Seam;
-
-use crate::contract::PodNetworking;
-use crate::events::NodeWarnings;
 
 /// Interval of the checks. The kernel does not announce changes of all these settings.
 const INTERVAL: Duration = Duration::from_secs(10);

@@ -14,6 +14,8 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta, OwnerReference};
 use kube::api::Patch;
 use kube::{Client, Error};
+use node_client::raw_object::RawApi;
+use node_client::time::to_api_time;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{Image, Runtime, RuntimeFeatures};
 use seam::{Seam, Timestamp};
@@ -30,9 +32,7 @@ use crate::ephemeral_storage;
 use crate::extended_resources;
 use crate::node_properties::Capacity;
 use crate::node_state::{DeviceCount, NetworkState, NodeState, Pressure};
-use crate::raw_object::RawApi;
 use crate::static_pods::MirrorPods;
-use crate::time::to_api_time;
 
 mod address_patch;
 mod status_events;

@@ -1,8 +1,6 @@
 //! Properties of a node that both the agent's settings and its pure decisions use. This module imports no other, which
 //! keeps those decisions independent of the code that acts on them.
 
-use std::net::IpAddr;
-
 /// Capacity of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capacity {
@@ -18,13 +16,4 @@ pub struct Capacity {
     pub huge_2mi: Option<u64>,
     /// Bytes in huge pages of 1 GiB.
     pub huge_1gi: Option<u64>,
-}
-
-/// The cluster's DNS service.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterDns {
-    /// Addresses of its servers.
-    pub servers: Vec<IpAddr>,
-    /// Cluster domain, e.g. `cluster.local`.
-    pub domain: String,
 }

@@ -10,19 +10,19 @@ use k8s_openapi::api::core::v1::Node;
 use kube::api::Patch;
 use kube::{Client, ResourceExt};
 use network::contract::{ClusterNodes, RemoteNode};
+use network::pod_networking::NetworkError;
+use node_client::api_watch::{ApiWatch, Change};
+use node_client::raw_object::RawApi;
 use seam::Seam;
 use serde_json::json;
+use service_proxy::services;
 use tokio::sync::watch;
 
-use crate::api_watch::{ApiWatch, Change};
 use crate::context::Context;
-use crate::contract::NetworkError;
 use crate::name_ownership::NameOwnership;
 use crate::network_encryption::{self, OwnEndpoint};
 use crate::pods::Pods;
-use crate::raw_object::RawApi;
 use crate::renewal::Renewal;
-use crate::services;
 
 /// Wait before a failed update is tried again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -30,9 +30,6 @@ const RETRY: Duration = Duration::from_secs(1);
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(8);
 /// Interval at which missing routes are restored: people and other programs change routes, too.
 const REPAIR_INTERVAL: Duration = Duration::from_mins(1);
-
-/// Label with the zone of a node.
-pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// Annotation of a Node with the ranges in which it reaches other nodes without a router, separated by commas.
 const ON_LINK: &str = "bireme.dev/on-link-ranges";
@@ -118,7 +115,7 @@ pub(crate) async fn watch(
             let Some(batch) = batch else { return };
             for change in batch {
                 if let Some(node) = change.object.as_ref().filter(|_| change.key.1 == own_name) {
-                    services.set_zone(node.labels().get(ZONE).cloned());
+                    services.set_zone(node.labels().get(services::ZONE).cloned());
                     services.set_own_node(node);
                     observe_taints(&context, node);
                     renewal.observe(node);

@@ -10,15 +10,15 @@ use futures::StreamExt;
 use k8s_openapi::api::certificates::v1::ClusterTrustBundle;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::Client;
+use node_client::api_watch::{ApiWatch, Changes};
+use node_client::pod;
+use node_client::raw_object::RawApi;
 use parking_lot::{Mutex, MutexGuard};
 use seam::{Seam, Task};
 use serde::Deserialize;
 use tokio::sync::watch;
 
-use crate::api_watch::{ApiWatch, Changes};
-use crate::pod;
 use crate::pod_handle::{PodHandle, PodSignal};
-use crate::raw_object::RawApi;
 use crate::spec::references::References;
 
 /// Time for which volumes wait until their watches have started. Without a server the objects could not be read either,

@@ -8,16 +8,16 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod::{self, ContainerRole};
+use node_client::time::{from_nanoseconds, later, to_nanoseconds};
 use runtime_contract::{Container, ContainerId, ContainerState, Exit, Image, Limits};
 use seam::Timestamp;
 
 use crate::admission::Rejection;
 use crate::backoff::{Backoff, BackoffPolicy};
-use crate::pod::{self, ContainerRole};
 use crate::resize::ResizeStatus;
 use crate::resources::Resources;
 use crate::termination::Termination;
-use crate::time::{from_nanoseconds, later, to_nanoseconds};
 
 /// Reason of an exit after which `RestartAllContainers` starts the container again, whatever its restart policy says.
 const RESTARTING_ALL: &str = "RestartingAllContainers";

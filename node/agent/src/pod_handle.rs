@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod;
 use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::{Container, ContainerId};
 use tokio::sync::Notify;
 
-use crate::pod;
 use crate::termination::Termination;
 
 /// A signal to a pod's worker. Signals may be repeated and come late.

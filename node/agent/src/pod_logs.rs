@@ -12,9 +12,8 @@ use std::path::{Path, PathBuf};
 
 use file_io::file_tree::remove_tree;
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod;
 use runtime_contract::ContainerId;
-
-use crate::pod;
 
 /// Directory of logs of the machine.
 pub(crate) const LOG_DIR: &str = "/var/log";

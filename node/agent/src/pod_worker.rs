@@ -18,6 +18,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 use k8s_openapi::api::core::v1::{Container as Spec, Pod, PodStatus};
+use node_client::pod;
 use seam::{Seam, Task};
 use tokio::sync::watch;
 
@@ -25,7 +26,6 @@ use crate::context::Context;
 use crate::desired_state;
 use crate::observed::{ObservedPod, SandboxState};
 use crate::plan::{self, Step, Waiting};
-use crate::pod;
 use crate::pod_handle::PodHandle;
 use crate::pod_worker::admission::AdmissionResult;
 pub(crate) use crate::pod_worker::adoption::AdoptedPod;

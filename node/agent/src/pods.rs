@@ -8,22 +8,21 @@ use std::time::Duration;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
+use node_client::api_watch::{ApiWatch, Change, ObjectKey};
+use node_client::events::{EventType, NewEvent};
+use node_client::pod::{self, is_mirror, is_static};
+use node_client::raw_object::RawObject;
 use parking_lot::Mutex;
 use runtime_contract::{Container, ContainerState, Runtime, RuntimeError, RuntimeEvent, SandboxId, SandboxOwner};
 use seam::{Seam, Task};
+use service_proxy::{ClientHostPorts, PolicyWatch};
 use tokio::sync::{mpsc, watch};
 use tracing::{Instrument, Span};
 
 use crate::allocation::Ending;
-use crate::api_watch::{ApiWatch, Change, ObjectKey};
 use crate::context::Context;
-use crate::events::{EventType, NewEvent};
-use crate::pod::{self, is_mirror, is_static};
 use crate::pod_handle::{PodHandle, PodSignal};
 use crate::pod_worker::{AdoptedPod, PodWorker};
-use crate::policies::PolicyWatch;
-use crate::raw_object::RawObject;
-use crate::service_watch::client_ports::ClientHostPorts;
 use crate::static_pods::MirrorPods;
 
 /// Wait before a failed watch is tried again.
@@ -62,7 +61,8 @@ impl Pods {
             if sandbox.config.owner != SandboxOwner::Agent {
                 not_owned.push(id.clone());
                 if sandbox.ready
-                    && let Err(error) = ClientHostPorts::new(&context).open(&sandbox.config)
+                    && let Err(error) =
+                        ClientHostPorts::new(context.services.clone(), context.events.clone()).open(&sandbox.config)
                 {
                     tracing::warn!(%error, pod = %id.0, "cannot restore the host ports of a CRI client's pod");
                 }

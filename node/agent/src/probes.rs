@@ -15,17 +15,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container as Spec, Probe};
+use node_client::events::EventType;
+use node_client::pod;
+use node_client::time::from_nanoseconds;
 use runtime_contract::Container;
 
 use self::consecutive_results::ConsecutiveResults;
 pub(crate) use self::handler::Handler;
 pub(crate) use self::metrics::ProbeMetrics;
-use crate::events::EventType;
 use crate::observed::started_at;
-use crate::pod;
 use crate::pod_handle::{PodHandle, PodSignal, ProbeChange};
 use crate::steps::StepRunner;
-use crate::time::from_nanoseconds;
 
 /// User agent of the kubelet of this Kubernetes version for probes.
 const PROBE_USER_AGENT: &str = "kube-probe/1.37";

@@ -18,11 +18,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use node_client::quantity;
 use runtime_contract::LogLimits;
 use serde::{Deserialize, Serialize};
 
 use crate::images::{ImageConfig, ImageSettings};
-use crate::quantity;
 use crate::setting_error::{SettingError, duration, optional_duration};
 pub(crate) use reserved::Reserved;
 pub use shutdown::PriorityGracePeriod;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::Patch;
 use kube::{Client, ResourceExt};
+use node_client::raw_object::RawApi;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::sync::{Notify, watch};
@@ -16,7 +17,6 @@ use tokio::sync::{Notify, watch};
 use crate::context::Context;
 use crate::pod_handle::PodSignal;
 use crate::pods::Pods;
-use crate::raw_object::RawApi;
 
 /// Annotation of a Node with the [`fingerprint`] of the CAs that it should have.
 pub const REQUESTED: &str = "bireme.dev/requested-cas";

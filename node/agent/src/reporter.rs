@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodStatus};
+use node_client::cluster::{Cluster, ClusterError};
+use node_client::pod;
 use seam::Seam;
 use tokio::sync::watch;
 use tracing::Instrument;
-
-use crate::cluster::{Cluster, ClusterError};
-use crate::pod;
 
 /// Wait after the first failed write; it doubles up to the longest.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
@@ -196,11 +195,12 @@ async fn send_report(
 
 #[cfg(test)]
 mod tests {
+    use node_client::test_support::FakeCluster;
     use seam::sim::Simulation;
     use serde_json::json;
 
     use super::*;
-    use crate::fake::{FakeCluster, lock};
+    use crate::fake::lock;
 
     /// The phases that reach the API for a pod in these states, so many milliseconds apart.
     fn reported_phases(states: &[(u64, &str, &str)]) -> Vec<String> {

@@ -1,10 +1,10 @@
 //! Status and event messages of a pod's resize.
 
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
+use node_client::pod;
 use serde::Serialize;
 
 use crate::allocation::PendingReason;
-use crate::pod;
 
 /// Status of a resize.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use node_client::quantity;
 use serde::{Deserialize, Serialize};
 
-use crate::{dense, quantity};
+use crate::dense;
 
 /// Names of the resources that a resize can change.
 const RESIZABLE: [&str; 2] = ["cpu", "memory"];

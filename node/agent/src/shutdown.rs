@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::events::{EventType, NewEvent};
+use node_client::pod;
 
 use crate::context::Context;
-use crate::events::{EventType, NewEvent};
 use crate::kubelet_dir::{KUBELET_DIR, PLUGIN_REGISTRY};
-use crate::pod;
 use crate::pod_handle::{PodHandle, PodSignal};
 use crate::pods::Pods;
 use crate::protection::{SLACK, ShutdownGroup};

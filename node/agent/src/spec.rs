@@ -2,7 +2,6 @@
 //! [`FetchedObjects`].
 
 pub(crate) mod default_store;
-pub(crate) mod dns;
 mod env;
 pub(crate) mod expand;
 mod grant_annotations;
@@ -25,13 +24,14 @@ use std::sync::Arc;
 
 use api::runtime_class;
 use k8s_openapi::api::core::v1::{ConfigMap, Container, Pod, PodSpec, Secret};
+use node_client::pod;
 use runtime_contract::{
     ContainerConfig, ContainerId, Image, Limits, LogLimits, Mount, SandboxConfig, SandboxId, SandboxKind, SandboxOwner,
 };
+use service_proxy::{ClusterDns, pod_dns};
 
 pub use self::wasm::wasm_config_from_labels;
-use crate::node_properties::{Capacity, ClusterDns};
-use crate::pod;
+use crate::node_properties::Capacity;
 use crate::sysctls::UnsafeSysctls;
 
 /// Facts about a node that the specification of every pod may refer to.
@@ -172,7 +172,7 @@ pub(crate) fn sandbox_config(pod: &Pod, spec: &PodSpec, node: &NodeFacts, inputs
             Some(names) => hosts::machine_hosts(spec, names.hosts),
             None => hosts::pod_hosts(pod, spec, node, &hostname, &addresses),
         },
-        resolv_conf: dns::resolv_conf(pod, spec, node),
+        resolv_conf: pod_dns::resolv_conf(pod, spec, node.cluster_dns.as_ref(), &node.resolv_conf),
         hostname,
         netns,
         addresses,

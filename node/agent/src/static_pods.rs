@@ -15,12 +15,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::cluster::Cluster;
+use node_client::events::{EventRecorder, EventType, NewEvent};
+use node_client::pod;
 use seam::{Seam, Task};
 
 pub(crate) use self::mirror::MirrorPods;
-use crate::cluster::Cluster;
-use crate::events::{EventRecorder, EventType, NewEvent};
-use crate::pod;
 use crate::pods::Pods;
 
 /// Interval at which the folder is read. Unchanged files cost only a look at names, times and lengths.

@@ -11,17 +11,17 @@ mod tests;
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, HostIP, Pod, PodIP, PodSpec, PodStatus};
+use node_client::pod::{self, ContainerRole};
+use node_client::time::to_api_time;
 use seam::Timestamp;
 
 use crate::desired_state::{self, DesiredState};
 use crate::observed::ObservedPod;
 use crate::observed::completion::Outcome;
 use crate::plan::Plan;
-use crate::pod::{self, ContainerRole};
 use crate::resources::Resources;
 pub(crate) use crate::status::container::{OWN_ID_PREFIX, container_id_uri};
 use crate::status::phase::Phase;
-use crate::time::to_api_time;
 
 /// Inputs for a pod's status.
 pub(crate) struct StatusInputs<'a> {

@@ -22,11 +22,11 @@ use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use node_client::events::{EventType, NewEvent};
+use node_client::pod;
 use runtime_contract::{Container, ContainerId, Image, Limits, SandboxId};
 
 use crate::context::Context;
-use crate::events::{EventType, NewEvent};
-use crate::pod;
 use crate::resources::Resources;
 pub(crate) use external_volumes::release_external;
 

@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_client::cluster::ClusterError;
 use runtime_contract::runfile::RunFileError;
 use runtime_contract::{KeyedLocks, RuntimeError};
 use seam::{Task, blocking};
@@ -26,7 +27,6 @@ pub use self::docker::{DockerContainer, DockerVolumeStore, DockerVolumes};
 pub(crate) use self::expiry::start as start_expiry;
 pub(crate) use self::freeze::Freezer;
 pub(crate) use self::session::serve;
-use crate::cluster::ClusterError;
 use crate::context::Context;
 use crate::volumes::{VolumeError, mounts};
 

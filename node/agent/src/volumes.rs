@@ -43,9 +43,9 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{Flock, FlockArg};
+use node_client::cluster::ClusterError;
 use runtime_contract::Mount;
 
-use crate::cluster::ClusterError;
 use crate::pod_logs;
 use crate::spec::mounts::MountRequest;
 use crate::volumes::external::ExternalVolume;

@@ -24,6 +24,7 @@ pub mod monitor;
 pub mod mtu;
 pub mod network_manager;
 pub mod peers;
+pub mod pod_networking;
 pub mod policies;
 pub mod sysctls;
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use agent::{TraceState, TracedKind, trace_pod_port};
 use api::json::{items, text};
 use api::selector::LabelSelector;
 use cli::workload::display;
 use network::contract::Protocol;
 use serde_json::Value;
+use service_proxy::{TraceState, TracedKind, trace_pod_port};
 
 use super::pod_problems::containers;
 use super::problem::{Cause, Problem, failed_conditions};

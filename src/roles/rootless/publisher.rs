@@ -8,10 +8,11 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use agent::{HostPortWarnings, NodeWarnings};
 use futures::future::{BoxFuture, FutureExt, ready};
 use network::contract::PortAddress;
 use network::firewall::{Exposure, PortUser};
+use node_client::events::NodeWarnings;
+use service_proxy::HostPortWarnings;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use node_client::pod;
 use serde::{Deserialize, Serialize};
 
-use crate::pod;
 use crate::resources::Resources;
 
 /// Resources by container name. Pod-level resources have the key [`POD_LEVEL`].

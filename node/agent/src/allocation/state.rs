@@ -163,7 +163,7 @@ impl AllocationState {
         let allocated_pod = crate::allocation::with_allocated_resources(&Arc::new(pod.clone()), &record.allocated);
         let AllocationRecord { mut allocated, lagging } = record.clone();
         // Earlier releases recorded only those init containers that are sidecars.
-        for init in pod.spec.iter().flat_map(crate::pod::init_containers) {
+        for init in pod.spec.iter().flat_map(node_client::pod::init_containers) {
             allocated.entry(init.name.clone()).or_insert_with(|| Resources::of_container(init));
         }
         let allocation = PodAllocation::of(pod, PodClaims::of(&allocated_pod), 0);

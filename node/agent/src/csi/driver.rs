@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::storage::v1::CSINode;
 use kube::Client;
 use kube::api::Patch;
+use node_client::raw_object::RawApi;
 use node_plugins::csi::node_client::NodeClient;
 use node_plugins::csi::{Capability, NodeGetCapabilitiesRequest, NodeGetInfoRequest, NodeGetInfoResponse};
 use node_plugins::{Channel, Request, Response, Status};
@@ -18,7 +19,6 @@ use serde_json::{Value, json};
 use super::CsiError;
 use crate::context::Context;
 use crate::plugin_registry::{self, REGISTRATION_TIMEOUT, RegistrationError};
-use crate::raw_object::RawApi;
 
 /// Timeout of a call, as in the kubelet.
 const CALL_TIMEOUT: Duration = Duration::from_mins(2);

@@ -7,6 +7,8 @@ use std::time::Duration;
 use api::storage::Claim;
 use futures::{StreamExt, stream};
 use k8s_openapi::api::core::v1::Pod;
+use node_client::events::{EventType, NewEvent};
+use node_client::pod;
 use node_plugins::Code;
 use node_plugins::csi::volume_usage::Unit;
 use node_plugins::csi::{Capability, CapacityRange, NodeExpandVolumeRequest, NodeGetVolumeStatsRequest};
@@ -15,9 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::driver::{Driver, call};
 use super::{CsiError, CsiVolume, Purpose, mount, requests};
 use crate::context::Context;
-use crate::events::{EventType, NewEvent};
 use crate::kubelet_dir::plugin_path;
-use crate::pod;
 use crate::usage::FsStats;
 use crate::volumes::FAILED_MOUNT;
 

@@ -8,6 +8,7 @@ use std::{fs, io};
 
 use api::storage::CsiDriver;
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod;
 use node_plugins::csi::{Capability, NodePublishVolumeRequest, NodeStageVolumeRequest};
 use seam::blocking;
 use serde_json::json;
@@ -18,7 +19,6 @@ use super::{CsiError, CsiVolume, attachment, description_file, requests};
 use crate::context::Context;
 use crate::kubelet_dir::is_mounted;
 use crate::kubelet_dir::{create_directories, plugin_path};
-use crate::pod;
 use crate::volumes::ownership;
 
 /// The occasion of a mount.

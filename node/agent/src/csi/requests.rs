@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use api::storage::{CsiDriver, SecretReference};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use node_client::pod;
 use node_plugins::csi::volume_capability::{Access, AccessType, BlockVolume, MountVolume};
 use node_plugins::csi::{AccessMode, Capability, VolumeCapability};
 use serde_json::{Map, Value, json};
@@ -12,7 +13,6 @@ use serde_json::{Map, Value, json};
 use super::driver::Driver;
 use super::{CsiError, CsiVolume};
 use crate::context::Context;
-use crate::pod;
 use crate::volumes::ownership::FsGroup;
 
 /// Prefix of the attributes that the node adds.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
+use node_client::{pod, quantity};
 use node_plugins::Status;
 use node_plugins::device_plugin::{
     AllocateRequest, ContainerAllocateResponse, ContainerPreferredAllocationRequest, DeviceIds,
@@ -17,7 +18,6 @@ use super::plugin::Plugin;
 use super::{Assignment, DeviceError};
 use crate::context::Context;
 use crate::plugin_registry::call;
-use crate::{pod, quantity};
 
 /// Timeout of a call, as the kubelet has it for `PreStartContainer`.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
+use node_client::pod;
 use node_plugins::pod_resources::pod_resources_lister_server::PodResourcesLister;
 use node_plugins::pod_resources::{
     AllocatableRequest, AllocatableResponse, ContainerDevices, ContainerResources, GetRequest, GetResponse,
@@ -12,7 +13,6 @@ use node_plugins::{Request, Response, Status};
 
 use super::State;
 use crate::context::Context;
-use crate::pod;
 use crate::pods::Pods;
 
 /// The service at `pod-resources/kubelet.sock`.

@@ -10,12 +10,12 @@ use axum::body::Body;
 use axum::extract::{Path, Query as QueryOf, State};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
+use node_client::pod;
 use tokio::sync::mpsc;
 
 use super::sessions::running_container;
 use super::{EndpointContext, wasm_accesses};
 use crate::logs::{self, LogOptions, LogStream};
-use crate::pod;
 use crate::pod_handle::PodHandle;
 
 /// Chunks of a log, of 64 KiB and more, that may wait for a slow reader.

@@ -9,13 +9,14 @@ use axum::extract::{Path, Query, Request, State};
 use axum::response::{IntoResponse, Response};
 use http::header::{CONNECTION, UPGRADE};
 use http::{HeaderValue, StatusCode};
+use node_client::pod;
 use runtime_contract::SandboxId;
 use seam::socket::Stream;
 use streams::{Negotiated, PORTS_MAX};
 
 use super::EndpointContext;
 use super::sessions::{ErrorReply, Parameters, log_failure, upgrade, upgraded_stream};
-use crate::{dial, pod};
+use crate::dial;
 
 /// Timeout of a connection to a port.
 const CONNECT_MAX: Duration = Duration::from_secs(10);

@@ -6,12 +6,11 @@ use std::time::Duration;
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, UserInfo};
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec};
 use kube::Client;
+use node_client::raw_object::RawApi;
 use parking_lot::Mutex;
 use seam::{Moment, Seam};
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
-
-use crate::raw_object::RawApi;
 
 /// Times for which answers are remembered, as in a kubelet (`authentication.webhook.cacheTTL`,
 /// `authorization.webhook.cacheAuthorizedTTL` and `cacheUnauthorizedTTL`).

@@ -8,11 +8,11 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use node_client::pod;
 use runtime_contract::{ContainerId, ContainerState, StreamOptions};
 use streams::{Negotiated, SessionKind};
 
 use super::EndpointContext;
-use crate::pod;
 use crate::pod_handle::PodHandle;
 
 /// Parameters of a request, in order.

@@ -5,9 +5,8 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod;
 use runtime_contract::{AccessReport, ContainerState, Runtime, RuntimeError, SandboxKind};
-
-use crate::pod;
 
 /// Query parameter of a log request that asks for the record instead.
 pub(super) const PARAMETER: &str = "wasmAccesses";

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use node_client::time::later;
 use seam::Timestamp;
 
 use super::signals::{SignalObservation, SignalObservations};
 use crate::node_state::Pressure;
 use crate::protection::{Protection, Threshold};
-use crate::time::later;
 
 /// State from earlier assessments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

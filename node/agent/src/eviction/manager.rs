@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_client::events::{EventType, NewEvent};
+use node_client::pod;
 use runtime_contract::{ContainerState, RuntimeError, SandboxId};
 
 use super::conditions::{self, ThresholdHistory};
@@ -12,10 +14,8 @@ use super::rank::{self, EvictionCandidate, EvictionResource};
 use super::signals::{self, SignalObservation, SignalObservations};
 use crate::context::Context;
 use crate::ephemeral_storage;
-use crate::events::{EventType, NewEvent};
 use crate::image_gc::images_in_use;
 use crate::node_state::Pressure;
-use crate::pod;
 use crate::pod_handle::{PodHandle, PodSignal};
 use crate::pods::Pods;
 use crate::protection::{Protection, Threshold};

@@ -4,12 +4,11 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
+use node_client::{pod, quantity};
 
 use super::signals::SignalObservation;
 use crate::ephemeral_storage::format_bytes;
-use crate::pod;
 use crate::protection::{Signal, Threshold};
-use crate::quantity;
 
 /// A resource for which pods are evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

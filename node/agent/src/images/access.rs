@@ -6,13 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use node_client::required_file;
 use parking_lot::Mutex;
 use runtime_contract::runfile::{self, RunFileError};
 use runtime_contract::{Credentials, Image, ImageLineage};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-
-use crate::required_file;
 
 /// Remembered secrets per image, as in the kubelet. A pod with another one asks the registry.
 const SECRETS_MAX: usize = 100;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use node_client::time::later;
 use parking_lot::Mutex;
 use runtime_contract::{Credentials, Reference, matches};
 use seam::{Seam, Timestamp};
@@ -13,7 +14,6 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::token_attributes::{PodIdentity, TokenAttributes};
-use crate::time::later;
 
 /// API version and kind of the configuration file.
 const CONFIG: (&str, &str) = ("kubelet.config.k8s.io/v1", "CredentialProviderConfig");

@@ -1,8 +1,8 @@
 //! Events about changes of a node's status, as a pure decision.
 
 use k8s_openapi::api::core::v1::{NodeCondition, NodeStatus};
+use node_client::events::{EventType, NewEvent};
 
-use crate::events::{EventType, NewEvent};
 use crate::node_state::Pressure;
 
 /// Events of every start of the agent.

@@ -1,10 +1,10 @@
 //! The outcome of a pod whose containers have completed.
 
 use k8s_openapi::api::core::v1::{Container, PodSpec};
+use node_client::pod::{self, ContainerRole};
 use runtime_contract::Exit;
 
 use super::ObservedPod;
-use crate::pod::{self, ContainerRole};
 
 /// Outcome of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! The exit that restarts all containers of a pod (`RestartAllContainers`, KEP-5532).
 
 use k8s_openapi::api::core::v1::{Container, PodSpec};
+use node_client::pod;
 
 use super::ObservedPod;
 use super::completion::completion;
-use crate::pod;
 
 /// The container whose exit triggers the restart, if there is one. An exit that the agent has caused does not count: that
 /// of a replaced container, or of a sidecar after the pod has completed.

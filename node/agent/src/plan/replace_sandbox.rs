@@ -2,6 +2,7 @@
 //! the node has lost the range of its address.
 
 use k8s_openapi::api::core::v1::PodSpec;
+use node_client::pod;
 use runtime_contract::SANDBOX_OUTDATED;
 use seam::Timestamp;
 
@@ -9,7 +10,6 @@ use crate::history::UNKNOWN_EXIT_CODE;
 use crate::observed::ObservedPod;
 use crate::plan::run::step_if_due;
 use crate::plan::{Plan, Step, terminate};
-use crate::pod;
 
 /// Stops all containers as a deletion would, and then removes the sandbox. Returns whether such a replacement is under
 /// way. An ephemeral container does not cause one: debugging a pod must not restart it.

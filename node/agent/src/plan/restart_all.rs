@@ -1,14 +1,14 @@
 //! Plans for a pod whose containers all restart because of the exit of one of them (`RestartAllContainers`, KEP-5532).
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use node_client::pod;
+use node_client::time::from_nanoseconds;
 use seam::Timestamp;
 
 use crate::backoff::Backoff;
 use crate::observed::ObservedPod;
 use crate::observed::restart_all::trigger;
 use crate::plan::{Plan, Step};
-use crate::pod;
-use crate::time::from_nanoseconds;
 
 /// Stops all running containers without their `preStop` hooks, and then restarts with the first init container. Returns
 /// whether such a restart is under way.

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, Volume};
+use node_client::pod::{self, ContainerRole, RestartPolicy};
+use node_client::time::later;
 use runtime_contract::{ContainerState, SandboxKind};
 use seam::Timestamp;
 
 use crate::backoff::Backoff;
 use crate::observed::{Attempt, Failure, ObservedContainer, ObservedPod, SandboxState};
 use crate::plan::{Plan, Step, resize};
-use crate::pod::{self, ContainerRole, RestartPolicy};
 use crate::resources::Resources;
-use crate::time::later;
 
 /// Interval at which volumes are refreshed without a known change, as the kubelet synchronises a pod.
 const VOLUME_REFRESH_INTERVAL: Duration = Duration::from_mins(1);
@@ -197,7 +197,7 @@ impl ContainerPlanner<'_> {
                 if !state.replaced && !pod::should_restart(self.spec, role, container, exit.code) {
                     return;
                 }
-                let due = Backoff::due(state.restart_backoff, crate::time::from_nanoseconds(exit.finished_at));
+                let due = Backoff::due(state.restart_backoff, node_client::time::from_nanoseconds(exit.finished_at));
                 // As in the kubelet, a changed container does not back off: a new image or more memory may be the fix.
                 let is_changed = state.replaced || state.resources != Resources::effective(self.spec, container);
                 if due <= self.now || is_changed || state.waits_for_volume() {

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, PodSpec};
+use node_client::pod;
+use node_client::time::later;
 use seam::Timestamp;
 
 use crate::desired_state::DesiredState;
 use crate::observed::{ObservedPod, PreStop, SandboxState};
 use crate::plan::run::step_if_due;
 use crate::plan::{Plan, Step};
-use crate::pod;
-use crate::time::later;
 
 /// Shortest grace period, also for pods deleted by force, as in the kubelet.
 const GRACE_MIN: Duration = Duration::from_secs(1);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::time::{later, to_nanoseconds};
 use runtime_contract::{Container, ContainerId, ContainerState, Exit, SandboxKind};
 use seam::Timestamp;
 use serde_json::{Value, json};
@@ -10,7 +11,6 @@ use serde_json::{Value, json};
 use super::*;
 use crate::backoff::{Backoff, BackoffPolicy};
 use crate::observed::{Attempt, ObservedContainer, ObservedPod, PreStop, ProbeStatus, SandboxState};
-use crate::time::{later, to_nanoseconds};
 
 mod cgroups;
 mod combinations;
@@ -254,7 +254,7 @@ fn an_ephemeral_container_starts_once_and_stops_with_its_pod() {
     }));
     check(&pod, &observed_pod(vec![running("init")]), &["start b#0"]);
     check(&pod, &observed_pod(vec![running("init"), exited("b", 0, 1)]), &[]);
-    pod.metadata.deletion_timestamp = Some(crate::time::to_api_time(later(now(), Duration::from_secs(9))));
+    pod.metadata.deletion_timestamp = Some(node_client::time::to_api_time(later(now(), Duration::from_secs(9))));
     check(&pod, &observed_pod(vec![exited("init", 0, 0), running("a"), running("b")]), &["stop a 9s", "stop b 9s"]);
 }
 
@@ -275,7 +275,7 @@ fn a_deleted_pod_stops_within_its_remaining_grace_period() {
         "containers": [{ "name": "a", "image": "i" }, { "name": "b", "image": "i" }],
     }));
     let until = later(now(), Duration::from_secs(20));
-    pod.metadata.deletion_timestamp = Some(crate::time::to_api_time(until));
+    pod.metadata.deletion_timestamp = Some(node_client::time::to_api_time(until));
     let all = || vec![running("side"), running("a"), running("b")];
     check(&pod, &observed_pod(all()), &["stop a 20s", "stop b 20s"]);
     let mut stopping = observed_pod(all());
@@ -295,7 +295,7 @@ fn a_deleted_pod_stops_within_its_remaining_grace_period() {
 fn clock_skew_does_not_change_the_grace_period() {
     let check_skew = |deletion: &str, after_agent_restart: &str| {
         let mut pod = simple();
-        pod.metadata.deletion_timestamp = Some(crate::time::to_api_time(deletion.parse().unwrap()));
+        pod.metadata.deletion_timestamp = Some(node_client::time::to_api_time(deletion.parse().unwrap()));
         pod.metadata.deletion_grace_period_seconds = Some(20);
         let mut observed = observed_pod(vec![running("a")]);
 
@@ -315,14 +315,14 @@ fn a_sidecar_runs_its_pre_stop_hook_before_it_is_stopped() {
         "initContainers": [{ "name": "side", "image": "i", "restartPolicy": "Always", "lifecycle": hook }],
         "containers": [{ "name": "a", "image": "i" }],
     }));
-    pod.metadata.deletion_timestamp = Some(crate::time::to_api_time(later(now(), Duration::from_secs(20))));
+    pod.metadata.deletion_timestamp = Some(node_client::time::to_api_time(later(now(), Duration::from_secs(20))));
     let mut observed = observed_pod(vec![running("side"), running("a")]);
     check(&pod, &observed, &["stop a 20s", "prestop side 20s"]);
     observed.container_mut("side").pre_stop = PreStop::Running;
     observed.update_container(exited("a", 0, 0));
     check(&pod, &observed, &[]);
     let mut hurried = pod.clone();
-    hurried.metadata.deletion_timestamp = Some(crate::time::to_api_time(now()));
+    hurried.metadata.deletion_timestamp = Some(node_client::time::to_api_time(now()));
     check(&hurried, &observed, &["stop side 1s, without hook"]);
     observed.container_mut("side").pre_stop = PreStop::Finished;
     check(&pod, &observed, &["stop side 20s, without hook"]);

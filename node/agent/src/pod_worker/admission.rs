@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Node, Pod};
+use node_client::events::{EventType, NewEvent};
+use node_client::pod;
 use runtime_contract::privileges::Privileges;
 
 use crate::admission::{self, NodeAbilities, Rejection};
 use crate::allocation::{Availability, InsufficientResource, ResourceAmounts, Shortage};
 use crate::context::Context;
-use crate::events::{EventType, NewEvent};
 use crate::extended_resources::extended_capacity;
-use crate::pod;
 use crate::pod_handle::{PodHandle, PodSignal};
 use crate::pod_worker::PodWorker;
 use crate::preemption::{self, PreemptionCandidate};

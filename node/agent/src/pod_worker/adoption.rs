@@ -4,15 +4,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::events::{EventType, NewEvent};
+use node_client::time::from_nanoseconds;
 use runtime_contract::{Container, Sandbox};
 
-use crate::events::{EventType, NewEvent};
 use crate::observed::{Attempt, ObservedPod, SandboxState};
 use crate::pod_worker::PodWorker;
 use crate::pod_worker::signals::with_termination_message;
 use crate::resources::Resources;
 use crate::status;
-use crate::time::from_nanoseconds;
 
 /// The runtime's state of a pod before its worker starts.
 #[derive(Clone, Debug, Default)]

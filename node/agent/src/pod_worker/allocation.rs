@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use node_client::events::{EventType, NewEvent};
+use node_client::pod;
 use runtime_contract::Limits;
 use tokio::sync::watch;
 
 use crate::allocation::{POD_LEVEL, ResourcesByContainer, with_allocated_resources};
-use crate::events::{EventType, NewEvent};
 use crate::observed::{Attempt, SandboxState};
 use crate::plan;
-use crate::pod;
 use crate::pod_worker::PodWorker;
 use crate::resize;
 use crate::resources::Resources;

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod;
 use runtime_contract::{Container, ContainerState};
 
 use crate::context::Context;
+use crate::history;
 use crate::observed::{ObservedPod, SandboxState, state_rank};
 use crate::pod_worker::PodWorker;
-use crate::{history, pod};
 
 /// Attempt and rank of the state in the latest record, by container name.
 pub(super) type RecordedStates = BTreeMap<String, (u32, u8)>;

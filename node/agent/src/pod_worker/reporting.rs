@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use node_client::events::EventType;
+use node_client::pod::{self, is_static};
+use node_client::pod_conditions::{is_own, version_made_unready};
 
 use super::{PodWorker, find_container};
 use crate::desired_state::{self, DesiredState};
-use crate::events::EventType;
 use crate::observed::{ObservedContainer, SandboxState};
 use crate::plan::Plan;
-use crate::pod::{self, is_static};
-use crate::pod_conditions::{is_own, version_made_unready};
 use crate::pod_handle::LogFiles;
 use crate::status::{self, StatusInputs};
 

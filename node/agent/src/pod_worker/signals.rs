@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Container as Spec, Pod};
+use node_client::events::EventType;
 use runtime_contract::{Container, ContainerState};
 use tracing::Instrument;
 
 use super::{PodWorker, find_container};
-use crate::events::EventType;
 use crate::observed::ObservedContainer;
 use crate::pod_handle::{PodSignal, ProbeChange};
 use crate::probes::{self, ProbeKind};

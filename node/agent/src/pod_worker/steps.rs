@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod;
+use node_client::time::later;
 use runtime_contract::Container;
 
 use super::volume_refresh::shows_status;
@@ -11,12 +13,10 @@ use crate::allocation::POD_LEVEL;
 use crate::backoff::BackoffPolicy;
 use crate::observed::{Attempt, PreStop, SandboxState};
 use crate::plan::Step;
-use crate::pod;
 use crate::pod_handle::PodSignal;
 use crate::probes::ProbeKind;
 use crate::resources::Resources;
 use crate::steps::StepResult;
-use crate::time::later;
 
 fn effective_resources(pod: &Pod, name: &str) -> Resources {
     let of_spec = |spec| Some(Resources::effective(spec, &pod::find_container(spec, name)?.1));

@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{ContainerStatus, PodStatus};
+use node_client::events::EventRecorder;
+use node_client::test_support::{FakeCluster, expired, list, scripted_client};
 use seam::Seam;
 use serde_json::{Value, json};
+use service_proxy::test_support::FakeNetwork;
+use service_proxy::{PolicyWatch, ServiceWatch};
 
 use super::*;
 use crate::allocation::AllocationManager;
-use crate::api_watch::tests::{expired, list, scripted_client};
 use crate::context::TokenCache;
-use crate::events::EventRecorder;
-use crate::fake::{FakeCluster, FakeNetwork, FakeRuntime};
+use crate::fake::FakeRuntime;
 use crate::images::{ImageSettings, PullContext};
 use crate::node_properties::Capacity;
-use crate::policies::PolicyWatch;
-use crate::service_watch::ServiceWatch;
 use crate::spec::NodeFacts;
 
 mod admission;
@@ -77,7 +77,7 @@ impl Node {
             network: Arc::new(FakeNetwork::default()),
             cluster: Arc::clone(&cluster) as _,
             pulls: PullContext::open(ImageSettings::default(), dir.path().join("images.json"), &[]),
-            services: ServiceWatch::new().listed(),
+            services: ServiceWatch::default().listed(),
             policies: PolicyWatch::new(Arc::new(FakeNetwork::default()), seam.metrics()).listed(),
             volume_root: crate::volumes::provisioned::VolumeRoot(dir.path().join("volumes")),
             volume_sources: crate::volumes::source_cache::VolumeSourceCache::default(),
@@ -184,7 +184,7 @@ async fn a_pod_of_linux_and_wasm_containers_runs_and_is_deleted() {
     assert_eq!(status.pod_ip.as_deref(), Some("10.1.0.5"));
     assert_eq!(container(&status, "wasm").unwrap().container_id.as_deref(), Some("bireme://u1-wasm-0"));
 
-    pod.metadata.deletion_timestamp = Some(crate::time::to_api_time(node.seam.now()));
+    pod.metadata.deletion_timestamp = Some(node_client::time::to_api_time(node.seam.now()));
     node.pods.apply(pod);
     let mut deleted = node.cluster.deleted.subscribe();
     node.seam.timeout(PATIENCE, deleted.wait_for(|deleted| *deleted)).await.unwrap().unwrap();
@@ -417,7 +417,7 @@ async fn a_failed_pre_stop_hook_is_reported_and_delays_nothing() {
     let mut pod = pod(json!({ "containers": [{ "name": "c", "image": "r/linux", "lifecycle": hook }] }));
     node.pods.apply(pod.clone());
     node.until("the pod runs", ready).await;
-    pod.metadata.deletion_timestamp = Some(crate::time::to_api_time(node.seam.now()));
+    pod.metadata.deletion_timestamp = Some(node_client::time::to_api_time(node.seam.now()));
     pod.metadata.deletion_grace_period_seconds = Some(300);
     node.pods.apply(pod);
     node.until("the container has exited", |s| {

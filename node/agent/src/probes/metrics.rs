@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -11,7 +12,6 @@ use prometheus_client::metrics::histogram::Histogram;
 use seam::Metrics;
 
 use super::{ProbeKind, ProbeResult};
-use crate::pod;
 
 /// Label names and values.
 type Labels = Vec<(&'static str, String)>;

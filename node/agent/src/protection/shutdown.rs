@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use node_client::pod::CRITICAL;
 use serde::{Deserialize, Serialize};
 
-use crate::pod::CRITICAL;
 use crate::setting_error::SettingError;
 
 /// An entry of `shutdownGracePeriodByPodPriority`.

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, Pod, Volume, VolumeMount};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use node_client::pod_conditions::default_store_owner;
+use node_client::{pod, quantity};
 use runtime_contract::default_store::{DEFAULT_QUOTA, MAX_NAME};
 use sha2::{Digest, Sha256};
 
 use super::ConfigError;
-use crate::pod_conditions::default_store_owner;
-use crate::{dense, pod, quantity};
+use crate::dense;
 
 /// Annotation with the name of a store that several workloads of a namespace share.
 const STORE_NAME: &str = "wasm.bireme.dev/store-name";

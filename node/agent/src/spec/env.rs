@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, EnvFromSource, EnvVarSource};
+use node_client::pod;
 
-use crate::pod;
 use crate::spec::expand::expand;
 use crate::spec::fields::{self, FieldContext};
 use crate::spec::{ConfigError, FetchedObjects};

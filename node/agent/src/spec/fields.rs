@@ -6,9 +6,8 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::{Container, ObjectFieldSelector, Pod, ResourceFieldSelector};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use node_client::{pod, quantity};
 
-use crate::pod;
-use crate::quantity;
 use crate::resources::Resources;
 use crate::spec::{ConfigError, NodeFacts};
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use api::wasm_grants::{self, CONFIG_PREFIX, RUNTIME_CONFIG_PREFIX, SECRETS_PREFIX};
 use k8s_openapi::api::core::v1::{Container, Pod};
+use node_client::pod;
 use runtime_contract::Secret;
 
 use super::env::object;
 use super::{ConfigError, FetchedObjects};
-use crate::pod;
 
 /// Largest total size of either kind's values, in bytes. A container's record holds them twice, secrets in hexadecimal,
 /// and has 4 MiB.

@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use node_client::pod;
 
-use crate::pod;
 use crate::spec::{MachineNames, NodeFacts};
 
 /// Longest host name that Linux allows.

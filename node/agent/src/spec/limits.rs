@@ -8,8 +8,8 @@ const NODE_CRITICAL: &str = "system-node-critical";
 /// `oom_score_adj` of containers that the kernel kills last.
 const GUARANTEED_SCORE: i32 = -997;
 
-use crate::pod;
-use crate::quantity;
+use node_client::{pod, quantity};
+
 use crate::resources::Resources;
 
 /// The limits of one container.

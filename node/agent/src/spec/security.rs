@@ -1,9 +1,9 @@
 //! Security context of a container, merged with its pod's.
 
 use k8s_openapi::api::core::v1::{AppArmorProfile, Container, Pod, PodSpec, SeccompProfile};
+use node_client::pod;
 use runtime_contract::{APPARMOR_DEFAULT, APPARMOR_UNCONFINED, Image, SandboxKind, Seccomp, Security};
 
-use crate::pod;
 use crate::spec::ConfigError;
 
 /// Directory of `seccompProfile.localhostProfile` paths, as in the kubelet.

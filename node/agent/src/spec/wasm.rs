@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
+use node_client::pod;
 use runtime_contract::{AccessKind, BackendSettings, GrantSource, Grants, ReuseError, ServiceNames, WasmConfig};
 
 use super::{ConfigError, FetchedObjects, NodeFacts, grant_annotations};
-use crate::pod;
 
 /// Kinds of access that a Spin application grants itself, and that a pod's annotations can restrict.
 const EXPLICIT_KINDS: [AccessKind; 5] =

@@ -3,11 +3,10 @@
 use api_wire::decode::{self, MediaType};
 use api_wire::yaml::{self, SyntaxError};
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod::CONFIG_SOURCE;
 use seam::Timestamp;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-
-use crate::pod::CONFIG_SOURCE;
 
 /// Time at which the manifest was read.
 const SEEN: &str = "kubernetes.io/config.seen";
@@ -97,7 +96,7 @@ fn parse_pod(
     // A manifest that was saved from the API has one.
     metadata.as_object_mut().and_then(|fields| fields.remove("resourceVersion"));
     metadata["uid"] = hash.clone().into();
-    metadata["creationTimestamp"] = crate::time::to_api_time(read_at).0.to_string().into();
+    metadata["creationTimestamp"] = node_client::time::to_api_time(read_at).0.to_string().into();
     metadata["annotations"][CONFIG_SOURCE] = source.into();
     metadata["annotations"][HASH] = hash.into();
     metadata["annotations"][SEEN] = read_at.to_string().into();

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use node_client::cluster::{Cluster, ClusterError};
+use node_client::pod::{self, CONFIG_MIRROR, annotation};
+use node_client::pod_conditions::version_made_unready;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::manifest::HASH;
-use crate::cluster::{Cluster, ClusterError};
-use crate::pod::{self, CONFIG_MIRROR, annotation};
-use crate::pod_conditions::version_made_unready;
 
 /// Namespace and name.
 pub(super) type PodKey = (String, String);

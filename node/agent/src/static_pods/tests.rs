@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use node_client::pod::{is_mirror, is_static};
 
 use super::manifest::{ManifestSource, parse_pods};
 use super::mirror::MirrorStep;
 use super::*;
-use crate::pod::{is_mirror, is_static};
 
 const WEB: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: web}\nspec: {containers: [{name: c, image: i}]}\n";
 
@@ -131,9 +131,9 @@ fn mirror_pods_follow_their_static_pods() {
     let changed = Arc::new(one(&WEB.replace("image: i", "image: j")));
     assert_eq!(steps(&mirrors, &[changed]), ["delete web-node-1 m1"]);
     assert_eq!(steps(&mirrors, &[]), ["delete web-node-1 m1"]);
-    mirror.metadata.deletion_timestamp = Some(crate::time::to_api_time("2026-11-23T10:00:00Z".parse().unwrap()));
+    mirror.metadata.deletion_timestamp = Some(node_client::time::to_api_time("2026-11-23T10:00:00Z".parse().unwrap()));
     mirrors.apply(&mirror);
     assert_eq!(steps(&mirrors, &all), ["delete web-node-1 m1"], "a mirror pod that a user deletes is created again");
-    assert!(mirrors.remove(&super::mirror::pod_key(&mirror), crate::pod::uid(&mirror)));
+    assert!(mirrors.remove(&super::mirror::pod_key(&mirror), node_client::pod::uid(&mirror)));
     assert_eq!(steps(&mirrors, &all), ["create web-node-1"]);
 }

@@ -1,13 +1,13 @@
 //! Conditions of a pod.
 
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, PodCondition, PodSpec, PodStatus};
+use node_client::pod::{self, ContainerRole};
+use node_client::pod_conditions::{DISRUPTION_TARGET, RESIZE_CONDITIONS, SHARED_PROCESS, TERMINATION_BY_KUBELET};
+use node_client::time::to_api_time;
 
 use crate::dense;
 use crate::observed::{SandboxState, restart_all};
-use crate::pod::{self, ContainerRole};
-use crate::pod_conditions::{DISRUPTION_TARGET, RESIZE_CONDITIONS, TERMINATION_BY_KUBELET};
 use crate::status::StatusInputs;
-use crate::time::to_api_time;
 
 /// A condition without its times.
 struct UndatedCondition {
@@ -85,7 +85,7 @@ fn pod_conditions(inputs: &StatusInputs<'_>, spec: &PodSpec, status: &PodStatus)
     ]);
     if dense::is_dense(spec) {
         conditions.push(UndatedCondition::new(
-            dense::CONDITION,
+            SHARED_PROCESS,
             true,
             Some((dense::REASON, dense::limitations(inputs.pod))),
         ));

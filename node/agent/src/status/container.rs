@@ -4,13 +4,13 @@ use k8s_openapi::api::core::v1::{
     Container as Spec, ContainerState as State, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting,
     ContainerStatus, ContainerUser, LinuxContainerUser, VolumeMount, VolumeMountStatus,
 };
+use node_client::pod::{self, ContainerRole, RestartPolicy};
+use node_client::time::{from_nanoseconds, to_api_time};
 use runtime_contract::{Container, ContainerId, ContainerState, Exit};
 
 use crate::observed::ObservedContainer;
-use crate::pod::{self, ContainerRole, RestartPolicy};
 use crate::spec::mounts::is_recursively_read_only;
 use crate::status::StatusInputs;
-use crate::time::{from_nanoseconds, to_api_time};
 
 /// Prefix of the ids of the built-in runtime in a status.
 pub(crate) const OWN_ID_PREFIX: &str = "bireme://";

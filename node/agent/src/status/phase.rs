@@ -1,8 +1,7 @@
 //! `status.phase`, by the rules of the kubelet's `getPhase`.
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, PodSpec, PodStatus};
-
-use crate::pod::{self, ContainerRole, RestartPolicy};
+use node_client::pod::{self, ContainerRole, RestartPolicy};
 
 /// `status.phase`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -401,7 +401,7 @@ fn a_deleted_pod_ends_in_a_final_phase() {
     let mut pod = json!({ "spec": { "containers": [{ "name": "a" }] }, "status": { "phase": "Running" } });
     let deleted = |pod: &serde_json::Value, containers, sandbox| {
         let mut pod: Pod = serde_json::from_value(pod.clone()).unwrap();
-        pod.metadata.deletion_timestamp = Some(crate::time::to_api_time("2026-11-23T10:00:30Z".parse().unwrap()));
+        pod.metadata.deletion_timestamp = Some(node_client::time::to_api_time("2026-11-23T10:00:30Z".parse().unwrap()));
         let mut observed = ObservedPod { sandbox, ..ObservedPod::default() };
         Vec::<Container>::into_iter(containers).for_each(|container| observed.update_container(container));
         let before = pod.status.clone().unwrap();

@@ -7,12 +7,12 @@ use std::collections::btree_map::Entry;
 use std::fs;
 
 use k8s_openapi::api::core::v1::{ClusterTrustBundleProjection, PodCertificateProjection, PodSpec, VolumeProjection};
+use node_client::events::EventType;
+use node_client::pod;
 use seam::blocking;
 use serde_json::Value;
 
 use super::StepRunner;
-use crate::events::EventType;
-use crate::pod;
 use crate::volumes::pod_certificate::{Certificate, PemFiles};
 use crate::volumes::{FAILED_MOUNT, VolumeError, trust_bundle};
 

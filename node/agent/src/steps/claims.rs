@@ -5,13 +5,13 @@
 use api::storage::{self, Claim};
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use node_client::cluster::ClusterError;
+use node_client::pod;
 use seam::blocking;
 use serde::Deserialize;
 
 use super::StepRunner;
 use crate::admission::LabelledNode;
-use crate::cluster::ClusterError;
-use crate::pod;
 use crate::volumes::VolumeError;
 use crate::volumes::backing::Backing;
 use crate::volumes::claim::PodClaim;

@@ -4,6 +4,9 @@ use std::convert::Infallible;
 use std::io;
 
 use k8s_openapi::api::core::v1::Container as Spec;
+use node_client::events::EventType;
+use node_client::pod;
+use node_client::time::to_nanoseconds;
 use runtime_contract::{
     Container, ContainerConfig, ContainerId, ContainerState, Exit, Image, RuntimeError, SANDBOX_OUTDATED, SandboxKind,
     Seccomp,
@@ -14,14 +17,12 @@ use super::default_store::WAITING;
 use super::external_volumes::block_devices;
 use super::{StepFailure, StepResult, StepRunner, step_failure};
 use crate::container_records::DurableRecords;
-use crate::events::EventType;
 use crate::kubelet_dir::KUBELET_DIR;
 use crate::observed::started_at;
 use crate::spec::references::{self, References};
 use crate::spec::{self, ContainerInputs, mounts};
-use crate::time::to_nanoseconds;
 use crate::volumes::{FAILED_MOUNT, VolumeError, env_files};
-use crate::{devices, history, imports, pod};
+use crate::{devices, history, imports};
 
 impl StepRunner {
     /// Creates and starts a container.

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Pod, Secret as Object, ServiceAccount};
+use node_client::pod;
 use runtime_contract::{Credentials, DockerConfig, Keyring, Reference};
 
 use super::StepRunner;
 use crate::images::access::PullSecret;
 use crate::images::credential_provider::{CredentialProvider, ImageCredentials};
 use crate::images::token_attributes::{PodIdentity, TokenAttributes};
-use crate::pod;
 use crate::spec::references::References;
 
 /// Lifetime of a token for a credential provider, as in the kubelet.

@@ -10,16 +10,16 @@ use api::storage::{
     STORE_CLAIM, STORE_NAME as NAME, STORE_STARTED_ANNOTATION, STORE_VOLUME_ANNOTATION, accept_loss_command,
 };
 use k8s_openapi::api::core::v1::{Container, Pod};
+use node_client::events::EventType;
+use node_client::pod;
+use node_client::pod_conditions::{CRON_TRIGGER, default_store_requested_at};
+use node_client::time::later;
 use runtime_contract::default_store::{Credential, Location, ServerLocation, protocol};
 use runtime_contract::{Image, STORE_IMAGE, WasmConfig};
 use seam::Timestamp;
 
 use super::{StepFailure, StepRunner, step_failure};
-use crate::events::EventType;
-use crate::pod;
-use crate::pod_conditions::{CRON_TRIGGER, default_store_requested_at};
 use crate::spec::default_store;
-use crate::time::later;
 
 /// Port of the store's Service.
 const PORT: u16 = 7420;
@@ -110,7 +110,8 @@ impl StepRunner {
         if let Some(time) = default_store_requested_at(pod, reason) {
             return Ok(time);
         }
-        let requested = self.context.cluster.request_default_store(pod, reason, self.context.seam.now()).await;
+        let owner = default_store::owner(pod);
+        let requested = self.context.cluster.request_default_store(pod, &owner, reason, self.context.seam.now()).await;
         requested.map_err(|error| step_failure(WAITING, error))
     }
 

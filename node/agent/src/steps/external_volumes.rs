@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Container;
+use node_client::pod;
 use runtime_contract::Device;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::runfile::RunFileError;
@@ -15,7 +16,6 @@ use super::StepRunner;
 use crate::context::Context;
 use crate::csi::{self, CsiError, Purpose};
 use crate::kubelet_dir::{EMPTY_DIR_PLUGIN, LOCAL_PLUGIN, volume_path};
-use crate::pod;
 use crate::volumes::external::{ExternalVolume, Provider};
 use crate::volumes::persistent::Provisioning;
 use crate::volumes::source::VolumeSource;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container as Spec, LifecycleHandler};
+use node_client::events::EventType;
+use node_client::pod;
 use runtime_contract::{ContainerId, SandboxKind};
 
 use super::{StepResult, StepRunner};
-use crate::events::EventType;
-use crate::pod;
 use crate::probes::{Handler, attempt};
 
 /// Shortest time between stop signal and `SIGKILL`, even if a `preStop` hook used up the grace period, as in the

@@ -4,14 +4,14 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::PodSpec;
+use node_client::events::EventType;
+use node_client::pod;
 use runtime_contract::{Image, ImageLineage, PullProgress, Reference, RuntimeError, SandboxKind};
 use tokio::sync::mpsc;
 
 use super::credentials::PodCredentials;
 use super::{StepFailure, StepResult, StepRunner};
 use crate::context::Context;
-use crate::events::EventType;
-use crate::pod;
 
 /// Interval of progress events during a pull. Most pulls end earlier.
 const PROGRESS_EVENT_INTERVAL: Duration = Duration::from_secs(30);

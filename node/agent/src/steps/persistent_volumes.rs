@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use api::storage::{UseRecord, Volume, use_annotation};
+use node_client::cluster::ClusterError;
+use node_client::events::EventType;
+use node_client::pod;
 use seam::blocking;
 use serde_json::json;
 
 use super::StepRunner;
 use super::external_volumes::list_volume;
-use crate::cluster::ClusterError;
-use crate::events::EventType;
-use crate::pod;
 use crate::volumes::backing::Backing;
 use crate::volumes::persistent::Provisioning;
 use crate::volumes::source::VolumeSource;

@@ -1,10 +1,10 @@
 //! Gives the empty volumes of a Docker service the files of its image.
 
 use api::docker_swarm::{NAMESPACE, POPULATED_VOLUMES};
+use node_client::pod;
 use runtime_contract::{Image, Mount};
 
 use super::{StepFailure, StepRunner, step_failure};
-use crate::pod;
 use crate::spec::mounts::MountRequest;
 use crate::volumes::VolumeSetup;
 

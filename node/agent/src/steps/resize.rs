@@ -1,12 +1,13 @@
 //! The steps that give a running container, or a pod as a whole, other resources (KEP-1287).
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use node_client::{pod, quantity};
 use runtime_contract::{ContainerId, Limits, RuntimeError};
 
 use super::{StepResult, StepRunner, step_failure};
+use crate::resize;
 use crate::resources::Resources;
 use crate::spec::limits;
-use crate::{pod, quantity, resize};
 
 impl StepRunner {
     /// Applies the specification's resources to a running container.

@@ -5,12 +5,14 @@ use std::io::Read;
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::PodSpec;
+use node_client::events::EventType;
+use node_client::pod;
 use runtime_contract::privileges::Privileges;
+use service_proxy::pod_dns;
 
 use super::{StepResult, StepRunner, step_failure};
-use crate::events::EventType;
 use crate::spec::{MachineNames, SandboxInputs, unsupported};
-use crate::{dense, pod, spec};
+use crate::{dense, spec};
 
 /// The machine's file with names of hosts.
 const HOSTS: &str = "/etc/hosts";
@@ -84,8 +86,11 @@ impl StepRunner {
         let machine = if spec.host_network == Some(true) { read_machine_names().await } else { None };
         let inputs = SandboxInputs { netns, addresses: addresses.clone(), log_dir: logs, machine, handler };
         let dns = self.context.services.dns();
-        let facts = dns.map_or_else(|| self.context.facts.clone(), |dns| dns.facts(&self.context.facts));
-        for omission in spec::dns::omissions(&self.pod, spec, &facts) {
+        let mut facts = self.context.facts.clone();
+        if let Some(dns) = dns {
+            (facts.cluster_dns, facts.resolv_conf) = dns.for_new_pod();
+        }
+        for omission in pod_dns::omissions(&self.pod, spec, facts.cluster_dns.as_ref(), &facts.resolv_conf) {
             self.record_event(None, EventType::Warning, "DNSConfigForming", omission);
         }
         if uses_sctp(spec) && !network::has_sctp() {

@@ -3,19 +3,20 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{ImageVolumeSource, PodSpec, Volume};
+use node_client::cluster::ClusterError;
+use node_client::events::EventType;
+use node_client::pod;
 use seam::{Moment, blocking};
 
 use super::external_volumes::{ReleaseError, list_volume, release_external};
 use super::{StepResult, StepRunner};
-use crate::cluster::ClusterError;
-use crate::events::EventType;
+use crate::csi;
 use crate::spec::{FetchedObjects, fields, references};
 use crate::volumes::claim::PodClaim;
 use crate::volumes::external::{ExternalVolume, Provider};
 use crate::volumes::metrics::VolumePlugin;
 use crate::volumes::source::{self, Projection, VolumeSource};
 use crate::volumes::{FAILED_MOUNT, VolumeError, VolumeSetup, payload};
-use crate::{csi, pod};
 
 impl StepRunner {
     /// Creates the volumes, or refreshes their contents.

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod;
 use runtime_contract::{Container, ContainerId, ContainerState, RuntimeError};
 use serde::{Deserialize, Serialize};
 
 use super::{Result, SessionError, docker};
 use crate::context::Context;
-use crate::pod;
 use crate::pods::Pods;
 use crate::volumes::claim::PodClaim;
 

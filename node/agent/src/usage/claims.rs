@@ -6,11 +6,11 @@ use std::path::PathBuf;
 
 use api::storage::ephemeral_name;
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod;
 
 use super::exposition::{Exposition, MetricType, to_f64};
 use super::snapshot::{FsStats, UsageSnapshot};
 use crate::context::Context;
-use crate::pod;
 use crate::volumes::external::Provider;
 use crate::volumes::persistent::Provisioning;
 use crate::volumes::source::VolumeSource;

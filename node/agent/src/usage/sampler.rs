@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod;
 use runtime_contract::{self as contract, ContainerId, ContainerState, Sandbox, SandboxId, Usage, traffic};
 use seam::{Moment, Timestamp};
 
@@ -17,7 +18,6 @@ use super::snapshot::{
 use super::volume_probes::VolumeProbes;
 use crate::context::Context;
 use crate::ephemeral_storage;
-use crate::pod;
 use crate::pods::Pods;
 
 /// Interval of measurements, as in the kubelet.

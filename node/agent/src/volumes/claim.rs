@@ -2,8 +2,7 @@
 
 use api::storage::ephemeral_name;
 use k8s_openapi::api::core::v1::{Pod, Volume};
-
-use crate::pod;
+use node_client::pod;
 
 /// A PVC as a pod refers to it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use api::storage::{self, CsiSource, NfsSource, sha256_hex};
 use k8s_openapi::api::core::v1::{CSIVolumeSource, Pod, Volume};
+use node_client::pod;
 
 use crate::context::Context;
 use crate::csi::CsiVolume;
 use crate::kubelet_dir::{NFS_PLUGIN, volume_path};
-use crate::pod;
 use crate::volumes::nfs::NfsMount;
 
 /// Such a volume, as one pod uses it.

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{PodSpec, ResourceRequirements};
-
-use crate::pod;
+use node_client::pod;
 
 /// The page size in bytes: the one that the medium names, or the only one that the pod requests. Pages that the pod
 /// does not request cannot be used.

@@ -12,11 +12,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crypto::pod_key::{KeyError, PodKey};
 use k8s_openapi::api::core::v1::{Pod, PodCertificateProjection};
+use node_client::cluster::{Cluster, ClusterError};
 use parking_lot::Mutex;
 use seam::{Timestamp, blocking};
 use serde_json::{Value, json};
-
-use crate::cluster::{Cluster, ClusterError};
 
 /// Time for which a signer may leave a renewal unanswered without a warning, in seconds.
 const RENEWAL_GRACE_SECONDS: i64 = 5 * 60;
@@ -178,8 +177,9 @@ impl PodCertificates {
 
 #[cfg(test)]
 mod tests {
+    use node_client::test_support::FakeCluster;
+
     use super::*;
-    use crate::fake::FakeCluster;
 
     #[tokio::test]
     async fn a_certificate_is_kept_until_its_renewal_is_issued() {

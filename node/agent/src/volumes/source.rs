@@ -6,9 +6,9 @@ use k8s_openapi::api::core::v1::{
     ClusterTrustBundleProjection, DownwardAPIVolumeFile, KeyToPath, PodCertificateProjection, PodSpec, Volume,
     VolumeProjection,
 };
+use node_client::quantity;
 use runtime_contract::ImageFiles;
 
-use crate::quantity;
 use crate::spec::limits;
 use crate::volumes::VolumeError;
 use crate::volumes::external::ExternalVolume;

@@ -2,13 +2,13 @@
 //! random resizes, exits, failed writes to cgroups and restarts of the agent.
 
 use k8s_openapi::api::core::v1::{PodStatus, ResourceRequirements};
+use node_client::quantity;
 use seam::Random;
 
 use super::cgroups::{Amounts, Version, amounts};
 use super::simulated_node::SimulatedNode;
 use super::*;
 use crate::allocation::POD_LEVEL;
-use crate::quantity;
 
 /// Number of random events in one run.
 const EVENTS: usize = 50;
@@ -222,8 +222,8 @@ impl Run {
         let Some(latest) = self.node.containers.iter().rfind(|container| container.name == name) else { return false };
         let ContainerState::Exited(exit) = &latest.state else { return false };
         let spec = self.node.pod.spec.as_ref().unwrap();
-        let (role, container) = crate::pod::find_container(spec, name).unwrap();
-        codes.contains(&exit.code) && !crate::pod::should_restart(spec, role, &container, exit.code)
+        let (role, container) = node_client::pod::find_container(spec, name).unwrap();
+        codes.contains(&exit.code) && !node_client::pod::should_restart(spec, role, &container, exit.code)
     }
 
     /// Checks that each limit in the status is the one that applies.

@@ -33,7 +33,7 @@ fn check_reboot(pod: &Pod, containers: &[Container], phase: &str, steps: &[&str]
         let mut observed = rebooted(pod, remembered.clone());
         assert_eq!(status_of(pod, &observed).phase.as_deref(), Some(phase));
         if steps.is_empty() {
-            check(pod, &observed, if crate::pod::has_ended(pod) { &[] } else { &["stopsandbox"] });
+            check(pod, &observed, if node_client::pod::has_ended(pod) { &[] } else { &["stopsandbox"] });
             observed.sandbox = SandboxState::Stopped;
             check(pod, &observed, &[]);
             continue;

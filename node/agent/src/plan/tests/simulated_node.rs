@@ -249,6 +249,6 @@ impl SimulatedNode {
 
 fn desired(pod: &Pod, name: &str) -> (Resources, Limits) {
     let spec = pod.spec.as_ref().unwrap();
-    let (_, container) = crate::pod::find_container(spec, name).unwrap();
+    let (_, container) = node_client::pod::find_container(spec, name).unwrap();
     (Resources::effective(spec, &container), limits::of_container(spec, &container))
 }

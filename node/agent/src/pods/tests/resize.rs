@@ -69,7 +69,7 @@ async fn a_deferred_resize_succeeds_once_another_pod_has_ended() {
     let message = "Node didn't have enough resource: cpu, requested: 1000, used: 1500, capacity: 2000".to_owned();
     assert_eq!(condition(&status, "PodResizePending"), Some(("Deferred".to_owned(), message, 2)));
     node.wait_for_event("ResizeDeferred").await;
-    other.metadata.deletion_timestamp = Some(crate::time::to_api_time(node.seam.now()));
+    other.metadata.deletion_timestamp = Some(node_client::time::to_api_time(node.seam.now()));
     node.pods.apply(other);
     let status = node.until("the new resources are applied", |s| ready(s) && cpu(s) == ["1", "1"]).await;
     assert_eq!(condition(&status, "PodResizePending"), None);

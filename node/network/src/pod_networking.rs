@@ -1,0 +1,94 @@
+//! The pod network as the agent needs it. `main` adapts the real one, so that tests can replace it.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::os::fd::OwnedFd;
+
+use api::ip_range::IpRange;
+use async_trait::async_trait;
+use tokio::sync::watch;
+
+use crate::contract::{ClusterNodes, PodNetwork, PortAddress, Services, SysctlWarning, WireGuardEndpoint};
+use crate::policies::{DroppedPackets, PolicyRules};
+
+/// A failed operation of the pod network: what was attempted and the cause, as one message for a pod's events.
+#[derive(Debug, thiserror::Error)]
+#[error("{attempt}: {cause}")]
+pub struct NetworkError {
+    /// The attempted operation and its object.
+    pub attempt: String,
+    /// Cause.
+    #[source]
+    pub cause: Box<dyn std::error::Error + Send + Sync>,
+}
+
+/// The pod network of a node.
+#[async_trait]
+pub trait PodNetworking: Send + Sync + std::fmt::Debug {
+    /// Gives a pod addresses, in a network namespace of its own if the node can make one.
+    ///
+    /// A second call for the same uid returns the same addresses. A pod with a user namespace of its own brings a
+    /// `namespace` that belongs to it; that one replaces the pod's present namespace.
+    async fn attach(&self, pod_uid: &str, namespace: Option<OwnedFd>) -> Result<PodNetwork, NetworkError>;
+
+    /// Takes a pod's addresses back. Succeeds for a pod that has none.
+    async fn detach(&self, pod_uid: &str) -> Result<(), NetworkError>;
+
+    /// Uids of all attached pods, including those attached before an agent restart.
+    async fn attached(&self) -> Vec<String>;
+
+    /// Sets the pod ranges of all nodes. Pods that are attached earlier wait for it.
+    async fn set_nodes(&self, nodes: &ClusterNodes) -> Result<(), NetworkError>;
+
+    /// Ranges in which this node reaches other nodes without a router, as of the last call of [`PodNetworking::set_nodes`].
+    /// `None` if it is alone, or other nodes cannot route to its pods.
+    fn on_link_ranges(&self) -> Option<Vec<IpRange>> {
+        None
+    }
+
+    /// Requires that traffic between nodes is encrypted, or stops requiring it. Returns the endpoint that other nodes need.
+    /// [`PodNetworking::set_nodes`] must follow.
+    async fn set_encryption(&self, is_required: bool) -> Result<Option<WireGuardEndpoint>, NetworkError>;
+
+    /// Sets the TCP ports at which the node serves Ingresses and Gateways, which a firewall should let through.
+    fn set_ingress_ports(&self, _: &[u16]) {}
+
+    /// Ranges from which pods get their addresses; none before the cluster has assigned them, and without root.
+    fn pod_ranges(&self) -> Vec<IpRange> {
+        Vec::new()
+    }
+
+    /// Restores the kernel settings that the network needs, and returns those that were not in force.
+    async fn enforce_sysctls(&self) -> Vec<SysctlWarning> {
+        Vec::new()
+    }
+
+    /// Replaces the whole table of Services, and the Service ranges beside the configured ones.
+    async fn set_services(&self, services: &Services) -> Result<(), NetworkError>;
+
+    /// Ports with `is_on_demand` for which connections wait until there is an endpoint. `None` on a node without rules for
+    /// Services.
+    fn waiting_ports(&self) -> Option<watch::Receiver<BTreeSet<PortAddress>>> {
+        None
+    }
+
+    /// Ports with `is_on_demand` that have open connections, or got new ones since the last call.
+    async fn used_ports(&self) -> Result<BTreeSet<PortAddress>, NetworkError> {
+        Ok(BTreeSet::new())
+    }
+
+    /// Addresses of this node among its pods, at which its DNS server listens.
+    fn node_addresses(&self) -> Vec<IpAddr>;
+
+    /// Addresses that other nodes have among their pods. Their connections to pods of this node come from there.
+    fn other_node_addresses(&self) -> Vec<IpAddr>;
+
+    /// Replaces the rules of network policies. They are in force when this returns.
+    async fn set_policies(&self, rules: &PolicyRules) -> Result<(), NetworkError>;
+
+    /// Lets pods communicate only with their node until [`PodNetworking::set_policies`] is called.
+    async fn isolate(&self, pods: &[IpAddr]) -> Result<(), NetworkError>;
+
+    /// Counts the packets that network policies have dropped.
+    async fn dropped_packets(&self) -> Result<DroppedPackets, NetworkError>;
+}

@@ -1,0 +1,236 @@
+//! The cluster's DNS server on this node: what it knows, where it listens, and which servers it asks.
+//!
+//! It listens on the node's own address among its pods. The node's table of Services leads the cluster's DNS Service
+//! there, unless that has endpoints.
+
+mod names;
+mod saved;
+mod settings;
+mod upstream;
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::ip_range::IpRange;
+use dns::{Name, Resolver, Server};
+use kube::Client;
+use network::contract::{Protocol, ServicePort};
+use node_client::api_watch::Change;
+use node_client::events::EventRecorder;
+use parking_lot::{Mutex, MutexGuard};
+use seam::{Seam, Task};
+use tokio::sync::watch;
+
+use self::names::KnownServices;
+pub(crate) use self::names::{DNS_SERVICE, NamedObject};
+use crate::pod_dns::ClusterDns;
+use crate::service_watch::ServiceWatch;
+
+/// DNS port.
+const PORT: u16 = 53;
+/// Wait before an address is tried again on which the server cannot listen.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// The cluster's DNS server on this node. Clones are the same server.
+#[derive(Clone, Debug)]
+pub struct NodeDns(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    resolver: Arc<Resolver>,
+    known: Mutex<KnownServices>,
+    /// Notifies about changes of what is known.
+    changes: watch::Sender<()>,
+    /// File in which the names are saved.
+    file: PathBuf,
+    /// The file with the machine's own settings.
+    resolv_conf: PathBuf,
+    /// Servers that pods use if the Service is not known yet.
+    cluster_dns: ClusterDns,
+    /// Addresses on which the server shall listen.
+    wanted: watch::Sender<Vec<IpAddr>>,
+    /// Addresses on which it listens, by UDP and TCP.
+    listening: watch::Sender<Vec<(SocketAddr, SocketAddr)>>,
+    /// Addresses of its Service.
+    service: watch::Sender<Vec<IpAddr>>,
+}
+
+impl NodeDns {
+    /// A server that knows the names which an earlier one has saved in `file`. `resolv_conf` is the file with the machine's
+    /// own settings.
+    pub fn new(seam: &Seam, cluster_dns: ClusterDns, resolv_conf: PathBuf, file: PathBuf) -> Self {
+        let domain = Name::parse(&cluster_dns.domain).unwrap_or_else(|_| Name::root());
+        let (addresses, mut known) = saved::read(&file).unwrap_or_default();
+        let resolver = Resolver::new(seam.clone(), domain);
+        resolver.change_records(|records| known.restore(records));
+        Self(Arc::new(Inner {
+            resolver: Arc::new(resolver),
+            changes: watch::Sender::default(),
+            file,
+            resolv_conf,
+            cluster_dns,
+            wanted: watch::Sender::new(addresses),
+            listening: watch::Sender::default(),
+            service: watch::Sender::new(known.dns_addresses()),
+            known: Mutex::new(known),
+        }))
+    }
+
+    /// Starts to listen, and to follow the settings of the cluster and the machine.
+    pub fn start(&self, seam: &Seam, client: &Client, events: EventRecorder, services: ServiceWatch) -> Vec<Task> {
+        let mut listening = self.0.listening.subscribe();
+        let lead_there = async move {
+            while listening.changed().await.is_ok() {
+                services.apply_again();
+            }
+        };
+        vec![
+            seam.spawn("lead the dns service to its server", lead_there),
+            seam.spawn("save names", saved::follow(self.clone(), seam.clone())),
+            seam.spawn("listen for dns", self.clone().listen(seam.clone())),
+            seam.spawn("dns settings", settings::follow(self.clone(), seam.clone(), client.clone(), events)),
+            seam.spawn("names of namespaces", settings::follow_namespaces(self.clone(), seam.clone(), client.clone())),
+        ]
+    }
+
+    /// Learns names from a batch of changes of Services or their endpoints.
+    pub(crate) fn learn<K>(&self, batch: &[Change<K>])
+    where
+        K: NamedObject + kube::Resource<DynamicType = ()>,
+    {
+        let kind = K::plural(&());
+        let mut known = self.known();
+        let mut is_own = false;
+
+        // The records are locked for one change at a time, so that a long list does not hold up queries.
+        for Change { key, object, .. } in batch {
+            let statement = object.as_deref().and_then(K::statement);
+            self.0.resolver.change_records(|records| is_own |= known.apply(&kind, key, statement, records));
+        }
+        self.0.resolver.change_records(|records| is_own |= known.set_listed(&kind, records));
+
+        if is_own {
+            self.0.service.send_replace(known.dns_addresses());
+        }
+        self.0.changes.send_replace(());
+    }
+
+    /// The domain of the cluster.
+    pub(crate) fn domain(&self) -> &str {
+        &self.0.cluster_dns.domain
+    }
+
+    fn known(&self) -> MutexGuard<'_, KnownServices> {
+        self.0.known.lock()
+    }
+
+    /// Sets the ranges of this node's pods. The first address of each is the node's own.
+    pub fn set_ranges(&self, ranges: &[IpRange]) {
+        let addresses: Vec<IpAddr> = ranges.iter().map(|range| next_address(range.address)).collect();
+        self.0.wanted.send_if_modified(|wanted| {
+            let is_new = *wanted != addresses;
+            *wanted = addresses;
+            is_new
+        });
+    }
+
+    /// Leads the ports of the DNS Service to this server, as long as it has no endpoints of its own.
+    pub(crate) fn serve(&self, ports: &mut [ServicePort]) {
+        for port in ports.iter_mut().filter(|port| port.endpoints.is_empty()) {
+            let endpoint = self.endpoint(port.address, port.protocol, port.port);
+            port.endpoints.extend(endpoint);
+            port.serving.extend(endpoint);
+        }
+    }
+
+    /// Returns the address of this server for a port of the DNS Service.
+    fn endpoint(&self, address: IpAddr, protocol: Protocol, port: u16) -> Option<(IpAddr, u16)> {
+        if port != PORT || !self.0.service.borrow().contains(&address) {
+            return None;
+        }
+        let listening = self.0.listening.borrow();
+        let (udp, tcp) = listening.iter().find(|(udp, _)| udp.is_ipv4() == address.is_ipv4())?;
+        let server = if protocol == Protocol::Udp { udp } else { tcp };
+        Some((server.ip(), server.port()))
+    }
+
+    /// The present servers of the cluster, if it has any, and the text of the machine's `resolv.conf`.
+    pub fn for_new_pod(&self) -> (Option<ClusterDns>, String) {
+        let mut cluster_dns = self.0.cluster_dns.clone();
+        let service = self.0.service.borrow();
+        if !service.is_empty() {
+            cluster_dns.servers.clone_from(&service);
+        }
+        let resolv_conf = upstream::read_resolv_conf(&self.0.resolv_conf);
+        let cluster_dns = (!cluster_dns.servers.is_empty()).then_some(cluster_dns);
+        (cluster_dns, resolv_conf)
+    }
+
+    /// Addresses at which this server is asked, so that it does not ask itself.
+    fn own_addresses(&self) -> Vec<IpAddr> {
+        let listening = self.0.wanted.borrow().clone();
+        let service = self.0.service.borrow().clone();
+        listening.into_iter().chain(service).chain(self.0.cluster_dns.servers.iter().copied()).collect()
+    }
+
+    /// Listens on the wanted addresses.
+    async fn listen(self, seam: Seam) {
+        let mut wanted = self.0.wanted.subscribe();
+        let mut servers: Vec<Server> = Vec::new();
+        loop {
+            let addresses = wanted.borrow_and_update().clone();
+            servers.retain(|server| addresses.contains(&server.udp.ip()));
+            let mut is_complete = true;
+            for address in addresses {
+                if servers.iter().any(|server| server.udp.ip() == address) {
+                    continue;
+                }
+                match self.open(address).await {
+                    Ok(server) => servers.push(server),
+                    Err(error) => {
+                        tracing::warn!(%address, %error, "cannot listen for DNS queries; retrying");
+                        is_complete = false;
+                    }
+                }
+            }
+            let listening = servers.iter().map(|server| (server.udp, server.tcp)).collect();
+            self.0.listening.send_if_modified(|old| {
+                let is_new = *old != listening;
+                *old = listening;
+                is_new
+            });
+            if is_complete {
+                if wanted.changed().await.is_err() {
+                    return;
+                }
+            } else {
+                seam.sleep(RETRY).await;
+            }
+        }
+    }
+
+    /// Listens on one address. If another program has the port on all addresses, the Service leads to another port.
+    async fn open(&self, address: IpAddr) -> io::Result<Server> {
+        let resolver = &self.0.resolver;
+        match Server::open(resolver, SocketAddr::new(address, PORT)).await {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                tracing::info!(%address, "port 53 is in use; the DNS Service leads to another port");
+                Server::open(resolver, SocketAddr::new(address, 0)).await
+            }
+            result => result,
+        }
+    }
+}
+
+fn next_address(address: IpAddr) -> IpAddr {
+    match address {
+        IpAddr::V4(address) => Ipv4Addr::from_bits(address.to_bits().saturating_add(1)).into(),
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits().saturating_add(1)).into(),
+    }
+}
+
+#[cfg(test)]
+mod tests;
