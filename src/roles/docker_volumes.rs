@@ -3,10 +3,10 @@
 use std::io;
 use std::path::PathBuf;
 
-use agent::{DockerContainer, DockerVolumeStore};
 use async_trait::async_trait;
 use docker::{EngineVolumes, VolumeReplacement, VolumeSummary, VolumeUser};
 use volume_transfer::DockerVolume;
+use volumes::transfers::{DockerContainer, DockerVolumeStore};
 
 /// The volumes of this node's engine.
 #[derive(Debug)]

@@ -213,7 +213,7 @@ fn agent_config(launch: &NodeLaunch, image_dir: PathBuf, endpoint_port: u16) -> 
         kubeconfig: launch.identity.kubeconfig.clone(),
         dir: launch.instance.node_dir().join("pods"),
         volume_dir: launch.instance.node_dir().join("volumes"),
-        docker_volumes: launch.docker.as_ref().map(|_| agent::DockerVolumes::default()),
+        docker_volumes: launch.docker.as_ref().map(|_| volumes::transfers::DockerVolumes::default()),
         listen: SocketAddr::new(address, endpoint_port),
         serving_cert_pem: launch.identity.serving_certificate.clone(),
         serving_key_pem: launch.identity.serving_key.clone(),

@@ -46,6 +46,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("ingress", &["api", "crypto", "filter-protocol"]),
     ("node-client", &["api", "seam"]),
     ("service-proxy", &["api", "crypto", "dns", "ingress", "network", "node-client", "runtime-contract", "seam"]),
+    (
+        "volumes",
+        &["api", "crypto", "file-io", "node-client", "node-plugins", "runtime-contract", "seam", "volume-transfer"],
+    ),
     ("swarm", &["api", "api-client", "docker", "seam"]),
     ("store", &["api", "seam"]),
     ("server", &["api", "api-wire", "api-kinds", "crypto", "seam", "store", "file-io"]),
@@ -105,6 +109,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "service-proxy",
             "streams",
             "volume-transfer",
+            "volumes",
             "file-io",
         ],
     ),

@@ -15,6 +15,17 @@ use nix::unistd::{UnlinkatFlags, unlinkat};
 
 pub use walk::{Entry, EntryKind, MountPoints, walk};
 
+/// Paths in a directory; none if it does not exist.
+///
+/// # Errors
+/// If it cannot be read.
+pub fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    match std::fs::read_dir(dir) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}
+
 /// Removes a file, a link, or a directory with its contents. A missing path counts as removed.
 ///
 /// # Errors

@@ -9,7 +9,7 @@ use api_kinds::field_checks;
 use serde_json::{Value, json};
 
 /// Crates that act on objects, relative to this one.
-const CONSUMERS: [&str; 9] = [
+const CONSUMERS: [&str; 10] = [
     ".",
     "../api",
     "../controllers",
@@ -19,6 +19,7 @@ const CONSUMERS: [&str; 9] = [
     "../../node/ingress",
     "../../node/node-client",
     "../../node/service-proxy",
+    "../../node/volumes",
 ];
 
 /// Types and fields that none of [`CONSUMERS`] has to read, with all that they contain.

@@ -17,6 +17,13 @@ use runtime_contract::{KeyedLocks, Runtime, RuntimeError};
 use seam::{Seam, Task};
 use service_proxy::{ClientHostPorts, HostPortWarnings, NodeDns, PolicyWatch, ServiceWatch};
 use tokio::sync::watch;
+use volumes::csi::CsiVolumes;
+use volumes::kubelet_dir::KubeletDirectory;
+use volumes::local_volumes;
+use volumes::pod_certificate::PodCertificates;
+use volumes::provisioned::VolumeRoot;
+use volumes::source_cache::VolumeSourceCache;
+use volumes::transfers::{self, Transfers};
 
 use crate::allocation::AllocationManager;
 use crate::api_failover::{ClientCredentials, FailoverConnector};
@@ -24,18 +31,16 @@ use crate::apparmor_default::AppArmorDefault;
 use crate::capacity;
 use crate::config::AgentConfig;
 use crate::context::{Context, TokenCache};
-use crate::csi::CsiVolumes;
 use crate::devices::Devices;
 use crate::endpoint::{Endpoint, EndpointContext, EndpointCredentials, EndpointError, configz};
 use crate::eviction::EvictionManager;
 use crate::image_gc::ImageCollector;
 use crate::images::PullContext;
-use crate::kubelet_dir::KubeletDirectory;
 use crate::metrics::{CertificateLifetimes, PodMetrics};
 use crate::name_ownership::NameOwnership;
 use crate::node::{NodeDescription, NodeStatusManager};
 use crate::node_properties::Capacity;
-use crate::node_state::NodeState;
+use crate::node_state::{NodeState, VolumeStatus};
 use crate::object_watch::ObjectWatches;
 use crate::pods::Pods;
 use crate::protection::ShutdownGroup;
@@ -43,15 +48,8 @@ use crate::renewal::{Credentials, Renewal};
 use crate::spec::NodeFacts;
 use crate::static_pods::StaticPodManager;
 use crate::steps::runtime_class::HandlerCache;
-use crate::transfers::{self, Transfers};
 use crate::usage::{self, LatestUsage};
-use crate::volumes::pod_certificate::PodCertificates;
-use crate::volumes::provisioned::VolumeRoot;
-use crate::volumes::source_cache::VolumeSourceCache;
-use crate::{
-    ephemeral_storage, local_volumes, network_encryption, network_sysctls, node_watch, plugin_registry, pod_logs,
-    shutdown,
-};
+use crate::{ephemeral_storage, network_encryption, network_sysctls, node_watch, plugin_registry, pod_logs, shutdown};
 
 /// Starts agents.
 #[derive(Debug)]
@@ -137,7 +135,9 @@ async fn start(
         start_context(&config, &capacity, &seam, &client, &runtime, network, failover.configured_address()).await?;
     tasks.push(seam.spawn("members of the control plane", failover.clone().watch_members(context.services.clone())));
     runtime.limit_all_pods(capacity::total_pod_limits(&capacity, &config.protection)).await?;
-    tasks.extend(transfers::recover(&context).await.into_iter().chain([transfers::start_expiry(&context)]));
+    tasks.extend(
+        transfers::recover(&context.storage).await.into_iter().chain([transfers::start_expiry(&context.storage)]),
+    );
     let runtime_events = runtime.events();
     let pods = Arc::new(Pods::new(Arc::clone(&context)).await?);
     let (renewal, ownership) = start_node_watch(&context, &pods, &client, &config, &mut tasks);
@@ -157,7 +157,7 @@ async fn start(
     tasks.push(seam.spawn("runtime events", Arc::clone(&pods).handle_runtime_events(runtime_events)));
     let sandboxes = runtime.list_pod_sandboxes().await?;
     tasks.extend(context.policies.start(&seam, &client, config.node_name.clone(), &config.dir, sandboxes));
-    tasks.push(local_volumes::start(&context, client.clone()));
+    tasks.push(local_volumes::start(&context.storage, client.clone()));
     tasks.push(seam.spawn("plugins", plugin_registry::run(Arc::clone(&context), Arc::clone(&pods), client.clone())));
     tasks.extend(service_proxy::start_ingress(proxy_context(&context), &client, &config.ingress));
     tasks.push(seam.spawn("watch pods", watch_own_pods(Arc::clone(&pods), client.clone(), ownership.clone())));
@@ -260,10 +260,8 @@ async fn start_context(
     let (apparmor_default, apparmor_task) =
         AppArmorDefault::start(seam, client, is_supported, config.protection.app_armor_default);
     tasks.extend(apparmor_task);
-    let (kubelet_dir, csi, devices) = open_plugin_state(config)?;
-    let node_state = NodeState { volumes_in_use: csi.in_use(), devices: devices.counts(), ..NodeState::default() };
+    let (storage, devices, node_state) = open_storage(config, seam, runtime, &cluster, &events)?;
     let context = Context {
-        transfers: Transfers::new(config.docker_volumes.clone()),
         apparmor_default,
         handlers: HandlerCache::default(),
         allocations: AllocationManager::new(config.dir.join("pods"), &facts.allocatable),
@@ -283,18 +281,44 @@ async fn start_context(
         certificates: PodCertificates::default(),
         metrics: PodMetrics::new(seam),
         probes: Arc::default(),
-        volume_root: VolumeRoot(config.volume_dir.clone()),
         volume_sources: VolumeSourceCache::default(),
         released_claims: watch::Sender::default(),
         object_watches: ObjectWatches::new(client.clone()),
         mirrors: Arc::default(),
-        node_state: watch::Sender::new(node_state),
-        kubelet_dir,
-        csi,
-        nfs_mounts: KeyedLocks::default(),
+        node_state,
+        storage: Arc::new(storage),
         devices,
     };
     Ok((Arc::new(context), tasks))
+}
+
+/// Opens the node's storage and devices, and returns them with the node's first state, which lists those in use.
+fn open_storage(
+    config: &AgentConfig,
+    seam: &Seam,
+    runtime: &Arc<dyn Runtime>,
+    cluster: &Arc<dyn Cluster>,
+    events: &EventRecorder,
+) -> Result<(volumes::Context, Devices, watch::Sender<NodeState>), StartError> {
+    let (kubelet_dir, csi, devices) = open_plugin_state(config)?;
+    let node_state = NodeState { volumes_in_use: csi.in_use(), devices: devices.counts(), ..NodeState::default() };
+    let node_state = watch::Sender::new(node_state);
+    let storage = volumes::Context {
+        seam: seam.clone(),
+        runtime: Arc::clone(runtime),
+        cluster: Arc::clone(cluster),
+        events: events.clone(),
+        node_name: config.node_name.clone(),
+        node_status: Box::new(VolumeStatus(node_state.clone())),
+        privileges: config.privileges,
+        dir: config.dir.clone(),
+        volume_root: VolumeRoot(config.volume_dir.clone()),
+        kubelet_dir,
+        csi,
+        nfs_mounts: KeyedLocks::default(),
+        transfers: Transfers::new(config.docker_volumes.clone()),
+    };
+    Ok((storage, devices, node_state))
 }
 
 /// Reads what the node has promised to storage drivers and device plugins. If there may be any, they can register at once.
@@ -473,7 +497,7 @@ impl RunningAgent {
     /// Stops the agent. Pods keep running if `leave_pods` is set; otherwise they are removed first.
     pub async fn shutdown(self, leave_pods: bool) {
         self.tasks.iter().for_each(Task::abort);
-        self.context.transfers.freezer.close(&self.context).await;
+        self.context.storage.transfers.freezer.close(&self.context.storage).await;
         if leave_pods { self.pods.stop() } else { self.pods.remove_all().await }
     }
 }

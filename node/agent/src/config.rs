@@ -28,7 +28,7 @@ pub struct AgentConfig {
     /// Directory of the volumes that outlive pods. An annotation of the Node object tells it to provisioners.
     pub volume_dir: PathBuf,
     /// The volumes of the Docker API, if the node serves it.
-    pub docker_volumes: Option<crate::DockerVolumes>,
+    pub docker_volumes: Option<volumes::transfers::DockerVolumes>,
     /// Address of the node endpoint. If the port is in use, the system chooses another; the Node object shows the port.
     pub listen: SocketAddr,
     /// Certificate chain of the node endpoint.

@@ -12,19 +12,20 @@ use node_client::cluster::{Cluster, ClusterError, Token};
 use node_client::events::EventRecorder;
 use node_client::pod;
 use parking_lot::Mutex;
+use runtime_contract::Runtime;
 use runtime_contract::privileges::Privileges;
-use runtime_contract::{KeyedLocks, Runtime};
 use seam::{Seam, Timestamp};
 use service_proxy::{PolicyWatch, ServiceWatch};
 use tokio::sync::watch;
+use volumes::Volumes;
+use volumes::pod_certificate::PodCertificates;
+use volumes::source_cache::VolumeSourceCache;
 
 use crate::allocation::AllocationManager;
 use crate::apparmor_default::AppArmorDefault;
 use crate::container_records::ContainerRecords;
-use crate::csi::CsiVolumes;
 use crate::devices::Devices;
 use crate::images::PullContext;
-use crate::kubelet_dir::KubeletDirectory;
 use crate::metrics::PodMetrics;
 use crate::node_state::NodeState;
 use crate::object_watch::ObjectWatches;
@@ -34,12 +35,6 @@ use crate::spec::references::References;
 use crate::spec::{FetchedObjects, NodeFacts};
 use crate::static_pods::MirrorPods;
 use crate::steps::runtime_class::HandlerCache;
-use crate::transfers::Transfers;
-use crate::volumes::ownership::FsGroup;
-use crate::volumes::pod_certificate::PodCertificates;
-use crate::volumes::provisioned::VolumeRoot;
-use crate::volumes::source_cache::VolumeSourceCache;
-use crate::volumes::{Volumes, token_files};
 
 /// Time for which a container's start waits for the first list of Services before it fails and is retried.
 const SERVICES_WAIT: Duration = Duration::from_secs(5);
@@ -64,15 +59,10 @@ pub(crate) struct Context {
     pub certificates: PodCertificates,
     pub metrics: PodMetrics,
     pub probes: Arc<ProbeMetrics>,
-    pub volume_root: VolumeRoot,
+    pub storage: Arc<volumes::Context>,
     pub volume_sources: VolumeSourceCache,
     /// Signals that a pod has released PVCs, for which others may be waiting.
     pub released_claims: watch::Sender<()>,
-    pub transfers: Transfers,
-    pub kubelet_dir: KubeletDirectory,
-    pub csi: CsiVolumes,
-    /// Locks of the mount points of NFS volumes.
-    pub nfs_mounts: KeyedLocks<PathBuf>,
     pub devices: Devices,
     pub object_watches: ObjectWatches,
     pub mirrors: Arc<MirrorPods>,
@@ -87,7 +77,7 @@ pub(crate) struct Context {
 impl Context {
     /// The directory of a pod.
     pub(crate) fn pod_dir(&self, uid: &str) -> PathBuf {
-        self.dir.join("pods").join(uid)
+        self.storage.pod_dir(uid)
     }
 
     /// The logs of a pod.
@@ -102,15 +92,7 @@ impl Context {
 
     /// The volumes of a pod.
     pub(crate) fn volumes(&self, pod: &Pod) -> Volumes {
-        let security = pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
-        // Without root every container runs as the node's own user, who owns the files, and no file can be given away.
-        let security = security.filter(|_| self.privileges.has_namespaces());
-        let group = security.and_then(|security| {
-            let only_on_mismatch = security.fs_group_change_policy.as_deref() == Some("OnRootMismatch");
-            Some(FsGroup { id: u32::try_from(security.fs_group?).ok()?, only_on_mismatch })
-        });
-        let user = pod.spec.as_ref().filter(|_| self.privileges.has_namespaces()).and_then(token_files::common_user);
-        Volumes::new(self.pod_dir(pod::uid(pod)), group).with_user(user)
+        self.storage.volumes(pod)
     }
 
     /// Fetches the referenced objects.

@@ -22,13 +22,13 @@ use runtime_contract::{ContainerDevices, KeyedLocks, Mount};
 use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
-use crate::kubelet_dir::{DEVICE_PLUGINS, POD_RESOURCES};
 use crate::node_state::DeviceCount;
 use crate::pods::Pods;
 pub(crate) use allocate::allocate;
 use plugin::Plugin;
 pub(crate) use plugin::register;
 use seam::{Moment, Task, blocking};
+use volumes::kubelet_dir::{DEVICE_PLUGINS, POD_RESOURCES};
 
 /// The version of the device plugin API.
 pub(crate) const API_VERSION: &str = "v1beta1";
@@ -201,7 +201,7 @@ pub(crate) async fn serve(context: &Arc<Context>, pods: Arc<Pods>) {
         [(DEVICE_PLUGINS, registration), (POD_RESOURCES, Routes::new(PodResourcesListerServer::new(lister)))];
 
     let servers = services.map(|(directory, routes)| async move {
-        let socket = context.kubelet_dir.join(directory).join("kubelet.sock");
+        let socket = context.storage.kubelet_dir.join(directory).join("kubelet.sock");
         match node_plugins::bind(&socket) {
             Ok(listener) => node_plugins::serve(listener, routes).await,
             Err(error) => tracing::error!(%error, socket = %socket.display(), "cannot listen for plugins"),

@@ -199,7 +199,7 @@ pub(crate) struct EndpointContext {
     /// The node's own address.
     pub address: Option<IpAddr>,
     /// The engine, if the node serves the Docker API.
-    pub docker: Option<crate::DockerVolumes>,
+    pub docker: Option<volumes::transfers::DockerVolumes>,
 }
 
 impl EndpointContext {

@@ -3,7 +3,7 @@
 //! The modules below are in reading order: settings (`config` and further), the data of pods and nodes (`resources`),
 //! decisions as pure functions (`backoff`), clients that all pods share (`api_failover`), running pods (`pods`), the node
 //! itself (`agent`), its resources (`usage`), and its endpoint for the API server (`endpoint`). The agent also starts
-//! [`service_proxy`], and reaches the API through [`node_client`].
+//! [`service_proxy`], prepares the [`volumes`] of pods, and reaches the API through [`node_client`].
 //!
 //! Forbidden here: any knowledge of how a container runs (namespaces, Wasm, cgroups) or how a packet travels; clocks
 //! and tasks other than those of [`seam`]; decisions inside the code that acts upon them.
@@ -56,10 +56,7 @@ mod pod_logs;
 mod container_records;
 mod images;
 mod apparmor_default;
-mod volumes;
-mod kubelet_dir;
 mod plugin_registry;
-mod csi;
 mod devices;
 mod object_watch;
 mod probes;
@@ -73,8 +70,6 @@ pub mod renewal;
 pub mod network_encryption;
 mod network_sysctls;
 mod static_pods;
-mod local_volumes;
-mod transfers;
 
 mod usage;
 mod metrics;
@@ -102,4 +97,3 @@ pub use setting_error::SettingError;
 pub use spec::wasm_config_from_labels;
 pub use static_pods::StaticPods;
 pub use sysctls::{NotNamespaced, SAFE_SYSCTLS, UnsafeSysctls};
-pub use transfers::{DockerContainer, DockerVolumeStore, DockerVolumes};

@@ -15,9 +15,9 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use seam::{Moment, Seam};
+use volumes::metrics::VolumeMetrics;
 
 use crate::config::AgentConfig;
-use crate::volumes::metrics::VolumeMetrics;
 
 /// Buckets of pod starts, in seconds: from a Wasm pod to the pull of a large image.
 const POD_START_BOUNDS: [f64; 16] =

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tokio::sync::watch;
+use volumes::csi::CsiVolumes;
+
 use crate::protection::Signal;
 
 /// A resource of which the node can be short.
@@ -113,4 +116,17 @@ pub(crate) enum NetworkState {
     Ready,
     /// It is not, for this reason.
     Failed(String),
+}
+
+/// Lets the node's storage change [`NodeState::volumes_in_use`].
+#[derive(Debug)]
+pub(crate) struct VolumeStatus(pub watch::Sender<NodeState>);
+
+impl volumes::NodeStatus for VolumeStatus {
+    fn update_volumes_in_use(&self, csi: &CsiVolumes) {
+        self.0.send_if_modified(|state| {
+            let in_use = csi.in_use();
+            std::mem::replace(&mut state.volumes_in_use, in_use) != state.volumes_in_use
+        });
+    }
 }

@@ -170,7 +170,7 @@ pub(crate) struct ObservedContainer {
 impl ObservedContainer {
     /// Whether the last attempt to create the container failed on a PersistentVolume. Such attempts are not crashes.
     pub(crate) fn waits_for_volume(&self) -> bool {
-        self.creating.failure.as_ref().is_some_and(|failure| failure.reason == crate::volumes::FAILED_MOUNT)
+        self.creating.failure.as_ref().is_some_and(|failure| failure.reason == volumes::FAILED_MOUNT)
     }
 
     /// Whether the current container runs.

@@ -9,50 +9,25 @@ use std::time::Duration;
 use kube::Client;
 use node_plugins::registration::registration_client::RegistrationClient;
 use node_plugins::registration::{InfoRequest, PluginInfo, RegistrationStatus};
-use node_plugins::{Request, Response, Status};
-use seam::{Seam, Task};
+use seam::Task;
+use volumes::csi;
+use volumes::kubelet_dir::PLUGIN_REGISTRY;
+use volumes::plugin_calls::{REGISTRATION_TIMEOUT, RegistrationError, call};
 
 use crate::context::Context;
-use crate::kubelet_dir::PLUGIN_REGISTRY;
+use crate::devices;
 use crate::pods::Pods;
-use crate::{csi, devices};
 
 /// Interval at which the directory is read.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of levels of subdirectories that are searched.
 const DEPTH_MAX: u32 = 8;
-/// Timeout of the calls of a registration.
-pub(crate) const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// First and longest wait before a failed registration is tried again.
 const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
 
-/// A plugin that cannot be registered.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum RegistrationError {
-    #[error("call the plugin: {}", .0.message())]
-    Call(#[from] Status),
-    #[error("record the plugin in the API: {0}")]
-    Api(#[from] Box<kube::Error>),
-    #[error("{0}")]
-    Refused(String),
-}
-
-/// Calls a method of a plugin. The request carries the timeout, so that the plugin stops working when the node stops waiting.
-pub(crate) async fn call<M, T, F: Future<Output = Result<Response<T>, Status>>>(
-    seam: &Seam,
-    timeout: Duration,
-    message: M,
-    method: impl FnOnce(Request<M>) -> F,
-) -> Result<T, Status> {
-    let mut request = Request::new(message);
-    request.set_timeout(timeout);
-    let late = |_| Status::deadline_exceeded(format!("no response within {timeout:?}"));
-    Ok(seam.timeout(timeout, method(request)).await.map_err(late)??.into_inner())
-}
-
 /// Serves and watches the kubelet directory, from the moment that something needs it.
 pub(crate) async fn run(context: Arc<Context>, pods: Arc<Pods>, client: Client) {
-    context.kubelet_dir.ready().await;
+    context.storage.kubelet_dir.ready().await;
     futures::join!(Box::pin(watch_sockets(&context, client)), Box::pin(devices::serve(&context, pods)));
 }
 
@@ -75,7 +50,7 @@ fn list_sockets(directory: &Path, depth: u32) -> BTreeMap<PathBuf, SocketIdentit
 }
 
 async fn watch_sockets(context: &Arc<Context>, client: Client) {
-    let directory = context.kubelet_dir.join(PLUGIN_REGISTRY);
+    let directory = context.storage.kubelet_dir.join(PLUGIN_REGISTRY);
     let mut known: BTreeMap<PathBuf, (SocketIdentity, Task)> = BTreeMap::new();
     loop {
         let found = list_sockets(&directory, DEPTH_MAX);
@@ -84,7 +59,7 @@ async fn watch_sockets(context: &Arc<Context>, client: Client) {
         for (socket, (_, task)) in outdated {
             task.abort();
             task.ended().await;
-            csi::unregister(context, &client, &socket, found.contains_key(&socket)).await;
+            csi::unregister(&context.storage, &client, &socket, found.contains_key(&socket)).await;
         }
 
         for (socket, identity) in found {
@@ -129,13 +104,13 @@ async fn accept(
 ) -> Result<(), RegistrationError> {
     let endpoint = match info.endpoint.trim_start_matches("unix://") {
         "" => socket.to_owned(),
-        path => context.kubelet_dir.translate(Path::new(path)).unwrap_or_else(|| path.into()),
+        path => context.storage.kubelet_dir.translate(Path::new(path)).unwrap_or_else(|| path.into()),
     };
     let supports = |wanted: fn(&str) -> bool| info.supported_versions.iter().any(|version| wanted(version));
 
     match info.r#type.as_str() {
         "CSIPlugin" if supports(|version| version.trim_start_matches('v').starts_with("1.")) => {
-            csi::register(context, client, info.name, socket, endpoint).await
+            csi::register(&context.storage, client, info.name, socket, endpoint).await
         }
         "DevicePlugin" if supports(|version| version == devices::API_VERSION) => {
             Ok(devices::register(context, info.name, endpoint)?)

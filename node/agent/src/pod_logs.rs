@@ -10,10 +10,11 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use file_io::file_tree::remove_tree;
+use file_io::file_tree::{entries, remove_tree};
 use k8s_openapi::api::core::v1::Pod;
 use node_client::pod;
 use runtime_contract::ContainerId;
+use volumes::Volumes;
 
 /// Directory of logs of the machine.
 pub(crate) const LOG_DIR: &str = "/var/log";
@@ -122,11 +123,17 @@ fn create_link(target: &Path, link: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes the logs to which the directory of a pod has links.
+/// Removes the directory of a pod, with its volumes and its logs.
 ///
 /// # Errors
-/// If something cannot be removed.
-pub(crate) fn remove(dir: &Path) -> io::Result<()> {
+/// If something cannot be unmounted or removed.
+pub(crate) fn remove_with_pod(volumes: &Volumes) -> io::Result<()> {
+    remove(volumes.pod_dir())?;
+    volumes.remove_pod()
+}
+
+/// Removes the logs to which the directory of a pod has links.
+fn remove(dir: &Path) -> io::Result<()> {
     for own in entries(&dir.join(LINKS))? {
         ignore_missing(fs::read_link(own).and_then(fs::remove_file))?;
     }
@@ -155,14 +162,6 @@ pub fn remove_logs(uids: &BTreeSet<String>) -> io::Result<()> {
         }
     }
     removed.iter().try_for_each(remove_tree)
-}
-
-/// Paths in a directory; none if it does not exist.
-pub(crate) fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    match fs::read_dir(dir) {
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(Vec::new()),
-        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
-    }
 }
 
 fn ignore_missing(result: io::Result<()>) -> io::Result<()> {

@@ -76,7 +76,9 @@ impl Pods {
             adopted.entry(SandboxId(uid.into())).or_default();
         }
         // An agent that died while it removed a pod may have left only its directory.
-        for uid in [pod_directories(&context.dir.join("pods")), context.csi.pods(), context.devices.pods()].concat() {
+        for uid in
+            [pod_directories(&context.dir.join("pods")), context.storage.csi.pods(), context.devices.pods()].concat()
+        {
             adopted.entry(SandboxId(uid.into())).or_default();
         }
         for container in context.runtime.list_containers().await? {
@@ -391,7 +393,7 @@ impl Pods {
             Err(error) => return tracing::error!(%error, "cannot list sandboxes; leaving the pods"),
         };
         // CSI drivers are pods, and they must outlive the users of their volumes.
-        let users = self.context.csi.pods();
+        let users = self.context.storage.csi.pods();
         let ids = sandboxes.into_iter().map(|sandbox| sandbox.config.id);
         let (first, others): (Vec<_>, Vec<_>) = ids.partition(|id| users.iter().any(|uid| *uid == *id.0));
         let remove = |ids: Vec<SandboxId>| {
@@ -425,9 +427,15 @@ async fn keep_removing_orphan(context: Arc<Context>, id: SandboxId) {
     const RETRY: std::time::Duration = std::time::Duration::from_secs(10);
 
     remove_orphan(Arc::clone(&context), id.clone()).await;
-    while context.csi.pods().iter().any(|uid| *uid == *id.0) {
+    while context.storage.csi.pods().iter().any(|uid| *uid == *id.0) {
         context.seam.sleep(RETRY).await;
         remove_orphan(Arc::clone(&context), id.clone()).await;
+    }
+}
+
+impl volumes::transfers::PodList for Pods {
+    fn pods(&self) -> Vec<Arc<Pod>> {
+        self.all().iter().map(|handle| handle.pod()).collect()
     }
 }
 
@@ -439,8 +447,8 @@ async fn remove_orphan(context: Arc<Context>, id: SandboxId) {
         context.network.detach(&id.0).await.map_err(|error| error.to_string())?;
         context.policies.release(&id.0);
         crate::steps::release_external(&context, &id.0).await.map_err(|error| error.to_string())?;
-        let volumes = crate::volumes::Volumes::new(context.pod_dir(&id.0), None);
-        let removed = volumes.remove_pod();
+        let volumes = volumes::Volumes::new(context.pod_dir(&id.0), None);
+        let removed = crate::pod_logs::remove_with_pod(&volumes);
         context.released_claims.send_replace(());
         removed.map_err(|error| error.to_string())
     };

@@ -127,7 +127,7 @@ pub(crate) async fn watch(
             Err(why) => ProbeResult::Unknown(why),
         };
         if result.is_healthy() != Some(true)
-            && runner.context.transfers.freezer.was_frozen_since(&container.id, started)
+            && runner.context.storage.transfers.freezer.was_frozen_since(&container.id, started)
         {
             seam.sleep(period).await;
             continue;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Pod;
 use node_client::events::{EventType, NewEvent};
 use node_client::pod;
+use volumes::kubelet_dir::{KUBELET_DIR, PLUGIN_REGISTRY};
 
 use crate::context::Context;
-use crate::kubelet_dir::{KUBELET_DIR, PLUGIN_REGISTRY};
 use crate::pod_handle::{PodHandle, PodSignal};
 use crate::pods::Pods;
 use crate::protection::{SLACK, ShutdownGroup};
@@ -37,7 +37,7 @@ pub(crate) async fn end_all_pods(context: &Context, pods: &Pods, groups: &[Shutd
 
     // Volumes are unmounted by their drivers.
     let started = context.seam.moment();
-    while !context.csi.pods().is_empty() && context.seam.moment().since(started) < UNMOUNT_WAIT {
+    while !context.storage.csi.pods().is_empty() && context.seam.moment().since(started) < UNMOUNT_WAIT {
         context.seam.sleep(CHECK_INTERVAL).await;
     }
     end_groups(context, &drivers, groups).await;

@@ -9,6 +9,7 @@ pub(crate) mod fields;
 mod hosts;
 pub(crate) mod limits;
 pub(crate) mod mounts;
+pub(crate) mod payload;
 pub(crate) mod references;
 mod security;
 pub(crate) mod unsupported;
@@ -69,7 +70,7 @@ pub(crate) struct FetchedObjects {
     /// Tokens of the pod's service account by audience.
     pub tokens: BTreeMap<String, String>,
     /// Files of trust bundles and pod certificates, by volume and path.
-    pub pem_files: BTreeMap<String, crate::volumes::pod_certificate::PemFiles>,
+    pub pem_files: BTreeMap<String, volumes::pod_certificate::PemFiles>,
     /// Environment variables of the namespace's Services.
     pub services: Vec<(String, String)>,
     /// Values of a container's `fileKeyRef`s, by their index in `env`.

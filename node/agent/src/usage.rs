@@ -20,7 +20,6 @@ use parking_lot::Mutex;
 use crate::node_properties::Capacity;
 
 pub(crate) use sampler::watch;
-pub(crate) use snapshot::FsStats;
 use snapshot::UsageSnapshot;
 use volume_probes::VolumeProbes;
 

@@ -1,4 +1,4 @@
-//! What the Ingress proxy and the reports of demand need of their node.
+//! The parts of a node that the Ingress proxy and the reports of demand use.
 
 use std::sync::Arc;
 

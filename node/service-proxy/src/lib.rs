@@ -1,4 +1,4 @@
-//! How traffic reaches pods: Services, NetworkPolicies, the cluster's DNS, Ingresses and Gateways.
+//! The paths of traffic to pods: Services, NetworkPolicies, the cluster's DNS, Ingresses and Gateways.
 //!
 //! This crate watches the API, and turns its objects into the rules of [`network`], the records of [`dns`] and the routing
 //! tables of [`::ingress`]. Those crates carry the traffic and never call the API. [`trace()`] explains the path of a

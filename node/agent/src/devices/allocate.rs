@@ -13,11 +13,11 @@ use node_plugins::device_plugin::{
 };
 use runtime_contract::{ContainerDevices, Device, Mount};
 use seam::blocking;
+use volumes::plugin_calls::call;
 
 use super::plugin::Plugin;
 use super::{Assignment, DeviceError};
 use crate::context::Context;
-use crate::plugin_registry::call;
 
 /// Timeout of a call, as the kubelet has it for `PreStartContainer`.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -160,8 +160,12 @@ impl Allocator<'_> {
             response.map_err(self.failed("Allocate"))?;
 
         let mounts = mounts.into_iter().map(|mount| {
-            let host =
-                self.context.kubelet_dir.translate(mount.host_path.as_ref()).unwrap_or_else(|| mount.host_path.into());
+            let host = self
+                .context
+                .storage
+                .kubelet_dir
+                .translate(mount.host_path.as_ref())
+                .unwrap_or_else(|| mount.host_path.into());
             Mount::new(host, mount.container_path, mount.read_only)
         });
         let files = devices.into_iter().map(|device| Device {

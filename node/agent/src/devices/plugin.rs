@@ -8,11 +8,11 @@ use node_plugins::device_plugin::device_plugin_client::DevicePluginClient;
 use node_plugins::device_plugin::registration_server::Registration;
 use node_plugins::device_plugin::{DevicePluginOptions, Empty, RegisterRequest};
 use node_plugins::{Channel, Request, Response, Status};
+use volumes::kubelet_dir::DEVICE_PLUGINS;
+use volumes::plugin_calls::{REGISTRATION_TIMEOUT, call};
 
 use super::{API_VERSION, report};
 use crate::context::Context;
-use crate::kubelet_dir::DEVICE_PLUGINS;
-use crate::plugin_registry::{REGISTRATION_TIMEOUT, call};
 
 /// Wait before a plugin whose socket still exists is called again.
 const RECONNECT: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ impl Registration for Registrar {
         }
         let name = Path::new(&endpoint).file_name().ok_or_else(|| Status::invalid_argument("the endpoint is empty"))?;
 
-        register(&self.0, resource_name, self.0.kubelet_dir.join(DEVICE_PLUGINS).join(name))?;
+        register(&self.0, resource_name, self.0.storage.kubelet_dir.join(DEVICE_PLUGINS).join(name))?;
         Ok(Response::new(Empty {}))
     }
 }

@@ -26,7 +26,11 @@ pub(super) async fn connect(State(context): State<EndpointContext>, request: Req
     let session = async move {
         let (connection, relay) = Connection::over(upgraded_stream(upgraded).await?)?;
         // The session outlives a broken connection, because it may have containers to resume.
-        futures::join!(relay, crate::transfers::serve(&pods, connection.with_version(version))).0
+        futures::join!(
+            relay,
+            volumes::transfers::serve(&pods.context().storage, &*pods, connection.with_version(version))
+        )
+        .0
     };
     context.seam.spawn("volume transfer", log_failure(session));
 

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use volumes::claim::PodClaim;
+use volumes::token_files;
 
 use crate::allocation::desired_resources;
 use crate::backoff::BackoffPolicy;
 use crate::pod_worker::PodWorker;
 use crate::spec::references;
 use crate::steps::StepFailure;
-use crate::volumes::claim::PodClaim;
-use crate::volumes::token_files;
 
 /// Whether a volume shows the pod's own fields. The owner of a token is one.
 fn shows_own_fields(spec: &PodSpec) -> bool {

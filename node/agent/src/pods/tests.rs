@@ -55,8 +55,23 @@ impl Node {
         let seam = Seam::real();
         let cluster = Arc::new(FakeCluster::default());
         let (events, _task) = EventRecorder::start(&seam, Arc::clone(&cluster) as _, "n".to_owned());
+        let node_state = watch::Sender::default();
+        let storage = volumes::Context {
+            seam: seam.clone(),
+            runtime: Arc::clone(&runtime) as _,
+            cluster: Arc::clone(&cluster) as _,
+            events: events.clone(),
+            node_name: "n".to_owned(),
+            node_status: Box::new(crate::node_state::VolumeStatus(node_state.clone())),
+            privileges: runtime_contract::privileges::Privileges::Root,
+            dir: dir.path().to_owned(),
+            volume_root: volumes::provisioned::VolumeRoot(dir.path().join("volumes")),
+            kubelet_dir: volumes::kubelet_dir::KubeletDirectory::new(dir.path().join("kubelet")),
+            csi: volumes::csi::CsiVolumes::default(),
+            nfs_mounts: runtime_contract::KeyedLocks::default(),
+            transfers: volumes::transfers::Transfers::default(),
+        };
         let context = Arc::new(Context {
-            transfers: crate::transfers::Transfers::default(),
             facts: NodeFacts {
                 name: "n".to_owned(),
                 addresses: vec!["192.0.2.1".parse().unwrap()],
@@ -79,21 +94,18 @@ impl Node {
             pulls: PullContext::open(ImageSettings::default(), dir.path().join("images.json"), &[]),
             services: ServiceWatch::default().listed(),
             policies: PolicyWatch::new(Arc::new(FakeNetwork::default()), seam.metrics()).listed(),
-            volume_root: crate::volumes::provisioned::VolumeRoot(dir.path().join("volumes")),
-            volume_sources: crate::volumes::source_cache::VolumeSourceCache::default(),
+            volume_sources: volumes::source_cache::VolumeSourceCache::default(),
             released_claims: watch::Sender::default(),
-            kubelet_dir: crate::kubelet_dir::KubeletDirectory::new(dir.path().join("kubelet")),
-            csi: crate::csi::CsiVolumes::default(),
-            nfs_mounts: runtime_contract::KeyedLocks::default(),
             devices: crate::devices::Devices::default(),
             object_watches: crate::object_watch::ObjectWatches::default(),
             events,
             tokens: TokenCache::default(),
-            certificates: crate::volumes::pod_certificate::PodCertificates::default(),
+            certificates: volumes::pod_certificate::PodCertificates::default(),
             metrics: crate::metrics::PodMetrics::new(&seam),
             probes: Arc::default(),
             mirrors: Arc::default(),
-            node_state: tokio::sync::watch::Sender::default(),
+            node_state,
+            storage: Arc::new(storage),
             allocations: AllocationManager::new(dir.path().join("pods"), &CAPACITY),
             handlers: crate::steps::runtime_class::HandlerCache::default(),
             apparmor_default: crate::apparmor_default::AppArmorDefault::fixed(false),

@@ -5,26 +5,10 @@ use std::path::{Component, Path};
 
 use k8s_openapi::api::core::v1::{Container, VolumeMount};
 use runtime_contract::Propagation;
+use volumes::MountRequest;
 
 use crate::spec::ConfigError;
 use crate::spec::expand::expand;
-
-/// A volume mount of a container.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct MountRequest {
-    /// Volume name.
-    pub volume: String,
-    /// Path in the container.
-    pub path: String,
-    /// Path below the volume; empty for all of it.
-    pub sub_path: String,
-    /// Read-only.
-    pub read_only: bool,
-    /// Mounts below the volume are read-only too.
-    pub recursive: bool,
-    /// Propagation of later mounts below it.
-    pub propagation: Propagation,
-}
 
 /// The volume mounts of a container, with `subPathExpr` expanded by its environment.
 ///

@@ -11,10 +11,10 @@ use node_client::events::EventType;
 use node_client::pod;
 use seam::blocking;
 use serde_json::Value;
+use volumes::pod_certificate::{Certificate, PemFiles};
+use volumes::{FAILED_MOUNT, VolumeError, trust_bundle};
 
 use super::StepRunner;
-use crate::volumes::pod_certificate::{Certificate, PemFiles};
-use crate::volumes::{FAILED_MOUNT, VolumeError, trust_bundle};
 
 /// Returns the `clusterTrustBundle` and `podCertificate` sources of a pod, with the names of their volumes.
 pub(super) fn sources(spec: &PodSpec) -> impl Iterator<Item = (&str, &VolumeProjection)> {

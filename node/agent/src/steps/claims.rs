@@ -9,15 +9,15 @@ use node_client::cluster::ClusterError;
 use node_client::pod;
 use seam::blocking;
 use serde::Deserialize;
+use volumes::VolumeError;
+use volumes::backing::Backing;
+use volumes::claim::PodClaim;
+use volumes::external::ExternalVolume;
+use volumes::persistent::LocalPersistentVolume;
+use volumes::source::VolumeSource;
 
 use super::StepRunner;
 use crate::admission::LabelledNode;
-use crate::volumes::VolumeError;
-use crate::volumes::backing::Backing;
-use crate::volumes::claim::PodClaim;
-use crate::volumes::external::ExternalVolume;
-use crate::volumes::persistent::LocalPersistentVolume;
-use crate::volumes::source::VolumeSource;
 
 /// The access mode of a volume that only one pod may use at a time.
 const EXCLUSIVE_MODE: &str = "ReadWriteOncePod";
@@ -113,7 +113,8 @@ impl StepRunner {
     /// Returns the source of a PVC's PersistentVolume.
     pub(super) fn claim_source(&self, bound: &BoundClaim) -> Result<VolumeSource, VolumeError> {
         let BoundClaim { claim, volume, .. } = bound;
-        if let Some(external) = ExternalVolume::claimed(&self.context, &self.pod, &claim.name, volume, claim.read_only)
+        if let Some(external) =
+            ExternalVolume::claimed(&self.context.storage, &self.pod, &claim.name, volume, claim.read_only)
         {
             return Ok(VolumeSource::External(external));
         }

@@ -12,16 +12,16 @@ use runtime_contract::{
     Seccomp,
 };
 use seam::blocking;
+use volumes::kubelet_dir::KUBELET_DIR;
+use volumes::{FAILED_MOUNT, VolumeError, env_files};
 
 use super::default_store::WAITING;
 use super::external_volumes::block_devices;
 use super::{StepFailure, StepResult, StepRunner, step_failure};
 use crate::container_records::DurableRecords;
-use crate::kubelet_dir::KUBELET_DIR;
 use crate::observed::started_at;
 use crate::spec::references::{self, References};
 use crate::spec::{self, ContainerInputs, mounts};
-use crate::volumes::{FAILED_MOUNT, VolumeError, env_files};
 use crate::{devices, history, imports};
 
 impl StepRunner {
@@ -293,7 +293,7 @@ impl StepRunner {
     fn find_seccomp_profile(&self, seccomp: &mut Seccomp) {
         if let Seccomp::Localhost(path) = seccomp
             && let Ok(installed) =
-                path.strip_prefix(KUBELET_DIR).map(|relative| self.context.kubelet_dir.join(relative))
+                path.strip_prefix(KUBELET_DIR).map(|relative| self.context.storage.kubelet_dir.join(relative))
             && installed.exists()
         {
             *path = installed;

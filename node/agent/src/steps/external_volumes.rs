@@ -11,15 +11,15 @@ use runtime_contract::Device;
 use runtime_contract::privileges::Privileges;
 use runtime_contract::runfile::RunFileError;
 use seam::blocking;
+use volumes::csi::{self, CsiError, Purpose};
+use volumes::external::{ExternalVolume, Provider};
+use volumes::kubelet_dir::{EMPTY_DIR_PLUGIN, LOCAL_PLUGIN, volume_path};
+use volumes::persistent::Provisioning;
+use volumes::source::VolumeSource;
+use volumes::{VolumeError, VolumeSetup, Volumes};
 
 use super::StepRunner;
 use crate::context::Context;
-use crate::csi::{self, CsiError, Purpose};
-use crate::kubelet_dir::{EMPTY_DIR_PLUGIN, LOCAL_PLUGIN, volume_path};
-use crate::volumes::external::{ExternalVolume, Provider};
-use crate::volumes::persistent::Provisioning;
-use crate::volumes::source::VolumeSource;
-use crate::volumes::{VolumeError, VolumeSetup, Volumes};
 
 /// Volumes or devices that a pod still holds.
 #[derive(Debug, thiserror::Error)]
@@ -36,14 +36,14 @@ pub(crate) enum ReleaseError {
 pub(crate) async fn release_external(context: &Arc<Context>, uid: &str) -> Result<(), ReleaseError> {
     context.devices.release_pod(uid).await?;
 
-    if context.csi.pods().iter().any(|pod| pod == uid) {
+    if context.storage.csi.pods().iter().any(|pod| pod == uid) {
         let volumes = Volumes::new(context.pod_dir(uid), None);
         blocking(move || volumes.remove_sub_paths()).await?;
     }
-    csi::release_pod(context, uid).await?;
+    csi::release_pod(&context.storage, uid).await?;
 
     let (context, uid) = (Arc::clone(context), uid.to_owned());
-    Ok(blocking(move || context.kubelet_dir.remove_pod(&uid)).await?)
+    Ok(blocking(move || context.storage.kubelet_dir.remove_pod(&uid)).await?)
 }
 
 /// Tells the kubelet directory where a volume is, if backup agents expect to find it there.
@@ -61,7 +61,7 @@ pub(super) fn list_volume(
         }
         _ => return,
     };
-    context.kubelet_dir.add_volume(uid, path, source, may_have_changed);
+    context.storage.kubelet_dir.add_volume(uid, path, source, may_have_changed);
 }
 
 /// Returns the raw block volumes of a container.
@@ -86,13 +86,14 @@ impl StepRunner {
     async fn set_up_kubelet_dir(&self, volume: &str, shows_volumes: bool) -> Result<(), VolumeError> {
         let context = Arc::clone(&self.context);
         let set_up = blocking(move || {
-            context.kubelet_dir.set_up()?;
+            context.storage.kubelet_dir.set_up()?;
             if shows_volumes {
-                context.kubelet_dir.show_volumes();
+                context.storage.kubelet_dir.show_volumes();
             }
             Ok::<_, io::Error>(())
         });
-        let attempt = || format!("set up the kubelet directory {}", self.context.kubelet_dir.join("").display());
+        let attempt =
+            || format!("set up the kubelet directory {}", self.context.storage.kubelet_dir.join("").display());
         set_up.await.map_err(|cause| VolumeError::node(volume, attempt(), cause))
     }
 
@@ -102,7 +103,7 @@ impl StepRunner {
         name: &str,
         source: VolumeSource,
     ) -> Result<VolumeSource, VolumeError> {
-        let directory = &self.context.kubelet_dir;
+        let directory = &self.context.storage.kubelet_dir;
         if self.context.privileges == Privileges::Root
             && let VolumeSource::HostPath { path, kind } = &source
             && let Some(path) = directory.translate(path)
@@ -124,7 +125,7 @@ impl StepRunner {
                 self.set_up_kubelet_dir(name, false).await?;
                 let is_prepared = self.context.volumes(&self.pod).is_prepared(name);
                 let purpose = if is_prepared { Purpose::ContainerStart } else { Purpose::FirstUse };
-                let mounted = csi::mount(&self.context, &self.pod, csi, purpose).await;
+                let mounted = csi::mount(&self.context.storage, &self.pod, csi, purpose).await;
                 mounted.map_err(|cause| {
                     // The next attempt must see corrected options.
                     self.context.volume_sources.remove(pod::uid(&self.pod), name);
@@ -133,7 +134,7 @@ impl StepRunner {
             }
             Provider::Nfs(nfs) => {
                 self.set_up_kubelet_dir(name, false).await?;
-                nfs.mount(&self.context).await.map_err(|cause| {
+                nfs.mount(&self.context.storage).await.map_err(|cause| {
                     self.context.volume_sources.remove(pod::uid(&self.pod), name);
                     VolumeError::node(name, format!("mount {}", nfs.export()), cause)
                 })

@@ -8,13 +8,13 @@ use node_client::events::EventType;
 use node_client::pod;
 use seam::blocking;
 use serde_json::json;
+use volumes::backing::Backing;
+use volumes::persistent::Provisioning;
+use volumes::source::VolumeSource;
+use volumes::{VolumeError, VolumeSetup};
 
 use super::StepRunner;
 use super::external_volumes::list_volume;
-use crate::volumes::backing::Backing;
-use crate::volumes::persistent::Provisioning;
-use crate::volumes::source::VolumeSource;
-use crate::volumes::{VolumeError, VolumeSetup};
 
 /// Maximum number of immediate attempts to record the use of a volume that others change at the same time.
 const RECORD_ATTEMPTS_MAX: usize = 4;
@@ -104,7 +104,7 @@ impl StepRunner {
             // A pod that an earlier release started has used its volume without a record.
             backing.record.take_if(|record| is_used_by_pod && *record == UseRecord::Never);
 
-            let (opened, root) = (backing.clone(), self.context.volume_root.clone());
+            let (opened, root) = (backing.clone(), self.context.storage.volume_root.clone());
             let record = blocking(move || opened.open(&root)).await?;
             match self.write_use_record(&volume, &record).await {
                 Ok(()) => {}

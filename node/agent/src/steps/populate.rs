@@ -3,10 +3,9 @@
 use api::docker_swarm::{NAMESPACE, POPULATED_VOLUMES};
 use node_client::pod;
 use runtime_contract::{Image, Mount};
+use volumes::{MountRequest, VolumeSetup};
 
 use super::{StepFailure, StepRunner, step_failure};
-use crate::spec::mounts::MountRequest;
-use crate::volumes::VolumeSetup;
 
 impl StepRunner {
     /// Populates the volumes that the pod's annotation names. It must run before nested mount points are created in them.

@@ -7,16 +7,18 @@ use node_client::cluster::ClusterError;
 use node_client::events::EventType;
 use node_client::pod;
 use seam::{Moment, blocking};
+use volumes::claim::PodClaim;
+use volumes::external::{ExternalVolume, Provider};
+use volumes::metrics::VolumePlugin;
+use volumes::payload::Payload;
+use volumes::source::{self, Projection, VolumeSource};
+use volumes::{FAILED_MOUNT, VolumeError, VolumeSetup, csi};
 
 use super::external_volumes::{ReleaseError, list_volume, release_external};
 use super::{StepResult, StepRunner};
-use crate::csi;
-use crate::spec::{FetchedObjects, fields, references};
-use crate::volumes::claim::PodClaim;
-use crate::volumes::external::{ExternalVolume, Provider};
-use crate::volumes::metrics::VolumePlugin;
-use crate::volumes::source::{self, Projection, VolumeSource};
-use crate::volumes::{FAILED_MOUNT, VolumeError, VolumeSetup, payload};
+use crate::pod_logs;
+use crate::spec::payload::payload;
+use crate::spec::{FetchedObjects, fields, limits, references};
 
 impl StepRunner {
     /// Creates the volumes, or refreshes their contents.
@@ -69,12 +71,12 @@ impl StepRunner {
         for volume in spec.volumes.iter().flatten() {
             let count_failure = |_: &VolumeError| metrics.mount_ended(uid, &volume.name, started, false);
             let source = self.volume_source(volume, spec).await.inspect_err(count_failure)?;
-            let mut files = payload::Payload::new();
+            let mut files = Payload::new();
             if let VolumeSource::Files { parts, mode, .. } = &source {
                 self.fetch_tokens(parts, &mut objects).await.map_err(fetch_failed).inspect_err(count_failure)?;
                 let fields =
                     fields::FieldContext { pod: &self.pod, node: &self.context.facts, addresses: &self.addresses };
-                files = payload::payload(&volume.name, parts, *mode, &fields, &objects).inspect_err(count_failure)?;
+                files = payload(&volume.name, parts, *mode, &fields, &objects).inspect_err(count_failure)?;
             } else if matches!(source, VolumeSource::Persistent(_) | VolumeSource::External(_)) {
                 // The type of a claim's volume is known only now.
                 self.count_volume(volume);
@@ -88,7 +90,7 @@ impl StepRunner {
                 Box::pin(self.open_persistent_volume(&mut setup)).await.inspect_err(count_failure)?;
             }
             if let VolumeSource::External(ExternalVolume { provider: Provider::Csi(volume), .. }) = &setup.source {
-                csi::maintain(&self.context, &self.pod, volume);
+                csi::maintain(&self.context.storage, &self.pod, volume);
             }
             setups.push(setup);
         }
@@ -119,7 +121,7 @@ impl StepRunner {
         let mut setups = Vec::new();
         for volume in spec.volumes.iter().flatten() {
             let source = self.volume_source(volume, spec).await?;
-            setups.push(VolumeSetup { name: volume.name.clone(), source, payload: payload::Payload::new() });
+            setups.push(VolumeSetup { name: volume.name.clone(), source, payload: Payload::new() });
         }
         Ok(setups)
     }
@@ -133,7 +135,7 @@ impl StepRunner {
         let removed = async {
             Box::pin(release_external(&self.context, pod::uid(&self.pod))).await?;
             Ok::<_, ReleaseError>(
-                blocking(move || if logs_too { volumes.remove_pod() } else { volumes.remove() }).await?,
+                blocking(move || if logs_too { pod_logs::remove_with_pod(&volumes) } else { volumes.remove() }).await?,
             )
         }
         .await;
@@ -164,9 +166,11 @@ impl StepRunner {
         if let Some(image) = &volume.image {
             return self.image_source(volume, image).await;
         }
-        match ExternalVolume::inline(&self.context, &self.pod, volume) {
+        match ExternalVolume::inline(&self.context.storage, &self.pod, volume) {
             Some(inline) => Ok(remember(VolumeSource::External(inline))),
-            None => self.redirect_host_path(&volume.name, source::parse(volume, spec)?).await,
+            None => {
+                self.redirect_host_path(&volume.name, source::parse(volume, spec, limits::of_pod(spec).memory)?).await
+            }
         }
     }
 

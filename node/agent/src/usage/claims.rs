@@ -7,13 +7,14 @@ use std::path::PathBuf;
 use api::storage::ephemeral_name;
 use k8s_openapi::api::core::v1::Pod;
 use node_client::pod;
+use volumes::FsStats;
+use volumes::external::Provider;
+use volumes::persistent::Provisioning;
+use volumes::source::VolumeSource;
 
 use super::exposition::{Exposition, MetricType, to_f64};
-use super::snapshot::{FsStats, UsageSnapshot};
+use super::snapshot::UsageSnapshot;
 use crate::context::Context;
-use crate::volumes::external::Provider;
-use crate::volumes::persistent::Provisioning;
-use crate::volumes::source::VolumeSource;
 
 /// A metric of a claim's file system.
 struct ClaimMetric {
@@ -88,7 +89,7 @@ pub(super) fn of(pod: &Pod, context: &Context) -> Vec<MountedClaim> {
                 Meter::Path(source.backing.mounted_path(&volumes.mount_dir(&volume.name)))
             }
             VolumeSource::External(source) => match source.provider {
-                Provider::Csi(csi) => Meter::Driver(context.csi.stats(&csi)?),
+                Provider::Csi(csi) => Meter::Driver(context.storage.csi.stats(&csi)?),
                 Provider::Nfs(_) if volumes.is_prepared(&volume.name) => Meter::Path(source.path),
                 Provider::Nfs(_) | Provider::Device => return None,
             },

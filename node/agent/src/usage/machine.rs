@@ -4,8 +4,7 @@ use std::path::Path;
 
 use runtime_contract::Usage;
 use seam::Timestamp;
-
-use super::snapshot::FsStats;
+use volumes::FsStats;
 
 /// Length of the ticks in which the kernel counts CPU time, in nanoseconds: every Linux reports 100 per second to
 /// programs.

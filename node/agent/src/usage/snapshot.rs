@@ -6,6 +6,7 @@ use std::time::Duration;
 use runtime_contract::traffic::Interface;
 use runtime_contract::{DeviceIo, Usage};
 use seam::{Moment, Timestamp};
+use volumes::FsStats;
 
 use crate::ephemeral_storage::StorageUsage;
 
@@ -62,19 +63,6 @@ pub(crate) struct NodeStats {
     pub available: u64,
     /// The file system of the agent.
     pub disk: Option<FsStats>,
-}
-
-/// Usage of a file system.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct FsStats {
-    /// Size, in bytes.
-    pub capacity: u64,
-    /// Free bytes.
-    pub available: u64,
-    /// Used bytes.
-    pub used: u64,
-    /// Total and free inodes.
-    pub inodes: (u64, u64),
 }
 
 /// Disk usage of a pod, which is measured less often than the rest.

@@ -6,10 +6,9 @@ use runtime_contract::pressure::{self, StallTime};
 use runtime_contract::traffic::Interface;
 use seam::Timestamp;
 use serde_json::{Map, Value, json};
+use volumes::FsStats;
 
-use super::snapshot::{
-    ClaimStats, ContainerStats, DiskMeasurement, FsStats, Measurement, NodeStats, PodStats, UsageSnapshot,
-};
+use super::snapshot::{ClaimStats, ContainerStats, DiskMeasurement, Measurement, NodeStats, PodStats, UsageSnapshot};
 
 /// The whole document.
 pub(super) fn of(snapshot: &UsageSnapshot) -> Value {

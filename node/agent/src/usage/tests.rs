@@ -7,6 +7,7 @@ use expect_test::expect;
 use runtime_contract::traffic::{Interface, Traffic};
 use runtime_contract::{DiskUsage, Usage};
 use seam::{Moment, Timestamp};
+use volumes::FsStats;
 
 use super::super::snapshot::{ClaimStats, ContainerStats, CpuRate, Measurement, NodeStats, PodStats, UsageSnapshot};
 use super::super::{cadvisor, claims, pod_counts, resource};

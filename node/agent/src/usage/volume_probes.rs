@@ -9,8 +9,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use seam::Seam;
 use tokio::sync::oneshot;
-
-use super::snapshot::FsStats;
+use volumes::FsStats;
 
 /// Time that the file systems have to respond.
 const TIMEOUT: Duration = Duration::from_secs(3);
