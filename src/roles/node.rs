@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent::renewal::Credentials;
-use agent::{Agent, AgentConfig, PodNetworking, StaticPods};
+use agent::{Agent, AgentConfig, StaticPods};
 use anyhow::Context;
 use network::firewall::PortUser;
+use network::pod_networking::PodNetworking;
 use nix::sys::signal::Signal;
 use processes::{Report, parent_pipe};
 use registry_client::serve::Registry;
@@ -214,7 +215,7 @@ fn agent_config(launch: &NodeLaunch, image_dir: PathBuf, endpoint_port: u16) -> 
         kubeconfig: launch.identity.kubeconfig.clone(),
         dir: launch.instance.node_dir().join("pods"),
         volume_dir: launch.instance.node_dir().join("volumes"),
-        docker_volumes: launch.docker.as_ref().map(|_| agent::DockerVolumes::default()),
+        docker_volumes: launch.docker.as_ref().map(|_| volumes::transfers::DockerVolumes::default()),
         listen: SocketAddr::new(address, endpoint_port),
         serving_cert_pem: launch.identity.serving_certificate.clone(),
         serving_key_pem: launch.identity.serving_key.clone(),

@@ -7,56 +7,49 @@ use std::sync::Arc;
 
 use api::node_owner::NameTaken;
 use futures::future::LocalBoxFuture;
-use ingress::Activity;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
+use network::pod_networking::PodNetworking;
+use node_client::cluster::{ApiServer, Cluster};
+use node_client::events::{EventRecorder, NodeWarnings};
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{KeyedLocks, Runtime, RuntimeError};
 use seam::{Seam, Task};
+use service_proxy::{ClientHostPorts, HostPortWarnings, NodeDns, PolicyWatch, ServiceWatch};
 use tokio::sync::watch;
+use volumes::csi::CsiVolumes;
+use volumes::kubelet_dir::KubeletDirectory;
+use volumes::local_volumes;
+use volumes::pod_certificate::PodCertificates;
+use volumes::provisioned::VolumeRoot;
+use volumes::source_cache::VolumeSourceCache;
+use volumes::transfers::{self, Transfers};
 
 use crate::allocation::AllocationManager;
 use crate::api_failover::{ClientCredentials, FailoverConnector};
 use crate::apparmor_default::AppArmorDefault;
 use crate::capacity;
-use crate::cluster::{ApiServer, Cluster};
-use crate::cluster_dns::NodeDns;
 use crate::config::AgentConfig;
 use crate::context::{Context, TokenCache};
-use crate::contract::PodNetworking;
-use crate::csi::CsiVolumes;
 use crate::devices::Devices;
 use crate::endpoint::{Endpoint, EndpointContext, EndpointCredentials, EndpointError, configz};
-use crate::events::{EventRecorder, NodeWarnings};
 use crate::eviction::EvictionManager;
 use crate::image_gc::ImageCollector;
 use crate::images::PullContext;
-use crate::kubelet_dir::KubeletDirectory;
 use crate::metrics::{CertificateLifetimes, PodMetrics};
 use crate::name_ownership::NameOwnership;
 use crate::node::{NodeDescription, NodeStatusManager};
 use crate::node_properties::Capacity;
-use crate::node_state::NodeState;
+use crate::node_state::{NodeState, VolumeStatus};
 use crate::object_watch::ObjectWatches;
 use crate::pods::Pods;
-use crate::policies::PolicyWatch;
 use crate::protection::ShutdownGroup;
 use crate::renewal::{Credentials, Renewal};
-use crate::service_watch::ServiceWatch;
-use crate::service_watch::client_ports::ClientHostPorts;
-use crate::service_watch::port_warnings::HostPortWarnings;
 use crate::spec::NodeFacts;
 use crate::static_pods::StaticPodManager;
 use crate::steps::runtime_class::HandlerCache;
-use crate::transfers::{self, Transfers};
 use crate::usage::{self, LatestUsage};
-use crate::volumes::pod_certificate::PodCertificates;
-use crate::volumes::provisioned::VolumeRoot;
-use crate::volumes::source_cache::VolumeSourceCache;
-use crate::{
-    ephemeral_storage, local_volumes, network_encryption, network_sysctls, node_watch, plugin_registry, pod_logs,
-    service_demand, shutdown,
-};
+use crate::{ephemeral_storage, network_encryption, network_sysctls, node_watch, plugin_registry, pod_logs, shutdown};
 
 /// Starts agents.
 #[derive(Debug)]
@@ -142,7 +135,9 @@ async fn start(
         start_context(&config, &capacity, &seam, &client, &runtime, network, failover.configured_address()).await?;
     tasks.push(seam.spawn("members of the control plane", failover.clone().watch_members(context.services.clone())));
     runtime.limit_all_pods(capacity::total_pod_limits(&capacity, &config.protection)).await?;
-    tasks.extend(transfers::recover(&context).await.into_iter().chain([transfers::start_expiry(&context)]));
+    tasks.extend(
+        transfers::recover(&context.storage).await.into_iter().chain([transfers::start_expiry(&context.storage)]),
+    );
     let runtime_events = runtime.events();
     let pods = Arc::new(Pods::new(Arc::clone(&context)).await?);
     let (renewal, ownership) = start_node_watch(&context, &pods, &client, &config, &mut tasks);
@@ -162,11 +157,9 @@ async fn start(
     tasks.push(seam.spawn("runtime events", Arc::clone(&pods).handle_runtime_events(runtime_events)));
     let sandboxes = runtime.list_pod_sandboxes().await?;
     tasks.extend(context.policies.start(&seam, &client, config.node_name.clone(), &config.dir, sandboxes));
-    tasks.push(local_volumes::start(&context, client.clone()));
+    tasks.push(local_volumes::start(&context.storage, client.clone()));
     tasks.push(seam.spawn("plugins", plugin_registry::run(Arc::clone(&context), Arc::clone(&pods), client.clone())));
-    let activity = Activity::default();
-    tasks.extend(service_demand::start(&context, &client, &activity));
-    tasks.extend(crate::ingress::start(&context, &client, activity, &config.ingress));
+    tasks.extend(service_proxy::start_ingress(proxy_context(&context), &client, &config.ingress));
     tasks.push(seam.spawn("watch pods", watch_own_pods(Arc::clone(&pods), client.clone(), ownership.clone())));
     let groups = config.protection.shutdown.clone();
     let (sender, ready) = watch::channel(false);
@@ -188,6 +181,18 @@ async fn start(
     tasks.push(seam.spawn("node", node.run()));
     let credentials = CredentialHandles { renewal, client: client_credentials, endpoint: endpoint_credentials };
     Ok(RunningAgent { endpoint: address, ready, context, pods, groups, tasks, credentials, ownership })
+}
+
+/// Collects what the Ingress proxy needs of the node.
+fn proxy_context(context: &Context) -> service_proxy::Context {
+    service_proxy::Context {
+        seam: context.seam.clone(),
+        node_name: context.facts.name.clone(),
+        privileges: context.privileges,
+        network: Arc::clone(&context.network),
+        services: context.services.clone(),
+        events: context.events.clone(),
+    }
 }
 
 /// Collects the state that the handlers of the endpoint share.
@@ -235,7 +240,7 @@ async fn start_context(
 ) -> Result<(Arc<Context>, Vec<Task>), StartError> {
     let cluster: Arc<dyn Cluster> = Arc::new(ApiServer(client.clone()));
     // Without root there are no rules for Services.
-    let services = ServiceWatch::new().with_direct_api(api.filter(|_| config.privileges == Privileges::None));
+    let services = ServiceWatch::default().with_direct_api(api.filter(|_| config.privileges == Privileges::None));
     let resolv_conf = &config.protection.resolv_conf;
     let saved = config.dir.join("names");
     let dns = config.cluster_dns.clone().map(|cluster| NodeDns::new(seam, cluster, resolv_conf.clone(), saved));
@@ -255,10 +260,8 @@ async fn start_context(
     let (apparmor_default, apparmor_task) =
         AppArmorDefault::start(seam, client, is_supported, config.protection.app_armor_default);
     tasks.extend(apparmor_task);
-    let (kubelet_dir, csi, devices) = open_plugin_state(config)?;
-    let node_state = NodeState { volumes_in_use: csi.in_use(), devices: devices.counts(), ..NodeState::default() };
+    let (storage, devices, node_state) = open_storage(config, seam, runtime, &cluster, &events)?;
     let context = Context {
-        transfers: Transfers::new(config.docker_volumes.clone()),
         apparmor_default,
         handlers: HandlerCache::default(),
         allocations: AllocationManager::new(config.dir.join("pods"), &facts.allocatable),
@@ -278,18 +281,44 @@ async fn start_context(
         certificates: PodCertificates::default(),
         metrics: PodMetrics::new(seam),
         probes: Arc::default(),
-        volume_root: VolumeRoot(config.volume_dir.clone()),
         volume_sources: VolumeSourceCache::default(),
         released_claims: watch::Sender::default(),
         object_watches: ObjectWatches::new(client.clone()),
         mirrors: Arc::default(),
-        node_state: watch::Sender::new(node_state),
-        kubelet_dir,
-        csi,
-        nfs_mounts: KeyedLocks::default(),
+        node_state,
+        storage: Arc::new(storage),
         devices,
     };
     Ok((Arc::new(context), tasks))
+}
+
+/// Opens the node's storage and devices, and returns them with the node's first state, which lists those in use.
+fn open_storage(
+    config: &AgentConfig,
+    seam: &Seam,
+    runtime: &Arc<dyn Runtime>,
+    cluster: &Arc<dyn Cluster>,
+    events: &EventRecorder,
+) -> Result<(volumes::Context, Devices, watch::Sender<NodeState>), StartError> {
+    let (kubelet_dir, csi, devices) = open_plugin_state(config)?;
+    let node_state = NodeState { volumes_in_use: csi.in_use(), devices: devices.counts(), ..NodeState::default() };
+    let node_state = watch::Sender::new(node_state);
+    let storage = volumes::Context {
+        seam: seam.clone(),
+        runtime: Arc::clone(runtime),
+        cluster: Arc::clone(cluster),
+        events: events.clone(),
+        node_name: config.node_name.clone(),
+        node_status: Box::new(VolumeStatus(node_state.clone())),
+        privileges: config.privileges,
+        dir: config.dir.clone(),
+        volume_root: VolumeRoot(config.volume_dir.clone()),
+        kubelet_dir,
+        csi,
+        nfs_mounts: KeyedLocks::default(),
+        transfers: Transfers::new(config.docker_volumes.clone()),
+    };
+    Ok((storage, devices, node_state))
 }
 
 /// Reads what the node has promised to storage drivers and device plugins. If there may be any, they can register at once.
@@ -414,13 +443,13 @@ impl RunningAgent {
     /// Returns a recorder for warnings about the host ports of pods.
     #[must_use]
     pub fn host_port_warnings(&self) -> HostPortWarnings {
-        HostPortWarnings { services: self.context.services.clone(), events: self.context.events.clone() }
+        HostPortWarnings::new(self.context.services.clone(), self.context.events.clone())
     }
 
     /// The host ports of pods that CRI clients create.
     #[must_use]
     pub fn client_host_ports(&self) -> ClientHostPorts {
-        ClientHostPorts::new(&self.context)
+        ClientHostPorts::new(self.context.services.clone(), self.context.events.clone())
     }
 
     /// Waits until the Node is registered and reported ready, and the agent knows its pods.
@@ -468,7 +497,7 @@ impl RunningAgent {
     /// Stops the agent. Pods keep running if `leave_pods` is set; otherwise they are removed first.
     pub async fn shutdown(self, leave_pods: bool) {
         self.tasks.iter().for_each(Task::abort);
-        self.context.transfers.freezer.close(&self.context).await;
+        self.context.storage.transfers.freezer.close(&self.context.storage).await;
         if leave_pods { self.pods.stop() } else { self.pods.remove_all().await }
     }
 }

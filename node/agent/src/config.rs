@@ -5,9 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use runtime_contract::privileges::Privileges;
+use service_proxy::{ClusterDns, IngressSettings};
 
-use crate::ingress::IngressSettings;
-use crate::node_properties::{Capacity, ClusterDns};
+use crate::node_properties::Capacity;
 use crate::protection::Protection;
 use crate::static_pods::StaticPods;
 use crate::sysctls::UnsafeSysctls;
@@ -28,7 +28,7 @@ pub struct AgentConfig {
     /// Directory of the volumes that outlive pods. An annotation of the Node object tells it to provisioners.
     pub volume_dir: PathBuf,
     /// The volumes of the Docker API, if the node serves it.
-    pub docker_volumes: Option<crate::DockerVolumes>,
+    pub docker_volumes: Option<volumes::transfers::DockerVolumes>,
     /// Address of the node endpoint. If the port is in use, the system chooses another; the Node object shows the port.
     pub listen: SocketAddr,
     /// Certificate chain of the node endpoint.

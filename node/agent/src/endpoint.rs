@@ -29,6 +29,7 @@ use futures::FutureExt;
 use http::StatusCode;
 use http_util::connection::{self, Handler};
 use hyper_util::rt::TokioExecutor;
+use node_client::pod;
 use seam::{Seam, Task};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -41,7 +42,6 @@ use self::reviews::Reviews;
 use self::tls::TlsSettings;
 use crate::config::AgentConfig;
 use crate::node_properties::Capacity;
-use crate::pod;
 use crate::pod_handle::PodHandle;
 use crate::pods::Pods;
 use crate::probes::ProbeMetrics;
@@ -202,7 +202,7 @@ pub(crate) struct EndpointContext {
     /// The node's own address.
     pub address: Option<IpAddr>,
     /// The engine, if the node serves the Docker API.
-    pub docker: Option<crate::DockerVolumes>,
+    pub docker: Option<volumes::transfers::DockerVolumes>,
 }
 
 impl EndpointContext {

@@ -1,22 +1,23 @@
 //! The agent's knowledge about one pod at one moment: the input of every decision about it.
 
+pub(crate) mod completion;
 mod resizing;
+pub(crate) mod restart_all;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::Pod;
+use node_client::pod::{self, ContainerRole};
+use node_client::time::{from_nanoseconds, later, to_nanoseconds};
 use runtime_contract::{Container, ContainerId, ContainerState, Exit, Image, Limits};
 use seam::Timestamp;
 
 use crate::admission::Rejection;
 use crate::backoff::{Backoff, BackoffPolicy};
-use crate::plan::restart_all;
-use crate::pod::{self, ContainerRole};
 use crate::resize::ResizeStatus;
 use crate::resources::Resources;
 use crate::termination::Termination;
-use crate::time::{from_nanoseconds, later, to_nanoseconds};
 
 /// Reason of an exit after which `RestartAllContainers` starts the container again, whatever its restart policy says.
 const RESTARTING_ALL: &str = "RestartingAllContainers";
@@ -169,7 +170,7 @@ pub(crate) struct ObservedContainer {
 impl ObservedContainer {
     /// Whether the last attempt to create the container failed on a PersistentVolume. Such attempts are not crashes.
     pub(crate) fn waits_for_volume(&self) -> bool {
-        self.creating.failure.as_ref().is_some_and(|failure| failure.reason == crate::volumes::FAILED_MOUNT)
+        self.creating.failure.as_ref().is_some_and(|failure| failure.reason == volumes::FAILED_MOUNT)
     }
 
     /// Whether the current container runs.

@@ -22,11 +22,11 @@ use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use node_client::events::{EventType, NewEvent};
+use node_client::pod;
 use runtime_contract::{Container, ContainerId, Image, Limits, SandboxId};
 
 use crate::context::Context;
-use crate::events::{EventType, NewEvent};
-use crate::pod;
 use crate::resources::Resources;
 pub(crate) use external_volumes::release_external;
 
@@ -94,17 +94,5 @@ impl StepRunner {
         message: impl Into<String>,
     ) {
         self.context.events.record(NewEvent::for_pod(&self.pod, container, event_type, reason, message.into()));
-    }
-}
-
-/// Runs blocking work outside the async tasks.
-pub(crate) async fn blocking<T: Send + 'static, E: Send + 'static>(
-    work: impl FnOnce() -> Result<T, E> + Send + 'static,
-) -> Result<T, E> {
-    let span = tracing::Span::current();
-    match tokio::task::spawn_blocking(move || span.in_scope(work)).await {
-        Ok(outcome) => outcome,
-        // The work is never aborted, so only its own panic ends it without a result.
-        Err(error) => std::panic::resume_unwind(error.into_panic()),
     }
 }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
+use node_client::{pod, quantity};
 use node_plugins::Status;
 use node_plugins::device_plugin::{
     AllocateRequest, ContainerAllocateResponse, ContainerPreferredAllocationRequest, DeviceIds,
     PreferredAllocationRequest,
 };
 use runtime_contract::{ContainerDevices, Device, Mount};
+use seam::blocking;
+use volumes::plugin_calls::call;
 
 use super::plugin::Plugin;
 use super::{Assignment, DeviceError};
 use crate::context::Context;
-use crate::plugin_registry::call;
-use crate::steps::blocking;
-use crate::{pod, quantity};
 
 /// Timeout of a call, as the kubelet has it for `PreStartContainer`.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -160,8 +160,12 @@ impl Allocator<'_> {
             response.map_err(self.failed("Allocate"))?;
 
         let mounts = mounts.into_iter().map(|mount| {
-            let host =
-                self.context.kubelet_dir.translate(mount.host_path.as_ref()).unwrap_or_else(|| mount.host_path.into());
+            let host = self
+                .context
+                .storage
+                .kubelet_dir
+                .translate(mount.host_path.as_ref())
+                .unwrap_or_else(|| mount.host_path.into());
             Mount::new(host, mount.container_path, mount.read_only)
         });
         let files = devices.into_iter().map(|device| Device {

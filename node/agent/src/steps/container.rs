@@ -4,23 +4,25 @@ use std::convert::Infallible;
 use std::io;
 
 use k8s_openapi::api::core::v1::Container as Spec;
+use node_client::events::EventType;
+use node_client::pod;
+use node_client::time::to_nanoseconds;
 use runtime_contract::{
     Container, ContainerConfig, ContainerId, ContainerState, Exit, Image, RuntimeError, SANDBOX_OUTDATED, SandboxKind,
     Seccomp,
 };
+use seam::blocking;
+use volumes::kubelet_dir::KUBELET_DIR;
+use volumes::{FAILED_MOUNT, VolumeError, env_files};
 
 use super::default_store::WAITING;
 use super::external_volumes::block_devices;
-use super::{StepFailure, StepResult, StepRunner, blocking, step_failure};
+use super::{StepFailure, StepResult, StepRunner, step_failure};
 use crate::container_records::DurableRecords;
-use crate::events::EventType;
-use crate::kubelet_dir::KUBELET_DIR;
 use crate::observed::started_at;
 use crate::spec::references::{self, References};
 use crate::spec::{self, ContainerInputs, mounts};
-use crate::time::to_nanoseconds;
-use crate::volumes::{FAILED_MOUNT, VolumeError, env_files};
-use crate::{devices, history, imports, pod};
+use crate::{devices, history, imports};
 
 impl StepRunner {
     /// Creates and starts a container.
@@ -291,7 +293,7 @@ impl StepRunner {
     fn find_seccomp_profile(&self, seccomp: &mut Seccomp) {
         if let Seccomp::Localhost(path) = seccomp
             && let Ok(installed) =
-                path.strip_prefix(KUBELET_DIR).map(|relative| self.context.kubelet_dir.join(relative))
+                path.strip_prefix(KUBELET_DIR).map(|relative| self.context.storage.kubelet_dir.join(relative))
             && installed.exists()
         {
             *path = installed;
