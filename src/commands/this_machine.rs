@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use agent::{TraceState, TracedKind, trace_pod_port};
 use cli::arguments::KeptArtifacts;
 use cli::{Client, CommandError};
 use futures::future::LocalBoxFuture;
 use network::contract::Protocol;
 use runtime_contract::privileges::Privileges;
 use serde_json::Value;
+use service_proxy::{TraceState, TracedKind, trace_pod_port};
 use wasm::{AccessKind, AccessReport, CompileLimits};
 use why::{DeniedAccesses, SchedulingPlugins};
 

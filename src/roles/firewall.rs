@@ -9,8 +9,8 @@ use std::time::Duration;
 use network::contract::{PortAddress, Protocol};
 use network::firewall::{BlockedTraffic, Exposure, ForeignRules, HostFirewall, PodTraffic, PortUser, has_legacy_rules};
 use network::{Network, NetworkError};
-use processes::{Report, parent_pipe};
 use node_client::events::NodeWarnings;
+use processes::{Report, parent_pipe};
 use runtime_contract::runfile;
 use tokio::sync::watch;
 

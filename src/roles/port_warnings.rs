@@ -1,7 +1,9 @@
 //! Turns the warnings of a rootless node about ports of its host into events.
 
-use agent::{HostPortWarnings, NodeWarnings, RunningAgent};
+use agent::RunningAgent;
 use network::contract::PortAddress;
+use node_client::events::NodeWarnings;
+use service_proxy::HostPortWarnings;
 
 /// Records the warnings as events of the Node and its pods.
 #[derive(Debug)]

@@ -76,16 +76,19 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("controllers", &["api", "api-kinds"]),
     ("network", &["api", "file-io"]),
     ("dns", &["seam"]),
-    ("ingress", &["api", "crypto", "filter-protocol"]),
+    ("ingress", &["http-util", "api", "crypto", "filter-protocol"]),
     ("node-client", &["api", "seam"]),
-    ("service-proxy", &["api", "crypto", "dns", "ingress", "network", "node-client", "runtime-contract", "seam"]),
+    (
+        "service-proxy",
+        &["http-util", "api", "crypto", "dns", "ingress", "network", "node-client", "runtime-contract", "seam"],
+    ),
     (
         "volumes",
         &["api", "crypto", "file-io", "node-client", "node-plugins", "runtime-contract", "seam", "volume-transfer"],
     ),
     ("swarm", &["api", "api-client", "docker", "seam"]),
     ("rootless", &["docker", "network", "processes", "runtime", "runtime-contract", "seam"]),
-    ("dashboard", &["api-client", "api-wire", "file-io", "processes", "seam", "server"]),
+    ("dashboard", &["http-util", "api-client", "api-wire", "file-io", "processes", "seam", "server"]),
     ("store", &["api", "seam"]),
     ("server", &["api", "api-wire", "api-kinds", "crypto", "seam", "store", "file-io"]),
     ("manager", &["api", "seam", "scheduler", "controllers"]),
@@ -94,10 +97,11 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("runtime", &["api-wire", "file-io", "spin", "wasm", "registry-client", "runtime-contract", "streams"]),
     ("builder", &["dockerfile", "registry-client", "runtime", "runtime-contract", "file-io"]),
     ("buildkit", &["builder", "dockerfile"]),
-    ("cri", &["file-io", "runtime", "runtime-contract", "streams"]),
+    ("cri", &["http-util", "file-io", "runtime", "runtime-contract", "streams"]),
     (
         "docker",
         &[
+            "http-util",
             "file-io",
             "api",
             "builder",
@@ -115,6 +119,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "sdk",
         &[
+            "http-util",
             "api",
             "api-client",
             "api-kinds",
@@ -154,6 +159,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "agent",
         &[
+            "http-util",
             "api",
             "api-wire",
             "api-kinds",

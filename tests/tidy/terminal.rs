@@ -5,7 +5,16 @@ use super::code::lines_with;
 use super::files::product_code;
 
 /// Directories with the code of commands.
-const COMMANDS: [&str; 8] = ["control/dashboard/", "node/rootless/", "common/processes/", "control/backup/src/", "src/", "control/cli/", "control/why/", "node/sdk/"];
+const COMMANDS: [&str; 8] = [
+    "control/dashboard/",
+    "node/rootless/",
+    "common/processes/",
+    "control/backup/src/",
+    "src/",
+    "control/cli/",
+    "control/why/",
+    "node/sdk/",
+];
 
 /// Files that use the standard streams themselves.
 const EXEMPT: [&str; 13] = [

@@ -6,7 +6,6 @@ use api::json::{items, text};
 use api::selector::LabelSelector;
 use cli::workload::display;
 use serde_json::Value;
-use service_proxy::{TraceState, TracedKind, trace_pod_port};
 
 use super::NodeLogic;
 use super::pod_problems::containers;
