@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer};
+use std_ext::CollectBTree;
 
 /// Reads a value, or `null` as its default.
 ///
@@ -21,5 +22,5 @@ pub fn nullable_map<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     deserializer: D,
 ) -> Result<BTreeMap<String, T>, D::Error> {
     let map: BTreeMap<String, Option<T>> = null_or(deserializer)?;
-    Ok(map.into_iter().map(|(key, value)| (key, value.unwrap_or_default())).collect())
+    Ok(map.into_iter().map(|(key, value)| (key, value.unwrap_or_default())).collect_btree())
 }

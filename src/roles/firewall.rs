@@ -12,6 +12,7 @@ use network::{Network, NetworkError};
 use node_client::events::NodeWarnings;
 use processes::{Report, parent_pipe};
 use runtime_contract::runfile;
+use std_ext::CollectBTree;
 use tokio::sync::watch;
 
 use super::instance::Instance;
@@ -50,7 +51,7 @@ pub(super) fn exposure(settings: &Settings, addresses: &[IpAddr], api: Option<So
     ];
     let ports = servers.into_iter().filter_map(|(user, address)| Some((user, BTreeSet::from([tcp_port(address?)]))));
     let interface = machine_addresses()?.into_iter().find(|(address, _)| Some(address) == addresses.first());
-    Ok(Exposure { interface, ports: ports.collect(), ..Exposure::default() })
+    Ok(Exposure { interface, ports: ports.collect_btree(), ..Exposure::default() })
 }
 
 /// The machine's firewall, as a running node follows it.
@@ -130,7 +131,7 @@ impl Firewall {
             format!("{blocked}. To allow it, run: {}", BlockedTraffic::remedy(std::slice::from_ref(&blocked)))
         };
         match &self.rules {
-            Ok(rules) => rules.blocked(pods, exposure, true).into_iter().map(describe).collect(),
+            Ok(rules) => rules.blocked(pods, exposure, true).into_iter().map(describe).collect_btree(),
             Err(error) => BTreeSet::from([format!("The machine's firewall may block pods: {error}")]),
         }
     }

@@ -13,6 +13,7 @@ use processes::{Process, Report, parent_pipe};
 use runtime::local::writable_layers;
 use runtime_contract::mount_table::{MountEntry, unmount_below, unmount_matching};
 use runtime_contract::privileges::Privileges;
+use std_ext::CollectBTree;
 
 use super::instance::Instance;
 use super::launch::JanitorLaunch;
@@ -105,7 +106,7 @@ pub(crate) fn clean(instance: &Instance) -> anyhow::Result<()> {
 fn pods(instance: &Instance) -> anyhow::Result<BTreeSet<String>> {
     let directories = [instance.run_dir().join("runtime/pods"), instance.node_dir().join("pods/pods")];
     let names = directories.iter().map(|directory| names_in(directory)).collect::<anyhow::Result<Vec<_>>>()?;
-    Ok(names.into_iter().flatten().collect())
+    Ok(names.into_iter().flatten().collect_btree())
 }
 
 /// Unmounts the volumes and writable layers of pods in a data directory. Disks that an administrator mounted stay.

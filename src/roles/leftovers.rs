@@ -13,6 +13,7 @@ use std::process::{Command, Stdio};
 use anyhow::Context;
 use runtime::cgroup::Hierarchy;
 use runtime_contract::privileges::Privileges;
+use std_ext::CollectBTree;
 
 use super::instance::{self, Instance};
 use super::janitor;
@@ -91,7 +92,7 @@ pub(crate) fn remove(data: &Path, only: Option<&str>) -> anyhow::Result<Vec<Left
 /// Lists the ids of instances that have a run directory, a cgroup or an nftables table.
 fn instance_ids() -> anyhow::Result<BTreeSet<String>> {
     let [cgroups, tables] = [Instance::CGROUP_PREFIX, Instance::NETWORK_PREFIX];
-    let mut ids: BTreeSet<String> = names_in(Path::new(instance::RUN))?.into_iter().collect();
+    let mut ids: BTreeSet<String> = names_in(Path::new(instance::RUN))?.into_iter().collect_btree();
     for root in cgroup_roots()? {
         ids.extend(names_in(&root)?.iter().filter_map(|name| name.strip_prefix(cgroups).map(str::to_owned)));
     }
@@ -130,7 +131,7 @@ fn processes(instance: &Instance) -> anyhow::Result<Vec<i32>> {
 fn is_used_by_pods(id: &str) -> anyhow::Result<bool> {
     let files = processes(&Instance::without_data(id))?.into_iter().flat_map(open_files);
     let directories: BTreeSet<PathBuf> =
-        files.flat_map(|file| file.ancestors().skip(1).map(Path::to_owned).collect::<Vec<_>>()).collect();
+        files.flat_map(|file| file.ancestors().skip(1).map(Path::to_owned).collect::<Vec<_>>()).collect_btree();
     // Pods can open anything, also pipes that block a reader.
     let is_data = |directory: &PathBuf| {
         instance::file(directory).is_file()
@@ -180,7 +181,7 @@ pub(super) fn names_in(directory: &Path) -> anyhow::Result<Vec<String>> {
 fn cgroup_roots() -> anyhow::Result<BTreeSet<PathBuf>> {
     let mounts = runtime_contract::mount_table::read().context("cannot list the mounts")?;
     let trees = mounts.into_iter().filter(|mount| mount.file_system == "cgroup" || mount.file_system == "cgroup2");
-    Ok(trees.map(|mount| mount.point).collect())
+    Ok(trees.map(|mount| mount.point).collect_btree())
 }
 
 /// Names of the nftables tables; none without `nft`.

@@ -19,7 +19,7 @@ use registry_client::signature::SignaturePolicy;
 use registry_client::{BlobStore, Client, Credentials, Digest, Reference};
 use runtime::images::detect::{ManifestKind, UnsupportedManifest, detect};
 use serde_json::Value;
-use std_ext::error_chain;
+use std_ext::{CollectBTree, error_chain};
 
 /// Annotation of a manifest with the version of its content.
 const VERSION: &str = "org.opencontainers.image.version";
@@ -82,7 +82,7 @@ impl PulledArtifacts {
         let Some(keys) = self.signatures.required_keys(pinned) else { return Ok(()) };
         let file = self.signers.join(digest.hex());
         let signer: Option<Digest> = std::fs::read_to_string(&file).ok().and_then(|signer| signer.parse().ok());
-        if self.signatures.accepts(pinned, &signer.into_iter().collect()) {
+        if self.signatures.accepts(pinned, &signer.into_iter().collect_btree()) {
             return Ok(());
         }
 

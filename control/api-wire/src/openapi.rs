@@ -17,6 +17,7 @@ use api::kind::Kind;
 use api::schema::{Descriptions, kubernetes_version};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha512};
+use std_ext::CollectBTree;
 
 pub use custom::DefinedSchema;
 
@@ -39,7 +40,7 @@ pub fn document(kinds: &[&Kind], descriptions: &Descriptions, defined: DefinedSc
         "openapi": "3.0.0",
         "info": {"title": "Kubernetes", "version": format!("v{}", kubernetes_version())},
         "paths": paths,
-        "components": {"schemas": schemas::reachable(kinds, descriptions).chain(custom).collect::<Map<_, _>>()},
+        "components": {"schemas": schemas::reachable(kinds, descriptions).chain(custom).collect_btree::<Map<_, _>>()},
     })
 }
 
@@ -56,7 +57,7 @@ pub fn index<'a>(documents: impl IntoIterator<Item = (&'a str, &'a str)>) -> Val
     let entries = documents
         .into_iter()
         .map(|(root, hash)| (root.to_owned(), json!({"serverRelativeURL": format!("/openapi/v3/{root}?hash={hash}")})));
-    json!({"paths": entries.collect::<Map<_, _>>()})
+    json!({"paths": entries.collect_btree::<Map<_, _>>()})
 }
 
 /// Returns a reference to a schema of the same document.

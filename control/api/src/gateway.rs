@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 pub use self::allocation::{Allocation, HostOwner, Placement, PortAllocation};
 pub use self::backend_tls::{BackendTlsPolicies, BackendTlsPolicy, SubjectAltName};
@@ -93,12 +94,12 @@ impl Objects {
     pub fn of(view: &View) -> Self {
         let labels = |record: &Record| {
             let labels = record.header.labels.iter().map(|(name, value)| ((**name).to_owned(), Value::from(&**value)));
-            (record.key.name().to_owned(), Value::Object(labels.collect()))
+            (record.key.name().to_owned(), Value::Object(labels.collect_btree()))
         };
         Self {
             routes: [list(view, ROUTES, None), list(view, GRPC_ROUTES, None)].concat(),
             policies: list(view, POLICIES, None),
-            namespaces: view.list(&Resource::new("", "namespaces"), None).map(|record| labels(record)).collect(),
+            namespaces: view.list(&Resource::new("", "namespaces"), None).map(|record| labels(record)).collect_btree(),
             ..Self::gateways_of(view)
         }
     }

@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::json;
 use crate::meta::Resource;
@@ -95,7 +96,7 @@ pub fn secrets(ingress: &Value) -> BTreeSet<String> {
     let certificates = json::items(ingress, "/spec/tls").iter().map(|tls| json::text(tls, "/secretName").to_owned());
     let annotations = json::entries(ingress, "/metadata/annotations");
     let passwords = annotations::password_secret(annotations, json::text(ingress, "/metadata/namespace"));
-    certificates.chain(passwords).filter(|name| !name.is_empty()).collect()
+    certificates.chain(passwords).filter(|name| !name.is_empty()).collect_btree()
 }
 
 /// Whether an Ingress that the nodes serve refers to a Secret.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::json;
 use crate::record::Record;
@@ -18,7 +19,7 @@ const UNINDEXED_TERM: &str = "node-ports-unindexed";
 #[must_use]
 pub fn of_spec(spec: &Value) -> BTreeSet<i64> {
     let ports = json::items(spec, "/ports").iter().map(|port| json::integer(port, "/nodePort"));
-    ports.chain([json::integer(spec, "/healthCheckNodePort")]).filter(|number| *number != 0).collect()
+    ports.chain([json::integer(spec, "/healthCheckNodePort")]).filter(|number| *number != 0).collect_btree()
 }
 
 /// The node ports of all stored Services.
@@ -34,7 +35,7 @@ impl<'a> PortsInUse<'a> {
     #[must_use]
     pub fn new(view: &'a View) -> Self {
         let services = view.with_term(UNINDEXED_TERM.into()).filter_map(|service| service.decode::<Value>().ok());
-        Self { view, unindexed: services.flat_map(|service| of_spec(&service["spec"])).collect() }
+        Self { view, unindexed: services.flat_map(|service| of_spec(&service["spec"])).collect_btree() }
     }
 
     /// Whether a Service has this port.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::facts::Amounts;
 use crate::json::{at, boolean, entries, is_empty, items, text};
@@ -64,9 +65,9 @@ pub fn reserved_requests(spec: &Value, status: &Value) -> Amounts {
 #[must_use]
 pub fn extended_requests(spec: &Value) -> BTreeMap<String, u64> {
     let names = named_resources(spec, "requests");
-    let extended: BTreeSet<&str> = names.filter(|name| !BASIC_RESOURCES.contains(name)).collect();
+    let extended: BTreeSet<&str> = names.filter(|name| !BASIC_RESOURCES.contains(name)).collect_btree();
     let amount = |name: &str| u64::try_from(pod_request(spec, &Value::Null, &escape(name)).bytes()).unwrap_or_default();
-    extended.into_iter().map(|name| (name.to_owned(), amount(name))).collect()
+    extended.into_iter().map(|name| (name.to_owned(), amount(name))).collect_btree()
 }
 
 /// CPU, in thousandths of a core, and memory, in bytes, with which a pod counts when nodes are compared. A container
@@ -94,9 +95,9 @@ fn pod_request_with_default(spec: &Value, status: &Value, resource: &str, defaul
 /// missing.
 #[must_use]
 pub fn totals(spec: &Value, status: &Value, list: &str) -> BTreeMap<String, Quantity> {
-    let names: BTreeSet<&str> = named_resources(spec, list).collect();
+    let names: BTreeSet<&str> = named_resources(spec, list).collect_btree();
     let amount = |name: &str| total(spec, status, &format!("/{list}/{}", escape(name)), Quantity::ZERO);
-    names.into_iter().map(|name| (name.to_owned(), amount(name))).collect()
+    names.into_iter().map(|name| (name.to_owned(), amount(name))).collect_btree()
 }
 
 /// Names of the resources in all `requests` or `limits` of a pod.

@@ -9,6 +9,7 @@ mod usage;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::json;
 use crate::meta::{Resource, Timestamp};
@@ -139,8 +140,8 @@ impl Quota {
         now: Timestamp,
         decode: impl Fn(&Record) -> Result<Value, E>,
     ) -> Result<ResourceList, E> {
-        let mut used: ResourceList = self.counted_names().map(|name| (name.clone(), Quantity::ZERO)).collect();
-        let resources: BTreeSet<Resource> = self.hard.keys().filter_map(|name| counted_resource(name)).collect();
+        let mut used: ResourceList = self.counted_names().map(|name| (name.clone(), Quantity::ZERO)).collect_btree();
+        let resources: BTreeSet<Resource> = self.hard.keys().filter_map(|name| counted_resource(name)).collect_btree();
         for resource in &resources {
             for record in view.list(resource, Some(namespace)) {
                 // Most kinds are only counted.
@@ -157,7 +158,7 @@ impl Quota {
 /// Reads amounts. Validation has refused invalid ones.
 pub(crate) fn amounts_at(object: &Value, pointer: &str) -> ResourceList {
     let entries = json::entries(object, pointer);
-    entries.filter_map(|(name, amount)| Some((name.to_owned(), Quantity::from_value(amount).ok()?))).collect()
+    entries.filter_map(|(name, amount)| Some((name.to_owned(), Quantity::from_value(amount).ok()?))).collect_btree()
 }
 
 /// Formats some amounts of a list.

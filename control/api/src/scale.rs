@@ -1,6 +1,7 @@
 //! `autoscaling/v1 Scale`: a workload's number of replicas, read and written separately.
 
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use crate::field::Field;
 use crate::field_error::FieldError;
@@ -40,7 +41,7 @@ pub fn from_workload<'p>(workload: &Value, paths: Option<&'p ScalePaths>) -> Res
     let meta: Map<String, Value> = json::entries(workload, "/metadata")
         .filter(|(name, _)| copied.contains(name))
         .map(|(name, value)| (name.to_owned(), value.clone()))
-        .collect();
+        .collect_btree();
     let (replicas, status) = match paths {
         None => {
             let selector = LabelSelector::from_workload(&workload["spec"]["selector"]).to_string();

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::duration;
 use crate::meta::Timestamp;
@@ -65,7 +66,7 @@ pub fn demands(node: &Value) -> Demands {
         let demand = if demand == WAITING { Demand::Waiting } else { Demand::Served(demand.parse().ok()?) };
         Some(((namespace.to_owned(), name.to_owned()), demand))
     };
-    entries.into_iter().filter_map(parse).collect()
+    entries.into_iter().filter_map(parse).collect_btree()
 }
 
 /// Formats demand for the annotation.
@@ -78,7 +79,7 @@ pub fn format_demands(demands: &Demands) -> String {
         };
         (format!("{namespace}/{name}"), Value::String(demand))
     });
-    Value::Object(entries.collect()).to_string()
+    Value::Object(entries.collect_btree()).to_string()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
+use std_ext::CollectBTree;
 
 use crate::field_error::FieldError;
 
@@ -64,13 +65,13 @@ pub fn referenced_names<'a>(pod: &'a Value, resource: &str) -> BTreeSet<&'a str>
         annotations.filter(move |(name, _)| name.starts_with(prefix)).filter_map(|(_, value)| value.as_str())
     };
     match resource {
-        "configmaps" => values_with(CONFIG_PREFIX).flat_map(config_map_names).collect(),
+        "configmaps" => values_with(CONFIG_PREFIX).flat_map(config_map_names).collect_btree(),
         "secrets" => values_with(SECRETS_PREFIX)
             .flat_map(secret_grants)
             .filter_map(Result::ok)
             .map(|grant| grant.secret)
             .chain(values_with(RUNTIME_CONFIG_PREFIX).filter_map(runtime_config_source).map(|(secret, _)| secret))
-            .collect(),
+            .collect_btree(),
         _ => BTreeSet::new(),
     }
 }
@@ -81,7 +82,7 @@ pub fn validate_update(object: &Value, old: &Value) -> Vec<FieldError> {
     let value = |pod, name: &str| annotations(pod).and_then(|annotations| annotations.get(name));
     let names =
         [object, old].into_iter().filter_map(annotations).flat_map(Map::keys).filter(|name| is_grant_annotation(name));
-    let names: BTreeSet<&String> = names.filter(|name| value(object, name) != value(old, name)).collect();
+    let names: BTreeSet<&String> = names.filter(|name| value(object, name) != value(old, name)).collect_btree();
     let detail = "cannot be changed after the pod is created: create a new pod instead";
     names.into_iter().map(|name| FieldError::forbidden(format!("metadata.annotations[{name}]"), detail)).collect()
 }

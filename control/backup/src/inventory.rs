@@ -10,6 +10,7 @@ use api::storage::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std_ext::CollectBTree;
 use volume_transfer::{DockerVolume, VolumeId};
 
 use super::lineage::Lineage;
@@ -158,7 +159,7 @@ pub(super) struct Plan {
 impl Plan {
     /// Adds the bound PVCs.
     pub(super) fn add_claims(&mut self, claims: &[Value], volumes: &[Value], excluded: &[String]) {
-        let volumes: BTreeMap<&str, &Value> = volumes.iter().map(|it| (text(it, "/metadata/name"), it)).collect();
+        let volumes: BTreeMap<&str, &Value> = volumes.iter().map(|it| (text(it, "/metadata/name"), it)).collect_btree();
         for claim in claims {
             let name = claim_name(text(claim, "/metadata/namespace"), text(claim, "/metadata/name"));
             let decoded = Claim::of(claim);
@@ -275,7 +276,7 @@ pub(super) fn miss_volumes_of_new_pods(
 ) {
     let saved = volumes.iter().enumerate().filter(|(_, volume)| !matches!(volume.outcome, Outcome::Missed(_)));
     let saved: BTreeMap<String, (usize, Option<usize>)> =
-        saved.map(|(position, it)| (it.name.clone(), (position, it.group))).collect();
+        saved.map(|(position, it)| (it.name.clone(), (position, it.group))).collect_btree();
 
     for PodClaims { pod, created, volumes: names } in pods {
         let (positions, groups): (Vec<usize>, BTreeSet<Option<usize>>) =

@@ -15,6 +15,7 @@ use http::Method;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use seam::Seam;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::ServerInstance;
 use super::cluster::single_threaded_runtime;
@@ -141,7 +142,7 @@ impl Reporter {
             let failures = results.failures.get(task).copied().unwrap_or_default();
             (task.name().to_owned(), DestinationStatus { last_success: status.last_success.unwrap_or(0), failures })
         });
-        if let Err(error) = metrics::publish(&self.server_dir, &values.collect()) {
+        if let Err(error) = metrics::publish(&self.server_dir, &values.collect_btree()) {
             log(&format!("cannot update the metrics of backups: {error}"));
         }
     }

@@ -12,6 +12,7 @@ use anyhow::Context;
 use api::time::format_age;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 /// Directory of the schedule's state in the data directory, and the file with its [`ScheduleStatus`].
 const STATE_DIRECTORY: &str = "backup-schedule";
@@ -119,7 +120,7 @@ impl ScheduleStatus {
             };
             (task, status)
         };
-        Self { host: host.to_owned(), tasks: tasks.into_iter().map(configure).collect() }
+        Self { host: host.to_owned(), tasks: tasks.into_iter().map(configure).collect_btree() }
     }
 
     /// Returns the tasks that have failed or are overdue. The dashboard's `backups.js` applies the same rule.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Deserialize;
+use std_ext::CollectBTree;
 
 /// Annotation of a Namespace with its limit.
 const TIMEOUT: &str = "backup.bireme.dev/hook-timeout";
@@ -42,9 +43,9 @@ impl TimeLimits {
     /// Creates the limits for a backup of the volumes with these names.
     pub(super) fn new<'a>(namespaces: Vec<Namespace>, volumes: impl Iterator<Item = &'a str>) -> Self {
         let annotation = |it: Namespace| Some((it.metadata.name, it.metadata.annotations?.remove(TIMEOUT)?));
-        let owners: BTreeSet<Option<&str>> = volumes.map(namespace_of).collect();
+        let owners: BTreeSet<Option<&str>> = volumes.map(namespace_of).collect_btree();
         Self {
-            annotations: namespaces.into_iter().filter_map(annotation).collect(),
+            annotations: namespaces.into_iter().filter_map(annotation).collect_btree(),
             default: (owners.len() > 1).then_some(TIMEOUT_DEFAULT),
             spent: BTreeMap::new(),
         }

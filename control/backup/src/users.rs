@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::meta::Timestamp;
 use serde::Deserialize;
+use std_ext::CollectBTree;
 use volume_transfer::DockerVolume;
 
 use super::cluster::Cluster;
@@ -158,7 +159,7 @@ impl Users {
         if users.is_empty() {
             users.extend(project.clone());
         }
-        self.direct.insert(name.clone(), users.into_iter().collect());
+        self.direct.insert(name.clone(), users.into_iter().collect_btree());
         self.workloads.entry(name).or_default().extend(project);
     }
 
@@ -169,12 +170,13 @@ impl Users {
 
     /// Returns those and their workloads, whose volumes must change together.
     pub(crate) fn all(&self, volume: &str) -> BTreeSet<String> {
-        self.direct(volume).into_iter().chain(self.workloads.get(volume).into_iter().flatten().cloned()).collect()
+        self.direct(volume).into_iter().chain(self.workloads.get(volume).into_iter().flatten().cloned()).collect_btree()
     }
 
     /// Returns the volumes that are not among `selected`, although they share a pod or container with one, and that user.
     pub(crate) fn left_out(&self, selected: &BTreeSet<&str>) -> Vec<(&str, &str)> {
-        let affected: BTreeSet<&String> = selected.iter().filter_map(|name| self.direct.get(*name)).flatten().collect();
+        let affected: BTreeSet<&String> =
+            selected.iter().filter_map(|name| self.direct.get(*name)).flatten().collect_btree();
         let others = self.direct.iter().filter(|(name, _)| !selected.contains(name.as_str()));
         others
             .filter_map(|(name, users)| Some((name.as_str(), users.iter().find(|it| affected.contains(it))?.as_str())))

@@ -13,6 +13,7 @@ use api::json::text;
 use backup_repository::{Access, BackupWriter, Pass, ProgressCallback, Repository, RetentionReport, VolumeCopy};
 use cli::progress::{Progress, Step, format_bytes};
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 use volume_transfer::{CaptureReport, DockerVolume, Session};
 
 use super::cluster::{Cluster, StorageNode};
@@ -92,7 +93,11 @@ impl VolumeBackup {
         // Volumes are listed after claims, so that each bound claim finds its volume.
         let claims = cluster.list("/api/v1/persistentvolumeclaims")?;
         plan.add_claims(&claims, &cluster.list("/api/v1/persistentvolumes")?, &self.excluded);
-        plan.users.add_workloads(cluster, None, &plan.volumes.iter().map(|volume| volume.name.clone()).collect())?;
+        plan.users.add_workloads(
+            cluster,
+            None,
+            &plan.volumes.iter().map(|volume| volume.name.clone()).collect_btree(),
+        )?;
 
         // A node of an earlier release does not say whether it has Docker volumes.
         for node in nodes.iter().filter(|node| node.has_docker || !node.transfers) {

@@ -17,6 +17,7 @@ use api::record::Record;
 use api::storage::{CsiDriver, CsiSource, Volume, claims_of_pod, may_have_claims, pods_using_claim};
 use api::view::{Event, View};
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use crate::decision::{Decision, DecodeError};
 use crate::objects::{delete, patch};
@@ -174,7 +175,7 @@ impl Attacher<'_> {
     /// Returns the nodes that have the storage attached, or may still have.
     fn attached_nodes(&self) -> Result<BTreeSet<String>, DecodeError> {
         let nodes = self.view.list(&Resource::new("", "nodes"), None).map(|node| node.key.name().to_owned());
-        let mut nodes: BTreeSet<String> = nodes.collect();
+        let mut nodes: BTreeSet<String> = nodes.collect_btree();
         for attachment in attachments_mentioning(self.view, &self.volume.name) {
             nodes.insert(text(&attachment.decode()?, "/spec/nodeName").to_owned());
         }

@@ -11,6 +11,7 @@ use api::record::Record;
 use api::view::{Event, View};
 use k8s_openapi::api::apps::v1::Deployment;
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use crate::adoption::{Adoption, selector};
 use crate::decision::{Decision, DecodeError, EventTemplate};
@@ -123,7 +124,7 @@ fn scale(deployment: &DeploymentInfo<'_>, set: &ReplicaSetInfo, size: i32, decis
     if size == set.replicas && set.desired.is_none_or(|desired| desired == deployment.replicas) {
         return;
     }
-    let annotations: Map<_, _> = size_annotations(deployment).into_iter().collect();
+    let annotations: Map<_, _> = size_annotations(deployment).into_iter().collect_btree();
     let change =
         patch(&set.record, None, json!({"metadata": {"annotations": annotations}, "spec": {"replicas": size}}));
     decision.change_with_event(change, scaling_event(deployment, set.record.key.name(), set.replicas, size));

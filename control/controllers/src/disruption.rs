@@ -13,6 +13,7 @@ use api::record::Record;
 use api::selector::LabelSelector;
 use api::view::{Event, View};
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use crate::decision::{Decision, DecodeError};
 use crate::objects::{patch, pods_resource, selectable_objects};
@@ -140,7 +141,7 @@ fn new_status(
     });
     if !disrupted.is_empty() {
         let disrupted = disrupted.iter().map(|(pod, since)| (pod.clone(), api::time::format(*since).into()));
-        status["disruptedPods"] = disrupted.collect::<Map<_, _>>().into();
+        status["disruptedPods"] = disrupted.collect_btree::<Map<_, _>>().into();
     }
     status
 }
@@ -172,7 +173,8 @@ fn status_changed(before: &Value, after: &Value) -> bool {
 
 /// Adds nulls for removed pods, since a merge patch only removes what it names.
 fn with_removals(before: &Value, mut after: Value) -> Value {
-    let previous: BTreeSet<&String> = before["disruptedPods"].as_object().into_iter().flat_map(Map::keys).collect();
+    let previous: BTreeSet<&String> =
+        before["disruptedPods"].as_object().into_iter().flat_map(Map::keys).collect_btree();
     for pod in previous {
         if after["disruptedPods"].get(pod).is_none() {
             after["disruptedPods"][pod] = Value::Null;

@@ -15,6 +15,7 @@ use api::record::Record;
 use api::service_selector::TOPOLOGY_MODE;
 use api::view::{Event, View};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointHints, EndpointPort};
+use std_ext::CollectBTree;
 
 use crate::decision::{Decision, DecodeError};
 use crate::objects::{delete, managed_by};
@@ -60,7 +61,7 @@ pub(crate) fn decide(view: &View, key: &Key, _now: Timestamp) -> Result<Decision
             let event = balance_zones(view, &service, family, &contents, &mut groups);
             event.into_iter().for_each(|event| decision.change(event));
         }
-        let mut surplus: BTreeSet<usize> = (0..slices.len()).collect();
+        let mut surplus: BTreeSet<usize> = (0..slices.len()).collect_btree();
         for (index, content) in pack(&contents, groups) {
             let change = match index {
                 None => Some(writer.create(family, &content)),
@@ -142,7 +143,7 @@ fn balance_zones(
 ) -> Option<Change> {
     let old = stored.iter().flat_map(|slice| &slice.endpoints);
     let hints: BTreeMap<&str, &EndpointHints> =
-        old.filter_map(|old| Some((pod_name(old)?, old.hints.as_ref()?))).collect();
+        old.filter_map(|old| Some((pod_name(old)?, old.hints.as_ref()?))).collect_btree();
     let mut endpoints: Vec<&mut Endpoint> = Vec::new();
     for (pod, endpoint) in groups.iter_mut().flat_map(|group| &mut group.endpoints) {
         if topology::is_ready(endpoint) {

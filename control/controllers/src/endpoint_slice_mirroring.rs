@@ -10,6 +10,7 @@ use api::record::Record;
 use api::service_selector::SELECTOR;
 use api::view::{Event, View};
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use crate::decision::{Decision, DecodeError};
 use crate::endpoint_slice::{MANAGED_BY, SERVICE_NAME, TRIGGER_TIME};
@@ -123,9 +124,10 @@ fn slice(record: &Record, endpoints: &Value, family: &str, ports: &str, list: &[
     let name = record.key.name();
     let annotations = json::entries(endpoints, "/metadata/annotations");
     let annotations = annotations.filter(|(name, _)| ![TRIGGER_TIME, LAST_APPLIED].contains(name));
-    let annotations: Map<String, Value> = annotations.map(|(name, value)| (name.to_owned(), value.clone())).collect();
+    let annotations: Map<String, Value> =
+        annotations.map(|(name, value)| (name.to_owned(), value.clone())).collect_btree();
     let labels = json::entries(endpoints, "/metadata/labels").map(|(name, value)| (name.to_owned(), value.clone()));
-    let mut labels: Map<String, Value> = labels.collect();
+    let mut labels: Map<String, Value> = labels.collect_btree();
     labels.insert(SERVICE_NAME.to_owned(), name.into());
     labels.insert(MANAGED_BY.to_owned(), MANAGER.into());
     let suffix = hash(&[record.header.uid.as_str(), family, ports], 5);

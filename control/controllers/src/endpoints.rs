@@ -10,6 +10,7 @@ use api::time;
 use api::view::{Event, View};
 use k8s_openapi::api::core::v1::{EndpointAddress, EndpointPort, EndpointSubset, Endpoints};
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use crate::decision::{Decision, DecodeError};
 use crate::endpoint_slice::{SelectingService, ServicePod, TRIGGER_TIME, affected_services};
@@ -44,7 +45,8 @@ pub(crate) fn all(view: &View) -> Vec<Key> {
     let written = view.list(&Resource::new("", "endpoints"), None);
     let written = written.filter(|endpoints| endpoints.label(MANAGED_BY.0) == Some(MANAGED_BY.1));
     let named = written.filter_map(|one| Key::new(&services, one.key.namespace(), one.key.name()).ok());
-    let keys: BTreeSet<Key> = view.list(&services, None).map(|service| service.key.clone()).chain(named).collect();
+    let keys: BTreeSet<Key> =
+        view.list(&services, None).map(|service| service.key.clone()).chain(named).collect_btree();
     keys.into_iter().collect()
 }
 
@@ -127,7 +129,7 @@ fn update(
         return None;
     }
     let changed = &shown(subsets) - &shown(old_subsets);
-    let changed: BTreeSet<&str> = changed.into_iter().map(|(pod, ..)| pod).collect();
+    let changed: BTreeSet<&str> = changed.into_iter().map(|(pod, ..)| pod).collect_btree();
     let trigger = service.first_change(|pod| changed.contains(pod.record.key.name()));
     let mut annotations = Map::new();
     if trigger.is_some() || has_annotation(old, TRIGGER_TIME) {
@@ -150,7 +152,7 @@ fn shown(subsets: &[EndpointSubset]) -> BTreeSet<(&str, &str, bool)> {
     let unready = subsets.iter().flat_map(|subset| subset.not_ready_addresses.iter().flatten());
     let all = ready.chain(unready.map(|address| (address, false)));
     all.filter_map(|(address, ready)| Some((address.target_ref.as_ref()?.name.as_deref()?, &*address.ip, ready)))
-        .collect()
+        .collect_btree()
 }
 
 /// Addresses of the Service's first family. Ports that the same pods provide share a subset.

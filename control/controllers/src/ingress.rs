@@ -16,6 +16,7 @@ use api::record::Record;
 use api::view::{Event, View};
 use api::{json, time};
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use crate::decision::{Decision, DecodeError};
 use crate::gateway;
@@ -211,7 +212,7 @@ fn secret_problems(view: &View, ingress: &Value) -> Result<Vec<Problem>, DecodeE
     let namespace = json::text(ingress, "/metadata/namespace");
     let mut problems = Vec::new();
     let certificates: BTreeSet<&str> =
-        json::items(ingress, "/spec/tls").iter().map(|tls| json::text(tls, "/secretName")).collect();
+        json::items(ingress, "/spec/tls").iter().map(|tls| json::text(tls, "/secretName")).collect_btree();
     for name in secrets(ingress) {
         let Some(record) = view.find("", "secrets", namespace, &name) else {
             problems.push(("SecretNotFound", format!("Secret {namespace}/{name} does not exist")));

@@ -13,6 +13,7 @@ use api::view::View;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
+use std_ext::CollectBTree;
 
 use crate::decision::DecodeError;
 
@@ -150,7 +151,7 @@ pub(crate) fn difference(before: &Value, after: &Value) -> Value {
     let removed = old.keys().filter(|name| !new.contains_key(*name)).map(|name| (name.clone(), Value::Null));
     let changed = new.iter().filter(|(name, value)| old.get(*name) != Some(value));
     let changed = changed.map(|(name, value)| (name.clone(), difference(&before[name], value)));
-    removed.chain(changed).collect::<Map<_, _>>().into()
+    removed.chain(changed).collect_btree::<Map<_, _>>().into()
 }
 
 /// Deletes exactly this object, in the background, with the default grace period of its kind.

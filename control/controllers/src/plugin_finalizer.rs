@@ -9,6 +9,7 @@ use api::plugins::{FINALIZER_PREFIX, GROUP, PLURAL};
 use api::record::Record;
 use api::view::{Event, View};
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use crate::decision::{Decision, DecodeError};
 use crate::objects::patch;
@@ -21,7 +22,8 @@ pub(crate) fn due(_view: &View, event: &Event) -> Vec<Key> {
 /// The plugins that finalizers name, but that do not exist.
 pub(crate) fn all(view: &View) -> Vec<Key> {
     let with_finalizers = view.iter().filter(|record| record.header.finalizers);
-    let names: BTreeSet<String> = with_finalizers.filter_map(|record| finalizers(record).ok()).flatten().collect();
+    let names: BTreeSet<String> =
+        with_finalizers.filter_map(|record| finalizers(record).ok()).flatten().collect_btree();
     let names = names.iter().filter_map(|finalizer| finalizer.strip_prefix(FINALIZER_PREFIX));
     let keys = names.filter_map(|name| Key::new(&Resource::new(GROUP, PLURAL), "", name).ok());
     keys.filter(|key| view.get(key).is_none()).collect()

@@ -9,6 +9,7 @@ use api::record::Record;
 use api::resource_quota::{Quota, ResourceList};
 use api::view::{Event, View};
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use crate::decision::{Decision, DecodeError};
 use crate::objects::patch;
@@ -70,7 +71,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
 fn replacement(old: &Value, new: &ResourceList) -> Value {
     let removed = old.as_object().into_iter().flatten().map(|(name, _)| (name.clone(), Value::Null));
     let amounts = new.iter().map(|(name, amount)| (name.clone(), Value::from(amount.to_string())));
-    removed.chain(amounts).collect::<Map<_, _>>().into()
+    removed.chain(amounts).collect_btree::<Map<_, _>>().into()
 }
 
 #[cfg(test)]

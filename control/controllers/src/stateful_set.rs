@@ -14,6 +14,7 @@ use api::record::Record;
 use api::view::{Event, View};
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetStatus};
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::adoption::{Adoption, selector};
 use crate::decision::{Decision, DecodeError};
@@ -78,7 +79,7 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         view,
         record,
         claims: api::json::items(&object, "/spec/volumeClaimTemplates").to_vec(),
-        pods: pods.map(|pod| (pod.ordinal, pod)).collect(),
+        pods: pods.map(|pod| (pod.ordinal, pod)).collect_btree(),
         spec,
         status: status.unwrap_or_default(),
         generation: api::json::integer(&object, "/metadata/generation"),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::view::View;
 use plugin_protocol::PluginCompiler;
 use serde_json::Value;
-use std_ext::error_chain;
+use std_ext::{CollectBTree, error_chain};
 
 use crate::artifacts::{ArtifactSource, Artifacts};
 use crate::error::{LoadError, NotLoaded};
@@ -107,7 +107,7 @@ impl PluginLoader {
     /// Removes artifacts and code of all other versions from the disk.
     pub(crate) fn remove_unused_files(&mut self, loaded: &[Arc<Plugin>]) {
         let versions = || loaded.iter().flat_map(|plugin| plugin.versions());
-        let used: BTreeSet<String> = versions().map(|version| version.digest.clone()).collect();
+        let used: BTreeSet<String> = versions().map(|version| version.digest.clone()).collect_btree();
         if self.kept.as_ref() == Some(&used) {
             return;
         }

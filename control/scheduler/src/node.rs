@@ -12,6 +12,7 @@ use api::record::Record;
 use api::storage::DirectoryHost;
 use serde::Deserialize;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::disks::Disk;
 use crate::needs::{Labels, PodNeeds};
@@ -71,7 +72,7 @@ impl NodeTraits {
             extended: extended_resources(&status["allocatable"]),
             taints: items(&spec, "/taints").to_vec(),
             images,
-            runtime_handlers: handlers.collect(),
+            runtime_handlers: handlers.collect_btree(),
             stores_volumes: DirectoryHost::of(record, &metadata.annotations).is_some(),
             annotations: annotations_of_node(plugins, record),
         })
@@ -84,7 +85,7 @@ fn extended_resources(allocatable: &Value) -> BTreeMap<String, u64> {
     let others = all.filter(|(name, _)| !["cpu", "memory", "ephemeral-storage", "pods"].contains(&name.as_str()));
     let bytes =
         |amount: &Value| Quantity::from_value(amount).ok().and_then(|amount| u64::try_from(amount.bytes()).ok());
-    others.filter_map(|(name, amount)| Some((name.clone(), bytes(amount)?))).collect()
+    others.filter_map(|(name, amount)| Some((name.clone(), bytes(amount)?))).collect_btree()
 }
 
 /// A node, with the sums of the pods that are on it or have a place reserved there.

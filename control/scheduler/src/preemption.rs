@@ -10,6 +10,7 @@ use api::selector::LabelSelector;
 use api::view::View;
 use serde::Deserialize;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::cluster::Cluster;
 use crate::placement::ReasonCounts;
@@ -213,7 +214,7 @@ fn budgets(view: &View) -> Vec<Budget> {
             namespace: record.key.namespace().to_owned(),
             selector: api::disruption::pod_selector(&object)?,
             allowed: integer(&object, "/status/disruptionsAllowed"),
-            disrupted: entries(&object, "/status/disruptedPods").map(|(name, _)| name.to_owned()).collect(),
+            disrupted: entries(&object, "/status/disruptedPods").map(|(name, _)| name.to_owned()).collect_btree(),
         })
     };
     records.filter_map(budget).collect()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api::meta::{Key, Timestamp};
 use api::view::View;
+use std_ext::CollectBTree;
 
 use crate::needs::PodNeeds;
 use crate::pod::{Pod, Stage};
@@ -85,7 +86,7 @@ impl Scheduler {
     fn eased_nodes(&self) -> BTreeSet<(usize, Option<i32>)> {
         let is_current = self.placed.generation == self.cluster.generation;
         let Some(changes) = self.cluster.changes_since(self.placed.position).filter(|_| is_current) else {
-            return self.cluster.existing_nodes().map(|(index, _)| (index, None)).collect();
+            return self.cluster.existing_nodes().map(|(index, _)| (index, None)).collect_btree();
         };
         let mut eased = BTreeSet::new();
         // A pod that changes is removed and added again, which frees nothing.

@@ -9,6 +9,7 @@ use api::record::DecodeError;
 use api::storage::{Claim, StorageClass, Volume};
 use api::view::View;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::cluster::Cluster;
 use crate::needs::PodNeeds;
@@ -49,7 +50,7 @@ impl VolumeLimits {
         if pod.claims.is_empty() || view.list(&csi_nodes, None).next().is_none() {
             return Ok(Self::default());
         }
-        let needed: BTreeSet<DriverVolume> = volumes(view, pod)?.into_iter().collect();
+        let needed: BTreeSet<DriverVolume> = volumes(view, pod)?.into_iter().collect_btree();
         let mut nodes = HashMap::new();
         for record in view.list(&csi_nodes, None) {
             let limits = limits(&record.decode()?, &needed);
@@ -77,7 +78,7 @@ impl VolumeLimits {
         let Some(limited) = self.nodes.get(&node.name) else { return Vec::new() };
         // In a trial without certain pods, the node no longer counts them.
         let used = limited.used.iter().filter(|(pod, _)| node.pods.contains(pod)).map(|(_, volume)| volume);
-        let used: BTreeSet<&DriverVolume> = used.collect();
+        let used: BTreeSet<&DriverVolume> = used.collect_btree();
         let exceeds = |(driver, limit): (&String, &usize)| {
             let is_of_driver = |volume: &&DriverVolume| volume.driver == *driver;
             let new = self.needed.iter().filter(is_of_driver).filter(|volume| !used.contains(volume)).count();
@@ -96,7 +97,7 @@ fn limits(node: &Value, needed: &BTreeSet<DriverVolume>) -> BTreeMap<String, usi
         let is_needed = needed.iter().any(|volume| volume.driver == name);
         Some((name.to_owned(), usize::try_from(count).ok().filter(|_| is_needed)?))
     };
-    items(node, "/spec/drivers").iter().filter_map(limit).collect()
+    items(node, "/spec/drivers").iter().filter_map(limit).collect_btree()
 }
 
 /// Volumes of a pod that CSI drivers attach. A claim that does not exist needs none.

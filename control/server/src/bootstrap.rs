@@ -22,6 +22,7 @@ use api::requester::Requester;
 use api::service_cidr::AddressPool;
 use api::status::Status;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use crate::core::{Core, Part, WriteRequest, stored_kind};
 use crate::options::WriteOptions;
@@ -61,7 +62,7 @@ pub(crate) async fn run(core: &Core, addresses: &[SocketAddr]) -> Result<(), Sta
         ensure_object(core, ("", "services", "default", "kubernetes"), service, ports).await?;
     }
     if core.is_leader() {
-        endpoints::write(core, &addresses.iter().copied().collect()).await?;
+        endpoints::write(core, &addresses.iter().copied().collect_btree()).await?;
         credentials::renew(core).await?;
     }
     extension_authentication::write(core).await?;

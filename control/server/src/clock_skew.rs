@@ -17,6 +17,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use rustls::ClientConfig;
 use seam::{Metrics, Seam};
 use serde_json::Value;
+use std_ext::CollectBTree;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
@@ -97,7 +98,7 @@ fn node_offsets(core: &Core) -> BTreeMap<String, i64> {
 
     let (view, resource) = (core.store.view(), Resource::new("coordination.k8s.io", "leases"));
     let leases = view.list(&resource, Some("kube-node-lease"));
-    leases.filter_map(|lease| Some((lease.key.name().to_owned(), lease_offset(&lease.decode().ok()?)?))).collect()
+    leases.filter_map(|lease| Some((lease.key.name().to_owned(), lease_offset(&lease.decode().ok()?)?))).collect_btree()
 }
 
 fn lease_offset(lease: &Value) -> Option<i64> {

@@ -22,6 +22,7 @@ use api::meta::Timestamp;
 use api::requester::{CONTROL_PLANE_NODES, MASTERS, NODES};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
+use std_ext::CollectBTree;
 
 use crate::member_transport;
 use crate::request_header::FRONT_PROXY;
@@ -208,7 +209,7 @@ impl Pki {
         now: Timestamp,
     ) -> Result<CertificateKeyPair, PkiError> {
         let loopback = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
-        let addresses: BTreeSet<IpAddr> = loopback.into_iter().chain(addresses.iter().copied()).collect();
+        let addresses: BTreeSet<IpAddr> = loopback.into_iter().chain(addresses.iter().copied()).collect_btree();
         let names: Vec<String> = SERVER_NAMES.iter().map(ToString::to_string).chain(names.iter().cloned()).collect();
         if let Some(dir) = &self.dir
             && let Some(pair) = read_pair(dir, "server")?
@@ -373,7 +374,7 @@ fn is_valid_for(pair: &CertificateKeyPair, names: &[String], addresses: &BTreeSe
             _ => {}
         }
     }
-    has_names == names.iter().cloned().collect::<BTreeSet<_>>() && has_addresses == *addresses
+    has_names == names.iter().cloned().collect_btree::<BTreeSet<_>>() && has_addresses == *addresses
 }
 
 #[cfg(test)]

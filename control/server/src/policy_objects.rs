@@ -19,6 +19,7 @@ use http::{HeaderValue, Response};
 use seam::Seam;
 use serde::Deserialize;
 use serde_json::Value;
+use std_ext::CollectBTree;
 use store::Store;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
@@ -237,7 +238,7 @@ fn encode(update: &PolicyUpdate) -> Vec<u8> {
 /// Converts an object. Returns `None` for pods that are not bound, have ended, or use the network of their node.
 fn update_of(record: &Record) -> Option<PolicyUpdate> {
     let (namespace, name) = (Arc::from(record.key.namespace()), Arc::from(record.key.name()));
-    let labels = || record.header.labels.iter().cloned().collect();
+    let labels = || record.header.labels.iter().cloned().collect_btree();
     match &*record.key.resource().plural {
         "networkpolicies" => {
             let PolicyBody { spec } = record.decode().ok()?;

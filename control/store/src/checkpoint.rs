@@ -16,6 +16,7 @@ use api::meta::Key;
 use api::record::Record;
 use api::view::Event;
 use seam::Disk;
+use std_ext::CollectBTree;
 use tokio::sync::oneshot;
 
 use crate::database::{self, redb_error};
@@ -227,7 +228,7 @@ fn clear(transaction: &WriteTransaction) -> io::Result<()> {
 /// Writes the last version of every object that the events touch, in key order.
 fn write_objects(transaction: &WriteTransaction, events: &[Event]) -> io::Result<()> {
     let last: BTreeMap<&Key, Option<&Arc<Record>>> =
-        events.iter().filter_map(|event| Some((event.key()?, event.after.as_ref()))).collect();
+        events.iter().filter_map(|event| Some((event.key()?, event.after.as_ref()))).collect_btree();
     let mut objects = transaction.open_table(OBJECTS).map_err(redb_error)?;
     for (key, record) in last {
         match record {

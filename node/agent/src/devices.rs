@@ -20,6 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::runfile::{self, RunFileError};
 use runtime_contract::{ContainerDevices, KeyedLocks, Mount};
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 use crate::context::Context;
 use crate::node_state::DeviceCount;
@@ -118,7 +119,7 @@ impl Devices {
     /// If it is damaged: devices that are in use could be assigned again.
     pub(crate) fn open(file: PathBuf) -> Result<Self, RunFileError> {
         let checkpoint: Checkpoint = runfile::read(&file)?.unwrap_or_default();
-        let resources = checkpoint.capacity.keys().map(|name| (name.clone(), Resource::default())).collect();
+        let resources = checkpoint.capacity.keys().map(|name| (name.clone(), Resource::default())).collect_btree();
         Ok(Self { file, state: Mutex::new(State { checkpoint, resources }), ..Self::default() })
     }
 
@@ -133,7 +134,7 @@ impl Devices {
             let capacity = state.checkpoint.capacity.get(name).copied().unwrap_or_default();
             (name.clone(), DeviceCount { capacity, healthy: resource.healthy().count() })
         };
-        state.resources.iter().map(count).collect()
+        state.resources.iter().map(count).collect_btree()
     }
 
     /// Returns the uids of the pods that have devices.

@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::NodeStatus;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use node_client::quantity;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 /// Amounts of resources, by name.
 type ResourceList = BTreeMap<String, Quantity>;
@@ -20,13 +21,13 @@ fn extended_entries(list: Option<&ResourceList>) -> impl Iterator<Item = (&Strin
 /// The node's own resources, and the extended ones in the capacity of its stored status.
 pub(crate) fn with_extended(own: ResourceList, stored: Option<&NodeStatus>) -> ResourceList {
     let extended = extended_entries(stored.and_then(|status| status.capacity.as_ref()));
-    own.into_iter().chain(extended.map(|(name, amount)| (name.clone(), amount.clone()))).collect()
+    own.into_iter().chain(extended.map(|(name, amount)| (name.clone(), amount.clone()))).collect_btree()
 }
 
 /// Whole units of the extended resources in the capacity of the node's stored status.
 pub(crate) fn extended_capacity(stored: Option<&NodeStatus>) -> BTreeMap<String, u64> {
     let capacity = with_extended(ResourceList::new(), stored).into_iter();
-    capacity.filter_map(|(name, amount)| Some((name, quantity::units(&amount)?))).collect()
+    capacity.filter_map(|(name, amount)| Some((name, quantity::units(&amount)?))).collect_btree()
 }
 
 /// Whether the stored status has these allocatable resources.

@@ -12,6 +12,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use runtime_contract::{Image, RuntimeError};
 use seam::Timestamp;
+use std_ext::CollectBTree;
 
 use crate::context::Context;
 use crate::images::ImageSettings;
@@ -214,7 +215,7 @@ impl ImageCollector {
 /// If the runtime cannot be read.
 pub(crate) async fn images_in_use(context: &Context, pods: &Pods) -> Result<BTreeSet<String>, RuntimeError> {
     let containers = context.runtime.list_containers().await?;
-    let mut used: BTreeSet<String> = containers.into_iter().map(|container| container.image).collect();
+    let mut used: BTreeSet<String> = containers.into_iter().map(|container| container.image).collect_btree();
     used.extend(context.runtime.protected_images());
 
     let mut references = BTreeSet::new();

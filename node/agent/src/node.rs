@@ -21,6 +21,7 @@ use runtime_contract::{Image, Runtime, RuntimeFeatures};
 use seam::{Seam, Timestamp};
 use serde_json::json;
 use std::sync::Arc;
+use std_ext::CollectBTree;
 use tokio::sync::watch;
 
 use crate::api_failover::FailoverConnector;
@@ -97,7 +98,7 @@ impl NodeDescription {
             ("bireme.dev/sandbox-linux", linux),
         ];
         let node_labels = node_labels.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-        node_labels.chain(self.config.labels.clone()).collect()
+        node_labels.chain(self.config.labels.clone()).collect_btree()
     }
 
     /// Annotations of the node.
@@ -107,7 +108,7 @@ impl NodeDescription {
         let owner = self.config.machine_id.clone().map(|id| (api::node_owner::ANNOTATION, id));
         let kinds = if self.config.docker_volumes.is_some() { CLAIMS_AND_DOCKER } else { CLAIMS_ONLY };
         let own = [volumes, records_use, (TRANSFERS_VOLUMES_ANNOTATION, kinds.to_owned())];
-        owner.into_iter().chain(own).map(|(name, value)| (name.to_owned(), value)).collect()
+        owner.into_iter().chain(own).map(|(name, value)| (name.to_owned(), value)).collect_btree()
     }
 
     /// The Node object to register. `pod_ranges` are those that the node already uses.
@@ -227,7 +228,7 @@ fn resource_quantities(capacity: &Capacity) -> BTreeMap<String, Quantity> {
     .into_iter()
     .chain(huge)
     .map(|(name, amount)| (name.to_owned(), Quantity(amount)))
-    .collect()
+    .collect_btree()
 }
 
 fn node_conditions(snapshot: &NodeSnapshot, previous: &[NodeCondition], now: Timestamp) -> Vec<NodeCondition> {

@@ -20,6 +20,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use k8s_openapi::api::core::v1::{Container as Spec, Pod, PodStatus};
 use node_client::pod;
 use seam::{Seam, Task};
+use std_ext::CollectBTree;
 use tokio::sync::watch;
 
 use crate::context::Context;
@@ -204,7 +205,7 @@ impl PodWorker {
             context: Arc::clone(&self.context),
             pod: Arc::clone(pod),
             addresses: self.observed.addresses.clone(),
-            debug_targets: targets.filter_map(running_target).collect(),
+            debug_targets: targets.filter_map(running_target).collect_btree(),
         }
     }
 

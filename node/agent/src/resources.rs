@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use node_client::quantity;
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 use crate::dense;
 
@@ -110,12 +111,12 @@ impl Resources {
 impl From<&ResourceRequirements> for Resources {
     fn from(resources: &ResourceRequirements) -> Self {
         let texts = |amounts: &Option<BTreeMap<String, Quantity>>| {
-            amounts.iter().flatten().map(|(name, amount)| (name.clone(), amount.0.clone())).collect()
+            amounts.iter().flatten().map(|(name, amount)| (name.clone(), amount.0.clone())).collect_btree()
         };
         Self { requests: texts(&resources.requests), limits: texts(&resources.limits) }
     }
 }
 
 fn quantities(amounts: &BTreeMap<String, String>) -> BTreeMap<String, Quantity> {
-    amounts.iter().map(|(name, amount)| (name.clone(), Quantity(amount.clone()))).collect()
+    amounts.iter().map(|(name, amount)| (name.clone(), Quantity(amount.clone()))).collect_btree()
 }

@@ -30,6 +30,7 @@ use runtime_contract::{
     ContainerConfig, ContainerId, Image, Limits, LogLimits, Mount, SandboxConfig, SandboxId, SandboxKind, SandboxOwner,
 };
 use service_proxy::{ClusterDns, pod_dns};
+use std_ext::CollectBTree;
 
 pub use self::wasm::wasm_config_from_labels;
 use crate::node_properties::Capacity;
@@ -179,7 +180,7 @@ pub(crate) fn sandbox_config(pod: &Pod, spec: &PodSpec, node: &NodeFacts, inputs
         addresses,
         limits: Limits { pids: node.pod_pids, ..limits::of_pod(spec) },
         log_dir,
-        sysctls: sysctls.iter().map(|sysctl| (sysctl.name.clone(), sysctl.value.clone())).collect(),
+        sysctls: sysctls.iter().map(|sysctl| (sysctl.name.clone(), sysctl.value.clone())).collect_btree(),
         share_processes: spec.share_process_namespace.unwrap_or(false),
         host_pid: spec.host_pid.unwrap_or(false),
         host_ipc: spec.host_ipc.unwrap_or(false),

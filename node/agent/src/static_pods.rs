@@ -19,6 +19,7 @@ use node_client::cluster::Cluster;
 use node_client::events::{EventRecorder, EventType, NewEvent};
 use node_client::pod;
 use seam::{Seam, Task};
+use std_ext::CollectBTree;
 
 pub(crate) use self::mirror::MirrorPods;
 use crate::pods::Pods;
@@ -139,7 +140,7 @@ impl StaticPodManager {
         let url = self.url.as_ref().map(|url| url.pods.as_deref());
         let all_read = folder.is_none_or(|pods| pods.is_some()) && url.is_none_or(|pods| pods.is_some());
         let pods = [folder, url].into_iter().flatten().flatten().flatten();
-        self.waiting = pods.map(|pod| (pod::uid(pod).to_owned(), pod.clone())).collect();
+        self.waiting = pods.map(|pod| (pod::uid(pod).to_owned(), pod.clone())).collect_btree();
         self.pods.set_static_pods(&mut self.waiting, all_read);
     }
 }

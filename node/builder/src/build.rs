@@ -9,6 +9,7 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use registry_client::manifest::host_architecture;
 use registry_client::{Credentials, Digest, Reference};
+use std_ext::CollectBTree;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::base::{self, Image};
@@ -210,7 +211,7 @@ impl Build {
         let loading = needed_paths(&plans).into_iter().map(|(name, paths)| async move {
             Box::pin(self.load_context(source, name.as_deref(), paths)).await.map(|files| (name, files))
         });
-        let contexts: Contexts = try_join_all(loading).await?.into_iter().collect();
+        let contexts: Contexts = try_join_all(loading).await?.into_iter().collect_btree();
 
         let has_several = plans.len() > 1;
         let all: Vec<_> = plans.iter().map(|plan| Stages::new(self, plan, &contexts, &imported, has_several)).collect();

@@ -5,6 +5,7 @@ use registry_client::Digest;
 use registry_client::image_builder::hash_layer;
 use registry_client::manifest::Descriptor;
 use runtime::images::{BuildLayer, Lease};
+use std_ext::CollectBTree;
 use tokio_util::sync::CancellationToken;
 
 use crate::cache::remote::CREATED;
@@ -83,7 +84,7 @@ pub(crate) async fn clamp(node: &Node, layer: &BuildLayer) -> Result<(BuildLayer
 
     let mut clamped = record.layer().unwrap_or_else(|| layer.clone());
     clamped.annotations =
-        layer.blob.iter().flat_map(|blob| blob.annotations.clone()).chain(layer.annotations.clone()).collect();
+        layer.blob.iter().flat_map(|blob| blob.annotations.clone()).chain(layer.annotations.clone()).collect_btree();
     let lease = node.store.lease(clamped.digests()).await;
     Ok((clamped, lease))
 }

@@ -9,6 +9,7 @@ use registry_client::Reference;
 use registry_client::archive::ExportedImage;
 use registry_client::manifest::{Descriptor, host_architecture};
 use serde_json::Map;
+use std_ext::CollectBTree;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -153,7 +154,7 @@ impl Export<'_> {
 
     async fn write_cache(&self, documents: &mut Documents) -> Result<Descriptor> {
         let config = [("os", "linux"), ("architecture", host_architecture())];
-        let config: Map<_, _> = config.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect();
+        let config: Map<_, _> = config.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect_btree();
         documents.write_image(config, &exported_layers(&self.outcome.records)).await
     }
 

@@ -10,6 +10,7 @@ use builder::contract::{BuildService, Built, Client, Exported, ManifestSummary, 
 use futures::future::{BoxFuture, try_join};
 use futures::{FutureExt, TryFutureExt};
 use serde_json::json;
+use std_ext::CollectBTree;
 
 use crate::error::Error;
 use crate::limits::PIPE_BYTES_MAX;
@@ -53,7 +54,7 @@ impl Exporter<'_> {
                 let name = ("image.name".to_owned(), names.join(","));
                 return Ok(exported
                     .manifest
-                    .map(|manifest| image_metadata(&manifest, &[]).into_iter().chain([name]).collect()));
+                    .map(|manifest| image_metadata(&manifest, &[]).into_iter().chain([name]).collect_btree()));
             }
             Destination::OciArchive { exporter, names } => {
                 let output = Output::OciArchive { names: names.clone(), writer };

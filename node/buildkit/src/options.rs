@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use builder::contract::{BuildRequest, Built, LocalCache};
 use dockerfile::BUILDKIT_ADVICE;
+use std_ext::CollectBTree;
 
 pub(crate) use self::contexts::session_directory;
 use crate::error::Error;
@@ -119,7 +120,7 @@ impl Options {
     /// Removes the options with a prefix, and returns them without it.
     fn take_prefixed(&mut self, prefix: &str) -> BTreeMap<String, String> {
         let taken = self.0.extract_if(.., |name, _| name.starts_with(prefix));
-        taken.map(|(mut name, value)| (name.split_off(prefix.len()), value)).collect()
+        taken.map(|(mut name, value)| (name.split_off(prefix.len()), value)).collect_btree()
     }
 
     fn refuse_rest(self) -> Result<(), Error> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use builder::contract::{Built, Client, Progress};
 use futures::Stream;
+use std_ext::CollectBTree;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -77,7 +78,7 @@ pub(crate) async fn run(state: &Arc<State>, request: &SolveRequest) -> Result<BT
     // Probes and checks have nothing to export.
     let Some(reference) = result.r#ref.filter(|reference| !reference.id.is_empty()) else {
         let as_text = |(key, value): (String, bytes::Bytes)| (key, String::from_utf8_lossy(&value).into_owned());
-        return Ok(result.metadata.into_iter().map(as_text).collect());
+        return Ok(result.metadata.into_iter().map(as_text).collect_btree());
     };
     let built = state.results.get(&reference.id).ok_or(Error::UnknownResult(reference.id))?;
     let session = state.sessions.wait_for(&request.session).await?;

@@ -34,6 +34,7 @@ use async_trait::async_trait;
 use file_io::file_tree::remove_tree;
 use futures::future::LocalBoxFuture;
 use runtime_contract::{Runtime, RuntimeError, SandboxConfig, SandboxId};
+use std_ext::CollectBTree;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::UnixListenerStream;
@@ -142,7 +143,7 @@ impl Server {
     ) -> LocalBoxFuture<'static, Result<Self, ServeError>> {
         Box::pin(async move {
             let pods = runtime.list_pod_sandboxes().await?.into_iter().map(|pod| pod.config.id.0);
-            let cleaned = remove_stale_logs(&config.logs, &pods.collect());
+            let cleaned = remove_stale_logs(&config.logs, &pods.collect_btree());
             cleaned.map_err(|cause| ServeError::Logs { dir: config.logs.clone(), cause })?;
             let listener = open_socket(&config.listen)?;
             let listen = config.listen.clone();

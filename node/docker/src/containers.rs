@@ -21,6 +21,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
+use std_ext::CollectBTree;
 use tokio::sync::watch;
 
 use crate::engine::{Engine, Objects, by_prefix};
@@ -179,7 +180,7 @@ impl Engine {
         let attributes = container.read(|record| {
             let own = [("name", &record.name), ("image", &record.config.image)];
             let own = own.map(|(key, value)| (key.to_owned(), value.clone()));
-            record.config.labels.clone().into_iter().chain(own).collect()
+            record.config.labels.clone().into_iter().chain(own).collect_btree()
         });
         self.events.publish("container", action, &container.id, attributes, details);
     }

@@ -13,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use runtime::local::{LocalRuntime, writable_layers};
 use runtime_contract::WasmConfig;
 use seam::Seam;
+use std_ext::CollectBTree;
 use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
 
@@ -133,9 +134,9 @@ impl Engine {
             let (mut objects, mut warnings) = (Objects::default(), Vec::new());
             // The default network is stored once it has a subnet.
             let networks = NetworkRecord::built_in(&config.id).into_iter().chain(network_files.load(&mut warnings)?);
-            objects.networks = networks.map(|network| (network.spec.name.clone(), Arc::new(network))).collect();
+            objects.networks = networks.map(|network| (network.spec.name.clone(), Arc::new(network))).collect_btree();
             let volumes = volume_files.load::<VolumeRecord>(&mut warnings)?.into_iter();
-            objects.volumes = volumes.map(|volume| (volume.spec.name.clone(), Arc::new(volume))).collect();
+            objects.volumes = volumes.map(|volume| (volume.spec.name.clone(), Arc::new(volume))).collect_btree();
             for record in container_files.load(&mut warnings)? {
                 objects.insert_container(record);
             }

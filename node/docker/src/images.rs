@@ -17,7 +17,7 @@ use runtime::images::import::ImportError;
 use runtime::images::{ImageStore, StoredImage, UNNAMED_REPOSITORY};
 use runtime_contract::SandboxKind;
 use serde_json::{Map, Value, json};
-use std_ext::error_chain;
+use std_ext::{CollectBTree, error_chain};
 
 use crate::engine::Engine;
 use crate::error::{Error, Result, blocking};
@@ -153,7 +153,7 @@ impl Revision {
             .iter()
             .filter(|key| is_set(&config[key]))
             .map(|key| ((*key).to_owned(), config[key].clone()))
-            .collect();
+            .collect_btree();
 
         let created = time::format(time::now());
         let mut history = base.get("history").and_then(Value::as_array).cloned().unwrap_or_default();
@@ -258,7 +258,7 @@ impl Engine {
             let stored = store.list();
             let listed = stored.iter().filter(|stored| stored.image.reference != runtime_contract::STORE_IMAGE);
             let ids: BTreeMap<&str, &str> =
-                listed.map(|stored| (digest_of(&stored.image), stored.image.id.as_str())).collect();
+                listed.map(|stored| (digest_of(&stored.image), stored.image.id.as_str())).collect_btree();
 
             // Images that are removed meanwhile are left out, and those of which an earlier release kept only a part.
             let mut names = all_names(&store);

@@ -13,6 +13,8 @@ mod signals;
 
 use std::collections::BTreeMap;
 
+use std_ext::CollectBTree;
+
 use self::graph::{Graph, Origin, Selection};
 use self::stage::{StagePlanner, StageState};
 use crate::error::Result;
@@ -74,7 +76,7 @@ impl Dockerfile {
             return Ok(Planning::NeedsImages(missing_images));
         }
 
-        let positions: BTreeMap<usize, usize> = selected.iter().map(|stage| stage.index).zip(0..).collect();
+        let positions: BTreeMap<usize, usize> = selected.iter().map(|stage| stage.index).zip(0..).collect_btree();
         let mut states: Vec<StageState> = Vec::new();
         let mut stages = Vec::new();
         for stage in &selected {

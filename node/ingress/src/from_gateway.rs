@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::gateway::{Allocation, Gateway, Listener, ListenerId, Placement, Topology};
+use std_ext::CollectBTree;
 
 use self::backends::GatewayBackends;
 use self::routes::RouteRules;
@@ -28,7 +29,7 @@ pub(crate) fn add(
     let mut listeners = served_listeners(objects, topology);
     add_routes(&mut listeners, objects, topology, metrics);
     let listeners: BTreeMap<ListenerId, Arc<ListenerTable>> =
-        listeners.into_iter().map(|(id, listener)| (id, Arc::new(listener))).collect();
+        listeners.into_iter().map(|(id, listener)| (id, Arc::new(listener))).collect_btree();
 
     for (number, allocated) in &allocation.ports {
         let port = tables.port_table(*number, allocated.is_https);
@@ -64,7 +65,7 @@ fn served_listeners(objects: &Objects, topology: &Topology) -> BTreeMap<Listener
         let accepted = gateway.bound_listeners().filter(|(_, listener)| listener.refused.is_none());
         accepted.filter_map(move |(index, it)| Some(((nth, index), listener_table(objects, gateway, it)?)))
     });
-    listeners.collect()
+    listeners.collect_btree()
 }
 
 /// Returns `None` if a certificate of the listener is unusable, or if it has no CA to check those of clients.

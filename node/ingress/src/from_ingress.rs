@@ -11,6 +11,7 @@ use api::{gateway, json};
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use rustls::sign::CertifiedKey;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use self::hosts::{HostSettings, Hosts};
 use crate::backend::{Backend, Port, Services};
@@ -190,9 +191,9 @@ impl<'a> IngressRules<'a> {
             self.add_route(table, host, &self.route(matcher, rule, position));
         }
 
-        let own: BTreeSet<&str> = hosts::of_rules(self.ingress).collect();
+        let own: BTreeSet<&str> = hosts::of_rules(self.ingress).collect_btree();
         self.add_defaults(table, &own);
-        let names = own.iter().flat_map(|host| self.names(host)).map(str::to_owned).collect();
+        let names = own.iter().flat_map(|host| self.names(host)).map(str::to_owned).collect_btree();
         self.add_certificates(certificates, &names);
     }
 

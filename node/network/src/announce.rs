@@ -15,6 +15,7 @@ use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, Addres
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, bind, send, socket};
 use rtnetlink::Handle;
+use std_ext::CollectBTree;
 
 use super::error::NetworkError;
 use super::links::{LOOPBACK, errno, host_length};
@@ -29,7 +30,7 @@ pub(crate) struct Announcements(BTreeMap<IpAddr, u32>);
 impl Announcements {
     /// Addresses that an earlier process announced.
     pub(crate) fn of_earlier_run(addresses: &[IpAddr]) -> Self {
-        Self(addresses.iter().map(|address| (*address, 0)).collect())
+        Self(addresses.iter().map(|address| (*address, 0)).collect_btree())
     }
 
     /// Answers for exactly these addresses, and tells the network so. Also renews those that are announced already.

@@ -8,6 +8,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use nix::ifaddrs::getifaddrs;
+use std_ext::CollectBTree;
 
 use super::contract::{PortAddress, Protocol};
 use super::family::Family;
@@ -99,11 +100,12 @@ pub(crate) fn delete_stale<'a>(
     let udp = ports.filter(|(port, _)| port.protocol == Protocol::Udp);
     let by_destination: HashMap<_, _> =
         udp.map(|(port, serving)| (SocketAddr::new(port.address, port.port), serving)).collect();
-    let families: BTreeSet<Family> = by_destination.keys().map(|destination| Family::of(destination.ip())).collect();
+    let families: BTreeSet<Family> =
+        by_destination.keys().map(|destination| Family::of(destination.ip())).collect_btree();
     if families.is_empty() {
         return Ok(());
     }
-    let own: BTreeSet<IpAddr> = getifaddrs()?.filter_map(|interface| address(interface.address?)).collect();
+    let own: BTreeSet<IpAddr> = getifaddrs()?.filter_map(|interface| address(interface.address?)).collect_btree();
     for family in families {
         let mut stale = Vec::new();
         for flow in list_flows(socket, family, None)?.into_iter().filter(|flow| flow.protocol == Protocol::Udp) {

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use std_ext::CollectBTree;
+
 use super::allocation::fnv;
 use super::chains::{Balancer, Destination, LABEL, LOCAL_OFFSET};
 use super::config::nth;
@@ -87,7 +89,7 @@ pub(crate) fn hairpin(address: IpAddr) -> Element {
 
 /// Returns all addresses to which connections of a port may go, each once.
 pub(crate) fn endpoint_addresses(port: &ServicePort) -> BTreeSet<IpAddr> {
-    port.endpoints.iter().chain(local_endpoints(port)).map(|(address, _)| *address).collect()
+    port.endpoints.iter().chain(local_endpoints(port)).map(|(address, _)| *address).collect_btree()
 }
 
 fn local_endpoints(port: &ServicePort) -> &[(IpAddr, u16)] {
@@ -147,7 +149,7 @@ pub(crate) fn elements(port: &ServicePort) -> Vec<Element> {
 /// same for all protocols.
 fn labels(port: &ServicePort) -> BTreeMap<(IpAddr, u16), u32> {
     let mut used = BTreeSet::new();
-    let endpoints: BTreeSet<_> = port.endpoints.iter().chain(local_endpoints(port)).copied().collect();
+    let endpoints: BTreeSet<_> = port.endpoints.iter().chain(local_endpoints(port)).copied().collect_btree();
     let labelled = endpoints.into_iter().map(|(address, number)| {
         let [.., a, b, c, d] = fnv(&KeyBytes::default().address(address).0).to_be_bytes();
         let mut label = LABEL | u32::from_be_bytes([a, b, c, d]);
@@ -156,7 +158,7 @@ fn labels(port: &ServicePort) -> BTreeMap<(IpAddr, u16), u32> {
         }
         ((address, number), label)
     });
-    labelled.collect()
+    labelled.collect_btree()
 }
 
 fn port_key(port: &ServicePort, destination: Destination) -> KeyBytes {

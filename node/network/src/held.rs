@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use std_ext::CollectBTree;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -134,7 +135,7 @@ impl HeldPackets {
     }
 
     fn waiting_ports(&self) -> BTreeSet<PortAddress> {
-        self.packets.iter().map(|packet| packet.port).collect()
+        self.packets.iter().map(|packet| packet.port).collect_btree()
     }
 }
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 use api::ip_range::IpRange;
 use futures::future::BoxFuture;
 use rtnetlink::Handle;
+use std_ext::CollectBTree;
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 
@@ -400,7 +401,7 @@ impl Network {
             rules.routed = Some(ranges.clone());
         }
         let held: BTreeSet<PortAddress> =
-            ports.iter().filter(|port| port.is_held()).map(ServicePort::port_address).collect();
+            ports.iter().filter(|port| port.is_held()).map(ServicePort::port_address).collect_btree();
         if ports.iter().any(|port| port.is_on_demand) {
             rules.held.get_or_init(|| {
                 let queue = HeldConnections::open(&config.name, Arc::clone(&self.waiting));

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 
 use api::ip_range::IpRange;
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 use super::contract::{ClusterNodes, RemoteNode};
 
@@ -86,7 +87,7 @@ pub(crate) fn summarize(on_link: &BTreeSet<IpAddr>, elsewhere: &BTreeSet<IpAddr>
             elsewhere.range(first..=last).next().is_none().then_some(IpRange { address: first, ..range })
         })
     };
-    on_link.iter().filter_map(widest_around).collect::<BTreeSet<_>>().into_iter().collect()
+    on_link.iter().filter_map(widest_around).collect_btree::<BTreeSet<_>>().into_iter().collect()
 }
 
 #[cfg(test)]

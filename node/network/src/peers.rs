@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use api::ip_range::IpRange;
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 use super::config::nth;
 use super::node_routes::VXLAN_PORT;
@@ -194,7 +195,7 @@ impl PeerMonitor {
     /// Continues after the report of an earlier run, so that the recovery of its paths is reported.
     #[must_use]
     pub fn resume(earlier: &PeerReport) -> Self {
-        Self { reported: earlier.unreachable.iter().map(|path| path.range).collect(), ..Self::default() }
+        Self { reported: earlier.unreachable.iter().map(|path| path.range).collect_btree(), ..Self::default() }
     }
 
     /// Returns the paths to probe in the next round: the failing ones, and those whose turn it is.
@@ -248,9 +249,9 @@ impl PeerMonitor {
         let (unreachable, doubtful): (Vec<_>, Vec<_>) =
             failing.cloned().partition(|path| self.reported.contains(&path.range));
         PeerReport {
-            probed_nodes: probed().map(|path| &path.node).collect::<BTreeSet<_>>().len(),
+            probed_nodes: probed().map(|path| &path.node).collect_btree::<BTreeSet<_>>().len(),
             unreachable,
-            doubtful: doubtful.into_iter().map(|path| path.node).collect(),
+            doubtful: doubtful.into_iter().map(|path| path.node).collect_btree(),
             key_conflicts: self.key_conflicts.clone(),
         }
     }

@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 
+use std_ext::CollectBTree;
+
 use super::conntrack::{DESTINATION_REPLACED, Flow, list_flows};
 use super::contract::{PortAddress, ServicePort};
 use super::family::Family;
@@ -24,13 +26,14 @@ impl PortUse {
     /// calling thread.
     pub(crate) async fn update(&mut self, ports: &[ServicePort]) -> io::Result<BTreeSet<PortAddress>> {
         let served = ports.iter().filter(|port| port.is_on_demand && !port.is_held());
-        let served: BTreeMap<PortAddress, &ServicePort> = served.map(|port| (port.port_address(), port)).collect();
+        let served: BTreeMap<PortAddress, &ServicePort> =
+            served.map(|port| (port.port_address(), port)).collect_btree();
         if served.is_empty() {
             self.closed.clear();
             return Ok(BTreeSet::new());
         }
         let socket = NetlinkSocket::netfilter()?;
-        let families: BTreeSet<Family> = served.keys().map(|port| Family::of(port.address)).collect();
+        let families: BTreeSet<Family> = served.keys().map(|port| Family::of(port.address)).collect_btree();
         let list = move || {
             let lists = families.into_iter().map(|family| list_flows(&socket, family, Some(DESTINATION_REPLACED)));
             lists.collect::<io::Result<Vec<_>>>()
@@ -44,7 +47,7 @@ impl PortUse {
         served: &BTreeMap<PortAddress, &ServicePort>,
         flows: impl Iterator<Item = Flow>,
     ) -> BTreeSet<PortAddress> {
-        let addresses = served.keys().copied().collect();
+        let addresses = served.keys().copied().collect_btree();
         let (mut used, mut closed) = (BTreeSet::new(), HashSet::new());
         for flow in flows {
             let Some(address) = find_port(&addresses, flow.protocol, flow.destination) else { continue };

@@ -6,6 +6,8 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use std_ext::CollectBTree;
+
 use super::chains::Balancer;
 use super::conntrack;
 use super::contract::{PortAddress, ServicePort};
@@ -163,9 +165,9 @@ impl ServiceTables {
             }
             text.push_str(&rules.render());
         }
-        let families: BTreeSet<Family> = rules.families().map(|(family, _)| family).collect();
+        let families: BTreeSet<Family> = rules.families().map(|(family, _)| family).collect_btree();
         let needed = ports.iter().filter_map(|port| Some((Family::of(port.address), Balancer::of(port)?)));
-        let needed: BTreeSet<_> = needed.filter(|(family, _)| families.contains(family)).collect();
+        let needed: BTreeSet<_> = needed.filter(|(family, _)| families.contains(family)).collect_btree();
         for (family, balancer) in needed.difference(&self.balancers) {
             balancer.write(&format!("{} {}", family.keyword(), rules.name), *family, &mut text);
         }

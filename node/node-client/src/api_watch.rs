@@ -10,6 +10,7 @@ use kube::runtime::watcher::{self, Event};
 use kube::{Api, Client, Resource};
 use seam::Seam;
 use serde::de::DeserializeOwned;
+use std_ext::CollectBTree;
 
 use crate::raw_object::{RawApi, RawObject};
 
@@ -142,7 +143,7 @@ impl RunningWatch {
 
     fn finish_list(&mut self) -> Vec<Change<RawObject>> {
         let listed = std::mem::take(&mut self.listed);
-        let before = std::mem::replace(&mut self.known, listed.iter().map(ObjectId::of).collect());
+        let before = std::mem::replace(&mut self.known, listed.iter().map(ObjectId::of).collect_btree());
 
         // Deletions come first, because an object may have been created again under the same name.
         before.difference(&self.known).map(ObjectId::deletion).chain(listed).collect()

@@ -10,6 +10,7 @@ use anyhow::Context;
 use network::contract::Protocol;
 use nix::sched::{CloneFlags, setns};
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
@@ -104,7 +105,7 @@ fn outbound_ports(launch: &RootlessLaunch, resolv_conf: &str) -> BTreeSet<(Proto
         ports.extend([(Protocol::Tcp, server, server), (Protocol::Udp, server, server)]);
     }
 
-    for target in launch.allowed_ports.iter().copied().map(on_loopback).collect::<BTreeSet<_>>() {
+    for target in launch.allowed_ports.iter().copied().map(on_loopback).collect_btree::<BTreeSet<_>>() {
         ports.remove(&(Protocol::Tcp, target, target));
         // All addresses include the gateways of Docker networks, but cannot share a port with a resolver's address.
         let is_shared =

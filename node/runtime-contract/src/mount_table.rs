@@ -15,6 +15,7 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{UnlinkatFlags, unlinkat};
+use std_ext::CollectBTree;
 
 pub use file_io::mountinfo::{MountEntry, read};
 
@@ -51,7 +52,7 @@ pub fn unmount_matching(path: &Path, is_own: &dyn Fn(&Path, &MountEntry) -> bool
     let mounts = below(path)?;
     let own: Vec<_> =
         mounts.iter().filter(|(relative, entry)| is_own(relative, entry)).map(|(_, entry)| entry).collect();
-    let ids: BTreeSet<u64> = own.iter().map(|entry| entry.id).collect();
+    let ids: BTreeSet<u64> = own.iter().map(|entry| entry.id).collect_btree();
 
     // Later mounts can hide earlier ones, so they go first.
     for outermost in own.iter().rev().filter(|entry| !ids.contains(&entry.parent)) {

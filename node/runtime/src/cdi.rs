@@ -8,6 +8,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Deserializer};
+use std_ext::CollectBTree;
 
 pub(crate) use edits::Edits;
 
@@ -74,7 +75,7 @@ pub(crate) fn resolve(directories: &[&Path], names: &[String]) -> Result<Vec<Edi
     for directory in directories {
         let files = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
         let is_specification = |file: &PathBuf| file.extension().is_some_and(|end| end == "json" || end == "yaml");
-        for file in files.filter(is_specification).collect::<BTreeSet<_>>() {
+        for file in files.filter(is_specification).collect_btree::<BTreeSet<_>>() {
             match read_specification(&file) {
                 Ok(specification) => specifications.push((file, specification)),
                 Err(error) => unreadable.push(format!(". {} cannot be read: {error}", file.display())),

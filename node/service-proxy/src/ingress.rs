@@ -20,6 +20,7 @@ use kube::Client;
 use node_client::events::{EventType, NewEvent};
 use seam::Task;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::context::Context;
 use crate::ingress::ports::Ports;
@@ -190,7 +191,7 @@ impl IngressServer {
         if versions != self.versions {
             self.tables = routing_tables(&objects, &self.metrics);
             let known = objects.ingresses.iter().chain(&objects.gateways.routes);
-            let names: BTreeSet<(&str, &str)> = known.map(|object| name(object)).collect();
+            let names: BTreeSet<(&str, &str)> = known.map(|object| name(object)).collect_btree();
             self.metrics.retain(|namespace, name| names.contains(&(namespace, name)));
             self.report_certificates(&objects);
             self.versions = versions;
@@ -259,7 +260,7 @@ impl IngressServer {
         let foreign = foreign.flat_map(api::gateway::backend_references);
         let foreign = foreign.map(|backend| json::text(backend, "/namespace"));
         let own = ingresses.iter().chain(routes).map(|object| name(object).0);
-        let namespaces: BTreeSet<&str> = own.chain(foreign).collect();
+        let namespaces: BTreeSet<&str> = own.chain(foreign).collect_btree();
         self.context.services.of_namespaces(&namespaces)
     }
 }
@@ -275,7 +276,7 @@ fn wanted_secrets(ingresses: &[Arc<Value>], gateways: &api::gateway::Objects) ->
         let namespace = name(ingress).0.to_owned();
         objects::secrets(ingress).into_iter().map(move |secret| (DataKind::Secret, (namespace.clone(), secret)))
     };
-    ingresses.iter().flat_map(of_ingress).chain(gateways.referenced_data()).collect()
+    ingresses.iter().flat_map(of_ingress).chain(gateways.referenced_data()).collect_btree()
 }
 
 /// Versions of all objects, which tell whether the routing tables are still right.

@@ -31,6 +31,7 @@ use prometheus_client::metrics::family::Family;
 use runtime_contract::{Sandbox, SandboxOwner};
 use seam::{Metrics, Seam, Task};
 use serde_json::json;
+use std_ext::CollectBTree;
 use tokio::sync::{Notify, watch};
 
 use self::objects::{KnownPod, PolicyObjects, labels};
@@ -339,7 +340,7 @@ impl PolicyCaches {
         let servers = node_servers::as_pods(node, other_nodes);
         let local = self.local.iter().map(|(uid, pod)| pod.current(uid, objects));
         // Addresses of pods of this node are newest here.
-        let own: std::collections::BTreeSet<_> = self.local.values().flat_map(|pod| &pod.addresses).collect();
+        let own: std::collections::BTreeSet<_> = self.local.values().flat_map(|pod| &pod.addresses).collect_btree();
         let others = objects.pods().filter(|pod| !pod.addresses.iter().any(|address| own.contains(address)));
         let pods: Vec<_> = others.chain(local).chain(servers.iter().map(LocalPod::selectable)).collect();
         Some(objects.policies().rules(&pods))

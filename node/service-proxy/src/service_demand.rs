@@ -14,6 +14,7 @@ use kube::api::Patch;
 use node_client::raw_object::RawApi;
 use seam::{Task, Timestamp};
 use serde_json::json;
+use std_ext::CollectBTree;
 
 use crate::context::Context;
 use crate::services::ObjectKey;
@@ -101,7 +102,8 @@ impl DemandReporter {
             Demand::Served(Timestamp::from_second(rounded).unwrap_or(now))
         };
         let all = self.activity.all().into_iter().filter(|(_, idle)| idle.is_none_or(|idle| idle < FORGOTTEN));
-        let demands: Demands = all.map(|(service, idle)| (service, idle.map_or(Demand::Waiting, demand))).collect();
+        let demands: Demands =
+            all.map(|(service, idle)| (service, idle.map_or(Demand::Waiting, demand))).collect_btree();
         if self.written.as_ref() == Some(&demands) {
             return true;
         }

@@ -25,6 +25,7 @@ use node_client::raw_object::RawApi;
 use parking_lot::Mutex;
 use seam::{Moment, Seam, Task};
 use serde_json::json;
+use std_ext::CollectBTree;
 use tokio::sync::watch;
 
 use crate::cluster_dns::{NamedObject, NodeDns};
@@ -154,7 +155,7 @@ impl ServiceWatch {
         let mut caches = self.caches.lock();
         if caches.zone != zone {
             caches.zone = zone;
-            caches.changed = caches.services.all().map(|(key, _)| key.clone()).collect();
+            caches.changed = caches.services.all().map(|(key, _)| key.clone()).collect_btree();
             drop(caches);
             self.version.send_modify(|version| *version += 1);
         }
@@ -199,13 +200,13 @@ impl ServiceWatch {
         let used = services.shared().filter(|((namespace, _), _)| namespaces.contains(namespace.as_str()));
         let with_slices =
             used.map(|(key, service)| (key.clone(), (Arc::clone(service), slices.shared_of_service(key))));
-        (services.listed && slices.listed).then(|| with_slices.collect())
+        (services.listed && slices.listed).then(|| with_slices.collect_btree())
     }
 
     /// The Services to which these ports belong, of those whose clients start pods.
     pub(crate) fn on_demand(&self, ports: &BTreeSet<PortAddress>) -> BTreeSet<ObjectKey> {
         let caches = self.caches.lock();
-        ports.iter().filter_map(|port| caches.on_demand.get(port).cloned()).collect()
+        ports.iter().filter_map(|port| caches.on_demand.get(port).cloned()).collect_btree()
     }
 
     /// The addresses of the Service of the API; none until the Services are listed.

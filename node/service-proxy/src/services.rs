@@ -21,6 +21,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
 use network::contract::{PortAddress, Protocol, ServicePort};
 use node_client::events::{EventType, NewEvent};
+use std_ext::CollectBTree;
 
 pub(crate) use self::endpoints::{LocalNode, PortEndpoints};
 pub(crate) use self::served::{HEADLESS, HealthCheck, PROXY_NAME, ServedService};
@@ -82,18 +83,18 @@ impl ServiceTable {
     pub(crate) fn on_demand(&self) -> BTreeMap<PortAddress, ObjectKey> {
         let ports = self.0.iter().flat_map(|(key, service)| service.ports.iter().map(move |port| (port, key)));
         let on_demand = ports.filter(|(port, _)| port.is_on_demand);
-        on_demand.map(|(port, key)| (port.port_address(), key.clone())).collect()
+        on_demand.map(|(port, key)| (port.port_address(), key.clone())).collect_btree()
     }
 
     /// Addresses for which this node answers, sorted.
     pub(crate) fn announced(&self) -> Vec<IpAddr> {
         let all = self.0.values().flat_map(|service| service.announced.iter().copied());
-        all.collect::<BTreeSet<_>>().into_iter().collect()
+        all.collect_btree::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Health checks of load balancers, each with the uid of its Service.
     pub(crate) fn health_checks(&self) -> BTreeMap<ObjectKey, (HealthCheck, &str)> {
-        self.0.iter().filter_map(|(key, service)| Some((key.clone(), (service.health?, &*service.uid)))).collect()
+        self.0.iter().filter_map(|(key, service)| Some((key.clone(), (service.health?, &*service.uid)))).collect_btree()
     }
 
     /// Warnings about Services whose aliases do not end. `domain` is that of the cluster.
@@ -149,7 +150,7 @@ pub(crate) fn relay_api(
 /// until it is gone, because Services still have addresses of it.
 pub(crate) fn ranges<'a>(objects: impl IntoIterator<Item = &'a ServiceCIDR>) -> Vec<IpRange> {
     let texts = objects.into_iter().filter_map(|object| object.spec.as_ref()?.cidrs.as_ref()).flatten();
-    texts.filter_map(|text| parse_range(text)).collect::<BTreeSet<_>>().into_iter().collect()
+    texts.filter_map(|text| parse_range(text)).collect_btree::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Parses a range for the pod network, which expects no address bits beyond the prefix.

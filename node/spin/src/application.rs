@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::locked::{LockedComponent, LockedTrigger};
 use crate::outbound::from_http_hosts;
@@ -169,7 +170,7 @@ impl Application {
             name: text("name").unwrap_or_default().to_owned(),
             version: text("version").map(str::to_owned),
             runtime_config: None,
-            variables: variables.collect(),
+            variables: variables.collect_btree(),
             components: locked.components.iter().map(Component::new).collect::<Result<_>>()?,
             http: Vec::new(),
             redis: Vec::new(),
@@ -244,7 +245,7 @@ impl Application {
     /// Returns the distinct digests of the components' binaries, sorted.
     #[must_use]
     pub fn sources(&self) -> Vec<&str> {
-        let sources: BTreeSet<&str> = self.components.iter().map(|component| component.source.as_str()).collect();
+        let sources: BTreeSet<&str> = self.components.iter().map(|component| component.source.as_str()).collect_btree();
         sources.into_iter().collect()
     }
 

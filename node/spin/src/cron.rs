@@ -10,6 +10,7 @@ use jiff::civil::{Date, Weekday};
 use jiff::tz::Offset;
 use jiff::{Timestamp, ToSpan};
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 use crate::{Error, Result};
 
@@ -186,12 +187,14 @@ impl Field {
     fn weekdays(&self, text: &str) -> Option<Items> {
         let range = |text: &str| Some(self.range(text)?.map(|weekday| weekday % 7));
         if let Some(days) = text.strip_suffix("#l").or_else(|| text.strip_suffix('l')) {
-            return Some(range(days)?.map(Item::LastWeekday).collect());
+            return Some(range(days)?.map(Item::LastWeekday).collect_btree());
         }
 
-        let Some((days, nth)) = text.split_once('#') else { return Some(range(text)?.map(Item::Value).collect()) };
+        let Some((days, nth)) = text.split_once('#') else {
+            return Some(range(text)?.map(Item::Value).collect_btree());
+        };
         let nth = nth.parse().ok().filter(|nth| (1..=5).contains(nth))?;
-        Some(range(days)?.map(|weekday| Item::NthWeekday(weekday, nth)).collect())
+        Some(range(days)?.map(|weekday| Item::NthWeekday(weekday, nth)).collect_btree())
     }
 
     /// Parses `*`, `A` or `A-B`, with an optional `/STEP`.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use crate::locked::{
     COMPONENT_REQUIREMENTS, ComponentMetadata, LockedComponent, LockedTrigger, LockedVariable, SERVICE_CHAINING,
@@ -237,7 +238,7 @@ impl Manifest {
             must_understand: has_requirements.then(|| COMPONENT_REQUIREMENTS.to_owned()).into_iter().collect(),
             metadata: self.metadata(),
             host_requirements: Map::new(),
-            variables: variables.collect(),
+            variables: variables.collect_btree(),
             triggers: triggers.collect(),
             components,
         }
@@ -247,7 +248,7 @@ impl Manifest {
         let Details { name, version, description, authors, trigger } = &self.application;
         let texts = [("name", name), ("version", version), ("description", description)];
         let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
-        let mut metadata: Map<_, _> = texts.map(|(key, text)| (key.to_owned(), json!(text))).collect();
+        let mut metadata: Map<_, _> = texts.map(|(key, text)| (key.to_owned(), json!(text))).collect_btree();
         metadata.insert("authors".to_owned(), json!(authors));
         metadata.insert("triggers".to_owned(), json!(trigger));
 
@@ -313,7 +314,7 @@ impl ManifestComponent {
             },
             env: self.environment.clone(),
             config: self.variables.clone(),
-            host_requirements: requirement.into_iter().collect(),
+            host_requirements: requirement.into_iter().collect_btree(),
             ..LockedComponent::default()
         }
     }

@@ -7,6 +7,7 @@ use docker::orchestrator::{ResolvedImage, SwarmKind};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use crate::model::{DataSpec, PortConfig, ServiceSpec, UpdateConfig};
 use crate::names::{self, AVAILABILITY, KIND, MANAGER, RECORD, SERVICE};
@@ -155,7 +156,7 @@ impl Node {
     pub(crate) fn read(object: Value) -> Self {
         let labels = entries(&object, "/metadata/labels");
         let labels =
-            labels.map(|(key, value)| (key.to_owned(), value.as_str().unwrap_or_default().to_owned())).collect();
+            labels.map(|(key, value)| (key.to_owned(), value.as_str().unwrap_or_default().to_owned())).collect_btree();
         Self { id: names::id_of(&object), name: object::name(&object).to_owned(), labels, object }
     }
 

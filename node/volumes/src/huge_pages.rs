@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{PodSpec, ResourceRequirements};
 use node_client::pod;
+use std_ext::CollectBTree;
 
 /// The page size in bytes: the one that the medium names, or the only one that the pod requests. Pages that the pod
 /// does not request cannot be used.
@@ -14,7 +15,7 @@ pub(super) fn size(medium: &str, spec: &PodSpec) -> Result<u64, String> {
         spec.containers.iter().chain(pod::init_containers(spec)).filter_map(|container| container.resources.as_ref());
     let requests = |resources: &ResourceRequirements| resources.requests.clone().unwrap_or_default().into_keys();
     let requested = containers.chain(&spec.resources).flat_map(requests);
-    let requested: BTreeSet<u64> = requested.filter_map(|name| bytes(name.strip_prefix("hugepages-")?)).collect();
+    let requested: BTreeSet<u64> = requested.filter_map(|name| bytes(name.strip_prefix("hugepages-")?)).collect_btree();
     let named_size = medium.strip_prefix("HugePages-").and_then(bytes);
     let mut sizes = requested.into_iter().filter(|size| named_size.is_none_or(|named_size| *size == named_size));
     match (sizes.next(), sizes.next()) {

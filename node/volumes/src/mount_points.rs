@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 use runtime_contract::Mount;
+use std_ext::CollectBTree;
 
 use crate::source::VolumeSource;
 use crate::sub_path::{self, IfMissing};
@@ -19,7 +20,7 @@ pub(super) fn create_nested(
     mounts: &[Mount],
 ) -> Result<(), VolumeError> {
     let absolute = |mount: &Mount| Path::new("/").join(&mount.container);
-    let by_path: BTreeMap<PathBuf, _> = mounts.iter().map(absolute).zip(requests.iter().zip(mounts)).collect();
+    let by_path: BTreeMap<PathBuf, _> = mounts.iter().map(absolute).zip(requests.iter().zip(mounts)).collect_btree();
     let is_projected = |name: &str| {
         setups.iter().any(|setup| setup.name == name && matches!(setup.source, VolumeSource::Files { .. }))
     };

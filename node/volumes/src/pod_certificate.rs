@@ -17,6 +17,7 @@ use node_client::cluster::{Cluster, ClusterError};
 use parking_lot::Mutex;
 use seam::{Timestamp, blocking};
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 /// Time for which a signer may leave a renewal unanswered without a warning, in seconds.
 const RENEWAL_GRACE_SECONDS: i64 = 5 * 60;
@@ -153,7 +154,7 @@ impl Certificate {
         let chain: String = pem::certificates(json::text(request, "/status/certificateChain")).collect();
         let files = paths(source).into_iter().zip([format!("{key}{chain}"), key, chain]);
         Ok(Some(Self {
-            files: Some(PemFiles(files.filter_map(|(path, text)| Some((path?.to_owned(), text))).collect())),
+            files: Some(PemFiles(files.filter_map(|(path, text)| Some((path?.to_owned(), text))).collect_btree())),
             refresh_at: api::time::at(request, "/status/beginRefreshAt"),
             ..Self::default()
         }))

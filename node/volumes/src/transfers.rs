@@ -21,7 +21,7 @@ use node_client::cluster::ClusterError;
 use runtime_contract::runfile::RunFileError;
 use runtime_contract::{KeyedLocks, RuntimeError};
 use seam::{Task, blocking};
-use std_ext::error_chain;
+use std_ext::{CollectBTree, error_chain};
 use tokio::sync::Notify;
 use volume_transfer::VolumeId;
 
@@ -93,7 +93,7 @@ fn describe_volume(volume: &VolumeId) -> String {
 /// Waits until no other session fills, renames or deletes a directory of these volumes. Returns the guards of their locks.
 async fn lock_volumes(context: &Context, volumes: &[VolumeId]) -> Result<impl Send + use<>> {
     // One order for all sessions rules out a deadlock.
-    let names: BTreeSet<String> = volumes.iter().map(describe_volume).collect();
+    let names: BTreeSet<String> = volumes.iter().map(describe_volume).collect_btree();
     let mut guards = Vec::new();
     for name in &names {
         let guard = context.seam.timeout(LOCK_TIMEOUT, context.transfers.locks.lock(name)).await;

@@ -6,6 +6,7 @@ use api::selector::LabelSelector;
 use api::{json, pem};
 use k8s_openapi::api::core::v1::ClusterTrustBundleProjection;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use crate::VolumeError;
 
@@ -29,7 +30,7 @@ pub fn content(volume: &str, source: &ClusterTrustBundleProjection, bundles: &[V
             || selector.as_ref().is_some_and(|selector| selector.matches_labels(&bundle["metadata"]["labels"]))
     });
     let anchors: BTreeSet<String> =
-        selected.flat_map(|bundle| pem::certificates(json::text(bundle, "/spec/trustBundle"))).collect();
+        selected.flat_map(|bundle| pem::certificates(json::text(bundle, "/spec/trustBundle"))).collect_btree();
     if !anchors.is_empty() || source.optional == Some(true) {
         return Ok(anchors.into_iter().collect());
     }

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use file_io::file_tree::remove_tree;
 use runtime_contract::id_map;
+use std_ext::CollectBTree;
 
 use crate::payload::{FileContent, Payload};
 
@@ -123,7 +124,7 @@ fn file_mode(content: &FileContent, group: Option<u32>) -> u32 {
 
 /// Makes every visible name a link through `..data`, and removes names without a file.
 fn update_links(dir: &Path, payload: &Payload) -> io::Result<()> {
-    let names: BTreeSet<&str> = payload.keys().filter_map(|path| path.split('/').next()).collect();
+    let names: BTreeSet<&str> = payload.keys().filter_map(|path| path.split('/').next()).collect_btree();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();

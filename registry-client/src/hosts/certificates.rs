@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use std_ext::CollectBTree;
+
 use super::{ClientConfig, HostSettings};
 use crate::reference::Reference;
 
@@ -22,7 +24,7 @@ impl ClientConfig {
             registries: settings
                 .map(|settings| (registry.to_owned(), settings))
                 .into_iter()
-                .collect::<BTreeMap<_, _>>(),
+                .collect_btree::<BTreeMap<_, _>>(),
         }
     }
 }

@@ -11,6 +11,7 @@ use cli::arguments::BuildImage;
 use registry_client::Reference;
 use sdk::registry_login;
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 /// Maximum number of bytes of all secrets, which must fit into the head of the request.
 const SECRETS_SIZE_MAX: usize = 256 << 10;
@@ -27,9 +28,9 @@ pub(super) fn request(
         None => Some((argument.to_owned(), std::env::var(argument).ok()?)),
     };
     let arguments = [EPOCH].into_iter().chain(options.arguments.iter().map(String::as_str));
-    let arguments: BTreeMap<String, String> = arguments.filter_map(with_value).collect();
+    let arguments: BTreeMap<String, String> = arguments.filter_map(with_value).collect_btree();
     let labels: BTreeMap<&str, &str> =
-        options.labels.iter().map(|label| label.split_once('=').unwrap_or((label, ""))).collect();
+        options.labels.iter().map(|label| label.split_once('=').unwrap_or((label, ""))).collect_btree();
 
     let mut url = reqwest::Url::parse("http://docker/build")?;
     url.query_pairs_mut().extend_pairs(tags.iter().map(|tag| ("t", tag))).extend_pairs([

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use network::firewall::BlockedTraffic;
 use runtime_contract::privileges::Privileges;
+use std_ext::CollectBTree;
 
 use super::facts::Facts;
 use super::sysctls::SysctlState;
@@ -287,7 +288,7 @@ fn firewall(facts: &Facts) -> (String, Outcome) {
         Ok((blocked, has_cluster)) => (blocked, *has_cluster),
     };
 
-    let found: BTreeSet<String> = blocked.iter().map(ToString::to_string).collect();
+    let found: BTreeSet<String> = blocked.iter().map(ToString::to_string).collect_btree();
     // The commands for pods name the cluster's interfaces.
     let remedy = if has_cluster || blocked.iter().all(|blocked| blocked.traffic.starts_with("port ")) {
         Cow::Owned(BlockedTraffic::remedy(blocked))

@@ -8,6 +8,7 @@ use anyhow::Context;
 use network::firewall::{BlockedTraffic, Exposure, ForeignRules, PodTraffic, PortUser};
 use runtime_contract::privileges::Privileges;
 use runtime_contract::runfile;
+use std_ext::CollectBTree;
 
 use super::sysctls::has_running_node;
 use crate::roles::firewall::{exposure_file, pod_traffic, tcp_port};
@@ -32,7 +33,7 @@ pub(super) fn find(
     let exposure = running.map(|instance| runfile::read(&exposure_file(instance))).transpose()?.flatten();
     let exposure = exposure.unwrap_or_else(|| {
         let api = (!listen.ip().is_loopback()).then(|| (PortUser::Api, [tcp_port(listen)].into()));
-        Exposure { ports: api.into_iter().collect(), ..Exposure::default() }
+        Exposure { ports: api.into_iter().collect_btree(), ..Exposure::default() }
     });
     let pods = instance.as_ref().map_or_else(
         || PodTraffic::new(FUTURE_INTERFACES.to_owned(), vec![([10, 64, 0, 0].into(), 16).into()]),

@@ -2,6 +2,7 @@
 
 use api::status::Status;
 use serde_json::{Map, Value};
+use std_ext::CollectBTree;
 
 use super::compare::compare;
 use super::conflict::Conflicts;
@@ -135,7 +136,7 @@ impl Attempt<'_> {
         let others = || managers.0.iter().filter(|(manager, _)| **manager != applier);
         let assigned_fields = |entry: &ManagerEntry| entry.fields.intersection(&change.assigned(&entry.version));
         let conflicts = others().map(|(manager, entry)| (manager.clone(), assigned_fields(entry)));
-        let conflicts = Conflicts(conflicts.filter(|(_, set)| !set.is_empty()).collect());
+        let conflicts = Conflicts(conflicts.filter(|(_, set)| !set.is_empty()).collect_btree());
         if !force && !conflicts.is_empty() {
             return Ok(Err(conflicts));
         }

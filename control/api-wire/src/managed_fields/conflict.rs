@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::status::{Cause, Details, Status};
+use std_ext::CollectBTree;
 
 use super::manager::Manager;
 use super::{FieldSet, PathElement};
@@ -19,7 +20,7 @@ impl Conflicts {
     /// Returns the conflicts about paths outside the set.
     pub(super) fn outside(self, allowed: &FieldSet) -> Self {
         let rest = self.0.into_iter().map(|(manager, set)| (manager, set.difference(allowed)));
-        Self(rest.filter(|(_, set)| !set.is_empty()).collect())
+        Self(rest.filter(|(_, set)| !set.is_empty()).collect_btree())
     }
 
     /// Returns the error 409, with one cause per path.

@@ -3,6 +3,7 @@
 use api::kind::{Kind, Scope, Subresource};
 use api::schema::Schema;
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use super::parameters::{
     DELETE_PARAMETERS, LIST_PARAMETERS, LOG_PARAMETERS, PATCH_PARAMETERS, PRETTY, Parameter, WRITE_PARAMETERS, in_path,
@@ -151,7 +152,7 @@ impl<'a> Endpoint<'a> {
             let operation = self.operation(&format!("connect{}", camel(method)), "connect", &[], &[(200, &self.body)]);
             ((*method).to_owned(), with_text_response(operation, "*/*"))
         };
-        methods.iter().map(operation).collect()
+        methods.iter().map(operation).collect_btree()
     }
 
     fn write(&self, action: &str, verb: &str, code: u16) -> Value {
@@ -166,7 +167,7 @@ impl<'a> Endpoint<'a> {
         let strategic = Schema::find_type(self.kind.schema).is_some();
         let media = PATCHES.iter().filter(|media| strategic || !media.contains("strategic"));
         let schema = json!({"schema": reference(&format!("{META}.Patch"))});
-        let content: Map<_, _> = media.map(|media| ((*media).to_owned(), schema.clone())).collect();
+        let content: Map<_, _> = media.map(|media| ((*media).to_owned(), schema.clone())).collect_btree();
         operation["requestBody"] = json!({"content": content, "required": true});
         operation
     }
@@ -200,7 +201,7 @@ impl<'a> Endpoint<'a> {
             "description": format!("{verb} {kind} {}", self.suffix).trim_end(),
             "operationId": format!("{verb}{domain}{}{scoped}{kind}{}", camel(version), self.suffix),
             "tags": [format!("{}_{version}", domain.to_lowercase())],
-            "responses": responses.chain([("401".to_owned(), json!({"description": "Unauthorized"}))]).collect::<Map<_, _>>(),
+            "responses": responses.chain([("401".to_owned(), json!({"description": "Unauthorized"}))]).collect_btree::<Map<_, _>>(),
             "x-kubernetes-action": action,
             "x-kubernetes-group-version-kind": self.gvk,
         });

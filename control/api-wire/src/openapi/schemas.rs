@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use api::kind::{Kind, Subresource};
 use api::schema::{Descriptions, Field, ListType, Scalar, Schema, Shape, Type, TypeDefinition};
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use super::{defaults, gvk, reference};
 
@@ -83,7 +84,7 @@ fn schema(ty: Type, descriptions: &Descriptions) -> Value {
             schema.insert("type".into(), "object".into());
             let properties =
                 descriptions.of_fields(ty).map(|(field, text)| (field.name.to_owned(), property(ty, field, text)));
-            let properties: Map<_, _> = properties.collect();
+            let properties: Map<_, _> = properties.collect_btree();
             if !properties.is_empty() {
                 schema.insert("properties".into(), properties.into());
             }

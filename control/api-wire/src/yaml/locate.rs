@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use granit_parser::{Event, Parser};
+use std_ext::CollectBTree;
 
 /// Longest path that is looked for, in bytes. It bounds the work for each key of a text.
 const PATH_MAX: usize = 1024;
@@ -35,7 +36,7 @@ pub(crate) fn occurrences<'a>(
     paths: impl IntoIterator<Item = &'a str>,
 ) -> BTreeMap<String, Vec<Occurrence>> {
     let paths = paths.into_iter().filter(|path| path.len() <= PATH_MAX);
-    let mut found: BTreeMap<_, Vec<Occurrence>> = paths.map(|path| (path.to_owned(), Vec::new())).collect();
+    let mut found: BTreeMap<_, Vec<Occurrence>> = paths.map(|path| (path.to_owned(), Vec::new())).collect_btree();
     let mut path = String::new();
     // The open lists and maps, each with the length of its own path.
     let mut open: Vec<(Expected, usize)> = Vec::new();

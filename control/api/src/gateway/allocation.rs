@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::{Gateway, Listener, ListenerId, NamespacedName, Objects, Problem, Route, Topology, identity, seniority};
 use crate::ingress::annotations::Annotations;
@@ -295,13 +296,14 @@ impl Allocator<'_> {
 
     /// Lets Ingresses without a hostname compete with a listener without one, if it admits their namespace.
     fn share_fallbacks(&mut self, ingresses: &[Arc<Value>]) {
-        let namespaces: BTreeSet<&str> = ingresses.iter().map(|it| json::text(it, "/metadata/namespace")).collect();
+        let namespaces: BTreeSet<&str> =
+            ingresses.iter().map(|it| json::text(it, "/metadata/namespace")).collect_btree();
         for (port, _) in INGRESS_PORTS {
             let port = self.result.ports.get_mut(&(self.node_port)(port));
             let Some(owner) = port.and_then(|port| port.hosts.get_mut("")) else { continue };
             let Some((_, listener)) = owner.listener.and_then(|id| self.topology.listener(id)) else { continue };
             let admitted = namespaces.iter().filter(|namespace| listener.admits(namespace, self.objects));
-            owner.ingress_namespaces = admitted.map(|namespace| (*namespace).to_owned()).collect();
+            owner.ingress_namespaces = admitted.map(|namespace| (*namespace).to_owned()).collect_btree();
         }
     }
 }
@@ -318,7 +320,7 @@ fn ingress_hosts(ingress: &Value) -> BTreeSet<String> {
     let tls = json::items(ingress, "/spec/tls").iter().flat_map(|tls| json::items(tls, "/hosts"));
     let aliases = Annotations::of(ingress).0.aliases;
     let all = rules.chain(tls.filter_map(Value::as_str)).chain(aliases.iter().map(String::as_str));
-    all.filter(|host| !host.is_empty()).map(str::to_ascii_lowercase).collect()
+    all.filter(|host| !host.is_empty()).map(str::to_ascii_lowercase).collect_btree()
 }
 
 /// All dedicated ports, in the order in which a listener tries them.

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::fields::{self, Support};
 use super::{
@@ -85,7 +86,7 @@ impl Objects {
     pub fn served_gateways(&self) -> Vec<Gateway> {
         let classes = self.classes.iter().filter(|class| json::text(class, "/spec/controllerName") == CONTROLLER);
         let classes: BTreeMap<&str, Option<Problem>> =
-            classes.map(|class| (json::text(class, "/metadata/name"), class_problem(class))).collect();
+            classes.map(|class| (json::text(class, "/metadata/name"), class_problem(class))).collect_btree();
 
         let mut objects: Vec<&Arc<Value>> = self.gateways.iter().collect();
         objects.sort_by_key(|gateway| seniority(gateway));

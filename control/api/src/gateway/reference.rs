@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
+use std_ext::CollectBTree;
 use x509_parser::pem::Pem;
 
 use super::{BackendTlsPolicies, GROUP, Gateway, NamespacedName, Objects, POLICIES, Problem, list};
@@ -143,7 +144,7 @@ impl Objects {
 
         let policies = BackendTlsPolicies::new(self);
         let of_policies = policies.all().iter().flat_map(|policy| policy.ca_certificates.iter().flatten().cloned());
-        gateways.iter().flat_map(Gateway::referenced_data).chain(of_policies).collect()
+        gateways.iter().flat_map(Gateway::referenced_data).chain(of_policies).collect_btree()
     }
 }
 

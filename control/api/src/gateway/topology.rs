@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::{GROUP, Gateway, Listener, Objects, Problem, route_kind};
 use crate::json;
@@ -48,7 +49,7 @@ impl Topology {
         let indexed = gateways.iter().enumerate();
         let by_name: BTreeMap<(&str, &str), (usize, &Gateway)> = indexed
             .map(|(nth, gateway)| ((gateway.name.0.as_str(), gateway.name.1.as_str()), (nth, gateway)))
-            .collect();
+            .collect_btree();
 
         let routes = objects.routes.iter().map(|route| {
             let references = json::items(route, "/spec/parentRefs").iter().filter(|reference| {
@@ -83,7 +84,7 @@ impl Route {
             let listeners = parent.attachment.iter().flatten();
             listeners.map(|(listener, hosts)| ((parent.gateway, *listener), hosts.as_slice()))
         });
-        attachments.collect()
+        attachments.collect_btree()
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use std_ext::CollectBTree;
+
 /// Key of the htpasswd file in a Secret.
 pub const FILE_KEY: &str = "auth";
 
@@ -46,11 +48,15 @@ pub fn users(data: &BTreeMap<String, Vec<u8>>, is_map: bool) -> BTreeMap<String,
     // A comment may follow the hash.
     let hash = |text: &str| text.split(':').next().unwrap_or_default().trim().to_owned();
     if is_map {
-        return data.iter().map(|(user, text)| (user.clone(), hash(&String::from_utf8_lossy(text)))).collect();
+        return data.iter().map(|(user, text)| (user.clone(), hash(&String::from_utf8_lossy(text)))).collect_btree();
     }
 
     let file = data.get(FILE_KEY).map(|file| String::from_utf8_lossy(file)).unwrap_or_default();
     let lines = file.lines().map(str::trim).filter(|line| !line.starts_with('#'));
     // In reverse, because the first line of a user counts.
-    lines.rev().filter_map(|line| line.split_once(':')).map(|(user, text)| (user.to_owned(), hash(text))).collect()
+    lines
+        .rev()
+        .filter_map(|line| line.split_once(':'))
+        .map(|(user, text)| (user.to_owned(), hash(text)))
+        .collect_btree()
 }

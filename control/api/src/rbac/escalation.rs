@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use std_ext::CollectBTree;
+
 use super::rule::{covers_url, has, has_or_any};
 use super::{ANY, Rule};
 
@@ -71,7 +73,7 @@ pub fn compact(parts: &[Rule]) -> String {
             None => merged.push(part.clone()),
         }
     }
-    let lines: BTreeSet<String> = merged.iter().map(describe).collect();
+    let lines: BTreeSet<String> = merged.iter().map(describe).collect_btree();
     lines.into_iter().collect::<Vec<_>>().join("\n")
 }
 

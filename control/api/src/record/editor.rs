@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use std_ext::CollectBTree;
 
 use super::{Body, EncodeError, write_json};
 
@@ -46,7 +47,7 @@ enum Member<'a> {
 impl<'de: 'a, 'a> Deserialize<'de> for Members<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let fields = Option::<BTreeMap<MemberName<'_>, &RawValue>>::deserialize(deserializer)?;
-        Ok(Self(fields.into_iter().flatten().map(|(name, text)| (name, Member::Stored(text))).collect()))
+        Ok(Self(fields.into_iter().flatten().map(|(name, text)| (name, Member::Stored(text))).collect_btree()))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::json;
 use crate::meta::Resource;
@@ -15,7 +16,7 @@ pub(super) fn of_quota(spec: &Value) -> Vec<Requirement> {
     let listed = listed.map(|scope| Requirement { key: scope.to_owned(), operator: Operator::Exists });
     let selected = json::items(spec, "/scopeSelector/matchExpressions").iter().map(|expression| {
         let values = json::items(expression, "/values").iter().filter_map(Value::as_str);
-        let values: BTreeSet<String> = values.map(str::to_owned).collect();
+        let values: BTreeSet<String> = values.map(str::to_owned).collect_btree();
         let operator = match json::text(expression, "/operator") {
             "In" => Operator::In(values),
             "NotIn" => Operator::NotIn(values),

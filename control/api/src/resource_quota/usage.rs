@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::ResourceList;
 use crate::json;
@@ -186,5 +187,5 @@ fn of_devices(claim: &Value) -> ResourceList {
         }
         most.into_iter().for_each(|(class, devices)| *used.entry(class).or_default() += devices);
     }
-    used.into_iter().map(|(class, devices)| (format!("{class}{DEVICE_CLASS}"), count(devices))).collect()
+    used.into_iter().map(|(class, devices)| (format!("{class}{DEVICE_CLASS}"), count(devices))).collect_btree()
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::parser;
 use crate::record::Record;
@@ -90,7 +91,7 @@ impl LabelSelector {
         for expression in value["matchExpressions"].as_array().into_iter().flatten() {
             let key = expression["key"].as_str().unwrap_or_default().to_owned();
             let values = expression["values"].as_array().into_iter().flatten();
-            let values: BTreeSet<String> = values.filter_map(Value::as_str).map(Into::into).collect();
+            let values: BTreeSet<String> = values.filter_map(Value::as_str).map(Into::into).collect_btree();
             let operator = expression["operator"].as_str().unwrap_or_default();
             selector.requirements.push(Requirement { key, operator: parse_operator(operator, values)? });
         }

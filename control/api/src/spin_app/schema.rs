@@ -1,6 +1,7 @@
 //! OpenAPI schemas of SpinApp and SpinAppExecutor.
 
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use super::DEFAULT_EXECUTOR;
 use crate::schema::{Scalar, Schema, Shape};
@@ -75,7 +76,7 @@ fn probe() -> Value {
 
 pub(super) fn executor() -> Value {
     let signals = ["", "traces_", "metrics_", "logs_"].iter();
-    let otel: Map<_, _> = signals.map(|signal| (format!("exporter_otlp_{signal}endpoint"), string())).collect();
+    let otel: Map<_, _> = signals.map(|signal| (format!("exporter_otlp_{signal}endpoint"), string())).collect_btree();
     let config = json!({
         "runtimeClassName": string(), "spinImage": string(), "caCertSecret": string(),
         "installDefaultCACerts": {"type": "boolean"}, "otel": object(&[], &Value::Object(otel)),
@@ -118,7 +119,7 @@ fn of_shape(shape: &Shape) -> Value {
         (None, Shape::Map(value)) => map(&of_shape(value)),
         (None, Shape::Type(ty)) => {
             let fields = ty.fields().iter().map(|field| (field.name.to_owned(), of_shape(&field.shape)));
-            object(&[], &Value::Object(fields.collect()))
+            object(&[], &Value::Object(fields.collect_btree()))
         }
         _ => json!({"x-kubernetes-preserve-unknown-fields": true}),
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::{BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, CLASS_ANNOTATION, SELECTED_NODE};
 use crate::json::{items, text};
@@ -70,7 +71,10 @@ impl Claim {
             uid: field("/metadata/uid"),
             volume: field("/spec/volumeName"),
             class: class.map(str::to_owned),
-            modes: items(spec, "/accessModes").iter().filter_map(|mode| mode.as_str().map(str::to_owned)).collect(),
+            modes: items(spec, "/accessModes")
+                .iter()
+                .filter_map(|mode| mode.as_str().map(str::to_owned))
+                .collect_btree(),
             size: Quantity::from_value(&spec["resources"]["requests"]["storage"]).unwrap_or(Quantity::ZERO),
             block: spec["volumeMode"] == "Block",
             attributes: field("/spec/volumeAttributesClassName"),

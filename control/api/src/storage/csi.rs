@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use std_ext::CollectBTree;
 
 use crate::json::{boolean, entries, items, text};
 
@@ -73,7 +74,9 @@ pub fn sha256_hex(parts: &[&str]) -> String {
 /// Returns the object at a pointer as a map of strings.
 #[must_use]
 pub fn string_map(object: &Value, pointer: &str) -> BTreeMap<String, String> {
-    entries(object, pointer).filter_map(|(name, value)| Some((name.to_owned(), value.as_str()?.to_owned()))).collect()
+    entries(object, pointer)
+        .filter_map(|(name, value)| Some((name.to_owned(), value.as_str()?.to_owned())))
+        .collect_btree()
 }
 
 /// A CSIDriver. A driver without such an object has the defaults of all fields.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::{
     BOUND_BY_CONTROLLER, CLASS_ANNOTATION, Claim, CsiSource, DIRECTORY_PROVISIONER, IMAGE_MOUNT_OPTION, Location,
@@ -143,7 +144,10 @@ impl Volume {
         Self {
             name: field("/metadata/name"),
             class: annotation(CLASS_ANNOTATION).map_or_else(|| field("/spec/storageClassName"), str::to_owned),
-            modes: items(spec, "/accessModes").iter().filter_map(|mode| mode.as_str().map(str::to_owned)).collect(),
+            modes: items(spec, "/accessModes")
+                .iter()
+                .filter_map(|mode| mode.as_str().map(str::to_owned))
+                .collect_btree(),
             size: Quantity::from_value(&spec["capacity"]["storage"]).unwrap_or(Quantity::ZERO),
             block: spec["volumeMode"] == "Block",
             attributes: field("/spec/volumeAttributesClassName"),
@@ -157,7 +161,7 @@ impl Volume {
             source,
             mount_options: options.chain(annotation(MOUNT_OPTIONS_ANNOTATION)).map(str::to_owned).collect(),
             fs_type: field("/spec/local/fsType"),
-            uses: uses.collect(),
+            uses: uses.collect_btree(),
             transfer: Transfer::of(object),
             obsolete_copy: Location::of_obsolete_copy(object),
             resource_version: field("/metadata/resourceVersion"),

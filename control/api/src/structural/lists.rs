@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
+use std_ext::CollectBTree;
 
 use super::{ListType, StructuralSchema};
 use crate::field_error::FieldError;
@@ -60,7 +61,7 @@ fn check_keys(items: &[Value], keys: &[Arc<str>], path: &str, errors: &mut Vec<F
     }
     let key_of = |item: &Value| {
         let parts = keys.iter().filter_map(|key| item.get(&**key).map(|value| (key.to_string(), value.clone())));
-        Value::Object(parts.collect::<Map<_, _>>())
+        Value::Object(parts.collect_btree::<Map<_, _>>())
     };
     report_repeated(&items.iter().map(key_of).collect::<Vec<_>>(), path, errors);
 }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use rustic_core::repofile::{BlobType, ConfigFile, SnapshotFile};
 use rustic_core::{DataId, TreeId};
+use std_ext::CollectBTree;
 
 use crate::cipher::hash;
 use crate::packs::Pack;
@@ -50,7 +51,7 @@ impl Repository {
         }
         let omitted: u64 = holes.values().flatten().map(|hole| hole.omitted).sum();
         let root = Path::new(repository::name(&shortened));
-        let holes = holes.into_iter().map(|(path, holes)| (root.join(path), holes)).collect();
+        let holes = holes.into_iter().map(|(path, holes)| (root.join(path), holes)).collect_btree();
 
         self.forget_index();
         let (index, mut data) = (self.indexed()?, Pack::new(BlobType::Data));

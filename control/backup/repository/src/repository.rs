@@ -9,6 +9,7 @@ use rustic_core::{
     Credentials, FileType, Id, IndexedFullStatus, OpenStatus, ReadBackend, RepositoryBackends, RepositoryOptions,
     RusticResult,
 };
+use std_ext::CollectBTree;
 
 use crate::backend::{self, Backend, IndexOverlay};
 use crate::cipher::Cipher;
@@ -223,7 +224,7 @@ impl Repository {
             let id = tag(last, BACKUP_TAG)?;
             let size = |snapshot: &SnapshotFile| snapshot.summary.as_ref().map_or(0, |sum| sum.total_bytes_processed);
             let volumes = self.snapshots_of(id).filter(|it| name(it) != CLUSTER);
-            let volumes: BTreeMap<String, u64> = volumes.map(|it| (name(it).to_owned(), size(it))).collect();
+            let volumes: BTreeMap<String, u64> = volumes.map(|it| (name(it).to_owned(), size(it))).collect_btree();
             let total = count(last, MISSED_TAG)?.saturating_add(count(last, VOLUMES_TAG).unwrap_or(volumes.len()));
             Some(Backup {
                 id: id.to_owned(),

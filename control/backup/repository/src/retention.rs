@@ -6,6 +6,7 @@ use std::num::NonZeroUsize;
 use jiff::{SignedDuration, Timestamp};
 use rustic_core::PruneOptions;
 use rustic_core::repofile::{SnapshotFile, SnapshotId};
+use std_ext::CollectBTree;
 
 use crate::lock::Mode;
 use crate::repository::{
@@ -84,7 +85,8 @@ fn last_copies(
     uids: &Uids<'_>,
     is_intact: &mut dyn FnMut(&Backup, &str) -> Result<bool>,
 ) -> Result<BTreeMap<String, BTreeSet<String>>> {
-    let volumes: BTreeSet<&String> = expired.iter().flat_map(|backup| &backup.volumes).map(|(name, _)| name).collect();
+    let volumes: BTreeSet<&String> =
+        expired.iter().flat_map(|backup| &backup.volumes).map(|(name, _)| name).collect_btree();
     let mut last_copies: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
 
     for volume in volumes {
@@ -111,7 +113,7 @@ impl Repository {
         let (backups, uids) = (self.backups(), self.uids());
         let find =
             |name: &String| Some((name.clone(), predecessors(&backups, &uids, backup, name).first()?.id.clone()));
-        backup.volumes.iter().filter_map(|(name, _)| find(name)).collect()
+        backup.volumes.iter().filter_map(|(name, _)| find(name)).collect_btree()
     }
 
     /// Keeps the newest backups of a cluster and the last copy of each of its volumes, and deletes the rest.

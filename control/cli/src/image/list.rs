@@ -6,6 +6,7 @@ use api_client::Result;
 use http::Method;
 use indicatif::DecimalBytes;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::{Nodes, print_line};
 use crate::arguments::{InspectImage, Ls, OutputFormat, Rm};
@@ -32,7 +33,7 @@ pub(super) async fn ls(nodes: &Nodes<'_>, options: &Ls) -> Result<()> {
         if options.no_trunc { digest } else { digest.trim_start_matches("sha256:").chars().take(SHORT).collect() }
     };
     if options.quiet {
-        let digests: BTreeSet<String> = images.iter().map(short_digest).collect();
+        let digests: BTreeSet<String> = images.iter().map(short_digest).collect_btree();
         return digests.iter().try_for_each(|digest| print_line(digest));
     }
     match options.output {

@@ -4,6 +4,7 @@ use api::change::Change;
 use api::meta::{Resource, Timestamp};
 use api::view::View;
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use super::replica_sets::{ReplicaSetInfo, ReplicaSets};
 use super::{DESIRED_REPLICAS, DeploymentInfo, MAX_REPLICAS, REVISION, TEMPLATE_HASH};
@@ -99,7 +100,7 @@ fn replica_set(deployment: &DeploymentInfo<'_>, sets: &ReplicaSets, (name, hash)
 fn inherited_annotations(deployment: &DeploymentInfo<'_>) -> Map<String, Value> {
     let annotations = deployment.object.metadata.annotations.iter().flatten();
     let inherited = annotations.filter(|(name, _)| !NOT_INHERITED.contains(&name.as_str()));
-    inherited.map(|(name, value)| (name.clone(), json!(value))).collect()
+    inherited.map(|(name, value)| (name.clone(), json!(value))).collect_btree()
 }
 
 /// Copies `minReadySeconds` and the Deployment's annotations, such as the change cause, to the ReplicaSet. If its

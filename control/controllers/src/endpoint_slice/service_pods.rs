@@ -13,6 +13,7 @@ use k8s_openapi::api::core::v1::{ContainerPort, ObjectReference, PodIP, Service,
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde::Deserialize;
 use serde_json::json;
+use std_ext::CollectBTree;
 
 use super::HEADLESS;
 use crate::decision::DecodeError;
@@ -60,7 +61,7 @@ impl<'a> SelectingService<'a> {
     /// The labels that its endpoints have: its own, and one if it is headless.
     pub(crate) fn endpoint_labels(&self) -> BTreeMap<String, String> {
         let labels = self.record.header.labels.iter().map(|(name, value)| (name.to_string(), value.to_string()));
-        let mut labels: BTreeMap<String, String> = labels.filter(|(name, _)| name != HEADLESS).collect();
+        let mut labels: BTreeMap<String, String> = labels.filter(|(name, _)| name != HEADLESS).collect_btree();
         if self.is_headless() {
             labels.insert(HEADLESS.to_owned(), String::new());
         }

@@ -10,6 +10,7 @@ use api::meta::Resource;
 use api::record::Record;
 use api::view::View;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointHints, ForNode, ForZone};
+use std_ext::CollectBTree;
 
 /// Label with the zone of a node.
 pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
@@ -50,7 +51,7 @@ fn shares(view: &View) -> Option<BTreeMap<&str, f64>> {
         *cpu.entry(zone.filter(|_| amount > 0)?).or_default() += amount;
     }
     let total: u64 = cpu.values().sum();
-    (cpu.len() > 1).then(|| cpu.into_iter().map(|(zone, amount)| (zone, amount as f64 / total as f64)).collect())
+    (cpu.len() > 1).then(|| cpu.into_iter().map(|(zone, amount)| (zone, amount as f64 / total as f64)).collect_btree())
 }
 
 /// Number of endpoints that a zone should have.
@@ -69,7 +70,8 @@ fn allocate<'v>(shares: &BTreeMap<&'v str, f64>, count: usize) -> Result<BTreeMa
         let minimum = (desired / (1.0 + OVERLOAD_MAX)).ceil();
         Allocation { desired: desired.max(minimum), minimum }
     };
-    let all: BTreeMap<&str, Allocation> = shares.iter().map(|(zone, share)| (*zone, allocation(*share))).collect();
+    let all: BTreeMap<&str, Allocation> =
+        shares.iter().map(|(zone, share)| (*zone, allocation(*share))).collect_btree();
     if all.values().map(|one| one.minimum).sum::<f64>() > count as f64 {
         let problem = "Unable to allocate minimum required endpoints to each zone without exceeding overload threshold";
         return Err(format!("{problem} {amounts}"));

@@ -8,6 +8,7 @@ use api::meta::Resource;
 use api::record::Record;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use serde_json::{Map, json};
+use std_ext::CollectBTree;
 
 use super::packing::SliceContent;
 use super::service_pods::SelectingService;
@@ -47,7 +48,7 @@ impl<'a> SliceWriter<'a> {
         let mut labels = service.endpoint_labels();
         labels.insert(SERVICE_NAME.to_owned(), service.record.key.name().to_owned());
         labels.insert(MANAGED_BY.to_owned(), MANAGER.to_owned());
-        let names = stored.iter().map(|(slice, _)| slice.record.key.name().to_owned()).collect();
+        let names = stored.iter().map(|(slice, _)| slice.record.key.name().to_owned()).collect_btree();
         Self { service, labels, names, is_first: stored.is_empty() }
     }
 
@@ -78,7 +79,7 @@ impl<'a> SliceWriter<'a> {
     /// The patch for a stored slice; `None` if it has the content.
     pub(super) fn update(&self, slice: &StoredSlice<'_>, old: &SliceContent, new: &SliceContent) -> Option<Change> {
         let labels = &slice.record.header.labels;
-        let labels: BTreeMap<&str, &str> = labels.iter().map(|(name, value)| (&**name, &**value)).collect();
+        let labels: BTreeMap<&str, &str> = labels.iter().map(|(name, value)| (&**name, &**value)).collect_btree();
         let labels = difference(&json!(labels), &json!(self.labels));
         let has_labels = labels.as_object().is_some_and(Map::is_empty);
         if old == new && has_labels {
@@ -113,7 +114,7 @@ impl<'a> SliceWriter<'a> {
         };
         let old: Vec<_> = old.iter().map(shown).collect();
         let changed = new.iter().map(shown).filter(|endpoint| !old.contains(endpoint)).filter_map(|(pod, ..)| pod);
-        let changed: BTreeSet<String> = changed.collect();
+        let changed: BTreeSet<String> = changed.collect_btree();
         self.service.first_change(|pod| changed.contains(pod.record.key.name()))
     }
 }

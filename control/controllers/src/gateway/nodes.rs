@@ -7,6 +7,7 @@ use api::ingress::PORTS_ANNOTATION;
 use api::json;
 use api::record::Record;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 /// A ready node whose proxy is running.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +30,7 @@ impl ServingNode {
             // A node of an earlier release reports only its open ports.
             None => {
                 let ports = annotations[PORTS_ANNOTATION].as_str()?.split(',').filter_map(|port| port.parse().ok());
-                NodeStatus { ports: ports.map(|port| (port, None)).collect(), ..NodeStatus::default() }
+                NodeStatus { ports: ports.map(|port| (port, None)).collect_btree(), ..NodeStatus::default() }
             }
         };
 

@@ -7,6 +7,7 @@ use api::gateway::{GATEWAYS, GROUP, Gateway, ListenerId, Placement, Problem};
 use api::json;
 use api::record::Record;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::conditions::{Condition, to_json};
 use super::listeners::{ListenerStatus, key_pair_problem, node_port};
@@ -95,14 +96,17 @@ fn addresses(
     }
 
     let (usable, problem): (BTreeSet<&IpAddr>, _) = if gateway.addresses.is_empty() {
-        let usable: BTreeSet<_> = serving.iter().filter_map(|node| node.addresses().next()).collect();
+        let usable: BTreeSet<_> = serving.iter().filter_map(|node| node.addresses().next()).collect_btree();
         let problem = unassigned("no node is serving this Gateway yet").filter(|_| usable.is_empty());
         (usable, problem)
     } else {
         let is_usable = |address: &&IpAddr| serving.iter().any(|node| node.addresses().any(|own| own == *address));
         let unusable = gateway.addresses.iter().find(|address| !is_usable(address));
         let message = |address| format!("{address} is not the address of a node that serves this Gateway");
-        (gateway.addresses.iter().filter(is_usable).collect(), unusable.map(|it| ("AddressNotUsable", message(it))))
+        (
+            gateway.addresses.iter().filter(is_usable).collect_btree(),
+            unusable.map(|it| ("AddressNotUsable", message(it))),
+        )
     };
     let list = usable.into_iter().map(|address| json!({"type": "IPAddress", "value": address})).collect();
     Ok(Addresses { list, problem, note: String::new() })

@@ -12,6 +12,7 @@ use api::view::View;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 /// One event for the settings because of which requests are rejected, and one for those that are ignored.
 pub(super) fn of_ingress(ingress: &Value, annotations: &Annotations, unsupported: &[Unsupported]) -> Vec<Problem> {
@@ -59,8 +60,9 @@ pub(super) fn of_passwords(view: &View, namespace: &str, auth: &BasicAuth) -> Op
 
     let secret: Value = view.find("", "secrets", namespace, name)?.decode().ok()?;
     let entries = json::entries(&secret, "/data");
-    let data: BTreeMap<String, Vec<u8>> =
-        entries.filter_map(|(key, value)| Some((key.to_owned(), STANDARD.decode(value.as_str()?).ok()?))).collect();
+    let data: BTreeMap<String, Vec<u8>> = entries
+        .filter_map(|(key, value)| Some((key.to_owned(), STANDARD.decode(value.as_str()?).ok()?)))
+        .collect_btree();
     let users = htpasswd::users(&data, auth.is_map);
 
     // Names stay out of the event, which more people can read than the Secret.

@@ -6,6 +6,7 @@
 //! one before, and a status is written only if the Job is unchanged. So after a crash the next decision continues.
 
 use k8s_openapi::api::batch::v1::{JobStatus, UncountedTerminatedPods};
+use std_ext::CollectBTree;
 
 use super::info::{JobInfo, Outcome};
 use super::pods::JobPod;
@@ -71,7 +72,7 @@ fn stored_indexes(job: &JobInfo<'_>) -> super::indexes::IndexSet {
 /// Counts noted pods that have no finalizer any more, or are gone. Returns the others.
 fn count_released(job: &JobInfo<'_>, status: &mut JobStatus) -> UncountedTerminatedPods {
     let tracked: std::collections::BTreeSet<&str> =
-        job.pods.iter().filter(|pod| pod.is_tracked).map(JobPod::uid).collect();
+        job.pods.iter().filter(|pod| pod.is_tracked).map(JobPod::uid).collect_btree();
     let count = |uids: Option<Vec<String>>, total: &mut Option<i32>| {
         let (waiting, released): (Vec<_>, Vec<_>) =
             uids.into_iter().flatten().partition(|uid| tracked.contains(uid.as_str()));

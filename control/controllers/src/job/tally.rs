@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::batch::v1::UncountedTerminatedPods;
+use std_ext::CollectBTree;
 
 use super::failure_policy::Action;
 use super::indexes::IndexSet;
@@ -102,7 +103,7 @@ pub(super) struct NotedPods<'a> {
 impl<'a> NotedPods<'a> {
     pub(super) fn new(pods: Option<&'a UncountedTerminatedPods>) -> Self {
         let Some(pods) = pods else { return Self::default() };
-        let uids = |list: &'a Option<Vec<String>>| list.iter().flatten().map(String::as_str).collect();
+        let uids = |list: &'a Option<Vec<String>>| list.iter().flatten().map(String::as_str).collect_btree();
         Self { succeeded: uids(&pods.succeeded), failed: uids(&pods.failed) }
     }
 

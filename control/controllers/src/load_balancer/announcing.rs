@@ -7,6 +7,7 @@ use api::meta::Resource;
 use api::record::Record;
 use api::view::View;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use std_ext::CollectBTree;
 
 use crate::decision::DecodeError;
 use crate::endpoint_slice::SERVICE_NAME;
@@ -26,7 +27,7 @@ pub(super) struct Announcers<'a> {
 impl<'a> Announcers<'a> {
     pub(super) fn new(view: &'a View) -> Self {
         let nodes = view.list(&Resource::new("", "nodes"), None).filter(|node| is_candidate(node));
-        Self { view, services: nodes.map(|node| (node.key.name(), 0)).collect() }
+        Self { view, services: nodes.map(|node| (node.key.name(), 0)).collect_btree() }
     }
 
     /// Chooses the node for a Service: its `current` one if possible, else the one with the fewest. With `is_local`,

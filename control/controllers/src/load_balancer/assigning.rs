@@ -11,6 +11,7 @@ use api::record::Record;
 use api::view::View;
 use api::{json, time};
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::node_addresses::{COMMAND, WAITING};
 use super::pools::{CONFIG_MAP, Choice, Pools, Problem};
@@ -32,7 +33,7 @@ const PATIENCE_SECONDS: i64 = 5;
 /// Assigns addresses to all Services that want some. They keep those that still suit them.
 pub(super) fn assign(view: &View, pools: &Pools, services: &mut [BalancedService<'_>]) -> Result<(), DecodeError> {
     let others = services.iter().filter(|service| !service.wants_address());
-    let mut taken: BTreeSet<IpAddr> = others.flat_map(|service| service.addresses.iter().copied()).collect();
+    let mut taken: BTreeSet<IpAddr> = others.flat_map(|service| service.addresses.iter().copied()).collect_btree();
     let mut served: Vec<&mut BalancedService<'_>> = services.iter_mut().filter(|one| one.wants_address()).collect();
     let stored: Vec<IpAddr> = served.iter().flat_map(|service| service.addresses.iter().copied()).collect();
     for service in &mut served {

@@ -5,6 +5,7 @@ use api::meta::Timestamp;
 use api::quantity::Quantity;
 use api::{duration, time};
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::load::{LoadTarget, PodLoad, PodSample, Samples, Tolerance, float, round_up, scaled};
 use super::{MetricFailure, Proposal, ReadResult, number};
@@ -80,7 +81,7 @@ impl Workload<'_> {
             let sample = PodSample { value: milli(&value["value"])?, end, window };
             Some((text(value, "/describedObject/name").to_owned(), sample))
         };
-        let samples: Samples = values.iter().filter_map(sample).collect();
+        let samples: Samples = values.iter().filter_map(sample).collect_btree();
         let target = LoadTarget::Average(milli(&source["target"]["averageValue"]).unwrap_or(0));
         let replicas = number(self.scale, "/spec/replicas");
         let proposal = self.load.propose(&samples, "", target, replicas, self.tolerance)?;
@@ -197,7 +198,7 @@ fn resource_samples(list: &Value, resource: &str, container: Option<&str>) -> Re
         let sample = PodSample { value: values.iter().sum(), end, window };
         (!values.is_empty()).then(|| (text(pod, "/metadata/name").to_owned(), sample))
     };
-    Ok(pods.iter().filter_map(sample).collect())
+    Ok(pods.iter().filter_map(sample).collect_btree())
 }
 
 fn external_name(source: &Value) -> String {

@@ -9,6 +9,7 @@ use api::record::Record;
 use api::view::View;
 use plugin_protocol::cloud::{Instance, Node};
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::{event, patch};
 
@@ -78,7 +79,7 @@ impl CloudNode {
             .into_iter()
             .filter(|(key, value)| !value.is_empty() && self.record.label(key) != Some(value.as_str()))
             .map(|(key, value)| (key.to_owned(), value.clone().into()))
-            .collect();
+            .collect_btree();
         let mut wanted = json!({});
         if !labels.is_empty() {
             wanted["metadata"] = json!({"labels": labels});

@@ -7,6 +7,7 @@ use api::json::{integer, items, text};
 use api::selector::LabelSelector;
 use api::view::View;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::{Comparison, Refusal, SCORE_MAX, compared, count_placed};
 use crate::cluster::{Cluster, Topology};
@@ -45,7 +46,7 @@ impl PodTerm {
             LabelSelector::from_value(selector).ok()
         };
         let mut namespaces: BTreeSet<String> =
-            items(term, "/namespaces").iter().filter_map(|name| name.as_str().map(str::to_owned)).collect();
+            items(term, "/namespaces").iter().filter_map(|name| name.as_str().map(str::to_owned)).collect_btree();
         let namespace_selector = selector("namespaceSelector");
         if namespaces.is_empty() && namespace_selector.is_none() {
             namespaces.insert(own_namespace.to_owned());

@@ -6,6 +6,7 @@ use api::json::items;
 use api::node_affinity;
 use api::runtime_class;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::Refusal;
 use crate::cluster::Cluster;
@@ -23,7 +24,7 @@ pub(crate) fn named_nodes(pod: &PodNeeds) -> Option<BTreeSet<&str>> {
     let mut all = BTreeSet::new();
     for term in terms {
         let demands = items(term, "/matchFields").iter().filter(|field| field["operator"] == "In");
-        let names = demands.map(|field| items(field, "/values").iter().filter_map(Value::as_str).collect());
+        let names = demands.map(|field| items(field, "/values").iter().filter_map(Value::as_str).collect_btree());
         all.extend(names.reduce(|common: BTreeSet<&str>, names| &common & &names)?);
     }
     (!terms.is_empty()).then_some(all)

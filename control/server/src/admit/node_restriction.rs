@@ -7,6 +7,7 @@ use api::json;
 use api::status::Status;
 use api::storage::{ACCEPT_LOSS_ANNOTATION, NODE_LABEL, RECYCLED_ANNOTATION, use_annotation};
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::{AdmissionResult, Review, mirror, pod_certificate};
 use crate::system_fields;
@@ -103,7 +104,7 @@ fn forbidden_changes(object: &Value, old: &Value) -> Option<String> {
     let label = |object: &Value, key: &str| object["metadata"]["labels"].get(key).cloned();
     let keys = [object, old].into_iter().flat_map(|object| json::entries(object, "/metadata/labels"));
     let is_forbidden = |key: &&str| label(object, key) != label(old, key) && !may_set_label(key);
-    let forbidden: BTreeSet<&str> = keys.map(|(key, _)| key).filter(is_forbidden).collect();
+    let forbidden: BTreeSet<&str> = keys.map(|(key, _)| key).filter(is_forbidden).collect_btree();
     (!forbidden.is_empty()).then(|| forbidden.into_iter().collect::<Vec<_>>().join(", "))
 }
 

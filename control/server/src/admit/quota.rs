@@ -14,6 +14,7 @@ use api::resource_quota::{Consumer, Quota, ResourceList, is_counted, is_terminat
 use api::status::Status;
 use api::view::View;
 use serde_json::{Map, Value};
+use std_ext::CollectBTree;
 use store::Precondition;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -135,5 +136,5 @@ fn add(
 }
 
 fn to_value(list: &ResourceList) -> Value {
-    list.iter().map(|(name, amount)| (name.clone(), amount.to_string().into())).collect::<Map<_, _>>().into()
+    list.iter().map(|(name, amount)| (name.clone(), amount.to_string().into())).collect_btree::<Map<_, _>>().into()
 }

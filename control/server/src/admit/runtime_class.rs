@@ -6,6 +6,7 @@ use api::quantity::Quantity;
 use api::runtime_class::BUILT_IN;
 use api::status::Status;
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use super::{AdmissionResult, Review, mirror};
 use api::operation::Operation;
@@ -61,7 +62,11 @@ fn merge(spec: &mut Map<String, Value>, class: &Value) -> Result<(), String> {
 }
 
 fn amounts(list: &Value) -> BTreeMap<&String, Option<Quantity>> {
-    list.as_object().into_iter().flatten().map(|(name, amount)| (name, Quantity::from_value(amount).ok())).collect()
+    list.as_object()
+        .into_iter()
+        .flatten()
+        .map(|(name, amount)| (name, Quantity::from_value(amount).ok()))
+        .collect_btree()
 }
 
 /// Leaves out tolerations that another one includes; of equal ones the first stays.

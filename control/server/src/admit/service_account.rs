@@ -10,6 +10,7 @@ use api::requester::Requester;
 use api::status::Status;
 use api_kinds::metadata::SUFFIX_LENGTH;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 use store::{Precondition, Write};
 
 use super::{AdmissionResult, Review, mirror};
@@ -214,7 +215,7 @@ fn mountable_secrets(account: &Value) -> Option<BTreeSet<&str>> {
     let is_enforced = account["metadata"]["annotations"][ENFORCE_MOUNTABLE_SECRETS]
         .as_str()
         .is_some_and(|value| matches!(value, "1" | "t" | "T" | "true" | "TRUE" | "True"));
-    is_enforced.then(|| names(account, "/secrets").collect())
+    is_enforced.then(|| names(account, "/secrets").collect_btree())
 }
 
 fn names<'a>(object: &'a Value, list: &str) -> impl Iterator<Item = &'a str> {
@@ -231,7 +232,7 @@ fn foreign_secret(account: &Value, account_name: &str, pod: &Value) -> Option<St
     if let Some((how, _)) = used.iter().find(|(_, secret)| !listed.contains(secret.as_str())) {
         return Some(not_listed(how, account_name));
     }
-    let pull_secrets: BTreeSet<&str> = names(account, "/imagePullSecrets").collect();
+    let pull_secrets: BTreeSet<&str> = names(account, "/imagePullSecrets").collect_btree();
     let mut own = names(pod, "/spec/imagePullSecrets").enumerate();
     let (index, name) = own.find(|(_, name)| !pull_secrets.contains(name))?;
     Some(format!(

@@ -10,6 +10,7 @@ use api::status::Status;
 use api::view::Event;
 use futures::StreamExt;
 use serde_json::Value;
+use std_ext::CollectBTree;
 use tokio_util::sync::CancellationToken;
 
 use super::api_service::RemoteApi;
@@ -120,7 +121,7 @@ async fn check_all(app: &App, names: BTreeSet<String>, metrics: &AvailabilityMet
         (api, matches!(result, Ok(true)))
     });
     let results: Vec<_> = futures::stream::iter(checks).buffer_unordered(CONCURRENT_MAX).collect().await;
-    results.into_iter().filter(|(_, is_done)| !is_done).map(|(api, _)| api.name.clone()).collect()
+    results.into_iter().filter(|(_, is_done)| !is_done).map(|(api, _)| api.name.clone()).collect_btree()
 }
 
 /// Checks one APIService. Returns whether its server responds, or cannot until another object changes.

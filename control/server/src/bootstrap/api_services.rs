@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use api::meta::Timestamp;
 use api::status::Status;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 use store::{Precondition, Write};
 
 use super::object::BootstrapObject;
@@ -73,7 +74,7 @@ fn served_versions() -> BTreeSet<(&'static str, &'static str)> {
     let all = api_kinds::all().iter().map(|kind| (&*kind.group, &*kind.version));
     all.filter(|(group, _)| ![REGISTRATION, METRICS].contains(group))
         .chain([(api::spin_app::GROUP, api::spin_app::VERSION)])
-        .collect()
+        .collect_btree()
 }
 
 fn api_service(group: &str, version: &str) -> Value {

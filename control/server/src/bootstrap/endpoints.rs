@@ -14,6 +14,7 @@ use api::node_features;
 use api::status::Status;
 use api::view::View;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 use store::{MemberId, MemberStatus};
 use tokio_util::sync::CancellationToken;
 
@@ -69,7 +70,7 @@ fn reachable_addresses<'a>(
     others: impl Iterator<Item = (MemberId, &'a str, bool)>,
     missed: &mut BTreeMap<MemberId, u32>,
 ) -> BTreeSet<SocketAddr> {
-    let mut addresses: BTreeSet<SocketAddr> = own.iter().copied().collect();
+    let mut addresses: BTreeSet<SocketAddr> = own.iter().copied().collect_btree();
     let missed_before = std::mem::take(missed);
     for (id, address, ready) in others {
         let missed_checks = if ready { 0 } else { missed_before.get(&id).map_or(1, |checks| checks + 1) };
@@ -89,7 +90,7 @@ fn published_addresses(addresses: &BTreeSet<SocketAddr>, service: Option<IpAddr>
         nodes.all(|node| node_features::is_declared(node, node_features::API_RELAY))
     };
     let routable: BTreeSet<SocketAddr> =
-        addresses.iter().copied().filter(|address| !address.ip().is_loopback()).collect();
+        addresses.iter().copied().filter(|address| !address.ip().is_loopback()).collect_btree();
     match service {
         _ if !routable.is_empty() => routable,
         // Agents find the other members in the endpoints, so only a single address is replaced.

@@ -7,6 +7,7 @@ use api::record::Record;
 use api::view::View;
 use api::{duration, time};
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use super::is_running;
 use super::summary::{Measurement, PodStats, Summary};
@@ -65,7 +66,7 @@ impl MetricsBuilder<'_> {
             metadata["namespace"] = subject.key.namespace().into();
         }
         let labels = subject.header.labels.iter().map(|(name, value)| (name.to_string(), Value::from(&**value)));
-        let labels: Map<String, Value> = labels.collect();
+        let labels: Map<String, Value> = labels.collect_btree();
         if !labels.is_empty() {
             metadata["labels"] = labels.into();
         }

@@ -11,6 +11,7 @@ use api::requester::Requester;
 use api::status::Status;
 use api::verbs::AppliedChange;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 use store::{Precondition, Write};
 
 use crate::core::{Core, RETRIES_MAX, WriteRequest};
@@ -111,7 +112,7 @@ fn bound_labels<'a>(binding: &'a Binding, pod: &'a Header, topology: Vec<(&'a st
     // The pod's own labels override the node's, or its controller could lose it and create replacements without end.
     let own = pod.labels.iter().map(|(key, value)| (&**key, &**value));
     let requested = api::json::entries(&binding.labels, "").filter_map(|(key, value)| Some((key, value.as_str()?)));
-    Some(topology.into_iter().chain(own).chain(requested).collect())
+    Some(topology.into_iter().chain(own).chain(requested).collect_btree())
 }
 
 /// Returns the pod with its node. Every pod is bound once, so only the fields that change are parsed.

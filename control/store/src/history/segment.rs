@@ -12,6 +12,7 @@ use api::view::Event;
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
+use std_ext::CollectBTree;
 
 use super::cost;
 use crate::format::StoredRecord;
@@ -47,8 +48,8 @@ impl Segment {
     /// Compresses events, oldest first. `None` if there are none.
     pub(crate) fn compress(events: Vec<Event>) -> Option<Self> {
         let (first, last) = (events.first()?.revision, events.last()?.revision);
-        let resources: BTreeSet<&str> = events.iter().filter_map(Event::key).map(Key::resource_prefix).collect();
-        let resources = resources.into_iter().map(Box::from).collect();
+        let resources: BTreeSet<&str> = events.iter().filter_map(Event::key).map(Key::resource_prefix).collect_btree();
+        let resources = resources.into_iter().map(Box::from).collect_btree();
         let content = match encode(&events) {
             Ok(bytes) if bytes.len() as u64 * RATIO_MIN <= events.iter().map(cost).sum() => {
                 // A copy, because of a buffer that is shrunk, the allocator keeps up to half unused.

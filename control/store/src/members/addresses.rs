@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
+use std_ext::CollectBTree;
 
 use super::{DISMISSAL_MAX, JOIN_MAX};
 use crate::error::ChangeError;
@@ -39,7 +40,7 @@ impl<'a> Announcer<'a> {
 
     fn targets(&self) -> BTreeSet<String> {
         let all = self.replica.peers.addresses().into_iter().chain(self.configured.iter().cloned());
-        all.filter(|address| address != self.address).collect()
+        all.filter(|address| address != self.address).collect_btree()
     }
 
     /// Runs until this future is dropped.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
+use std_ext::CollectBTree;
 
 use crate::error::ChangeError;
 use crate::member_id::MemberId;
@@ -132,7 +133,7 @@ impl Replica {
         }
 
         let has_quorum = |healthy: &BTreeSet<MemberId>| before.iter().all(|voters| is_majority(healthy, voters));
-        let voters: BTreeSet<MemberId> = membership.voter_ids().collect();
+        let voters: BTreeSet<MemberId> = membership.voter_ids().collect_btree();
         let mut checks = self.check_members(&voters);
         let (mut healthy, mut unhealthy) = (BTreeSet::new(), BTreeMap::new());
         while let Some(check) = checks.next().await {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use openraft::metrics::RaftServerMetrics;
 use openraft::{Membership, RaftMetrics, ServerState};
+use std_ext::CollectBTree;
 
 use crate::member_id::MemberId;
 use crate::raft::{Member, Types};
@@ -14,7 +15,7 @@ const LAG_MAX: u64 = 1_000;
 /// The members whose votes count in every majority. During a change of voters there are two majorities.
 pub(super) fn settled(membership: &Membership<MemberId, Member>) -> BTreeSet<MemberId> {
     let every_majority = |id: &MemberId| membership.get_joint_config().iter().all(|voters| voters.contains(id));
-    membership.voter_ids().filter(every_majority).collect()
+    membership.voter_ids().filter(every_majority).collect_btree()
 }
 
 /// On the leader: whether a change of voters waits for its second half.
@@ -39,5 +40,5 @@ pub(super) fn caught_up_learners(metrics: &RaftMetrics<Types>) -> BTreeSet<Membe
     let last = metrics.last_log_index.unwrap_or(0);
     let learners = metrics.membership_config.membership().learner_ids();
     let is_near = |id: &MemberId| matched.get(id).copied().flatten().is_some_and(|at| at.index + LAG_MAX >= last);
-    learners.filter(is_near).collect()
+    learners.filter(is_near).collect_btree()
 }

@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use openraft::errors::Fatal;
 use openraft::metrics::WaitError;
 use openraft::{Config, SnapshotPolicy};
+use std_ext::CollectBTree;
 
 use super::apply::StateMachine;
 use super::network::Network;
@@ -81,7 +82,7 @@ fn spawn_core(
 /// See [`start`].
 pub(crate) async fn member_addresses(raft: &Raft) -> Result<BTreeMap<MemberId, String>, String> {
     let addresses = raft.with_raft_state(|state| {
-        state.membership_state.effective().nodes().map(|(id, member)| (*id, member.address.clone())).collect()
+        state.membership_state.effective().nodes().map(|(id, member)| (*id, member.address.clone())).collect_btree()
     });
     addresses.await.map_err(|error| error.to_string())
 }

@@ -9,6 +9,7 @@ use openraft::impls::leader_id_std;
 use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::{CommittedLeaderIdOf, EntryOf, LogIdOf, StoredMembershipOf, VoteOf};
 use openraft::{EntryPayload, Membership};
+use std_ext::CollectBTree;
 
 use crate::command::{AppliedCommand, Command, CommandError};
 use crate::format::{self, Ballot, FormatError, Members, Payload, Position};
@@ -107,9 +108,9 @@ pub(crate) fn to_members(since: Option<Position>, membership: &Membership<Member
 
 /// Converts our format to openraft's membership.
 fn to_membership(members: &Members) -> Result<Membership<MemberId, Member>, FormatError> {
-    let voters = members.voters.iter().map(|set| set.iter().copied().collect()).collect();
+    let voters = members.voters.iter().map(|set| set.iter().copied().collect_btree()).collect();
     let addresses = members.addresses.iter().map(|(id, address)| (*id, Member { address: address.clone() }));
-    let membership = Membership::new(voters, addresses.collect::<BTreeMap<_, _>>());
+    let membership = Membership::new(voters, addresses.collect_btree::<BTreeMap<_, _>>());
     membership.map_err(|error| FormatError::Members { why: error.to_string() })
 }
 

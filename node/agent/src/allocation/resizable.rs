@@ -6,6 +6,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use node_client::pod;
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 use crate::resources::Resources;
 
@@ -50,7 +51,7 @@ pub(crate) fn desired_resources(pod: &Pod) -> ResourcesByContainer {
     let pod_level = pod.spec.as_ref().map(Resources::of_pod).filter(|pod_level| *pod_level != Resources::default());
     let containers = pod.spec.iter().flat_map(resizable_containers);
     let containers = containers.map(|container| (container.name.clone(), Resources::of_container(container)));
-    containers.chain(pod_level.map(|pod_level| (POD_LEVEL.to_owned(), pod_level))).collect()
+    containers.chain(pod_level.map(|pod_level| (POD_LEVEL.to_owned(), pod_level))).collect_btree()
 }
 
 /// The pod with its allocated resources in place of the requested ones.

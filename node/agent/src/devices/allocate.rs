@@ -13,6 +13,7 @@ use node_plugins::device_plugin::{
 };
 use runtime_contract::{ContainerDevices, Device, Mount};
 use seam::blocking;
+use std_ext::CollectBTree;
 use volumes::plugin_calls::call;
 
 use super::plugin::Plugin;
@@ -105,12 +106,16 @@ impl Allocator<'_> {
         let state = self.context.devices.state();
         let assignments = state.checkpoint.assignments.iter().filter(|other| other.resource == *self.resource);
         let (reusable, taken): (Vec<_>, Vec<_>) = assignments.partition(is_reusable);
-        let taken: BTreeSet<&String> = taken.iter().flat_map(|assignment| &assignment.ids).collect();
+        let taken: BTreeSet<&String> = taken.iter().flat_map(|assignment| &assignment.ids).collect_btree();
         let healthy = state.resources.get(self.resource).into_iter().flat_map(super::Resource::healthy);
         let free: BTreeSet<String> =
-            healthy.map(|device| &device.id).filter(|id| !taken.contains(id)).cloned().collect();
-        let held =
-            reusable.iter().flat_map(|assignment| &assignment.ids).filter(|id| free.contains(*id)).cloned().collect();
+            healthy.map(|device| &device.id).filter(|id| !taken.contains(id)).cloned().collect_btree();
+        let held = reusable
+            .iter()
+            .flat_map(|assignment| &assignment.ids)
+            .filter(|id| free.contains(*id))
+            .cloned()
+            .collect_btree();
         (free, held)
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::duration;
 use axum::extract::State;
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use super::EndpointContext;
 use super::reviews::{ALLOWED_AGE_MAX, REFUSED_AGE_MAX, TOKEN_AGE_MAX};
@@ -45,7 +46,9 @@ pub(crate) fn document(config: &AgentConfig, capacity: &Capacity, address: Socke
 fn protection(of: &Protection, disk: u64) -> Map<String, Value> {
     let thresholds = |hard: bool, value: &dyn Fn(&Threshold) -> Option<String>| -> Map<String, Value> {
         let selected = of.thresholds.iter().filter(|threshold| threshold.is_hard() == hard);
-        selected.filter_map(|threshold| Some((threshold.signal.name().to_owned(), value(threshold)?.into()))).collect()
+        selected
+            .filter_map(|threshold| Some((threshold.signal.name().to_owned(), value(threshold)?.into())))
+            .collect_btree()
     };
     let amount = |threshold: &Threshold| Some(amount(threshold.amount, disk));
     let reclaim = |threshold: &Threshold| threshold.minimum_reclaim.map(|reclaim| self::amount(reclaim, disk));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use node_client::time::later;
 use seam::Timestamp;
+use std_ext::CollectBTree;
 
 use super::signals::{SignalObservation, SignalObservations};
 use crate::node_state::Pressure;
@@ -54,11 +55,11 @@ pub(crate) fn assess(
         history.met_since.get(index).is_some_and(|since| later(*since, threshold.grace) <= now)
     };
     let due_thresholds: Vec<_> = met.into_iter().filter(|(index, threshold, _)| is_due(index, threshold)).collect();
-    history.unresolved = due_thresholds.iter().map(|(index, ..)| *index).collect();
+    history.unresolved = due_thresholds.iter().map(|(index, ..)| *index).collect_btree();
     // Of one signal, a hard threshold comes before a soft one.
     let first = due_thresholds.into_iter().min_by_key(|(_, threshold, _)| (threshold.signal, !threshold.is_hard()));
     Assessment {
-        pressures: history.last_seen.keys().copied().collect(),
+        pressures: history.last_seen.keys().copied().collect_btree(),
         exceeded: first.map(|(_, threshold, observation)| (threshold, observation)),
     }
 }

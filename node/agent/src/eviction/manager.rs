@@ -8,6 +8,7 @@ use std::time::Duration;
 use node_client::events::{EventType, NewEvent};
 use node_client::pod;
 use runtime_contract::{ContainerState, RuntimeError, SandboxId};
+use std_ext::CollectBTree;
 
 use super::conditions::{self, ThresholdHistory};
 use super::rank::{self, EvictionCandidate, EvictionResource};
@@ -116,7 +117,7 @@ impl EvictionManager {
     }
 
     async fn remove_containers(&self, ended_pods: &[&Arc<PodHandle>]) -> Result<bool, RuntimeError> {
-        let uids: BTreeSet<String> = ended_pods.iter().map(|handle| pod::uid(&handle.pod()).to_owned()).collect();
+        let uids: BTreeSet<String> = ended_pods.iter().map(|handle| pod::uid(&handle.pod()).to_owned()).collect_btree();
         let mut removed = false;
         for container in self.context.runtime.list_containers().await? {
             if uids.contains(&*container.sandbox.0) && matches!(container.state, ContainerState::Exited(_)) {

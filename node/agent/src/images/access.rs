@@ -12,6 +12,7 @@ use runtime_contract::runfile::{self, RunFileError};
 use runtime_contract::{Credentials, Image, ImageLineage};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std_ext::CollectBTree;
 
 /// Remembered secrets per image, as in the kubelet. A pod with another one asks the registry.
 const SECRETS_MAX: usize = 100;
@@ -195,7 +196,7 @@ impl ImageAccessControl {
         lineage: impl Fn(&Image) -> ImageLineage,
     ) -> Result<(), RunFileError> {
         let sources = images.iter().flat_map(|image| lineage(image).sources().to_vec());
-        let ids: BTreeSet<String> = images.iter().map(|image| image.id.clone()).chain(sources).collect();
+        let ids: BTreeSet<String> = images.iter().map(|image| image.id.clone()).chain(sources).collect_btree();
         self.change(|records| records.pulled.retain(|id, _| ids.contains(id)))
     }
 }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 use super::credential_provider::CredentialProvider;
 
@@ -126,7 +127,7 @@ impl ImageConfig {
         let text = std::fs::read_to_string(file).map_err(|error| refused(error.to_string()))?;
         let programs = std::path::absolute(programs).map_err(|error| refused(error.to_string()))?;
         let providers = super::credential_provider::parse(&text, &programs).map_err(refused)?;
-        let names: BTreeSet<&str> = providers.iter().map(CredentialProvider::name).collect();
+        let names: BTreeSet<&str> = providers.iter().map(CredentialProvider::name).collect_btree();
         if names.len() < providers.len() {
             return Err(refused("two providers have the same name".to_owned()));
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::ServiceAccount;
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 /// The `tokenAttributes` of a credential provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +43,7 @@ impl TokenAttributes {
             Some("serviceAccountTokenAudience must not be empty")
         } else if !self.require_service_account && self.required_keys.as_ref().is_some_and(|keys| !keys.is_empty()) {
             Some("requiredServiceAccountAnnotationKeys needs requireServiceAccount: true")
-        } else if self.keys().collect::<BTreeSet<_>>().len() < self.keys().count() {
+        } else if self.keys().collect_btree::<BTreeSet<_>>().len() < self.keys().count() {
             Some("an annotation key is listed twice")
         } else {
             None

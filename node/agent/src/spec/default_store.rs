@@ -8,6 +8,7 @@ use node_client::pod_conditions::default_store_owner;
 use node_client::{pod, quantity};
 use runtime_contract::default_store::{DEFAULT_QUOTA, MAX_NAME};
 use sha2::{Digest, Sha256};
+use std_ext::CollectBTree;
 
 use super::ConfigError;
 use crate::dense;
@@ -131,7 +132,7 @@ pub(crate) fn durable_volumes(pod: &Pod, container: &Container) -> BTreeMap<Stri
         let volume = spec.volumes.iter().flatten().find(|volume| volume.name == mount.name)?;
         Some((mount.mount_path.clone(), name_of(volume)?))
     };
-    container.volume_mounts.iter().flatten().filter_map(named).collect()
+    container.volume_mounts.iter().flatten().filter_map(named).collect_btree()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, EnvFromSource, EnvVarSource};
 use node_client::pod;
+use std_ext::CollectBTree;
 
 use crate::spec::expand::expand;
 use crate::spec::fields::{self, FieldContext};
@@ -22,7 +23,7 @@ pub(super) fn environment(
         }
     }
     let services: BTreeMap<&str, &str> =
-        objects.services.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        objects.services.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect_btree();
     for (index, variable) in container.env.iter().flatten().enumerate() {
         let lookup = |name: &str| env.get(name).or_else(|| services.get(name).map(|value| (*value).to_owned()));
         let value = match &variable.value_from {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Component, Path};
 
 use k8s_openapi::api::core::v1::DownwardAPIVolumeFile;
+use std_ext::CollectBTree;
 use volumes::VolumeError;
 use volumes::payload::{FileContent, Payload};
 use volumes::source::{KeySelection, Projection, permissions};
@@ -32,7 +33,7 @@ pub(crate) fn payload(
                 };
                 let text = map.data.iter().flatten().map(|(key, value)| (key.as_str(), value.as_bytes()));
                 let binary = map.binary_data.iter().flatten().map(|(key, value)| (key.as_str(), value.0.as_slice()));
-                builder.add_keys(keys, &text.chain(binary).collect(), "config")?;
+                builder.add_keys(keys, &text.chain(binary).collect_btree(), "config")?;
             }
             Projection::Secret(keys) => {
                 let Some(secret) = objects.secrets.get(&keys.name).and_then(Option::as_deref) else {
@@ -40,7 +41,7 @@ pub(crate) fn payload(
                     continue;
                 };
                 let data = secret.data.iter().flatten().map(|(key, value)| (key.as_str(), value.0.as_slice()));
-                builder.add_keys(keys, &data.collect(), "secret")?;
+                builder.add_keys(keys, &data.collect_btree(), "secret")?;
             }
             Projection::Downward(items) => items.iter().try_for_each(|item| builder.add_downward(item, context))?,
             Projection::TrustBundle(_) | Projection::Certificate(_) => {

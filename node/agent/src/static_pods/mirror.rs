@@ -8,6 +8,7 @@ use node_client::cluster::{Cluster, ClusterError};
 use node_client::pod::{self, CONFIG_MIRROR, annotation};
 use node_client::pod_conditions::version_made_unready;
 use parking_lot::Mutex;
+use std_ext::CollectBTree;
 use tokio::sync::Notify;
 
 use super::manifest::HASH;
@@ -123,7 +124,7 @@ impl MirrorPods {
     pub(super) fn plan(&self, pods: &[std::sync::Arc<Pod>]) -> Vec<MirrorStep> {
         let state = self.state.lock();
         let (true, Some(owner)) = (state.listed, &state.owner) else { return Vec::new() };
-        let by_key: BTreeMap<PodKey, &Pod> = pods.iter().map(|pod| (pod_key(pod), pod.as_ref())).collect();
+        let by_key: BTreeMap<PodKey, &Pod> = pods.iter().map(|pod| (pod_key(pod), pod.as_ref())).collect_btree();
         let is_current = |name: &PodKey, mirror: &MirrorPod| {
             !mirror.terminating && by_key.get(name).is_some_and(|pod| pod::uid(pod) == mirror.hash)
         };

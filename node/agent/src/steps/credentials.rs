@@ -5,6 +5,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{Pod, Secret as Object, ServiceAccount};
 use node_client::pod;
 use runtime_contract::{Credentials, DockerConfig, Keyring, Reference};
+use std_ext::CollectBTree;
 
 use super::StepRunner;
 use crate::images::access::PullSecret;
@@ -72,7 +73,7 @@ impl StepRunner {
         if names.is_empty() {
             return Vec::new();
         }
-        let references = References { secrets: names.iter().cloned().collect(), ..References::default() };
+        let references = References { secrets: names.iter().cloned().collect_btree(), ..References::default() };
         let objects = match self.context.fetch(&self.pod, &references).await {
             Ok(objects) => objects,
             Err(error) => {

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use node_client::pod;
 use runtime_contract::{self as contract, ContainerId, ContainerState, Sandbox, SandboxId, Usage, traffic};
 use seam::{Moment, Timestamp};
+use std_ext::CollectBTree;
 
 use super::LatestUsage;
 use super::claims::{self, Meter, MountedClaim};
@@ -51,7 +52,8 @@ impl Sampler<'_> {
     async fn measure(&self, pods: &Pods) -> UsageSnapshot {
         let mut snapshot = UsageSnapshot { node: self.node(), ..UsageSnapshot::default() };
         let cpu_times = self.context.runtime.cpu_times().await;
-        snapshot.pods = cpu_times.into_iter().filter_map(|(id, cpu_nanos)| self.idle_pod(&id, cpu_nanos)).collect();
+        snapshot.pods =
+            cpu_times.into_iter().filter_map(|(id, cpu_nanos)| self.idle_pod(&id, cpu_nanos)).collect_btree();
 
         // The runtime's lists are copies of all its records, which a node with only idle pods does not need.
         let mut others: Vec<_> = pods.all().iter().map(|handle| handle.pod()).collect();
@@ -66,9 +68,9 @@ impl Sampler<'_> {
             return snapshot;
         };
         let containers: BTreeMap<ContainerId, contract::Container> =
-            running.into_iter().map(|item| (item.id.clone(), item)).collect();
+            running.into_iter().map(|item| (item.id.clone(), item)).collect_btree();
         let mut ready: BTreeMap<&str, &Sandbox> =
-            sandboxes.iter().filter(|item| item.ready).map(|item| (&*item.config.id.0, item)).collect();
+            sandboxes.iter().filter(|item| item.ready).map(|item| (&*item.config.id.0, item)).collect_btree();
 
         for pod in &others {
             let Some(sandbox) = ready.remove(pod::uid(pod)) else { continue };
@@ -102,7 +104,7 @@ impl Sampler<'_> {
                 Meter::Path(path) => Some(path.clone()),
                 Meter::Driver(_) => None,
             })
-            .collect();
+            .collect_btree();
         let disks = self.probes.measure(&self.context.seam, paths, machine::file_system).await;
 
         for (uid, claims) in due {
@@ -165,7 +167,7 @@ impl Sampler<'_> {
                 ContainerStats { name: usage_of_container.name, image, started, measured, io: usage_of_container.io };
             (usage_of_container.id.0.to_string(), Box::new(stats))
         });
-        let containers: BTreeMap<_, _> = containers.collect();
+        let containers: BTreeMap<_, _> = containers.collect_btree();
         let own_network = pod.spec.as_ref().is_none_or(|spec| spec.host_network != Some(true));
         let started = Timestamp::from_nanosecond(sandbox.created_at.into()).ok();
         Ok(PodStats {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use seam::Seam;
+use std_ext::CollectBTree;
 use tokio::sync::oneshot;
 use volumes::FsStats;
 
@@ -39,7 +40,7 @@ impl VolumeProbes {
             };
             Some((path, stats.ok()??))
         });
-        join_all(results).await.into_iter().flatten().collect()
+        join_all(results).await.into_iter().flatten().collect_btree()
     }
 
     fn start(&self, paths: BTreeSet<PathBuf>, probe: Probe) -> Vec<(PathBuf, oneshot::Receiver<Option<FsStats>>)> {

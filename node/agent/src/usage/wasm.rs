@@ -10,6 +10,7 @@ use runtime_contract::{
     ContainerState, HttpRequestMetrics, LATENCY_BOUNDS, Runtime, Sandbox, SandboxKind, WasmMetrics,
 };
 use seam::Seam;
+use std_ext::CollectBTree;
 
 use super::exposition::{Exposition, Labels, Metric, MetricType, to_f64};
 
@@ -91,7 +92,8 @@ async fn collect(runtime: &dyn Runtime, seam: &Seam) -> Vec<Row> {
     let (Ok(containers), Ok(sandboxes)) = (runtime.list_containers().await, runtime.list_pod_sandboxes().await) else {
         return Vec::new();
     };
-    let sandboxes: BTreeMap<_, _> = sandboxes.into_iter().map(|sandbox| (sandbox.config.id.clone(), sandbox)).collect();
+    let sandboxes: BTreeMap<_, _> =
+        sandboxes.into_iter().map(|sandbox| (sandbox.config.id.clone(), sandbox)).collect_btree();
     let running = containers
         .into_iter()
         .filter(|one| one.kind == SandboxKind::Wasm && matches!(one.state, ContainerState::Running { .. }));

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::stat::{major, minor};
 use runtime::linux::ContainerFiles;
+use std_ext::CollectBTree;
 
 use super::{Content, Entry, SECOND, Tree, is_portable, naming};
 use crate::contract::{FileInfo, FileKind};
@@ -91,5 +92,5 @@ fn attributes(location: &Path, is_wanted: fn(&str) -> bool) -> BTreeMap<String, 
         let text = Some(name.to_str().unwrap_or_default()).filter(|text| is_wanted(text))?;
         Some((text.to_owned(), xattr::get(location, &name).ok()??))
     };
-    xattr::list(location).into_iter().flatten().filter_map(with_value).collect()
+    xattr::list(location).into_iter().flatten().filter_map(with_value).collect_btree()
 }

@@ -7,6 +7,7 @@ use std::ops::Bound;
 use std::path::{Component, Path, PathBuf};
 
 use registry_client::unpack::{ACCESS_ACL, DEFAULT_ACL};
+use std_ext::CollectBTree;
 
 use super::{Entry, Tree};
 use crate::contract::FileKind;
@@ -47,7 +48,7 @@ impl Listing {
             entry.info.xattrs.retain(|name, _| name != ACCESS_ACL && name != DEFAULT_ACL);
             (entry.info.path.clone(), entry)
         };
-        Self(entries.into_iter().map(owned_by_root).collect())
+        Self(entries.into_iter().map(owned_by_root).collect_btree())
     }
 }
 

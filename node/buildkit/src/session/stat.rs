@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use builder::contract::{FileInfo, FileKind};
 use bytes::Bytes;
+use std_ext::CollectBTree;
 
 use crate::proto::session::Stat;
 
@@ -44,7 +45,7 @@ pub(super) fn decode(stat: Stat) -> io::Result<FileInfo> {
     let special = SPECIAL_BITS.iter().filter(|(go, _)| stat.mode & go != 0);
     let mode = special.fold(stat.mode & PERMISSION_BITS, |mode, (_, unix)| mode | unix);
 
-    let xattrs = stat.xattrs.into_iter().map(|(name, value)| (name, value.into())).collect();
+    let xattrs = stat.xattrs.into_iter().map(|(name, value)| (name, value.into())).collect_btree();
     Ok(FileInfo { path, kind, mode, uid: stat.uid, gid: stat.gid, size, modified: stat.modified, xattrs })
 }
 
@@ -72,7 +73,7 @@ pub(super) fn encode(info: &FileInfo) -> Stat {
         link_name: link_name.map(|target| to_bytes(target)).unwrap_or_default(),
         major: major.into(),
         minor: minor.into(),
-        xattrs: info.xattrs.iter().map(|(name, value)| (name.clone(), value.clone().into())).collect(),
+        xattrs: info.xattrs.iter().map(|(name, value)| (name.clone(), value.clone().into())).collect_btree(),
     }
 }
 

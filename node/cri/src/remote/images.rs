@@ -11,6 +11,7 @@ use crate::v1::{
 use async_trait::async_trait;
 use runtime::images::remote_kind;
 use runtime_contract::{Credentials, Image, ImageService, NamedImage, Reference, Result, RuntimeError, SandboxKind};
+use std_ext::CollectBTree;
 
 use super::client::{REQUEST_TIMEOUT, call_with_timeout, error_text, to_runtime_error};
 use super::{Inner, RemoteRuntime};
@@ -118,7 +119,7 @@ pub(super) async fn remove_unused(inner: &Inner, used: &[String]) -> Result<u64>
     let containers = containers.map_err(|status| to_runtime_error("list containers", &status))?.containers;
     let used_by_containers = containers.into_iter().flat_map(|container| [container.image_ref, container.image_id]);
     let used_names: BTreeSet<String> =
-        used.iter().cloned().chain(used_by_containers).chain(inner.info.sandbox_image.clone()).collect();
+        used.iter().cloned().chain(used_by_containers).chain(inner.info.sandbox_image.clone()).collect_btree();
     let mut freed = 0;
     for image in list_cri_images(inner).await? {
         let mut names = image.repo_tags.iter().chain(&image.repo_digests).chain([&image.id]);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::v1::{ContainerFilter, GetEventsRequest, ListContainersRequest, PodSandboxState};
 use runtime_contract::{ContainerId, ContainerState, RuntimeEvent, SandboxId};
+use std_ext::CollectBTree;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
@@ -120,7 +121,7 @@ pub(super) async fn relist(inner: &Arc<Inner>) -> Result<(), Status> {
         crate::v1::ContainerState::ContainerRunning => Some((to_container_id(&inner.info.name, &item.id), true)),
         crate::v1::ContainerState::ContainerExited | crate::v1::ContainerState::ContainerUnknown => None,
     });
-    let Changes { lost, changed } = compare(&known, &ready_sandboxes, &running.collect());
+    let Changes { lost, changed } = compare(&known, &ready_sandboxes, &running.collect_btree());
     for id in changed {
         let exited = containers::refresh(inner, &id).await?;
         containers::report_exit(inner, exited).await;
@@ -147,8 +148,8 @@ fn snapshot(inner: &Inner) -> Snapshot {
         ContainerState::Exited(_) => None,
     });
     Snapshot {
-        sandboxes: ready_pods.map(|pod| (pod.sandbox_id.clone(), pod.config.id.clone())).collect(),
-        containers: not_exited.collect(),
+        sandboxes: ready_pods.map(|pod| (pod.sandbox_id.clone(), pod.config.id.clone())).collect_btree(),
+        containers: not_exited.collect_btree(),
     }
 }
 

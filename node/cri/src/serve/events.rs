@@ -7,6 +7,7 @@ use crate::v1::{ContainerEventResponse, ContainerEventType};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use runtime_contract::{ContainerState, Runtime};
+use std_ext::CollectBTree;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -53,7 +54,7 @@ fn stages(inventory: &Inventory) -> Stages {
         };
         ((container.pod.config.id.0.to_string(), container.details.container.id.0.to_string()), stage)
     });
-    pods.chain(containers).collect()
+    pods.chain(containers).collect_btree()
 }
 
 /// A client that receives events.

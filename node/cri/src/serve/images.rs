@@ -10,6 +10,7 @@ use crate::v1::{
 };
 use runtime_contract::{Credentials, DockerConfig, Image, NamedImage, Reference, SandboxKind};
 use serde_json::json;
+use std_ext::CollectBTree;
 use tonic::{Request, Response, Status};
 
 use super::error::{none_if_not_found, to_status};
@@ -35,7 +36,7 @@ impl CriService {
             return Ok(None);
         }
         let images = self.runtime.list_images().await.map_err(to_status)?;
-        let digests: BTreeMap<&str, &Image> = images.iter().map(|image| (image_id(&image.id), image)).collect();
+        let digests: BTreeMap<&str, &Image> = images.iter().map(|image| (image_id(&image.id), image)).collect_btree();
         let matching = find_by_id("image", &format!("sha256:{hex}"), digests.into_iter(), |(digest, _)| digest);
         Ok(none_if_not_found(matching)?.map(|(_, image)| image.clone()))
     }
@@ -75,11 +76,11 @@ fn to_cri_images(
 
         let own_names = names.iter().filter(|named| named.image.id == image.id);
         let mut digests: BTreeSet<String> =
-            own_names.clone().map(|named| repo_digest(named).unwrap_or_else(|| image.id.clone())).collect();
+            own_names.clone().map(|named| repo_digest(named).unwrap_or_else(|| image.id.clone())).collect_btree();
         if digests.is_empty() {
             digests.insert(image.id.clone());
         }
-        let tags: BTreeSet<&String> = own_names.map(|named| &named.reference).collect();
+        let tags: BTreeSet<&String> = own_names.map(|named| &named.reference).collect_btree();
         entry.repo_digests.extend(digests);
         entry.repo_tags.extend(tags.into_iter().filter(|name| !name.contains('@')).cloned());
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
+use std_ext::CollectBTree;
 
 use crate::v1::{
     ContainerStats, ContainerStatsFilter, CpuUsage, FilesystemIdentifier, FilesystemUsage, LinuxPodSandboxStats,
@@ -65,7 +66,8 @@ impl CpuRates {
     /// Removes pods and containers that no longer exist.
     fn forget_missing(&self, inventory: &Inventory) {
         let containers = inventory.containers().map(|container| &*container.details.container.id.0);
-        let existing: BTreeSet<&str> = containers.chain(inventory.pods.iter().map(|pod| &*pod.config.id.0)).collect();
+        let existing: BTreeSet<&str> =
+            containers.chain(inventory.pods.iter().map(|pod| &*pod.config.id.0)).collect_btree();
         self.0.lock().retain(|id, _| existing.contains(id.as_str()));
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use runtime_contract::{ContainerState, Runtime, SandboxId, SandboxOwner};
+use std_ext::CollectBTree;
 use tokio::sync::watch;
 
 use super::{Container, ContainerRecord, Phase, Run, SANDBOX_PREFIX};
@@ -87,7 +88,7 @@ impl Engine {
     async fn remove_unknown_sandboxes(&self, containers: &[Arc<Container>]) -> Result<()> {
         let sandbox =
             |container: &Arc<Container>| container.read(|record| Some(record.state.run.as_ref()?.sandbox.clone()));
-        let known: BTreeSet<SandboxId> = containers.iter().filter_map(sandbox).collect();
+        let known: BTreeSet<SandboxId> = containers.iter().filter_map(sandbox).collect_btree();
 
         for sandbox in self.runtime.list_pod_sandboxes().await.map_err(Error::runtime("list the sandboxes"))? {
             let id = &sandbox.config.id;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 use super::{Empty, Labels, is_default};
 
@@ -94,11 +95,11 @@ impl Config {
         }
 
         let name = |variable: &String| variable.split('=').next().unwrap_or_default().to_owned();
-        let own: std::collections::BTreeSet<String> = self.env.iter().map(name).collect();
+        let own: std::collections::BTreeSet<String> = self.env.iter().map(name).collect_btree();
         self.env.extend(image.env.into_iter().filter(|variable| !own.contains(&name(variable))));
         self.exposed_ports.extend(image.exposed_ports);
         self.volumes.extend(image.volumes);
-        self.labels = image.labels.into_iter().chain(std::mem::take(&mut self.labels)).collect();
+        self.labels = image.labels.into_iter().chain(std::mem::take(&mut self.labels)).collect_btree();
         if self.shell.is_empty() {
             self.shell = image.shell;
         }

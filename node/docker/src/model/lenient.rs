@@ -8,6 +8,7 @@ use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Expected, IntoDeserializer, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::error::{Error, Result};
 
@@ -113,7 +114,7 @@ impl<'de> Deserializer<'de> for Lenient {
         let known = entries.into_iter().filter(|(_, value)| !value.is_null()).filter_map(|(key, value)| {
             Some(((*fields.iter().find(|field| field.eq_ignore_ascii_case(&key))?).to_owned(), value))
         });
-        Self(Value::Object(known.collect())).deserialize_map(visitor)
+        Self(Value::Object(known.collect_btree())).deserialize_map(visitor)
     }
 
     fn deserialize_enum<V: Visitor<'de>>(

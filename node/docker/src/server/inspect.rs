@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use runtime::linux::{MASKED_PATHS, READ_ONLY_PATHS};
 use runtime_contract::SandboxKind;
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use super::networks::describe_endpoint;
 use super::request::Request;
@@ -62,7 +63,7 @@ async fn select(engine: &Engine, filters: &Filters) -> Result<Vec<ContainerRecor
         .values("network")
         .iter()
         .map(|name| (name.as_str(), engine.find_network(name).map_or_else(|_| name.clone(), |it| it.spec.name.clone())))
-        .collect();
+        .collect_btree();
 
     let matches = |record: &ContainerRecord| {
         let state = &record.state;
@@ -266,7 +267,7 @@ fn network_settings(engine: &Engine, record: &ContainerRecord) -> Value {
     let mut settings = json!({
         "SandboxID": run.map_or("", |run| &run.sandbox.0),
         "SandboxKey": run.and_then(|run| run.netns.as_ref()?.to_str()).unwrap_or_default(),
-        "Ports": exposed.map(bindings).collect::<Map<_, _>>(),
+        "Ports": exposed.map(bindings).collect_btree::<Map<_, _>>(),
         "Networks": networks,
     });
 
@@ -279,7 +280,7 @@ fn network_settings(engine: &Engine, record: &ContainerRecord) -> Value {
 }
 
 fn networks(engine: &Engine, record: &ContainerRecord) -> Map<String, Value> {
-    record.networks.keys().map(|name| (name.clone(), describe_endpoint(engine, Some(name), record))).collect()
+    record.networks.keys().map(|name| (name.clone(), describe_endpoint(engine, Some(name), record))).collect_btree()
 }
 
 fn mounts(engine: &Engine, record: &ContainerRecord) -> Vec<Value> {

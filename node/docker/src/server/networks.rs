@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::ip_range::IpRange;
 use http::StatusCode;
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use super::containers::PRUNE_FILTERS;
 use super::inspect::merged;
@@ -67,7 +68,7 @@ pub(super) async fn inspect(engine: &Engine, name: &str, request: &Request) -> R
         });
         (record.id, member)
     });
-    Ok(response::ok(&merged(describe(engine, &network), json!({"Containers": members.collect::<Map<_, _>>()}))))
+    Ok(response::ok(&merged(describe(engine, &network), json!({"Containers": members.collect_btree::<Map<_, _>>()}))))
 }
 
 fn describe(engine: &Engine, network: &NetworkRecord) -> Value {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use runtime_contract::{ContainerUsage, Runtime};
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use super::request::Request;
 use super::response::{self, JSON, Response};
@@ -118,9 +119,9 @@ async fn sample(engine: &Engine, record: &ContainerRecord) -> Value {
                 [("bytes", it.bytes), ("packets", it.packets), ("errors", it.errors), ("dropped", it.dropped)];
             counters.map(|(name, count)| (format!("{direction}_{name}"), count.into()))
         });
-        (interface.name, counters.collect::<Map<_, _>>().into())
+        (interface.name, counters.collect_btree::<Map<_, _>>().into())
     });
-    sample["networks"] = networks.collect::<Map<_, _>>().into();
+    sample["networks"] = networks.collect_btree::<Map<_, _>>().into();
     sample
 }
 

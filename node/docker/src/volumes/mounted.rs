@@ -11,6 +11,7 @@ use std::sync::Arc;
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 use runtime_contract::mount_table;
+use std_ext::CollectBTree;
 
 use super::VolumeRecord;
 use crate::containers::ContainerRecord;
@@ -32,7 +33,7 @@ impl Engine {
     /// Mounts those volumes of a container that are file systems.
     pub(crate) async fn mount_volumes(&self, record: &ContainerRecord) -> Result<Vec<MountGuard>> {
         // The locks are taken in the order of the names.
-        let names: BTreeSet<&str> = record.volumes().collect();
+        let names: BTreeSet<&str> = record.volumes().collect_btree();
         let volumes: Vec<_> = names.into_iter().filter_map(|name| self.volume(name).ok()).collect();
 
         let mut guards = Vec::new();

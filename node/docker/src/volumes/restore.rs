@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use runtime_contract::ContainerId;
+use std_ext::CollectBTree;
 
 use super::is_empty;
 use super::shared::EngineVolumes;
@@ -118,7 +119,7 @@ impl EngineVolumes {
     pub async fn finish_restore(&self, volumes: Vec<VolumeReplacement>, overwrite: bool) -> Result<()> {
         let engine = Arc::clone(&self.0);
         let in_use = |id: &str| Error::Conflict(format!("container {id} uses the volume: stop it first"));
-        let list_users = || volumes.iter().flat_map(|it| engine.volume_users(&it.name)).collect::<BTreeSet<_>>();
+        let list_users = || volumes.iter().flat_map(|it| engine.volume_users(&it.name)).collect_btree::<BTreeSet<_>>();
         for volume in &volumes {
             engine.check_volume_name_is_free(&volume.name).await?;
         }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use std_ext::CollectBTree;
+
 use super::Build;
 use super::graph::SelectedStage;
 use crate::error::Result;
@@ -81,7 +83,7 @@ pub(super) fn proxies(arguments: &BTreeMap<String, String>) -> Vec<(String, Stri
 
 /// Returns the names that the `ARG` instructions among these declare.
 pub(super) fn declared_names<'a>(instructions: impl IntoIterator<Item = &'a Instruction>) -> BTreeSet<&'a str> {
-    instructions.into_iter().flat_map(declarations).map(|(name, _)| name.as_str()).collect()
+    instructions.into_iter().flat_map(declarations).map(|(name, _)| name.as_str()).collect_btree()
 }
 
 fn declarations(instruction: &Instruction) -> &[(String, Option<String>)] {

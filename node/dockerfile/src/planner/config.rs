@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use crate::plan::Platform;
 use crate::variables::Variables;
@@ -58,8 +59,9 @@ impl Config {
             (os, architecture) if os.is_empty() || architecture.is_empty() => requested_platform.clone(),
             (os, architecture) => Platform::normalized(&os, &architecture, &root.string("variant")),
         };
-        let labels = config.object("Labels").entries().map(|(key, value)| (key.clone(), to_string(value))).collect();
-        let keys = |name| config.object(name).entries().map(|(key, _)| key.clone()).collect();
+        let labels =
+            config.object("Labels").entries().map(|(key, value)| (key.clone(), to_string(value))).collect_btree();
+        let keys = |name| config.object(name).entries().map(|(key, _)| key.clone()).collect_btree();
         Self {
             platform,
             os_version: root.string("os.version"),
@@ -91,7 +93,7 @@ impl Config {
 
     /// Returns the OCI config document.
     pub(super) fn to_document(&self) -> Object {
-        let set = |keys: &BTreeSet<String>| keys.iter().map(|key| (key.clone(), json!({}))).collect::<Object>();
+        let set = |keys: &BTreeSet<String>| keys.iter().map(|key| (key.clone(), json!({}))).collect_btree::<Object>();
         let environment: Vec<_> =
             self.environment.pairs().iter().map(|(name, value)| format!("{name}={value}")).collect();
         let config = without_empty_fields(json!({

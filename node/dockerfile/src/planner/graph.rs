@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use std_ext::CollectBTree;
+
 use super::{Build, arguments, config};
 use crate::error::{Error, Result};
 use crate::lint::{Linter, Rule};
@@ -70,7 +72,7 @@ pub(super) struct Graph<'a> {
 impl<'a> Graph<'a> {
     pub(super) fn new(build: &'a Build<'a>, linter: &mut Linter) -> Result<Self> {
         let keys = build.options.file_contexts.iter().chain(build.options.image_contexts.keys());
-        let contexts = keys.map(|key| (reference::familiar(key), key)).collect();
+        let contexts = keys.map(|key| (reference::familiar(key), key)).collect_btree();
         let mut graph = Self { build, nodes: Vec::new(), stages: BTreeMap::new(), contexts };
 
         let declared = arguments::declared_names(&build.dockerfile.preamble);

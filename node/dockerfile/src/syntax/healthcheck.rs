@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use serde_json::{Map, Value};
+use std_ext::CollectBTree;
 
 use super::flags::Flags;
 use super::instruction::CommandLine;
@@ -64,8 +65,10 @@ impl Healthcheck {
     pub(crate) fn to_json(&self) -> Map<String, Value> {
         let nanoseconds = self.durations.map(|duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX));
         let numbers = DURATIONS.iter().map(|(_, key)| *key).zip(nanoseconds).chain([("Retries", self.retries.into())]);
-        let mut object: Map<_, _> =
-            numbers.filter(|(_, number)| *number != 0).map(|(key, number)| (key.to_owned(), number.into())).collect();
+        let mut object: Map<_, _> = numbers
+            .filter(|(_, number)| *number != 0)
+            .map(|(key, number)| (key.to_owned(), number.into()))
+            .collect_btree();
         object.insert("Test".to_owned(), self.test.clone().into());
         object
     }

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use api::ip_range::IpRange;
+use std_ext::CollectBTree;
 use tokio::sync::Mutex;
 
 use super::ruleset::{self, table_name};
@@ -125,7 +126,7 @@ impl ContainerFilter {
 impl Tables {
     fn list(&self, table: &str, family: Family) -> io::Result<BTreeSet<Element>> {
         let sets = ruleset::SETS.map(|set| set_elements::list(&self.socket, table, family, set));
-        Ok(sets.into_iter().collect::<io::Result<Vec<_>>>()?.into_iter().flatten().collect())
+        Ok(sets.into_iter().collect::<io::Result<Vec<_>>>()?.into_iter().flatten().collect_btree())
     }
 
     fn replace(&self, table: &str, family: Family, old: &BTreeSet<Element>, new: &BTreeSet<Element>) -> io::Result<()> {
@@ -141,7 +142,7 @@ impl Tables {
         let udp = ports.iter().filter(|(port, _)| port.protocol == Protocol::Udp);
         let earlier = std::mem::replace(
             &mut self.udp_ports,
-            udp.map(|(port, target)| (*port, (target.ip(), target.port()))).collect(),
+            udp.map(|(port, target)| (*port, (target.ip(), target.port()))).collect_btree(),
         );
 
         let changed =

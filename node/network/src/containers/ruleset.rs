@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use api::ip_range::IpRange;
+use std_ext::CollectBTree;
 
 use super::ContainerRules;
 use crate::contract::PortAddress;
@@ -211,5 +212,5 @@ pub(super) fn elements(rules: &ContainerRules, family: Family) -> BTreeSet<Eleme
         let value = target.map(|target| Value::Data(KeyBytes::default().address(target.ip()).port(target.port()).0));
         Element { set, key: key.bytes(), last_key: None, value }
     };
-    entries(rules, family).into_iter().map(element).collect()
+    entries(rules, family).into_iter().map(element).collect_btree()
 }

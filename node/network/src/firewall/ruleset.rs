@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 
 use api::ip_range::IpRange;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::iptables;
 use crate::contract::Protocol;
@@ -138,7 +139,7 @@ impl Table {
         for rule in objects(listing, "rule") {
             table.rules.entry(text(rule, "chain").to_owned()).or_default().push(rule.clone());
         }
-        table.sets = objects(listing, "set").map(|set| (text(set, "name").to_owned(), set.clone())).collect();
+        table.sets = objects(listing, "set").map(|set| (text(set, "name").to_owned(), set.clone())).collect_btree();
         table
     }
 
@@ -227,7 +228,8 @@ pub(super) fn read_tables(own: &str) -> io::Result<Vec<Table>> {
     let chains = list(&["chains"])?;
     let filters =
         objects(&chains, "chain").filter(|chain| Hook::of(chain).is_some() && !text(chain, "table").starts_with(own));
-    let names: BTreeSet<(&str, &str)> = filters.map(|chain| (text(chain, "family"), text(chain, "table"))).collect();
+    let names: BTreeSet<(&str, &str)> =
+        filters.map(|chain| (text(chain, "family"), text(chain, "table"))).collect_btree();
 
     let mut listings = iptables::list_legacy()?;
     for (family, name) in names.into_iter().filter(|(family, _)| ["ip", "ip6", "inet"].contains(family)) {

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use futures::future::BoxFuture;
+use std_ext::CollectBTree;
 
 use super::Network;
 use crate::containers::Segment;
@@ -39,7 +40,7 @@ impl Network {
     pub(crate) async fn set_container_segments(&self, segments: Vec<Segment>) {
         let prefix = &self.config().name;
         let named = segments.iter().map(|segment| &segment.interface).filter(|name| !name.starts_with(prefix));
-        let named = named.cloned().collect();
+        let named = named.cloned().collect_btree();
         self.exposure.send_if_modified(|exposure| {
             let has_changed = exposure.bridges != named;
             exposure.bridges = named;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use api::ip_range::IpRange;
 use futures::future::BoxFuture;
+use std_ext::CollectBTree;
 use tokio::sync::watch;
 
 use super::Network;
@@ -102,7 +103,7 @@ impl Network {
         let is_used = |wanted| routes.iter().any(|route| route.transport == wanted);
         self.expose(PortUser::Vxlan, is_used(Transport::Vxlan).then(|| udp_port(VXLAN_PORT)));
 
-        let addresses = routes.iter().filter_map(|route| route.node.addresses.first().copied()).collect();
+        let addresses = routes.iter().filter_map(|route| route.node.addresses.first().copied()).collect_btree();
         let ranges = nodes.remote_nodes.iter().flat_map(|node| node.ranges.clone()).collect();
         self.exposure.send_modify(|exposure| {
             (exposure.nodes, exposure.node_ranges) = (addresses, ranges);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, SockaddrStorage, bind, socket};
+use std_ext::CollectBTree;
 use tokio::net::{TcpSocket, UdpSocket};
 use tokio::time::timeout;
 
@@ -36,7 +37,7 @@ pub fn probe<'a>(
         let mut answered = BTreeSet::new();
         for &source in sources {
             let of_family = || targets.iter().copied().filter(|target| target.is_ipv4() == source.is_ipv4());
-            let mut silent: BTreeSet<IpAddr> = of_family().collect();
+            let mut silent: BTreeSet<IpAddr> = of_family().collect_btree();
             if silent.is_empty() {
                 continue;
             }
@@ -47,7 +48,7 @@ pub fn probe<'a>(
                 let is_connected = matches!(timeout(ANSWER_TIMEOUT, connect(source, target)).await, Ok(Ok(())));
                 (!is_connected).then_some(target)
             });
-            let silent: BTreeSet<IpAddr> = join_all(connections).await.into_iter().flatten().collect();
+            let silent: BTreeSet<IpAddr> = join_all(connections).await.into_iter().flatten().collect_btree();
             answered.extend(of_family().filter(|target| !silent.contains(target)));
         }
         Ok(answered)

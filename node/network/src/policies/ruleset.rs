@@ -8,6 +8,8 @@ use std::fmt::Write;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use std_ext::CollectBTree;
+
 use super::super::allocation::fnv;
 use super::super::containers::BRIDGE_LETTER;
 use super::super::rules::RELAYED;
@@ -125,7 +127,7 @@ impl Ruleset {
         ] {
             let ranges = rules.ranges.iter().filter(|((first, _), _)| family(*first) == number);
             let ranges: BTreeMap<_, _> =
-                ranges.map(|((first, last), group)| (interval(*first, *last), group.to_string())).collect();
+                ranges.map(|((first, last), group)| (interval(*first, *last), group.to_string())).collect_btree();
             if !ranges.is_empty() {
                 // Intervals are never changed: other ones are another map, because the kernel checks new elements for
                 // overlaps with those that the same transaction removes.

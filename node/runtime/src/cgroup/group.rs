@@ -17,6 +17,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use runtime_contract::{DeviceIo, Limits, Usage};
+use std_ext::CollectBTree;
 
 use super::hierarchy::CgroupMounts;
 use super::settings::{self, Setting};
@@ -336,7 +337,7 @@ impl Cgroup {
         let roots: BTreeSet<&PathBuf> = match &*self.mounts {
             CgroupMounts::Unified { root } => BTreeSet::from([root]),
             CgroupMounts::Legacy { controllers, v2_root: tracking, .. } => {
-                controllers.values().chain(tracking).collect()
+                controllers.values().chain(tracking).collect_btree()
             }
             CgroupMounts::Unprivileged => BTreeSet::new(),
         };

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use registry_client::Digest;
 use runtime_contract::Image;
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 use super::store::{CodeError, ImageContent, ImageStore, StoreError, StoredImage};
 
@@ -123,7 +124,7 @@ impl Composition {
 
 fn artifacts<'a>(images: impl IntoIterator<Item = &'a Arc<StoredImage>>) -> BTreeSet<String> {
     let artifacts = images.into_iter().filter_map(|image| named_artifact(image).ok());
-    artifacts.map(|(_, digest)| digest.as_str().to_owned()).collect()
+    artifacts.map(|(_, digest)| digest.as_str().to_owned()).collect_btree()
 }
 
 /// Returns the reference of an image and the digest of its artifact.

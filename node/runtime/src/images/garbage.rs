@@ -8,6 +8,7 @@ use std::sync::Arc;
 use file_io::file_tree::remove_tree;
 use registry_client::local::referenced_blobs;
 use runtime_contract::disk::usage_of;
+use std_ext::CollectBTree;
 
 use super::names;
 use super::store::{ImageStore, StoreError, StoredImage};
@@ -47,7 +48,7 @@ impl ImageStore {
     pub(super) fn remove_unreferenced(&self, images: &[Arc<StoredImage>]) -> Result<u64, StoreError> {
         let freed_code = self.remove_unused_code(images)?;
         let unindexed = self.unindexed_layers.get().into_iter().flatten().filter_map(|layer| layer.file_name());
-        let mut layers: BTreeSet<String> = unindexed.map(|name| name.to_string_lossy().into_owned()).collect();
+        let mut layers: BTreeSet<String> = unindexed.map(|name| name.to_string_lossy().into_owned()).collect_btree();
         let mut blobs = BTreeSet::from_iter(self.leases.names());
         layers.extend(blobs.iter().cloned());
         let registry = self.repositories.pause_writes()?;

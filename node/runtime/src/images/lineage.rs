@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use runtime_contract::ImageLineage;
+use std_ext::CollectBTree;
 
 use super::local::{Origin, is_unnamed};
 use super::names;
@@ -39,7 +40,7 @@ impl Index {
             Some(ImageLineage::CopyOf(sources)) => sources.clone(),
             _ => vec![id.clone()],
         });
-        let sources: BTreeSet<String> = sources.collect();
+        let sources: BTreeSet<String> = sources.collect_btree();
         (!sources.is_empty()).then(|| ImageLineage::CopyOf(sources.into_iter().collect()))
     }
 }

@@ -10,6 +10,7 @@ use registry_client::manifest::{Descriptor, PlatformPreference};
 use registry_client::reference::NotAReference;
 use registry_client::{Client, Digest, PulledImage, Reference};
 use serde_json::{Map, Value};
+use std_ext::CollectBTree;
 
 use super::import::ImportError;
 use super::names;
@@ -48,7 +49,7 @@ impl Index {
             reference.is_ok_and(|reference| client.has_pulled(&reference))
         };
         self.local_references
-            .get_or_insert_with(|| self.references.keys().filter(|key| !was_pulled(key)).cloned().collect());
+            .get_or_insert_with(|| self.references.keys().filter(|key| !was_pulled(key)).cloned().collect_btree());
     }
 
     /// Records the source of a reference, and forgets those of references that are gone.
@@ -72,7 +73,7 @@ impl ImageStore {
     pub fn protected_images(&self) -> Vec<String> {
         self.with_index(|index| {
             let local = index.local_references.iter().flatten().filter_map(|key| index.references.get(key));
-            let digests: BTreeSet<_> = local.map(|id| names::digest(id)).collect();
+            let digests: BTreeSet<_> = local.map(|id| names::digest(id)).collect_btree();
             index.references.values().filter(|id| digests.contains(&names::digest(id))).cloned().collect()
         })
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use registry_client::{Digest, Reference};
 use runtime_contract::{NamedImage, SandboxKind};
+use std_ext::CollectBTree;
 
 use super::local::Origin;
 use super::store::{ImageStore, Index, StoreError, StoredImage, key};
@@ -58,7 +59,7 @@ impl ImageStore {
             let matches = |id: &&String| digest(id).is_some_and(|digest| digest.hex().starts_with(hex));
             let ids: Vec<String> = index.images.keys().filter(matches).cloned().collect();
             // A prefix of several digests is ambiguous.
-            let digests: BTreeSet<_> = ids.iter().filter_map(|id| digest(id)).collect();
+            let digests: BTreeSet<_> = ids.iter().filter_map(|id| digest(id)).collect_btree();
             (digests.len() == 1).then_some(ResolvedName::Images(ids))
         })
     }
@@ -91,7 +92,7 @@ impl ImageStore {
         self.with_index(|index| {
             let (named, others): (Vec<_>, Vec<_>) =
                 index.references.iter().partition(|(key, _)| key_matches(key, name));
-            let others: BTreeSet<&String> = others.into_iter().map(|(_, id)| id).collect();
+            let others: BTreeSet<&String> = others.into_iter().map(|(_, id)| id).collect_btree();
             named.into_iter().map(|(_, id)| id).filter(|id| !others.contains(id)).cloned().collect()
         })
     }

@@ -7,6 +7,7 @@ use registry_client::manifest::{Descriptor, Manifest};
 use registry_client::{BlobStore, Digest};
 use spin::artifact::{APPLICATION_LAYER, BUNDLE_LAYER, WASM_LAYER};
 use spin::{Application, FileSources, LockedApp};
+use std_ext::CollectBTree;
 use wasm::{BinaryFormat, EntryPoint};
 
 use crate::linux::ContainerFiles;
@@ -104,7 +105,7 @@ impl SpinArtifact {
         // An application reaches only the blobs of its own manifest.
         let path = |layer: &Descriptor| blobs.path(&layer.digest);
         let sources = FileSources {
-            layers: manifest.layers.iter().map(|layer| (layer.digest.to_string(), path(layer))).collect(),
+            layers: manifest.layers.iter().map(|layer| (layer.digest.to_string(), path(layer))).collect_btree(),
             bundles: manifest.layers.iter().filter(|layer| layer.media_type == BUNDLE_LAYER).map(path).collect(),
         };
         let has_files = application.components.iter().any(|component| component.has_files);

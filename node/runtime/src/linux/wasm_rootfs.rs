@@ -15,6 +15,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, SFlag, fstat};
 use nix::unistd::{Gid, Uid, chown};
 use runtime_contract::Mount;
+use std_ext::CollectBTree;
 
 use super::container_root::ContainerRoot;
 use super::device_access::DeviceBarrier;
@@ -97,7 +98,7 @@ fn open_directories(
     // that gets preopens of its own.
     let parents = files.iter().filter(|file| file.is_writable()).filter_map(|file| file.mount.container.parent());
     let writable = parents.chain(image_volumes.iter().map(PathBuf::as_path)).filter(|_| !is_writable);
-    let writable: BTreeSet<&Path> = writable.collect();
+    let writable: BTreeSet<&Path> = writable.collect_btree();
     let root_path = Path::new("/");
     let is_volume = |path: &Path| directories.iter().any(|volume| volume.mount.container == path);
     let others = writable.iter().filter(|path| **path != root_path && !is_volume(path));

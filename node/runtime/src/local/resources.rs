@@ -9,7 +9,7 @@ use runtime_contract::{
     ContainerId, ContainerState, DiskUsage, Limits, PodUsage, Result, RuntimeError, SandboxId, SandboxKind,
     WasmMetrics, runfile,
 };
-use std_ext::error_chain;
+use std_ext::{CollectBTree, error_chain};
 use wasm::AccessRecord;
 
 use super::containers::not_found;
@@ -224,7 +224,7 @@ pub(super) async fn remove_unused_images(inner: &Arc<Inner>, used: &[String]) ->
     }
     let container_images = inner.state().list_containers().into_iter().map(|container| container.image);
     let protected = inner.images.protected_images();
-    let used: BTreeSet<String> = used.iter().cloned().chain(container_images).chain(protected).collect();
+    let used: BTreeSet<String> = used.iter().cloned().chain(container_images).chain(protected).collect_btree();
     let images = Arc::clone(&inner.images);
     run_blocking(move || {
         images

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use runtime_contract::runfile::{self, RunFileError};
 use runtime_contract::{ContainerId, Result, RuntimeError, SandboxId};
-use std_ext::error_chain;
+use std_ext::{CollectBTree, error_chain};
 
 use super::sandboxes::remove_tree;
 use super::shim_client::{ShimClientError, ShimConnection};
@@ -108,7 +108,7 @@ async fn stop_outdated_stores(inner: &Arc<Inner>) {
         stores
             .filter(|config| config.wasm.backends.store_protocol < current)
             .map(|config| config.sandbox.clone())
-            .collect()
+            .collect_btree()
     };
 
     for id in outdated {
@@ -204,7 +204,7 @@ fn settle_lost_pod(inner: &Arc<Inner>, id: &SandboxId) {
 /// before it, so none can be orphaned.)
 fn remove_orphans(inner: &Arc<Inner>) -> Result<()> {
     let ids = inner.state().list_containers();
-    let mut ids: BTreeSet<String> = ids.iter().map(|container| container.id.0.to_string()).collect();
+    let mut ids: BTreeSet<String> = ids.iter().map(|container| container.id.0.to_string()).collect_btree();
     let unmanaged: Vec<SandboxId> = inner.state().unmanaged.keys().cloned().collect();
     for id in unmanaged {
         ids.extend(entry_names(&inner.layout.pod(&id).containers())?);

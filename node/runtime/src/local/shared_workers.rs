@@ -13,7 +13,7 @@ use runtime_contract::{
     ContainerId, ContainerState, ContainerUsage, Limits, PodUsage, QosClass, Result, SandboxConfig, SandboxId,
     SandboxOwner, Usage,
 };
-use std_ext::error_chain;
+use std_ext::{CollectBTree, error_chain};
 use wasm::worker::shared::MAX_GUESTS;
 
 use super::shim_client;
@@ -151,7 +151,7 @@ async fn worker_usage(inner: &Inner, worker: &SandboxId) -> Result<Arc<BTreeMap<
         ..Usage::default()
     };
     let usages: Arc<BTreeMap<_, _>> =
-        Arc::new(containers.iter().map(|container| (container.container.clone(), usage(container))).collect());
+        Arc::new(containers.iter().map(|container| (container.container.clone(), usage(container))).collect_btree());
     cache.retain(|_, (measured_at, _)| measured_at.elapsed() < USAGE_MAX_AGE);
     cache.insert(worker.clone(), (Instant::now(), Arc::clone(&usages)));
     Ok(usages)

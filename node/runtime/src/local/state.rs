@@ -8,6 +8,7 @@ use runtime_contract::{
     SANDBOX_OUTDATED, Sandbox, SandboxId, SandboxKind, SandboxOwner,
 };
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -174,7 +175,7 @@ impl State {
         if registry_client::overlay::is_in_user_namespace() {
             return Err(RuntimeError::Unsupported("run pods with hostUsers: false in rootless mode".to_owned()));
         }
-        let used: BTreeSet<IdRange> = self.ranges.values().copied().collect();
+        let used: BTreeSet<IdRange> = self.ranges.values().copied().collect_btree();
         let range = id_allocation::choose_range(id, &used).ok_or_else(|| RuntimeError::Start {
             reason: "FailedCreatePodSandBox",
             message: format!(

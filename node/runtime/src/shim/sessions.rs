@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use runtime_contract::ContainerId;
-use std_ext::error_chain;
+use std_ext::{CollectBTree, error_chain};
 
 use super::server::Shim;
 use super::stderr_log::log_message;
@@ -106,7 +106,7 @@ fn signal(group: &Cgroup, leader: Pid, signal: Signal, signalled: &mut BTreeSet<
 /// Returns the processes of the leader's session and all their descendants.
 fn process_family(leader: i32, processes: &[(i32, ProcessStat)]) -> BTreeSet<i32> {
     let of_session = processes.iter().filter(|(pid, stat)| *pid == leader || stat.session == leader);
-    let mut family: BTreeSet<i32> = of_session.map(|(pid, _)| *pid).collect();
+    let mut family: BTreeSet<i32> = of_session.map(|(pid, _)| *pid).collect_btree();
     loop {
         let children = processes.iter().filter(|(pid, stat)| family.contains(&stat.parent) && !family.contains(pid));
         let children: Vec<i32> = children.map(|(pid, _)| *pid).collect();

@@ -8,6 +8,7 @@ use plugins::{FixedObjects, LocalPlugin, ObjectWrite};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use server::preview;
+use std_ext::CollectBTree;
 
 use super::difference;
 use super::test::{Settings, set_defaults};
@@ -132,7 +133,7 @@ impl Case {
 
 /// An answer, with the names of fields that cases have.
 fn describe(answer: &ReviewAnswer) -> Value {
-    let annotations: BTreeMap<String, String> = answer.annotations.iter().cloned().collect();
+    let annotations: BTreeMap<String, String> = answer.annotations.iter().cloned().collect_btree();
     json!({"refused": answer.refusal, "object": answer.changed, "warnings": answer.warnings, "annotations": annotations})
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 /// Describes every field in which two values differ.
 pub(super) fn all_fields(actual: &Value, wanted: &Value) -> Vec<String> {
@@ -55,7 +56,7 @@ fn compare<'a>(actual: &'a Value, wanted: &'a Value, pointer: &str, scope: Scope
         _ if actual == wanted => Vec::new(),
         (_, Value::Object(fields)) if actual.is_object() || scope == Scope::Listed => {
             let unlisted = actual.as_object().filter(|_| scope == Scope::All).into_iter().flat_map(|all| all.keys());
-            let names: BTreeSet<&String> = fields.keys().chain(unlisted).collect();
+            let names: BTreeSet<&String> = fields.keys().chain(unlisted).collect_btree();
             let field = |name: &String| {
                 let pointer = format!("{pointer}/{}", name.replace('~', "~0").replace('/', "~1"));
                 compare(&actual[name], &wanted[name], &pointer, scope)

@@ -8,6 +8,7 @@ use http::{HeaderMap, Response};
 use http_body_util::Full;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::difference;
 use super::local_filter::{LocalFilter, describe};
@@ -107,7 +108,7 @@ fn differences(what: &str, actual: &Value, wanted: &impl Serialize) -> anyhow::R
     wanted.retain(|_, value| !value.is_null());
     if let Some(Value::Object(headers)) = wanted.get_mut("headers") {
         *headers =
-            std::mem::take(headers).into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value)).collect();
+            std::mem::take(headers).into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value)).collect_btree();
     }
 
     let lines = difference::listed_fields(actual, &wanted.into());

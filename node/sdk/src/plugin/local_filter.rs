@@ -15,6 +15,7 @@ use hyper::body::{Bytes, Incoming};
 use ingress::{Activity, Listener, Metrics, Objects, Proxy};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
@@ -164,6 +165,6 @@ pub(super) fn describe(headers: &HeaderMap, body: &[u8]) -> Value {
         let values = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
         values.collect::<Vec<_>>().join(", ")
     };
-    let headers: BTreeMap<&str, String> = headers.keys().map(|name| (name.as_str(), joined(name))).collect();
+    let headers: BTreeMap<&str, String> = headers.keys().map(|name| (name.as_str(), joined(name))).collect_btree();
     json!({"headers": headers, "body": String::from_utf8_lossy(body)})
 }

@@ -16,6 +16,7 @@ use futures::{StreamExt, TryStreamExt};
 use plugins::{FixedObjects, LocalPlugin, MatchConstraints, ObjectWrite};
 use serde::Serialize;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::history::{Period, collection_path, get, revision};
 use super::{difference, load};
@@ -68,7 +69,7 @@ pub(super) async fn run(
     let spec = read_spec(&manifest).map_err(usage)?;
     let constraints = MatchConstraints::of(&spec).map_err(|error| CommandError::Usage(error.to_string()))?;
     let mut settings: BTreeMap<String, String> =
-        entries(&spec, "/settings").map(|(key, value)| (key.to_owned(), text(value, "").to_owned())).collect();
+        entries(&spec, "/settings").map(|(key, value)| (key.to_owned(), text(value, "").to_owned())).collect_btree();
     settings.extend(options.settings.iter().cloned());
 
     let collections = collections(client).await?;

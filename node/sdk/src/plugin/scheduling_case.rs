@@ -11,6 +11,7 @@ use plugins::LocalPlugin;
 use scheduler::{Explanation, Scheduler};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::difference;
 use super::test::Settings;
@@ -137,7 +138,7 @@ fn answers(explanation: Option<&Explanation>, plugin: &str) -> Answers {
         Some(rule) => Err(format!("rejected by the rule {rule}: {}", node.reasons.join(", "))),
         None => Ok(node.scores.iter().find(|score| *score.rule == *plugin).map_or(0, |score| score.score)),
     };
-    nodes.map(|node| (node.node.to_string(), answer(node))).collect()
+    nodes.map(|node| (node.node.to_string(), answer(node))).collect_btree()
 }
 
 fn merge(into: &mut Value, overrides: &Value) {

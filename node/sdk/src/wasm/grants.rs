@@ -10,6 +10,7 @@ use cli::{Client, CommandError, output};
 use futures::AsyncReadExt;
 use http::Method;
 use serde_json::Value;
+use std_ext::CollectBTree;
 use wasm::{AccessKind, AccessRecord, AccessReport};
 
 use annotations::{ConfigMapKeys, ContainerGrants};
@@ -98,8 +99,8 @@ async fn fetch_config_maps(client: &Client, annotation: &str, record: &AccessRec
             Ok(request) if needs_keys => client.json(request).await.ok(),
             Ok(_) | Err(_) => None,
         };
-        let keys =
-            object.map(|object| object["data"].as_object().into_iter().flatten().map(|(key, _)| key.clone()).collect());
+        let keys = object
+            .map(|object| object["data"].as_object().into_iter().flatten().map(|(key, _)| key.clone()).collect_btree());
         config_maps.push(ConfigMapKeys { name: name.to_owned(), keys });
     }
     config_maps

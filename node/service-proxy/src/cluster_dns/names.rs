@@ -12,6 +12,7 @@ use k8s_openapi::api::networking::v1::ServiceCIDR;
 use kube::ResourceExt;
 use node_client::api_watch::ObjectKey;
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 /// Label that ties a slice to its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
@@ -67,7 +68,7 @@ fn service_records(service: &Service) -> ServiceRecords {
     let balancer = balancer.into_iter().flatten().filter_map(|ingress| parse(ingress.ip.as_ref()?));
     // Headless Services say "None".
     let addresses: BTreeSet<IpAddr> =
-        spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip).filter_map(parse).collect();
+        spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip).filter_map(parse).collect_btree();
     let ports = spec.ports.iter().flatten();
     ServiceRecords {
         addresses: addresses.into_iter().collect(),
@@ -176,7 +177,7 @@ impl KnownServices {
     /// Writes all records, after the Services were read from the saved file.
     pub(super) fn restore(&mut self, records: &mut ClusterRecords) {
         for known in self.objects.values_mut() {
-            known.unconfirmed = known.services.keys().cloned().collect();
+            known.unconfirmed = known.services.keys().cloned().collect_btree();
         }
 
         for (namespace, name) in self.services.keys() {

@@ -14,6 +14,7 @@ use kube::api::Patch;
 use node_client::events::{EventType, NewEvent};
 use node_client::raw_object::RawApi;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use crate::context::Context;
 use crate::ingress::RETRY;
@@ -58,7 +59,7 @@ impl Ports {
 
     /// Opens exactly the ports of the tables. Returns whether that must be tried again.
     pub(super) async fn update(&mut self, proxy: &Proxy, tables: &Tables, objects: &Objects) -> bool {
-        let wanted: BTreeSet<(u16, bool)> = tables.ports().collect();
+        let wanted: BTreeSet<(u16, bool)> = tables.ports().collect_btree();
         self.ports.retain(|port, _| wanted.contains(port));
         for (number, is_https) in wanted {
             let port = self.ports.entry((number, is_https)).or_default();
@@ -86,7 +87,8 @@ impl Ports {
 
     /// The annotations from which the controllers derive the status of Ingresses and Gateways.
     fn describe(&self, tables: &Tables, objects: &Objects) -> Value {
-        let by_number: BTreeMap<u16, &Port> = self.ports.iter().map(|((number, _), port)| (*number, port)).collect();
+        let by_number: BTreeMap<u16, &Port> =
+            self.ports.iter().map(|((number, _), port)| (*number, port)).collect_btree();
         let shared = by_number
             .iter()
             .filter(|(number, port)| port.listener.is_some() && tables.service_port(**number).is_none());
@@ -98,7 +100,8 @@ impl Ports {
             Err(CertificateError::Missing(_)) | Ok(_) => None,
             Err(error) => Some((format!("{namespace}/{name}"), error.to_string())),
         });
-        let status = NodeStatus { ports: ports.collect(), secrets: secrets.take(INVALID_SECRETS_MAX).collect() };
+        let status =
+            NodeStatus { ports: ports.collect_btree(), secrets: secrets.take(INVALID_SECRETS_MAX).collect_btree() };
 
         json!({
             PORTS_ANNOTATION: (!open.is_empty()).then(|| open.join(",")),

@@ -16,6 +16,7 @@ use node_client::api_watch::ApiWatch;
 use node_client::raw_object::RawApi;
 use parking_lot::Mutex;
 use seam::{Seam, Task};
+use std_ext::CollectBTree;
 
 use super::watch::ObjectCaches;
 
@@ -60,7 +61,7 @@ impl Secrets {
     pub(super) fn all(&self, kind: DataKind) -> BTreeMap<NamespacedName, Credentials> {
         let contents = self.contents.0.lock();
         let of_kind = contents.iter().filter(|(key, _)| key.0 == kind);
-        of_kind.map(|((_, name), content)| (name.clone(), content.clone())).collect()
+        of_kind.map(|((_, name), content)| (name.clone(), content.clone())).collect_btree()
     }
 
     /// A number that grows with each change.
@@ -106,7 +107,7 @@ impl Secrets {
 }
 
 fn binary_data(data: Option<BTreeMap<String, ByteString>>) -> Data {
-    data.into_iter().flatten().map(|(name, value)| (name, value.0)).collect()
+    data.into_iter().flatten().map(|(name, value)| (name, value.0)).collect_btree()
 }
 
 fn config_map_data(map: ConfigMap) -> Data {

@@ -12,6 +12,7 @@ use node_client::raw_object::RawApi;
 use parking_lot::{Mutex, MutexGuard};
 use seam::{Seam, Task};
 use serde_json::Value;
+use std_ext::CollectBTree;
 use tokio::sync::watch;
 
 /// A watched resource.
@@ -158,7 +159,7 @@ impl ObjectCaches {
             grants: gateway::by_namespace(all(Watched::Grants)),
             namespaces: namespaces
                 .map(|((_, name), namespace)| (name.clone(), namespace["metadata"]["labels"].clone()))
-                .collect(),
+                .collect_btree(),
         })
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use api::ip_range::to_number;
+use std_ext::CollectBTree;
 
 use super::policy::Block;
 
@@ -28,7 +29,7 @@ pub(crate) fn wide_blocks<'a>(
         let address = |number| to_address(number, block.range.0.is_ipv4());
         without_exceptions(block).into_iter().map(|(first, last)| (address(first), address(last))).collect()
     };
-    wide.map(|(number, block)| (number, ranges(block))).collect()
+    wide.map(|(number, block)| (number, ranges(block))).collect_btree()
 }
 
 fn to_address(number: u128, is_ipv4: bool) -> IpAddr {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use api::ip_range::to_number;
 use network::policies::PortRange;
+use std_ext::CollectBTree;
 
 use super::policy::{Block, NamespaceChoice, Peer, PolicyPort, Rule};
 use super::rules::{ClusterPolicies, Direction, SelectablePod};
@@ -59,7 +60,7 @@ impl<'a> ClusterPolicies<'a> {
         let alone = |name: &str| {
             let policy = self.policies.get_key_value(&(Arc::from(pod.namespace), Arc::from(name)));
             let policies: BTreeMap<_, _> =
-                policy.map(|(key, policy)| (key.clone(), policy.clone())).into_iter().collect();
+                policy.map(|(key, policy)| (key.clone(), policy.clone())).into_iter().collect_btree();
             allows(&ClusterPolicies { policies: &policies, namespaces: self.namespaces })
         };
         Decision::Allowed(names.iter().filter(|(name, _)| alone(name)).map(|(name, _)| full_name(name)).collect())

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use api::intern::intern;
 use api::policy_objects::{self, NamedPort, PeerPod, PolicyUpdate};
+use std_ext::CollectBTree;
 
 use super::node_servers;
 use super::policy::Policy;
@@ -48,7 +49,7 @@ fn shared(all: &policy_objects::Labels) -> Labels {
 impl PolicyObjects {
     /// Objects of a server that streams them; none yet.
     pub(crate) fn served() -> Self {
-        Self { is_served: true, namespaces: node_servers::namespaces().collect(), ..Self::default() }
+        Self { is_served: true, namespaces: node_servers::namespaces().collect_btree(), ..Self::default() }
     }
 
     /// Applies a change. `node` is the name of this node.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use api::policy_objects::NamedPort;
 use api::selector::LabelSelector;
 use network::policies::{AllowedPeers, AllowedPorts, PeerGroup, PolicyRules, PortRange};
+use std_ext::CollectBTree;
 
 use super::blocks::{BlockRanges, wide_blocks};
 use super::policy::{NamespaceChoice, Peer, Policy, PolicyPort, Rule, protocol_number};
@@ -284,7 +285,7 @@ impl<'a> PeerGroups<'a> {
         }
 
         let united = by_group.iter().map(|(group, ports)| (*group, AllowedPorts::union(ports)));
-        allowed.groups = united.filter(|(_, ports)| !ports.is_none()).collect();
+        allowed.groups = united.filter(|(_, ports)| !ports.is_none()).collect_btree();
         allowed
     }
 }

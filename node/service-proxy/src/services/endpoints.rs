@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use k8s_openapi::api::core::v1::ServicePort as Port;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointPort, EndpointSlice};
 use network::contract::Protocol;
+use std_ext::CollectBTree;
 
 /// The node whose table is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -106,7 +107,7 @@ impl<'a> PortEndpoints<'a> {
     /// Ready endpoints on this node, which a load balancer's health check counts.
     pub(crate) fn ready_on_node(&self) -> BTreeSet<IpAddr> {
         let ready = self.candidates.iter().filter(|candidate| candidate.is_ready && self.is_on_node(candidate));
-        ready.map(|candidate| candidate.address.0).collect()
+        ready.map(|candidate| candidate.address.0).collect_btree()
     }
 
     /// All that answer.
@@ -131,5 +132,5 @@ impl<'a> PortEndpoints<'a> {
 
 /// Sorted, each once.
 fn addresses<'c, 'a: 'c>(candidates: impl Iterator<Item = &'c Candidate<'a>>) -> Vec<(IpAddr, u16)> {
-    candidates.map(|candidate| candidate.address).collect::<BTreeSet<_>>().into_iter().collect()
+    candidates.map(|candidate| candidate.address).collect_btree::<BTreeSet<_>>().into_iter().collect()
 }

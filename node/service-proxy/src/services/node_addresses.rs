@@ -12,6 +12,7 @@ use kube::ResourceExt;
 use network::contract::{PortAddress, Protocol, ServicePort};
 use node_client::events::NewEvent;
 use seam::Moment;
+use std_ext::CollectBTree;
 
 use super::host_ports::{describe, is_used};
 use super::served::unspecified;
@@ -39,9 +40,9 @@ impl OwnNode {
         let is_excluded = node.labels().contains_key(EXCLUDED_LABEL);
         let all = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
         let usable = all.filter(|one| !is_excluded && matches!(one.type_.as_str(), "InternalIP" | "ExternalIP"));
-        let addresses = usable.filter_map(|one| one.address.parse().ok()).collect();
+        let addresses = usable.filter_map(|one| one.address.parse().ok()).collect_btree();
         let ingress_ports = node.annotations().get(PORTS_ANNOTATION).into_iter().flat_map(|ports| ports.split(','));
-        let ingress_ports = ingress_ports.filter_map(|port| port.parse().ok()).collect();
+        let ingress_ports = ingress_ports.filter_map(|port| port.parse().ok()).collect_btree();
         Self { addresses, ingress_ports, report: node.annotations().get(NODE_REPORT).cloned() }
     }
 }

@@ -11,6 +11,7 @@ use k8s_openapi::api::core::v1::{Service, ServicePort as Port, ServiceSpec};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::ResourceExt;
 use network::contract::{ExternalPolicy, Protocol, ServicePort};
+use std_ext::CollectBTree;
 
 use super::aliases;
 use super::endpoints::{LocalNode, PortEndpoints};
@@ -255,7 +256,7 @@ fn load_balancer_addresses(service: &Service) -> Vec<IpAddr> {
 
 fn source_ranges(service: &Service, spec: &ServiceSpec) -> Vec<IpRange> {
     let from_spec = spec.load_balancer_source_ranges.iter().flatten().map(String::as_str);
-    let mut ranges: BTreeSet<_> = from_spec.filter_map(|text| parse_range(text.trim())).collect();
+    let mut ranges: BTreeSet<_> = from_spec.filter_map(|text| parse_range(text.trim())).collect_btree();
     if ranges.is_empty() {
         let text = service.metadata.annotations.as_ref().and_then(|all| all.get(SOURCE_RANGES));
         ranges.extend(text.into_iter().flat_map(|text| text.split(',')).filter_map(|text| parse_range(text.trim())));

@@ -9,6 +9,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use network::contract::Protocol;
 use node_client::pod;
 use serde_json::json;
+use std_ext::CollectBTree;
 
 use super::{Destination, TraceCheck, TracedObjects, check, pods, shortened, state_of_endpoints, unchecked};
 use crate::cluster_dns::DNS_SERVICE;
@@ -36,7 +37,7 @@ impl<'a> PolicyTrace<'a> {
         for namespace in &traced.namespaces {
             let name = namespace.metadata.name.as_deref().unwrap_or_default().into();
             let labels = namespace.metadata.labels.iter().flatten();
-            let labels = labels.map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect();
+            let labels = labels.map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect_btree();
             objects.apply(PolicyUpdate::Namespace { name, labels }, "");
         }
         for policy in &traced.policies {

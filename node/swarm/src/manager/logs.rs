@@ -11,6 +11,7 @@ use docker::orchestrator::{LogSelection, TaskLine};
 use futures::stream::{BoxStream, SelectAll};
 use futures::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, StreamExt};
 use serde_json::Value;
+use std_ext::CollectBTree;
 use tokio::time::{Instant, sleep_until};
 
 use super::Manager;
@@ -87,7 +88,8 @@ impl MergedLogs {
         self.containers.retain(|container| pods.iter().any(|pod| container_of(pod) == container));
         pods.retain(|pod| !self.containers.contains(container_of(pod)));
         let nodes = if pods.is_empty() { Vec::new() } else { self.client.list(NODES, "").await? };
-        let nodes: BTreeMap<&str, String> = nodes.iter().map(|node| (object::name(node), names::id_of(node))).collect();
+        let nodes: BTreeMap<&str, String> =
+            nodes.iter().map(|node| (object::name(node), names::id_of(node))).collect_btree();
 
         for pod in &pods {
             let Some(node) = nodes.get(text(pod, "/spec/nodeName")) else { continue };

@@ -4,6 +4,7 @@ use docker::error::{Error, Result};
 use docker::model::decode;
 use docker::orchestrator::{SwarmKind, Update};
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use super::{Manager, check_version, not_found};
 use crate::model::NodeSpec;
@@ -35,7 +36,7 @@ impl Manager<'_> {
         };
 
         let removed = node.labels.keys().filter(|key| key.starts_with(NODE_LABEL));
-        let mut labels: Map<String, Value> = removed.map(|key| (key.clone(), Value::Null)).collect();
+        let mut labels: Map<String, Value> = removed.map(|key| (key.clone(), Value::Null)).collect_btree();
         labels.extend(spec.labels.iter().map(|(key, value)| (format!("{NODE_LABEL}{key}"), value.as_str().into())));
         labels.insert(AVAILABILITY.to_owned(), availability);
         self.client.patch(NODES, &node.name, &json!({"metadata": {"labels": labels}})).await?;

@@ -13,7 +13,7 @@ use docker::model::decode;
 use docker::orchestrator::{EngineVolumes, ImageResolver, SwarmKind, Update};
 use seam::Seam;
 use serde_json::{Value, json};
-use std_ext::error_chain;
+use std_ext::{CollectBTree, error_chain};
 use tokio::net::TcpSocket;
 
 use super::{Manager, check_version, not_found, out_of_sequence, selector};
@@ -159,7 +159,10 @@ impl Manager<'_> {
             return Ok(BTreeSet::new());
         }
         let services = self.client.get("/api/v1/services").await?;
-        Ok(api::json::items(&services, "/items").iter().flat_map(|it| api::node_ports::of_spec(&it["spec"])).collect())
+        Ok(api::json::items(&services, "/items")
+            .iter()
+            .flat_map(|it| api::node_ports::of_spec(&it["spec"]))
+            .collect_btree())
     }
 
     /// Resolves the networks and ports of a service, translates it, and lets the API server check the result.

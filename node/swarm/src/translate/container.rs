@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use docker::error::{Error, Result};
 use serde_json::{Map, Value, json};
+use std_ext::CollectBTree;
 
 use super::{Context, health, literal, non_zero};
 use crate::model::{ContainerSpec, ResourceAmounts, Resources};
@@ -48,7 +49,7 @@ pub(super) fn translate(context: &Context<'_>, mounts: &[Value]) -> Result<Value
 fn environment(context: &Context<'_>) -> Result<Vec<Value>> {
     // The last value of a name counts, and a name without a value is not set.
     let own: BTreeMap<&str, &str> =
-        context.spec.container().env.iter().filter_map(|entry| entry.split_once('=')).collect();
+        context.spec.container().env.iter().filter_map(|entry| entry.split_once('=')).collect_btree();
 
     let is_used = |placeholder: &str| own.values().any(|value| value.contains("{{") && value.contains(placeholder));
     let fields = POD_PLACEHOLDERS.iter().filter(|(placeholder, ..)| is_used(placeholder));
@@ -87,7 +88,7 @@ fn stop_signal(signal: &str) -> Result<Option<String>> {
 fn ports(context: &Context<'_>) -> Vec<Value> {
     let (published, image) = (&context.service.ports, &context.service.current.image);
     let mut ports: BTreeSet<(u16, &str)> =
-        published.iter().map(|port| (port.target_port, port.protocol.as_str())).collect();
+        published.iter().map(|port| (port.target_port, port.protocol.as_str())).collect_btree();
     if !image.is_linux {
         ports.extend(image.ports.iter().map(|port| (*port, "tcp")));
         ports.extend((ports.is_empty() && !context.has_host_network).then_some((DEFAULT_WASM_PORT, "tcp")));
@@ -127,7 +128,7 @@ fn resources(resources: &Resources) -> Value {
 fn amounts(amounts: &ResourceAmounts) -> Map<String, Value> {
     let cpu = non_zero(amounts.nano_cpus).map(|cpus| ("cpu", format!("{}m", cpus.div_ceil(MILLICORE))));
     let memory = non_zero(amounts.memory_bytes).map(|bytes| ("memory", bytes.to_string()));
-    cpu.into_iter().chain(memory).map(|(name, quantity)| (name.to_owned(), quantity.into())).collect()
+    cpu.into_iter().chain(memory).map(|(name, quantity)| (name.to_owned(), quantity.into())).collect_btree()
 }
 
 fn security_context(spec: &ContainerSpec) -> Value {

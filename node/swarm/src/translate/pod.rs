@@ -4,6 +4,7 @@ use api::docker_swarm::POPULATED_VOLUMES;
 use docker::error::{Error, Result};
 use docker::model::Labels;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::volumes::Volumes;
 use super::{Context, container, networking, non_zero, placement, seconds};
@@ -57,7 +58,8 @@ pub(super) fn template(context: &Context<'_>, volumes: &Volumes) -> Result<Value
 
 fn annotations(context: &Context<'_>, volumes: &Volumes) -> Labels {
     let grants = context.spec.container().labels.iter().filter(|(key, _)| key.starts_with(WASM_LABELS));
-    let mut annotations: Labels = grants.map(|(key, value)| (format!("{key}.{CONTAINER}"), value.clone())).collect();
+    let mut annotations: Labels =
+        grants.map(|(key, value)| (format!("{key}.{CONTAINER}"), value.clone())).collect_btree();
     annotations.extend(non_zero(volumes.populated.join(",")).map(|names| (POPULATED_VOLUMES.to_owned(), names)));
 
     // Every update of a job runs it again.

@@ -7,6 +7,7 @@ use api::docker_swarm::NAMESPACE;
 use docker::error::{Error, Result};
 use docker::orchestrator::SwarmKind;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::placement::HOSTNAME;
 use super::{Context, non_zero};
@@ -140,7 +141,7 @@ pub(crate) fn named(spec: &ServiceSpec) -> BTreeSet<&str> {
     let is_named = |mount: &&Mount| {
         mount.r#type == "volume" && !mount.source.is_empty() && mount.volume_options.driver_config.options.is_empty()
     };
-    spec.container().mounts.iter().filter(is_named).map(|mount| mount.source.as_str()).collect()
+    spec.container().mounts.iter().filter(is_named).map(|mount| mount.source.as_str()).collect_btree()
 }
 
 /// Returns the PVC of a named volume that the default StorageClass provides.

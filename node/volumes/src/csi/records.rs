@@ -9,6 +9,7 @@ use file_io::file_tree::entries;
 use runtime_contract::runfile;
 use seam::blocking;
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 use super::{CsiError, CsiVolumes, VolumeState};
 use crate::context::Context;
@@ -59,7 +60,11 @@ impl CsiVolumes {
 
     /// Returns the unique names of the volumes that must stay attached.
     pub fn in_use(&self) -> BTreeSet<String> {
-        self.volumes().iter().filter(|(_, volume)| volume.record.is_attached).map(|(name, _)| name.clone()).collect()
+        self.volumes()
+            .iter()
+            .filter(|(_, volume)| volume.record.is_attached)
+            .map(|(name, _)| name.clone())
+            .collect_btree()
     }
 
     /// Returns the record of a volume; an empty one if the node does not use it.

@@ -14,6 +14,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use runtime_contract::{ContainerId, KeyedLocks, RuntimeError};
 use seam::{Moment, Task, blocking};
+use std_ext::CollectBTree;
 use volume_transfer::{TransferError, Writers};
 
 use super::users::{self, FREEZE, Participant, User, VolumeReference};
@@ -51,7 +52,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Freezer {
     /// Waits for the turn of each namespace. All sessions do so in the same order.
     async fn take_turns(&self, participants: &[Participant]) -> Vec<impl Send + use<>> {
-        let namespaces: BTreeSet<&String> = participants.iter().map(|participant| &participant.namespace).collect();
+        let namespaces: BTreeSet<&String> =
+            participants.iter().map(|participant| &participant.namespace).collect_btree();
         let mut turns = Vec::new();
         for namespace in namespaces {
             turns.push(self.turns.lock(namespace).await);

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use node_client::pod;
 use runtime_contract::{Container, ContainerId, ContainerState, RuntimeError};
 use serde::{Deserialize, Serialize};
+use std_ext::CollectBTree;
 
 use super::{PodList, Result, SessionError, docker};
 use crate::claim::PodClaim;
@@ -69,7 +70,7 @@ pub(super) async fn find(context: &Context, pods: &dyn PodList, volumes: &[Volum
     };
     let is_in_volume = |mount: &runtime_contract::Mount| volumes.iter().any(|it| mount.host.starts_with(&it.path));
     let mounting = details.iter().filter(|details| details.config.mounts.iter().any(is_in_volume));
-    let mounting: BTreeSet<&ContainerId> = mounting.map(|details| &details.container.id).collect();
+    let mounting: BTreeSet<&ContainerId> = mounting.map(|details| &details.container.id).collect_btree();
 
     let mut running = context.runtime.list_containers().await?;
     running.retain(|container| matches!(container.state, ContainerState::Running { .. }));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use backends::redis::RedisAddress;
 use backends::{Backends, Network, RuntimeConfig};
+use std_ext::CollectBTree;
 use wasm_primitives::AllowedHosts;
 use wasm_types::{AccessKind, Grants, WorkerExit, WorkerSpec};
 
@@ -46,7 +47,7 @@ impl HostContext {
             access,
             hosts: hosts.map_err(|error| WorkerExit::not_started("read the granted outgoing hosts", error))?,
             spin: None,
-            config: spec.grants.config.iter().cloned().collect(),
+            config: spec.grants.config.iter().cloned().collect_btree(),
             log: output.stderr(),
             output: output.clone(),
             buffers: Default::default(),

@@ -11,6 +11,7 @@ use crypto::tls::{TrustRoots, system_certificates};
 use rustls::RootCertStore;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
+use std_ext::CollectBTree;
 use wasm_types::Preopen;
 
 use crate::files::{list_container_directory, read_container_file};
@@ -122,7 +123,7 @@ fn parse_pem(text: &[u8]) -> Certificates {
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
     let certificates = CertificateDer::pem_slice_iter(text).map_while(Result::ok);
     let valid = certificates.filter(|certificate| RootCertStore::empty().add(certificate.clone()).is_ok());
-    valid.map(|certificate| certificate.to_vec()).collect()
+    valid.map(|certificate| certificate.to_vec()).collect_btree()
 }
 
 fn require_some(certificates: Certificates) -> io::Result<Certificates> {

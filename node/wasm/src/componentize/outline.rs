@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use std_ext::CollectBTree;
 use wasmparser::{KnownCustom, Parser, Payload};
 
 use super::{MARKER, allocator, spin1};
@@ -90,14 +91,14 @@ impl<'a> ModuleOutline<'a> {
             None if module.contains(':') => Some(module.to_owned()),
             None => Some(format!("{module}::{name}")),
         });
-        names.collect::<BTreeSet<_>>().into_iter().collect()
+        names.collect_btree::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Returns the exported interfaces and entry points.
     pub(crate) fn component_exports(&self) -> Vec<String> {
         let cron = self.exports.contains(&CRON_HANDLER).then_some(CRON_HANDLER);
         let names: BTreeSet<_> =
-            self.exported_interfaces().chain(cron).chain(self.is_command().then_some(RUN)).collect();
+            self.exported_interfaces().chain(cron).chain(self.is_command().then_some(RUN)).collect_btree();
         names.into_iter().map(str::to_owned).collect()
     }
 

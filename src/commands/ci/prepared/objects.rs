@@ -19,6 +19,7 @@ use http::Method;
 use registry_client::Reference;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::generation;
 use crate::commands::ci::readiness::Readiness;
@@ -218,7 +219,7 @@ pub(super) fn select(view: &View) -> anyhow::Result<Vec<SavedObject>> {
 pub(super) fn retain_restorable(objects: &mut Vec<SavedObject>) {
     let names = |objects: &[SavedObject], resource: &str| -> BTreeSet<String> {
         let of_resource = objects.iter().filter(|saved| saved.built_in() == resource && saved.is_saved());
-        of_resource.map(|saved| text(&saved.object, "/metadata/name").to_owned()).collect()
+        of_resource.map(|saved| text(&saved.object, "/metadata/name").to_owned()).collect_btree()
     };
     let (namespaces, definitions) = (names(objects, "namespaces"), names(objects, "customresourcedefinitions"));
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api::status::Status;
 use serde_json::{Map, Value};
+use std_ext::CollectBTree;
 
 use super::{Directive, Object, PATCH, PatchSchema, merge_object, order, strip_directives};
 
@@ -94,7 +95,7 @@ fn merge_objects(
 
 /// Returns an object with nothing but the merge key, which is enough to sort the item.
 fn key_only(item: &Object, key: &str) -> Value {
-    Value::Object(item.get_key_value(key).map(|(key, value)| (key.clone(), value.clone())).into_iter().collect())
+    Value::Object(item.get_key_value(key).map(|(key, value)| (key.clone(), value.clone())).into_iter().collect_btree())
 }
 
 fn key_of<'a>(item: &'a Object, key: &str) -> Result<&'a Value, Status> {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use std_ext::CollectBTree;
+
 use super::draft::{Draft, Outcome, boolean};
 use super::table::{self, RESTRICTING_WORDS, Row, Support};
 use super::{Annotations, FILTERS, LEGACY, NGINX, TRAEFIK, Unsupported, snippet};
@@ -84,7 +86,7 @@ impl<'a> Reader<'a> {
     pub(super) fn new<'b: 'a>(all: impl Iterator<Item = (&'b str, &'b str)>, namespace: &'a str) -> Self {
         let all = all.filter(|(name, _)| name.contains("kubernetes.io/") || resembles_filters(name));
         let all = all.map(|(name, value)| (name, value.trim()));
-        Self { all: all.collect(), namespace, draft: Draft::default(), unsupported: Vec::new() }
+        Self { all: all.collect_btree(), namespace, draft: Draft::default(), unsupported: Vec::new() }
     }
 
     pub(super) fn read_ingress(mut self) -> (Annotations, Vec<Unsupported>) {

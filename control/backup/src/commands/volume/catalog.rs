@@ -8,6 +8,7 @@ use std::rc::Rc;
 use anyhow::Context;
 use backup_repository::{Access, Backup, Repository};
 use cli::progress::Progress;
+use std_ext::CollectBTree;
 use tempfile::NamedTempFile;
 use tokio::runtime::Handle;
 
@@ -138,7 +139,9 @@ impl Catalog {
             let nodes = volumes.iter().map(|volume| volume.node.as_str()).filter(|node| !node.is_empty());
             let namespaces = volumes.iter().filter_map(|volume| volume.name.strip_prefix("pvc/")?.split('/').next());
 
-            for (title, names) in [("nodes", names(nodes.collect())), ("namespaces", names(namespaces.collect()))] {
+            for (title, names) in
+                [("nodes", names(nodes.collect_btree())), ("namespaces", names(namespaces.collect_btree()))]
+            {
                 lines.extend((!names.is_empty()).then(|| format!("; {title} {names}")));
             }
         }
@@ -159,7 +162,7 @@ impl Catalog {
             format!("cannot read backup {} (`bireme volume check` finds the intact ones for --backup)", backup.id)
         })?;
 
-        let stored: BTreeSet<&String> = backup.volumes.iter().map(|(name, _)| name).collect();
+        let stored: BTreeSet<&String> = backup.volumes.iter().map(|(name, _)| name).collect_btree();
         for volume in
             inventory.volumes.iter_mut().filter(|it| it.outcome == Outcome::Saved && !stored.contains(&it.name))
         {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use std_ext::CollectBTree;
 use volume_transfer::{Entry, Kind};
 
 /// Numbers of files that a restore would add, change and remove. Directories are not counted.
@@ -16,7 +17,8 @@ pub(super) struct FileChanges {
 impl FileChanges {
     pub(super) fn between(present: &[Entry], saved: &[Entry]) -> Self {
         let is_file = |entry: &&Entry| entry.kind != Kind::Directory;
-        let mut present: BTreeMap<&[u8], &Entry> = present.iter().filter(is_file).map(|it| (&*it.path, it)).collect();
+        let mut present: BTreeMap<&[u8], &Entry> =
+            present.iter().filter(is_file).map(|it| (&*it.path, it)).collect_btree();
         let mut changes = Self::default();
 
         for entry in saved.iter().filter(is_file) {

@@ -12,6 +12,7 @@ use backup_repository::Backup;
 use cli::{CommandError, output};
 use http::Method;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::catalog::{self, Catalog};
 use super::objects::{self, Stage, as_new, collection_path, missing_settings};
@@ -154,8 +155,11 @@ impl<'a> NamespaceRestore<'a> {
             }
 
             let (prefix, inventory) = (claim_name(saved_name, ""), catalog.inventory(backup)?);
-            let backed_up =
-                inventory.volumes.iter().filter_map(|it| Some(it.name.strip_prefix(&prefix)?.to_owned())).collect();
+            let backed_up = inventory
+                .volumes
+                .iter()
+                .filter_map(|it| Some(it.name.strip_prefix(&prefix)?.to_owned()))
+                .collect_btree();
             let (uids, created, failures) = Default::default();
             return Ok(Self {
                 cluster,

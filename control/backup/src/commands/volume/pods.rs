@@ -10,6 +10,7 @@ use cli::CommandError;
 use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 
 use super::transaction::Member;
 use super::transfer::ClaimVolume;
@@ -140,7 +141,7 @@ impl<'a> PodStopper<'a> {
         let mut budgets =
             self.cluster.list(&format!("/apis/policy/v1/namespaces/{}/poddisruptionbudgets", self.namespace))?;
         let mut deleted_nodes = BTreeMap::new();
-        for node in pods.iter().map(|pod| &pod.spec.node_name).collect::<BTreeSet<_>>() {
+        for node in pods.iter().map(|pod| &pod.spec.node_name).collect_btree::<BTreeSet<_>>() {
             deleted_nodes.insert(node, is_node_deleted(self.cluster, node)?);
         }
 
@@ -177,7 +178,7 @@ impl<'a> PodStopper<'a> {
             // A controller replaces a pod with `nodeName` at once. The node keeps the new one from the volumes.
             let mut pods = self.pods_to_stop(members)?;
             let uids: &BTreeSet<String> =
-                awaited.get_or_insert_with(|| pods.iter().map(|pod| pod.metadata.uid.clone()).collect());
+                awaited.get_or_insert_with(|| pods.iter().map(|pod| pod.metadata.uid.clone()).collect_btree());
             if pods.iter().any(|pod| uids.contains(&pod.metadata.uid)) {
                 pods.retain(|pod| uids.contains(&pod.metadata.uid));
             } else if members

@@ -9,6 +9,7 @@ use api::storage::TransferKind;
 use cli::arguments::MoveVolume;
 use cli::output;
 use cli::progress::{Progress, Step, format_bytes};
+use std_ext::CollectBTree;
 use volume_transfer::{Session, VolumeState};
 
 use super::pods::PodStopper;
@@ -35,9 +36,9 @@ pub fn move_volumes(options: &MoveVolume, local: Option<&Path>) -> anyhow::Resul
     let volumes = volumes.collect::<anyhow::Result<Vec<_>>>()?;
     let names: Vec<String> = volumes.iter().map(ClaimVolume::display_name).collect();
     let mut users = Users::default();
-    users.add_workloads(&cluster, Some(namespace), &names.iter().cloned().collect())?;
+    users.add_workloads(&cluster, Some(namespace), &names.iter().cloned().collect_btree())?;
 
-    for (other, user) in users.left_out(&names.iter().map(String::as_str).collect()) {
+    for (other, user) in users.left_out(&names.iter().map(String::as_str).collect_btree()) {
         let volume = ClaimVolume::find(&cluster, namespace, other.rsplit('/').next().unwrap_or(other));
         if volume.and_then(|volume| volume.node()).is_ok_and(|node| node != *to) {
             warn(&format!("{user} also uses {other}, and cannot start until that is on node {to} too"));

@@ -11,6 +11,7 @@ use backup_repository::Backup;
 use cli::arguments::RestoreVolumes;
 use cli::output;
 use cli::progress::Progress;
+use std_ext::CollectBTree;
 
 use self::plan::{Item, Target};
 use self::workload::Restore;
@@ -79,7 +80,7 @@ fn ignore_backups_of_unfinished_restore(
     };
     let volumes = cluster.list(VOLUMES_PATH)?;
     let unfinished = volumes.iter().map(VolumeObject::of).filter(|it| it.is_restore_unfinished() && is_selected(it));
-    let ids: BTreeSet<String> = unfinished.filter_map(|it| it.restored_from).collect();
+    let ids: BTreeSet<String> = unfinished.filter_map(|it| it.restored_from).collect_btree();
     let Some(used) = backups.iter().find(|backup| ids.contains(&backup.id)).cloned() else { return Ok(()) };
 
     // A backup that has all volumes may still lack objects.

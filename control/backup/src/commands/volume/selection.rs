@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use backup_repository::Backup;
+use std_ext::CollectBTree;
 
 use crate::inventory::{Inventory, Outcome, SavedVolume, matches};
 
@@ -26,7 +27,7 @@ fn is_missed(volume: &SavedVolume) -> bool {
 /// Returns the volumes of a backup that a filter accepts.
 fn volumes_of(backup: &Backup, inventory: &Inventory, is_wanted: &dyn Fn(&str) -> bool) -> Vec<Selected> {
     let nodes = inventory.volumes.iter().map(|volume| volume.node.clone()).filter(|node| !node.is_empty());
-    let (backup, nodes) = (Rc::new(backup.clone()), Rc::new(nodes.collect::<BTreeSet<_>>()));
+    let (backup, nodes) = (Rc::new(backup.clone()), Rc::new(nodes.collect_btree::<BTreeSet<_>>()));
     let select = |volume: &SavedVolume| Selected {
         volume: volume.clone(),
         backup: Rc::clone(&backup),
@@ -64,7 +65,7 @@ pub(super) fn select(backups: &[Backup], read: ReadInventory<'_>, pattern: &str)
 /// Takes volumes that must be from one moment from the first of the backups that has them all. If none has, they count as
 /// missed.
 pub(super) fn align(backups: &[Backup], read: ReadInventory<'_>, group: &mut [&mut Selected]) -> anyhow::Result<()> {
-    let ids: BTreeSet<&str> = group.iter().map(|it| it.backup.id.as_str()).collect();
+    let ids: BTreeSet<&str> = group.iter().map(|it| it.backup.id.as_str()).collect_btree();
     if ids.len() <= 1 || group.iter().any(|it| is_missed(&it.volume)) {
         return Ok(());
     }

@@ -7,6 +7,7 @@ use runtime_contract::{
     ClientContainer, ClientPod, ContainerConfig, ContainerOptions, Grants, Image, Limits, LogLimits, Sandbox, Security,
     WasmConfig,
 };
+use std_ext::CollectBTree;
 use tonic::Status;
 
 use super::handler_kind;
@@ -78,8 +79,8 @@ pub(in crate::serve) fn container(
             ..WasmConfig::default()
         },
         client: Some(Box::new(ClientContainer {
-            labels: request.labels.into_iter().collect(),
-            annotations: request.annotations.into_iter().collect(),
+            labels: request.labels.into_iter().collect_btree(),
+            annotations: request.annotations.into_iter().collect_btree(),
             image: request.image.unwrap_or_default().image,
             log: log_path(client.log_dir.as_deref(), &request.log_path)?,
             removed_env: Vec::new(),

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::v1::{self, LinuxContainerResources, LinuxPodSandboxConfig, NamespaceMode, Protocol};
 use runtime_contract::sysctls::{Namespace, normalize_name};
 use runtime_contract::{ClientPod, HostPort, IdMappings, Limits, QosClass, SandboxConfig, SandboxId, SandboxOwner};
+use std_ext::CollectBTree;
 use tonic::Status;
 
 use super::{handler_kind, is_node_namespace};
@@ -56,8 +57,8 @@ pub(in crate::serve) fn pod(
     let client = ClientPod {
         uid: metadata.uid,
         attempt: metadata.attempt,
-        labels: request.labels.into_iter().collect(),
-        annotations: request.annotations.into_iter().collect(),
+        labels: request.labels.into_iter().collect_btree(),
+        annotations: request.annotations.into_iter().collect_btree(),
         log_dir,
         handler: handler.to_owned(),
         privileged: linux.security_context.as_ref().is_some_and(|context| context.privileged),
@@ -171,7 +172,7 @@ fn sysctls(
             return Err(invalid(&format!("sysctls[{name}]"), "it belongs to a namespace of the node, not of the pod"));
         }
     }
-    Ok(sysctls.into_iter().collect())
+    Ok(sysctls.into_iter().collect_btree())
 }
 
 /// Adds the network settings. Missing DNS settings are the node's.

@@ -8,6 +8,7 @@ use dockerfile::BUILDKIT_ADVICE;
 use dockerfile::plan::{Network, Platform};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use crate::containers::step_request;
 use crate::error::{Error, Result};
@@ -99,7 +100,7 @@ pub(super) fn parse(request: &Request) -> Result<BuildRequest> {
         dockerfile: request.text("dockerfile").to_owned(),
         target: given("target"),
         platforms: given("platform").into_iter().collect(),
-        arguments: arguments.filter_map(|(name, value)| Some((name, value?))).collect(),
+        arguments: arguments.filter_map(|(name, value)| Some((name, value?))).collect_btree(),
         labels: json(request, "labels")?,
         no_cache: request.flag("nocache").then(Vec::new),
         always_pull: request.flag("pull"),

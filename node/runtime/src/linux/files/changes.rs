@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::OFlag;
 use nix::sys::stat::SFlag;
+use std_ext::CollectBTree;
 use xattr::FileExt;
 
 use super::ContainerFiles;
@@ -115,10 +116,10 @@ fn compare(directories: &Directories, path: &Path, changes: &mut Vec<Change>) ->
 /// Returns the names in a directory that may differ from the image.
 fn candidates(directories: &Directories) -> io::Result<BTreeSet<OsString>> {
     if let Some(writable) = &directories.writable {
-        return Ok(entry_names(writable)?.into_iter().collect());
+        return Ok(entry_names(writable)?.into_iter().collect_btree());
     }
     let original = directories.image.as_ref().map(entry_names).transpose()?;
-    Ok(entry_names(&directories.container)?.into_iter().chain(original.into_iter().flatten()).collect())
+    Ok(entry_names(&directories.container)?.into_iter().chain(original.into_iter().flatten()).collect_btree())
 }
 
 fn is_replaced(directory: &OwnedFd) -> io::Result<bool> {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use nix::errno::Errno;
+use std_ext::CollectBTree;
 
 use super::{Action, Compare, Condition, Profile, Rule, compat, table};
 
@@ -116,7 +117,7 @@ pub(super) fn deciding_capabilities() -> impl Iterator<Item = &'static str> {
 /// library falls back to older ones; so does `clone3`, because a filter cannot read its flags.
 #[must_use]
 pub fn default_profile(has: impl Fn(&str) -> bool) -> Profile {
-    let mut allowed: BTreeMap<&str, bool> = ALWAYS_REFUSED.iter().map(|&name| (name, false)).collect();
+    let mut allowed: BTreeMap<&str, bool> = ALWAYS_REFUSED.iter().map(|&name| (name, false)).collect_btree();
     for (capability, names) in BY_CAPABILITY {
         for &name in *names {
             *allowed.entry(name).or_default() |= has(capability);

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use nix::errno::Errno;
 use registry_client::go_json::null_or;
 use serde::Deserialize;
+use std_ext::CollectBTree;
 
 use super::super::LaunchError;
 use super::{Action, Compare, Condition, Profile, Rule, compat, table};
@@ -82,7 +83,7 @@ pub fn parse(name: &str, text: &str, has: impl Fn(&str) -> bool) -> Result<Profi
 
 /// Returns the rules for the system calls of one architecture.
 fn rules(entries: &[&Entry], system_calls: &[(&'static str, i64)]) -> Result<Vec<Rule>, String> {
-    let numbers: BTreeMap<&str, i64> = system_calls.iter().copied().collect();
+    let numbers: BTreeMap<&str, i64> = system_calls.iter().copied().collect_btree();
     let mut rules = Vec::new();
     for entry in entries {
         let action = action(&entry.action, entry.errno_ret)?;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use nix::errno::Errno;
+use std_ext::CollectBTree;
 
 use super::{Action, Compare, Condition, Profile, Rule, table};
 
@@ -185,7 +186,7 @@ fn conditional() -> Vec<(&'static str, u8, Compare, Vec<u64>)> {
 /// cannot read its flags, and C libraries then create threads with `clone`.
 #[must_use]
 pub fn worker_profile() -> Profile {
-    let numbers: BTreeMap<&str, i64> = table::SYSCALLS.iter().copied().collect();
+    let numbers: BTreeMap<&str, i64> = table::SYSCALLS.iter().copied().collect_btree();
     // Some architectures lack old system calls.
     let unconditional = [PROCESS, FILES, SOCKETS].concat().into_iter().filter_map(|name| numbers.get(name));
     let mut rules: Vec<Rule> =

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use api::json::{items, text};
 use api::wasm_grants::secret_grants;
 use serde_json::Value;
+use std_ext::CollectBTree;
 use wasm::{AccessKind, AccessRecord, LISTEN_PREFIX};
 
 /// Stands for a Secret and its key, which only the user knows.
@@ -34,7 +35,7 @@ pub(super) struct ContainerGrants<'a> {
 impl ContainerGrants<'_> {
     /// Returns the annotations, each after its comments.
     pub(super) fn lines(&self) -> Vec<String> {
-        let kinds: BTreeSet<AccessKind> = self.record.lists.iter().map(|list| list.kind).collect();
+        let kinds: BTreeSet<AccessKind> = self.record.lists.iter().map(|list| list.kind).collect_btree();
         let lines: Vec<String> = kinds.into_iter().flat_map(|kind| self.lines_of(kind)).collect();
         if lines.is_empty() {
             return vec![format!("# Container {} has used nothing that needs a grant.", text(self.container, "/name"))];
@@ -79,7 +80,7 @@ impl ContainerGrants<'_> {
             items(self.container, "/ports").iter().map(|port| format!("{LISTEN_PREFIX}{}", port["containerPort"]));
         let declared: Vec<String> = ports.filter(|_| kind == AccessKind::Socket && allowed).collect();
         let names = self.record.list(kind, allowed).into_iter().flat_map(|list| &list.names);
-        names.filter(|name| !declared.contains(name)).map(String::as_str).collect()
+        names.filter(|name| !declared.contains(name)).map(String::as_str).collect_btree()
     }
 
     /// Returns the item of the annotation `key` that grants a name.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use backup_repository::Backup;
 use cli::arguments::RestoreVolumes;
 use serde_json::{Value, json};
+use std_ext::CollectBTree;
 use volume_transfer::DockerVolume;
 
 use crate::cluster::Cluster;
@@ -96,7 +97,7 @@ pub(super) fn workloads(
         }
     }
     let users = find_users(cluster, &items)?;
-    for (other, user) in users.left_out(&sources.keys().map(String::as_str).collect()) {
+    for (other, user) in users.left_out(&sources.keys().map(String::as_str).collect_btree()) {
         warn(&format!("{user} also uses {other}, which is not restored"));
     }
 
@@ -143,7 +144,7 @@ fn with_saved_groups(
     users: &dyn Fn(&str) -> BTreeSet<String>,
 ) -> anyhow::Result<Vec<BTreeSet<String>>> {
     let backups: BTreeMap<&str, &Backup> =
-        items.iter().map(|it| (it.saved.backup.id.as_str(), &*it.saved.backup)).collect();
+        items.iter().map(|it| (it.saved.backup.id.as_str(), &*it.saved.backup)).collect_btree();
     let mut keys: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (id, backup) in backups {
         for volume in &catalog.inventory(backup)?.volumes {

@@ -6,6 +6,7 @@ use api::status::{Details, Status};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
+use std_ext::CollectBTree;
 
 use super::failure::{ResponseError, WebhookError};
 
@@ -57,7 +58,7 @@ impl WebhookResponse {
             warnings: texts.filter_map(Value::as_str).map(str::to_owned).collect(),
             audit_annotations: annotations
                 .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())))
-                .collect(),
+                .collect_btree(),
             patch_type: patch_type.or_else(|| (version != "v1" && !patch.is_empty()).then(|| "JSONPatch".to_owned())),
             patch,
         })
