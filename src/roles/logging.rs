@@ -4,6 +4,7 @@
 //! rotates, and to the journal. The child cannot do that itself: the server may not write to the data directory, and
 //! panics and the messages of its own children do not pass through its logger.
 
+mod filter;
 mod log_file;
 
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -79,8 +80,7 @@ impl LogSettings {
 
 /// Sends the log of this process, a child, to standard error.
 pub(crate) fn init() {
-    let filter = tracing_subscriber::EnvFilter::try_from_env("BIREME_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=error"));
+    let filter = filter::from_environment();
     // Errors of writing the log, for example after the parent was killed, are not reported: a report would end the process.
     let logs = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).log_internal_errors(false);
     let logs = logs.with_writer(|| EventWriter(io::stderr()));
