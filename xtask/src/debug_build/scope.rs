@@ -36,15 +36,17 @@ impl Scope<'_> {
             Self::BINARY_TESTS => "build --package=bireme --tests --examples",
             // `cargo build` can only select the unit tests of both packages together.
             Self::Tests(package) => {
-                &format!("test --no-run --package=bireme --package={package} {}", test_targets(workspace, package)?)
+                // The version tells `spin` from a dependency of the same name.
+                let (version, targets) = test_targets(workspace, package)?;
+                &format!("test --no-run --package=bireme --package={package}@{version} {targets}")
             }
         };
         Ok(line.split(' ').map(str::to_owned).collect())
     }
 }
 
-/// Returns the options that select the targets of a package that have tests.
-fn test_targets(workspace: &Workspace, name: &str) -> anyhow::Result<String> {
+/// Returns the version of a package, and the options that select those of its targets that have tests.
+fn test_targets(workspace: &Workspace, name: &str) -> anyhow::Result<(String, String)> {
     let mut cargo = process::cargo(&workspace.root);
     cargo.args(["metadata", "--no-deps", "--format-version=1"]).stderr(Stdio::inherit());
     let metadata: Value = serde_json::from_str(&process::output(&mut cargo).context("`cargo metadata` failed")?)?;
@@ -59,7 +61,7 @@ fn test_targets(workspace: &Workspace, name: &str) -> anyhow::Result<String> {
         })
         .collect();
     anyhow::ensure!(!options.is_empty(), "the crate {name} has no tests");
-    Ok(options.join(" "))
+    Ok((package["version"].as_str().unwrap_or_default().to_owned(), options.join(" ")))
 }
 
 fn elements(array: &Value) -> impl Iterator<Item = &Value> {
