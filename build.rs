@@ -18,11 +18,26 @@ const OPTIONS: [&str; 10] = [
     "backend",
 ];
 
+/// Variable that asks for a binary that also runs on an older glibc than that of this machine.
+const PORTABLE: &str = "BIREME_PORTABLE";
+
+/// The first version of glibc that loads packed relocations.
+const PACKED_RELOCATIONS_SINCE: (u32, u32) = (2, 36);
+
+/// Returns the major and minor version of this machine's glibc.
+fn glibc_version() -> Option<(u32, u32)> {
+    let output = Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    let mut numbers = text.trim().strip_prefix("glibc ")?.split('.');
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+}
+
 #[allow(clippy::print_stdout, reason = "this is how a build script speaks to cargo")]
 fn main() -> Result<(), Box<dyn Error>> {
     let source = "samples/hello/backend/backend.rs";
     println!("cargo::rerun-if-changed={source}");
     println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-env-changed={PORTABLE}");
     let variable = |name: &str| std::env::var_os(name).ok_or_else(|| format!("{name} is not set"));
 
     if variable("PROFILE")? == "debug" {
@@ -33,6 +48,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Merges identical functions. Only on x86_64 does Rust link with LLD, which has this option.
     if variable("PROFILE")? == "release" && variable("TARGET")? == "x86_64-unknown-linux-gnu" {
         println!("cargo::rustc-link-arg-bins=-Wl,--icf=all");
+
+        // Packed relocations save 7 MB. A package does without them, because it must also run on an older glibc.
+        let is_for_this_machine = variable("HOST")? == variable("TARGET")? && variable(PORTABLE).is_err();
+        if is_for_this_machine && glibc_version().is_some_and(|version| version >= PACKED_RELOCATIONS_SINCE) {
+            println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
+        }
     }
 
     let program = Path::new(&variable("OUT_DIR")?).join("backend");

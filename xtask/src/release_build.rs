@@ -1,4 +1,4 @@
-//! The optimized build, which `cargo install` also makes.
+//! The optimized build for packages: that of `cargo install`, but linked so that it also runs on an older glibc.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use crate::{cross, process};
 /// Builds the binary, and returns its path.
 pub(crate) fn binary(workspace: &Workspace) -> anyhow::Result<PathBuf> {
     let mut cargo = process::cargo(&workspace.root);
-    cargo.args(["build", "--release", "--locked", "--bin", "bireme"]);
+    cargo.args(["build", "--release", "--locked", "--bin", "bireme"]).env("BIREME_PORTABLE", "1");
     process::run(cargo.args(cross::cargo_options(workspace)?))?;
 
     let mut directory = workspace.target.clone();
