@@ -15,6 +15,7 @@ pub mod lineage;
 mod location;
 pub mod metrics;
 pub mod reporter;
+mod announcements;
 mod retention;
 mod s3;
 pub mod schedule;

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use std_ext::CollectBTree;
 
 use super::ServerInstance;
+use super::announcements::{Announcements, REPEAT_INTERVAL};
 use super::cluster::single_threaded_runtime;
 use super::file::IDLE_TIMEOUT;
 use super::metrics::{self, DestinationStatus};
@@ -27,8 +28,6 @@ const NAMESPACE: &str = "kube-system";
 /// Label of the `ConfigMap`s, by which the dashboard lists them.
 const LABEL: &str = "backup.bireme.dev/status";
 const COMPONENT: &str = "bireme-backup";
-/// Time after which the `ConfigMap` is written again and an Event is repeated. Events expire after an hour.
-const REPEAT_INTERVAL: Duration = Duration::from_mins(30);
 /// Longest time between two looks at the status, which is also the delay after a failed request.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
@@ -187,22 +186,19 @@ struct Publisher {
     kubeconfig: PathBuf,
     /// The content of the `ConfigMap`, and the time at which it was written.
     published: Option<(ScheduleStatus, Instant)>,
-    /// The time of the last Event for each present problem.
-    announced: BTreeMap<(Task, &'static str), Instant>,
+    announced: Announcements,
 }
 
 impl Publisher {
     fn new(instance: &ServerInstance, kubeconfig: &Path) -> Self {
         let name = format!("{COMPONENT}-{}", instance.id);
-        Self { name, kubeconfig: kubeconfig.to_owned(), published: None, announced: BTreeMap::new() }
+        Self { name, kubeconfig: kubeconfig.to_owned(), published: None, announced: Announcements::default() }
     }
 
     /// Sends requests only if the API lacks something.
     async fn publish(&mut self, status: &ScheduleStatus) -> anyhow::Result<()> {
         let is_recent = |time: &Instant| time.elapsed() < REPEAT_INTERVAL;
-        let mut problems = status.problems(Seam::real().now().as_second());
-        self.announced.retain(|key, time| is_recent(time) && problems.iter().any(|it| (it.task, it.reason) == *key));
-        problems.retain(|problem| !self.announced.contains_key(&(problem.task, problem.reason)));
+        let problems = self.announced.due(status.problems(Seam::real().now().as_second()), Instant::now());
         if problems.is_empty() && self.published.as_ref().is_some_and(|(old, time)| old == status && is_recent(time)) {
             return Ok(());
         }
@@ -213,7 +209,7 @@ impl Publisher {
             let path = format!("/api/v1/namespaces/{NAMESPACE}/events");
             let event = self.event(&problem, &status.host, text(&map, "/metadata/uid"));
             client.json(json_request(Method::POST, &path, "application/json", &event)?).await?;
-            self.announced.insert((problem.task, problem.reason), Instant::now());
+            self.announced.record(problem, Instant::now());
         }
 
         if self.published.is_none() {

@@ -92,6 +92,8 @@ pub struct Problem {
     pub(super) task: Task,
     /// The reason of its Event.
     pub(super) reason: &'static str,
+    /// The error of a task that has failed.
+    pub(super) cause: Option<String>,
     /// A description of the problem for people.
     pub message: String,
 }
@@ -138,7 +140,12 @@ impl ScheduleStatus {
                     )
                 }
             };
-            Some(Problem { task, reason: reasons[usize::from(task == Task::Check)], message })
+            Some(Problem {
+                task,
+                reason: reasons[usize::from(task == Task::Check)],
+                cause: status.failure.clone(),
+                message,
+            })
         };
         self.tasks.iter().filter_map(problem).collect()
     }
