@@ -55,6 +55,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "backup",
         &[
+            "processes",
             "api",
             "api-client",
             "backup-repository",
@@ -119,6 +120,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "sdk",
         &[
+            "processes",
             "http-util",
             "api",
             "api-client",

@@ -9,6 +9,7 @@ use anyhow::Context;
 use backup_repository::{Access, Repository};
 use cli::progress::Progress;
 use hyper::body::Bytes;
+use processes::OWN_BINARY;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{Cluster, background_runtime};
@@ -19,8 +20,6 @@ use super::volumes::VolumeBackup;
 
 /// Hidden first argument of the child. The binary must call [`run`] when it gets it.
 pub const ROLE: &str = "volume-backup-role";
-/// Path of the running binary, even if its file has been replaced.
-const OWN_BINARY: &str = "/proc/self/exe";
 /// Start of the line with which the child's error begins.
 const ERROR_PREFIX: &str = "error: ";
 

@@ -16,9 +16,6 @@ use cli::{Client, CommandError};
 use futures::future::LocalBoxFuture;
 use why::SchedulingPlugins;
 
-/// Path of the running binary, which is also the program of compilers and workers. It works even if the file was replaced.
-const OWN_BINARY: &str = "/proc/self/exe";
-
 /// Settings of this machine. Each is read only when a command needs it, so that an invalid one fails no other command.
 pub trait Defaults {
     /// Returns the default data directory, which has the local cluster's kubeconfig and the artifacts that commands keep.

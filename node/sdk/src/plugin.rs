@@ -24,9 +24,10 @@ use ::wasm::plugins::CachingCompiler;
 use anyhow::Context;
 use cli::arguments::{Plugin, PluginCommand, Push};
 use plugins::{FixedObjects, LocalPlugin};
+use processes::OWN_BINARY;
 
 use super::wasm;
-use crate::{Defaults, OWN_BINARY, run_client_command, wit_packages};
+use crate::{Defaults, run_client_command, wit_packages};
 pub(crate) use scheduler_plugins::load as load_scheduler_plugins;
 
 /// Runs the command.

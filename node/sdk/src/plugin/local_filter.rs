@@ -14,14 +14,13 @@ use http_util::connection::{Handler, serve_http1};
 use hyper::body::{Bytes, Incoming};
 use ingress::{Activity, Listener, Metrics, Objects, Proxy};
 use parking_lot::Mutex;
+use processes::OWN_BINARY;
 use serde_json::{Value, json};
 use std_ext::CollectBTree;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
-
-use crate::OWN_BINARY;
 
 const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// Beginning of the line that `wasm run` prints when it is ready.

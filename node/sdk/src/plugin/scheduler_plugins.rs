@@ -11,10 +11,10 @@ use api_client::empty_request;
 use cli::{Client, CommandError};
 use http::Method;
 use plugins::LocalPlugin;
+use processes::OWN_BINARY;
 use registry_client::{Digest, Reference};
 use serde_json::Value;
 
-use crate::OWN_BINARY;
 use crate::wasm::pull;
 
 /// Longest time to pull a plugin, whose registry may be out of reach for this machine.
