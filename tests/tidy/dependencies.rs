@@ -102,7 +102,6 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "docker",
         &[
-            "http-util",
             "file-io",
             "api",
             "builder",

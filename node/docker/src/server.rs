@@ -19,13 +19,16 @@ mod volumes;
 mod swarm;
 mod system;
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
-use http_util::connection::{Handler, Stream, serve_http1};
 use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::TlsAcceptor;
@@ -85,7 +88,7 @@ impl Engine {
         self.spawn(async move {
             let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
             while let Some(((stream, _), slot)) = accept(&slots, || unix.accept()).await {
-                engine.spawn(serve_connection(Arc::clone(&engine), Box::new(stream), slot));
+                engine.spawn(serve_connection(Arc::clone(&engine), stream, slot));
             }
         });
 
@@ -105,7 +108,7 @@ async fn serve_tls(engine: Arc<Engine>, listener: TcpListener, acceptor: TlsAcce
             (Arc::clone(&engine), tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)));
         engine.spawn(async move {
             match handshake.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                Ok(stream) => serve_connection(shared, Box::new(stream), slot).await,
+                Ok(stream) => serve_connection(shared, stream, slot).await,
                 Err(error) => tracing::debug!(%peer, %error, "refused a Docker client"),
             }
         });
@@ -127,13 +130,17 @@ where
     }
 }
 
-async fn serve_connection(engine: Arc<Engine>, stream: Stream, slot: OwnedSemaphorePermit) {
+// Not `http_util::connection`, because `hijack` needs the Unix socket back from hyper, and so its type.
+async fn serve_connection<S>(engine: Arc<Engine>, stream: S, slot: OwnedSemaphorePermit)
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
     let slot = Arc::new(slot);
-    let handler = Handler::new(move |request| handle(Arc::clone(&engine), request, Arc::clone(&slot)));
-    let mut settings = hyper::server::conn::http1::Builder::new();
-    if let Err(error) =
-        serve_http1(settings.title_case_headers(true).max_buf_size(HEAD_SIZE_MAX), stream, handler).await
-    {
+    let service = service_fn(move |request| handle(Arc::clone(&engine), request, Arc::clone(&slot)));
+    let mut builder = hyper::server::conn::http1::Builder::new();
+    let connection =
+        builder.title_case_headers(true).max_buf_size(HEAD_SIZE_MAX).serve_connection(TokioIo::new(stream), service);
+    if let Err(error) = connection.with_upgrades().await {
         tracing::debug!(%error, "the connection of a Docker client has failed");
     }
 }
@@ -142,9 +149,9 @@ async fn handle(
     engine: Arc<Engine>,
     request: http::Request<Incoming>,
     slot: Arc<OwnedSemaphorePermit>,
-) -> response::Response {
+) -> Result<response::Response, Infallible> {
     // In a task of its own, an operation runs to its end even if the client leaves.
     let operation = tokio::spawn(async move { Box::pin(routes::route(&engine, Request::new(request, slot)?)).await });
     let result = operation.await.map_err(Error::system("handle the request")).and_then(|result| result);
-    response::with_identity(result.unwrap_or_else(|error| response::failure(&error)))
+    Ok(response::with_identity(result.unwrap_or_else(|error| response::failure(&error))))
 }
