@@ -524,6 +524,7 @@ mod tests {
             "node: {imageGCHighThresholdPercent: 101}",
             "node: imageGCHighThresholdPercent: 101 is not a valid percentage",
         );
+        check("node: {imageGCHighThresholdPercent: -3}", "node.imageGCHighThresholdPercent: invalid value");
         check("node: {imageGCHighTreshold: 1}", "unknown field `imageGCHighTreshold`");
         check("encryption: {keyFile: missing}", "encryption: keyFile: cannot read missing");
         check("audit: {policyFile: missing}", "audit: policyFile: cannot read missing");

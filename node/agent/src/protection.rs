@@ -60,8 +60,19 @@ pub struct ProtectionConfig {
     enable_system_log_handler: Option<bool>,
     enable_system_log_query: Option<bool>,
     app_armor_default: Option<bool>,
-    #[serde(flatten)]
-    images: ImageConfig,
+    // These are not a flattened `ImageConfig`, because the error for a wrong value would then lack its key.
+    serialize_image_pulls: Option<bool>,
+    max_parallel_image_pulls: Option<u32>,
+    #[serde(rename = "imageGCHighThresholdPercent")]
+    image_gc_high_threshold_percent: Option<u8>,
+    #[serde(rename = "imageGCLowThresholdPercent")]
+    image_gc_low_threshold_percent: Option<u8>,
+    #[serde(rename = "imageMinimumGCAge")]
+    image_minimum_gc_age: Option<String>,
+    #[serde(rename = "imageMaximumGCAge")]
+    image_maximum_gc_age: Option<String>,
+    image_credential_provider_config: Option<PathBuf>,
+    image_credential_provider_bin_dir: Option<PathBuf>,
 }
 
 /// The parsed settings.
@@ -147,6 +158,19 @@ impl Protection {
 }
 
 impl ProtectionConfig {
+    pub(crate) fn images(&self) -> ImageConfig {
+        ImageConfig {
+            serialize: self.serialize_image_pulls,
+            parallel: self.max_parallel_image_pulls,
+            high: self.image_gc_high_threshold_percent,
+            low: self.image_gc_low_threshold_percent,
+            minimum_age: self.image_minimum_gc_age.clone(),
+            maximum_age: self.image_maximum_gc_age.clone(),
+            providers: self.image_credential_provider_config.clone(),
+            programs: self.image_credential_provider_bin_dir.clone(),
+        }
+    }
+
     /// Parses the settings.
     ///
     /// # Errors
@@ -186,7 +210,7 @@ impl ProtectionConfig {
             pod_pids,
             logs: self.logs()?,
             shutdown,
-            images: self.images.parse()?,
+            images: self.images().parse()?,
             resolv_conf: self.resolv_conf.clone().unwrap_or_else(|| RESOLV_CONF.into()),
             kubelet_directory: self.kubelet_directory.clone(),
             serves_system_logs: self.enable_system_log_handler.unwrap_or(true),

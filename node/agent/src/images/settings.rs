@@ -21,27 +21,18 @@ const LOW: u8 = 80;
 const MINIMUM_AGE: Duration = Duration::from_mins(2);
 
 /// The settings as written.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ImageConfig {
     /// Pull one image after another.
-    #[serde(rename = "serializeImagePulls")]
     pub(crate) serialize: Option<bool>,
-    #[serde(rename = "maxParallelImagePulls")]
     pub(crate) parallel: Option<u32>,
-    #[serde(rename = "imageGCHighThresholdPercent")]
     pub(crate) high: Option<u8>,
-    #[serde(rename = "imageGCLowThresholdPercent")]
     pub(crate) low: Option<u8>,
-    #[serde(rename = "imageMinimumGCAge")]
     pub(crate) minimum_age: Option<String>,
-    #[serde(rename = "imageMaximumGCAge")]
     pub(crate) maximum_age: Option<String>,
     /// File of a `CredentialProviderConfig`.
-    #[serde(rename = "imageCredentialProviderConfig")]
     pub(crate) providers: Option<PathBuf>,
     /// Directory of the plugins.
-    #[serde(rename = "imageCredentialProviderBinDir")]
     pub(crate) programs: Option<PathBuf>,
 }
 
@@ -140,8 +131,8 @@ mod tests {
     use super::*;
 
     fn check(config: &str, expected: Result<ImageSettings, &str>) {
-        let config: ImageConfig = serde_json::from_str(config).unwrap();
-        let actual = config.parse().map_err(|error| error.to_string());
+        let config: crate::ProtectionConfig = serde_json::from_str(config).unwrap();
+        let actual = config.images().parse().map_err(|error| error.to_string());
         assert_eq!(actual, expected.map_err(str::to_owned));
     }
 
