@@ -136,9 +136,13 @@ fn a_cluster_is_rebuilt_on_a_new_machine_as_the_runbook_says() {
 
     // The missed backup is taken at once, and displaces only the oldest one of this machine.
     wait_for_metric(&new, "bireme_backup_last_success_timestamp_seconds{destination=\"directory\"}");
-    let (old_files, new_files): (Vec<_>, Vec<_>) =
-        file_names(&new.data().join("backups")).into_iter().partition(|name| kept.contains(name));
-    assert!(old_files.len() == kept.len() && new_files.len() == 1, "{old_files:?} {new_files:?}");
+    // That metric is also set by the old backups, before the new one is complete.
+    let new_files = wait::until_ok(|| {
+        let (old_files, new_files): (Vec<_>, Vec<_>) =
+            file_names(&new.data().join("backups")).into_iter().partition(|name| kept.contains(name));
+        let is_done = old_files.len() == kept.len() && matches!(&new_files[..], [name] if !name.contains("-2020"));
+        if is_done { Ok(new_files) } else { Err(format!("{old_files:?} {new_files:?}")) }
+    });
     let scheduled = fs::read(new.data().join("backups").join(&new_files[0])).unwrap();
     assert!(scheduled.starts_with(b"bireme encrypted backup\n"));
 }
