@@ -1,6 +1,7 @@
 //! `wasm build`: builds a component with the usual toolchain of the project's language.
 
 mod c;
+mod concurrent;
 mod go;
 mod javascript;
 mod python;
@@ -99,10 +100,11 @@ fn write_component(
     project: &Path,
     output: &Path,
 ) -> anyhow::Result<(Vec<u8>, wasm::Artifact)> {
+    let _lock = concurrent::lock(project).with_context(|| format!("cannot lock {}", project.display()))?;
     let scratch = tempfile::tempdir().context("cannot create a temporary directory")?;
     let component = wasm::componentize(toolchain.build(project, scratch.path())?)?;
     let artifact = wasm::inspect(&component)?;
-    std::fs::write(output, &component).with_context(|| format!("cannot write {}", output.display()))?;
+    concurrent::write(output, &component).with_context(|| format!("cannot write {}", output.display()))?;
     Ok((component, artifact))
 }
 
