@@ -16,7 +16,7 @@ async fn check_servers() {
 
     let tls = agent::insecure_client_config().unwrap();
     let proxy = ingress::Proxy::start(1, 443, &tls, &ingress::Activity::default()).unwrap();
-    let http = proxy.listen(any, 80, false).await.unwrap();
+    let http = proxy.accept(ingress::bind(any).unwrap(), 80, false).unwrap();
 
     let dir = tempfile::tempdir().unwrap();
     let blobs = Arc::new(BlobStore::open(&dir.path().join("blobs")).unwrap());

@@ -23,6 +23,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::body::{BodyError, ResponseBody};
+use crate::drain::Drain;
 use crate::quota::{Quota, Slot, client_network};
 use crate::request_target::TargetEncoder;
 use crate::stall::{StallTimer, StreamExecutor, note_body_poll};
@@ -30,6 +31,8 @@ use crate::stall::{StallTimer, StreamExecutor, note_body_poll};
 /// Bytes that an HTTP/2 connection without requests must send within the stall limit to count as still sending the ends
 /// of responses. Pings take fewer.
 const DRAIN_MIN: usize = 1024;
+/// Size of the buffer for what a client sends after the last response.
+const DISCARD_BUFFER: usize = 1024;
 
 /// The state that a connection shares with its requests.
 #[derive(Debug)]
@@ -50,6 +53,8 @@ struct ConnectionState {
     was_used: bool,
     /// Bytes sent since the last check for idleness.
     sent: usize,
+    /// Whether the proxy has begun to close this HTTP/2 connection.
+    has_sent_goaway: bool,
 }
 
 /// A client has so many requests in progress that more would be at the expense of other clients.
@@ -104,6 +109,7 @@ impl ClientConnection {
         stream: I,
         service: S,
         limit: Duration,
+        drain: &Drain,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>>
     where
         I: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -112,7 +118,8 @@ impl ClientConnection {
     {
         let (open, closed) = oneshot::channel();
         let (encoder, timer) = (TargetEncoder::default(), StallTimer::new(limit));
-        let stream = ClientStream { stream, connection: Arc::clone(self), encoder, timer, _open: open };
+        let stream =
+            ClientStream { stream, connection: Arc::clone(self), encoder, timer, is_shut_down: false, _open: open };
         {
             let mut served = pin!(http.serve_connection_with_upgrades(TokioIo::new(stream), service));
 
@@ -127,15 +134,21 @@ impl ClientConnection {
             let is_http2 = self.lock().version == Some(Version::HTTP_2);
             let mut is_closing = false;
             while outcome.is_none() && is_http2 {
-                outcome = timeout(limit, served.as_mut()).await.ok();
-                let sent = self.lock().sent_while_idle();
-                match sent.filter(|_| outcome.is_none()) {
-                    Some(..DRAIN_MIN) if is_closing => return Err(io::Error::from(io::ErrorKind::TimedOut).into()),
-                    Some(_) if !is_closing => {
-                        is_closing = true;
-                        served.as_mut().graceful_shutdown();
+                let should_close = tokio::select! {
+                    biased;
+                    () = drain.begun(), if !is_closing => true,
+                    ended = timeout(limit, served.as_mut()) => {
+                        outcome = ended.ok();
+                        match self.lock().sent_while_idle().filter(|_| outcome.is_none()) {
+                            Some(..DRAIN_MIN) if is_closing => return Err(io::Error::from(io::ErrorKind::TimedOut).into()),
+                            sent => sent.is_some() && !is_closing,
+                        }
                     }
-                    _ => {}
+                };
+                if should_close {
+                    is_closing = true;
+                    self.lock().has_sent_goaway = true;
+                    served.as_mut().graceful_shutdown();
                 }
             }
             match outcome {
@@ -195,6 +208,8 @@ struct ClientStream<I> {
     connection: Arc<ClientConnection>,
     encoder: TargetEncoder,
     timer: StallTimer,
+    /// Whether the sending direction is closed.
+    is_shut_down: bool,
     /// Tells the receiver when the stream is dropped.
     _open: oneshot::Sender<Infallible>,
 }
@@ -213,6 +228,21 @@ impl<I: AsyncRead + Unpin> AsyncRead for ClientStream<I> {
         }
         this.encoder.fill(buffer);
         Poll::Ready(Ok(()))
+    }
+}
+
+impl<I: AsyncRead + Unpin> ClientStream<I> {
+    /// Discards input until the client closes, like the `lingering_close` of nginx. An HTTP/2 client sends window updates
+    /// while it reads, and a closed socket would answer them with a reset that destroys the end of the response.
+    fn poll_linger(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut bytes = [0; DISCARD_BUFFER];
+        loop {
+            let mut buffer = ReadBuf::new(&mut bytes);
+            let read = ready!(Pin::new(&mut self.stream).poll_read(context, &mut buffer));
+            if read.is_err() || buffer.filled().is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+        }
     }
 }
 
@@ -237,7 +267,7 @@ impl<I> ClientStream<I> {
     }
 }
 
-impl<I: AsyncWrite + Unpin> AsyncWrite for ClientStream<I> {
+impl<I: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ClientStream<I> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
         self.count(polled, context)
@@ -262,7 +292,15 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for ClientStream<I> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let polled = Pin::new(&mut self.stream).poll_shutdown(context);
+        if !self.is_shut_down {
+            let polled = Pin::new(&mut self.stream).poll_shutdown(context);
+            ready!(self.limit(polled, context))?;
+            self.is_shut_down = true;
+        }
+        if !self.connection.lock().has_sent_goaway {
+            return Poll::Ready(Ok(()));
+        }
+        let polled = self.poll_linger(context);
         self.limit(polled, context)
     }
 }

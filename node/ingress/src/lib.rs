@@ -38,6 +38,7 @@ mod mirror;
 mod activity;
 mod request_target;
 mod stall;
+mod drain;
 mod connection;
 mod server;
 mod proxy;
@@ -51,7 +52,7 @@ pub use credentials::{CertificateError, Credentials, TrustedCas};
 pub use from_ingress::{HttpPorts, Objects};
 pub use metrics::Metrics;
 pub use port_owner::{has_listener, port_owner};
-pub use proxy::{ClientLimits, Listener, Proxy};
+pub use proxy::{ClientLimits, Listener, Proxy, bind};
 pub use request_target::TargetEncoder;
 pub use table::Tables;
 

@@ -1,7 +1,9 @@
 //! The proxy: workers, each with a thread and connections of its own, and the ports at which clients arrive.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -9,14 +11,16 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::resource::{Resource, getrlimit};
-use nix::sys::socket::{setsockopt, sockopt};
+use nix::sys::socket::{self, AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, setsockopt, sockopt};
 use rustls::ClientConfig;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::activity::Activity;
+use crate::drain::{Drain, DrainGuard};
 use crate::quota::{Quota, Slot, client_network};
 use crate::rate_limit::RateLimiter;
 use crate::server::{Port, Server, http_config, tls_config};
@@ -33,7 +37,7 @@ const STALL_TIME: Duration = Duration::from_secs(60);
 /// Seconds of silence after which the kernel checks that a client still exists.
 const KEEPALIVE_IDLE: u32 = 60;
 /// Connections that wait in the kernel.
-const BACKLOG: u32 = 4096;
+const BACKLOG: i32 = 4096;
 /// Connections that wait for their worker.
 const QUEUE_MAX: usize = 1024;
 /// Wait after an error of the system, such as too many open files.
@@ -64,24 +68,20 @@ pub struct Proxy {
     changes: watch::Sender<()>,
     workers: Arc<[Worker]>,
     quota: Arc<Quota<IpAddr>>,
+    drain: Arc<Drain>,
 }
 
-/// A port at which clients are accepted, until it is dropped.
+/// A port at which clients are accepted, until it is dropped. Dropping it closes this process's descriptor soon
+/// after, and affects neither accepted connections nor other processes that have the socket.
 #[derive(Debug)]
 pub struct Listener {
-    task: tokio::task::JoinHandle<()>,
+    _open: oneshot::Sender<Infallible>,
     /// Address at which it listens.
     pub address: SocketAddr,
 }
 
-impl Drop for Listener {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
 /// A client on the way to its worker.
-type Accepted = (std::net::TcpStream, SocketAddr, Port, Slot<IpAddr>);
+type Accepted = (std::net::TcpStream, SocketAddr, Port, Slot<IpAddr>, DrainGuard);
 
 /// A thread that serves connections.
 #[derive(Debug)]
@@ -122,6 +122,7 @@ impl Proxy {
         let tables: Arc<ArcSwap<Tables>> = Arc::default();
         let tls = Arc::new(tls_config(&tables).map_err(io::Error::other)?);
         let changes = watch::Sender::new(());
+        let drain: Arc<Drain> = Arc::default();
         let start = |_| {
             Worker::start(Server {
                 tables: Arc::clone(&tables),
@@ -134,10 +135,11 @@ impl Proxy {
                 https_port,
                 changes: changes.subscribe(),
                 activity: activity.clone(),
+                drain: Arc::clone(&drain),
             })
         };
         let workers = (0..workers.max(1)).map(start).collect::<io::Result<Vec<_>>>()?.into();
-        Ok(Self { tables, changes, workers, quota })
+        Ok(Self { tables, changes, workers, quota, drain })
     }
 
     /// Replaces the routing tables. Requests that are being served are not affected.
@@ -146,42 +148,89 @@ impl Proxy {
         self.changes.send_replace(());
     }
 
-    /// Accepts clients at an address. `port` is the one of the routing tables that they are for.
+    /// Accepts clients at an address, like [`bind`] and [`Proxy::accept`].
     ///
     /// # Errors
     /// If the address is taken, or not that of this machine.
     pub fn listen(&self, address: SocketAddr, port: u16, is_https: bool) -> BoxFuture<'_, io::Result<Listener>> {
-        Box::pin(async move {
-            let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-            socket.set_reuseaddr(true)?;
-            // Accepted connections inherit it.
-            socket.set_nodelay(true)?;
-            // Frees the slots of clients that vanish while an upgraded connection is idle.
-            socket.set_keepalive(true)?;
-            setsockopt(&socket, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE)?;
-            if address.is_ipv6() {
-                // The default depends on `net.ipv6.bindv6only`.
-                setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
-            }
-            socket.bind(address)?;
-            // On a worker's thread, its share of the clients needs no other thread to wake up.
-            let runtime = self.workers.first().map_or_else(Handle::current, |worker| worker.runtime.clone());
-            let _context = runtime.enter();
-            let listener = socket.listen(BACKLOG)?;
-            let address = listener.local_addr()?;
-            let port = Port { number: port, is_https };
-            let task = runtime.spawn(accept(listener, Arc::clone(&self.workers), Arc::clone(&self.quota), port));
-            Ok(Listener { task, address })
-        })
+        Box::pin(async move { self.accept(bind(address)?, port, is_https) })
+    }
+
+    /// Accepts clients at a socket from [`bind`], which other processes may share. `port` is the one of the routing
+    /// tables that they are for.
+    ///
+    /// # Errors
+    /// If the descriptor is not a socket, or the system refuses to watch it.
+    pub fn accept(&self, listener: std::net::TcpListener, port: u16, is_https: bool) -> io::Result<Listener> {
+        let address = listener.local_addr()?;
+        // Another process may take the connection that has woken this one up.
+        fcntl(&listener, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+
+        // On a worker's thread, its share of the clients needs no other thread to wake up.
+        let runtime = self.workers.first().map_or_else(Handle::current, |worker| worker.runtime.clone());
+        let _context = runtime.enter();
+        let listener = TcpListener::from_std(listener)?;
+        let (open, closed) = oneshot::channel();
+        let (workers, quota) = (Arc::clone(&self.workers), Arc::clone(&self.quota));
+        runtime.spawn(accept(listener, closed, workers, quota, Port { number: port, is_https }, self.drain.guard()));
+        Ok(Listener { _open: open, address })
+    }
+
+    /// Begins a graceful shutdown, which completes when all listeners are dropped and the last connection has ended. The
+    /// proxy must be kept until then, and the caller limits the time.
+    ///
+    /// HTTP/2 clients get a GOAWAY frame. An HTTP/1 connection is closed only after its next response or the usual idle
+    /// time, because a request may be on its way. Responses and upgraded connections run to their end.
+    #[must_use]
+    pub fn drain(&self) -> BoxFuture<'static, ()> {
+        let drain = Arc::clone(&self.drain);
+        drain.begin();
+        Box::pin(async move { drain.completed().await })
     }
 }
 
-/// Passes clients to the worker with the fewest connections.
-async fn accept(listener: TcpListener, workers: Arc<[Worker]>, quota: Arc<Quota<IpAddr>>, port: Port) {
+/// Creates a non-blocking, listening socket for [`Proxy::accept`]. Clients wait in its backlog until a proxy accepts them.
+///
+/// # Errors
+/// If the address is taken, or not that of this machine.
+pub fn bind(address: SocketAddr) -> io::Result<std::net::TcpListener> {
+    let family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
+    let listener = socket::socket(family, SockType::Stream, SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC, None)?;
+    setsockopt(&listener, sockopt::ReuseAddr, &true)?;
+    // Accepted connections inherit it.
+    setsockopt(&listener, sockopt::TcpNoDelay, &true)?;
+    // Frees the slots of clients that vanish while an upgraded connection is idle.
+    setsockopt(&listener, sockopt::KeepAlive, &true)?;
+    setsockopt(&listener, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE)?;
+    if address.is_ipv6() {
+        // The default depends on `net.ipv6.bindv6only`.
+        setsockopt(&listener, sockopt::Ipv6V6Only, &false)?;
+    }
+
+    socket::bind(listener.as_raw_fd(), &SockaddrStorage::from(address))?;
+    // `Backlog::new` refuses more than the C library's `SOMAXCONN`, which is 128 with musl.
+    socket::listen(&listener, Backlog::new(BACKLOG).unwrap_or(Backlog::MAXALLOWABLE))?;
+    Ok(listener.into())
+}
+
+/// Passes clients to the worker with the fewest connections, until the sender of `closed` is dropped.
+async fn accept(
+    listener: TcpListener,
+    mut closed: oneshot::Receiver<Infallible>,
+    workers: Arc<[Worker]>,
+    quota: Arc<Quota<IpAddr>>,
+    port: Port,
+    guard: DrainGuard,
+) {
     loop {
         let load = |worker: &&Worker| worker.connections.load(Ordering::Relaxed);
         let Some(worker) = workers.iter().min_by_key(load) else { return };
-        let accepted = listener.accept().await.and_then(|(stream, client)| Ok((stream.into_std()?, client)));
+        // The task stops only here, where it holds no connection.
+        let accepted = tokio::select! {
+            biased;
+            _ = &mut closed => return drop(listener),
+            accepted = listener.accept() => accepted.and_then(|(stream, client)| Ok((stream.into_std()?, client))),
+        };
         match accepted {
             Ok((stream, client)) => {
                 // Left in the kernel's queue, the connection would hold up those of other clients.
@@ -190,7 +239,7 @@ async fn accept(listener: TcpListener, workers: Arc<[Worker]>, quota: Arc<Quota<
                     continue;
                 };
                 worker.connections.fetch_add(1, Ordering::Relaxed);
-                if worker.queue.send((stream, client, port, slot)).await.is_err() {
+                if worker.queue.send((stream, client, port, slot, guard.clone())).await.is_err() {
                     return;
                 }
             }
@@ -219,12 +268,12 @@ impl Worker {
                     cleaner.close_idle();
                 }
             });
-            while let Some((stream, client, port, slot)) = clients.recv().await {
+            while let Some((stream, client, port, slot, guard)) = clients.recv().await {
                 let (server, count) = (Arc::clone(&server), Arc::clone(&count));
                 tokio::spawn(async move {
                     server.serve(stream, client, port).await;
                     count.fetch_sub(1, Ordering::Relaxed);
-                    drop(slot);
+                    drop((slot, guard));
                 });
             }
         };

@@ -31,6 +31,7 @@ use crate::cors::CorsHeaders;
 use crate::credentials;
 use crate::deadline::Deadline;
 use crate::decision::{Decision, OwnResponse, decide};
+use crate::drain::Drain;
 use crate::filter;
 use crate::forward::Forwarding;
 use crate::frontend_tls::{TlsSession, server_config};
@@ -82,6 +83,7 @@ pub(crate) struct Server {
     pub https_port: u16,
     pub changes: watch::Receiver<()>,
     pub activity: Activity,
+    pub drain: Arc<Drain>,
 }
 
 pub(crate) fn http_config(stall_time: Duration) -> auto::Builder<StreamExecutor> {
@@ -176,14 +178,16 @@ impl Server {
             let begun = connection.begin(&request);
             let (server, client) = (Arc::clone(self), Arc::clone(&client));
             async move {
-                let response = match &begun {
+                let version = request.version();
+                let mut response = match &begun {
                     Ok(_) => server.respond(&client, request).await,
                     Err(error) => own_response(OwnResponse::new(StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n"))),
                 };
+                server.drain.close_after(version, &mut response);
                 Ok::<_, Infallible>(response.map(|body| ClientBody { body, _stream: begun.ok().flatten() }))
             }
         });
-        connection.serve(&self.http, stream, service, self.stall_time).await
+        connection.serve(&self.http, stream, service, self.stall_time, &self.drain).await
     }
 
     /// Holds a request until its Service has a pod; `None` if that takes too long.

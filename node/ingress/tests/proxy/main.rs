@@ -11,3 +11,4 @@ mod gateways;
 mod listeners;
 mod timeouts;
 mod stalls;
+mod drain;

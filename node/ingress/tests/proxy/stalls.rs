@@ -110,7 +110,7 @@ fn request(path: &str, body: TestBody) -> Request<TestBody> {
     Request::post(format!("http://h{path}")).body(body).unwrap()
 }
 
-async fn within_limit(test: impl Future<Output = ()>) {
+pub(crate) async fn within_limit(test: impl Future<Output = ()>) {
     tokio::time::timeout(LIMIT, Box::pin(test)).await.unwrap();
 }
 

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -20,7 +21,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 pub(crate) struct Bench {
     proxy: Proxy,
     pub activity: Activity,
-    _listeners: Vec<ingress::Listener>,
+    listeners: Vec<ingress::Listener>,
     pub http: SocketAddr,
     pub https: SocketAddr,
     pub metrics: Metrics,
@@ -37,12 +38,27 @@ impl Bench {
     }
 
     pub(crate) async fn with_limits(certificates: &[&[u8]], limits: ClientLimits) -> Self {
+        Self::at(bind_ports(), certificates, limits)
+    }
+
+    /// Starts a proxy at the sockets for HTTP and HTTPS.
+    pub(crate) fn at([http, https]: [std::net::TcpListener; 2], certificates: &[&[u8]], limits: ClientLimits) -> Self {
         let activity = Activity::default();
         let proxy = Proxy::with_limits(2, 443, &client_config(certificates), &activity, limits).unwrap();
-        let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let listeners = vec![proxy.listen(any, 80, false).await.unwrap(), proxy.listen(any, 443, true).await.unwrap()];
+        let listeners = vec![proxy.accept(http, 80, false).unwrap(), proxy.accept(https, 443, true).unwrap()];
         let (http, https) = (listeners[0].address, listeners[1].address);
-        Self { proxy, activity, _listeners: listeners, http, https, metrics: Metrics::default() }
+        Self { proxy, activity, listeners, http, https, metrics: Metrics::default() }
+    }
+
+    /// Accepts HTTP clients at a further socket.
+    pub(crate) fn accept(&mut self, socket: std::net::TcpListener) {
+        self.listeners.push(self.proxy.accept(socket, 80, false).unwrap());
+    }
+
+    /// Stops accepting, and begins a graceful shutdown.
+    pub(crate) fn drain(&mut self) -> BoxFuture<'static, ()> {
+        self.listeners.clear();
+        self.proxy.drain()
     }
 
     /// Serves exactly these objects.
@@ -99,6 +115,11 @@ impl Bench {
         stream.read_to_end(&mut response).await.unwrap();
         String::from_utf8(response).unwrap()
     }
+}
+
+/// Sockets for HTTP and HTTPS.
+pub(crate) fn bind_ports() -> [std::net::TcpListener; 2] {
+    [(); 2].map(|()| ingress::bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap())
 }
 
 /// Checks the status of a response, and that it contains some texts.

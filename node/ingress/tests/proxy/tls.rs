@@ -20,7 +20,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::support::{Bench, annotate, assert_response, client_config, echo, echo_on};
 
 /// A Secret with a certificate for a host, and the certificate.
-fn certificate(host: &str) -> (Credentials, Vec<u8>) {
+pub(crate) fn certificate(host: &str) -> (Credentials, Vec<u8>) {
     let made = rcgen::generate_simple_self_signed(vec![host.to_owned()]).unwrap();
     let data = BTreeMap::from([
         ("tls.crt".to_owned(), made.cert.pem().into_bytes()),

@@ -59,7 +59,9 @@ impl LocalFilter {
         let tls = no_cas.client_config()?.with_no_client_auth();
         let proxy = Proxy::start(1, 443, &tls, &Activity::default())?;
         proxy.set_tables(ingress::routing_tables(&objects, &Metrics::default()));
-        let listener = proxy.listen(ANY_PORT, 80, false).await.context("cannot listen for the proxy")?;
+        let listener = ingress::bind(ANY_PORT)
+            .and_then(|socket| proxy.accept(socket, 80, false))
+            .context("cannot listen for the proxy")?;
 
         let client = reqwest::Client::builder().no_proxy().tls_backend_preconfigured(tls).timeout(REQUEST_TIMEOUT);
         let client = client.redirect(reqwest::redirect::Policy::none()).build()?;
