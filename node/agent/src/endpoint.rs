@@ -203,6 +203,7 @@ pub(crate) struct EndpointContext {
     pub address: Option<IpAddr>,
     /// The engine, if the node serves the Docker API.
     pub docker: Option<volumes::transfers::DockerVolumes>,
+    pub daemons: daemon::Daemons,
 }
 
 impl EndpointContext {

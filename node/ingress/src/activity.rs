@@ -12,6 +12,9 @@ const WAITING_MAX: usize = 1024;
 /// Time after which it is worth to report that a Service is still in use.
 const REPORT_TIME: Duration = Duration::from_secs(10);
 
+/// Times from another process that are closer than this are the same, because they went through the wall clock.
+const PRECISION: Duration = Duration::from_secs(1);
+
 /// Namespace and name of a Service.
 type ServiceName = (String, String);
 
@@ -82,6 +85,19 @@ impl Activity {
             self.changes.send_replace(());
         }
         Some(Waiting { activity: self.clone(), service: service.clone() })
+    }
+
+    /// Notes that another process served a client of a Service some time ago.
+    pub fn served_before(&self, service: &ServiceName, idle: Duration) {
+        let Some(last) = Instant::now().checked_sub(idle) else { return };
+        let mut services = self.lock();
+        match services.get_mut(service) {
+            Some(usage) if last.duration_since(usage.last) < PRECISION => return,
+            Some(usage) => usage.last = last,
+            None => drop(services.insert(service.clone(), Usage { waiting: 0, last })),
+        }
+        drop(services);
+        self.changes.send_replace(());
     }
 
     /// Notes that a pod of a Service serves a client.

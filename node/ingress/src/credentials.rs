@@ -15,8 +15,8 @@ use crate::from_ingress::Objects;
 use crate::passwords::Passwords;
 
 /// Keys of a Secret with a certificate.
-const CERTIFICATE: &str = "tls.crt";
-const PRIVATE_KEY: &str = "tls.key";
+pub(crate) const CERTIFICATE: &str = "tls.crt";
+pub(crate) const PRIVATE_KEY: &str = "tls.key";
 
 /// A certificate that cannot be served.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,7 +6,7 @@ mod routes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::gateway::{Allocation, Gateway, Listener, ListenerId, Placement, Topology};
+use api::gateway::{Allocation, Gateway, Listener, ListenerId, Topology};
 use std_ext::CollectBTree;
 
 use self::backends::GatewayBackends;
@@ -39,21 +39,6 @@ pub(crate) fn add(
             let host = if listener.is_some() { Host::of_gateway(name) } else { Host::of_ingress(name) };
             let ingress_namespaces = owner.ingress_namespaces.clone();
             *port.hosts.value(&host) = Some(VirtualHost { listener, ingress_namespaces, is_fallback: name.is_empty() });
-        }
-    }
-
-    for (gateway, placement) in
-        allocation.placements.iter().filter_map(|(nth, it)| Some((topology.gateways.get(*nth)?, it)))
-    {
-        match placement {
-            Placement::Shared => {
-                let ports = gateway.bound_listeners().map(|(_, listener)| listener.port);
-                tables.listener_ports.extend(ports.map(|port| (port, objects.ports.actual(port))));
-            }
-            Placement::Dedicated { ports, .. } => {
-                tables.listener_ports.extend(ports.values().map(|port| (*port, *port)));
-            }
-            Placement::Conflicted(_) => {}
         }
     }
 }

@@ -10,6 +10,7 @@ use api::ingress::{class, path_text, paths};
 use api::{gateway, json};
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use rustls::sign::CertifiedKey;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std_ext::CollectBTree;
 
@@ -45,7 +46,7 @@ pub struct Objects {
 }
 
 /// The ports at which a node serves HTTP.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HttpPorts {
     /// Port for HTTP.
     pub http: u16,

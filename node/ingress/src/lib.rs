@@ -1,6 +1,7 @@
 //! The ingress controller's data plane: a reverse proxy, and the routing tables that it obeys.
 //!
 //! [`routing_tables`] makes the tables from objects of the API; it is a pure function. [`Proxy`] serves requests by it.
+//! [`ProxyService`] does both in a process of its own, from the [`ProxyConfiguration`] that the agent sends.
 //! The modules below are in reading order: the table (`route` to `from_gateway`), the decision about a request
 //! (`headers`, `decision`), and the way of a request to an endpoint (`deadline` to `proxy`).
 //!
@@ -44,16 +45,23 @@ mod server;
 mod proxy;
 mod port_owner;
 
+mod port_plan;
+mod configuration;
+mod service;
+
 use api::gateway::{Allocation, Topology, identity};
 
 pub use activity::{Activity, Waiting};
 pub use backend::{Endpoints, Services};
+pub use configuration::{ConfigurationError, ProxyConfiguration, ProxyReport, ProxySettings, SecretData};
 pub use credentials::{CertificateError, Credentials, TrustedCas};
 pub use from_ingress::{HttpPorts, Objects};
 pub use metrics::Metrics;
 pub use port_owner::{has_listener, port_owner};
+pub use port_plan::{PortPlan, PortUse};
 pub use proxy::{ClientLimits, Listener, Proxy, bind};
 pub use request_target::TargetEncoder;
+pub use service::{DAEMON_NAME, METRICS_PREFIX, ProxyService};
 pub use table::Tables;
 
 /// Makes the routing tables.

@@ -148,14 +148,6 @@ impl Proxy {
         self.changes.send_replace(());
     }
 
-    /// Accepts clients at an address, like [`bind`] and [`Proxy::accept`].
-    ///
-    /// # Errors
-    /// If the address is taken, or not that of this machine.
-    pub fn listen(&self, address: SocketAddr, port: u16, is_https: bool) -> BoxFuture<'_, io::Result<Listener>> {
-        Box::pin(async move { self.accept(bind(address)?, port, is_https) })
-    }
-
     /// Accepts clients at a socket from [`bind`], which other processes may share. `port` is the one of the routing
     /// tables that they are for.
     ///

@@ -109,8 +109,6 @@ pub struct Tables {
     ports: BTreeMap<u16, PortTable>,
     /// Certificates of Ingresses.
     pub certificates: ByHost<Option<Arc<CertifiedKey>>>,
-    /// The port on which the node listens, for each port about which the status of Gateways needs a report.
-    pub listener_ports: BTreeMap<u16, u16>,
 }
 
 /// Everything that is served on one port.

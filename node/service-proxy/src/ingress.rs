@@ -1,30 +1,30 @@
-//! Serves Ingresses and Gateways: watches them and what they refer to, and gives the proxy its routing tables.
+//! Serves Ingresses and Gateways: watches them and what they refer to, and configures the proxy's process.
 
 mod ports;
+mod reports;
 mod secrets;
 mod settings;
 mod watch;
 
 use std::collections::BTreeSet;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::gateway::{DataKind, DataRef, POLICIES_ANNOTATION};
 use api::{ingress as objects, json};
-use crypto::tls::ServerVerifier;
-use ingress::{
-    Activity, CertificateError, HttpPorts, Metrics, Objects, Proxy, Services, Tables, TrustedCas, routing_tables,
-};
+use daemon::{Configuration, Daemon, DaemonError, DaemonSpec, Daemons, Sockets};
+use ingress::{Activity, ConfigurationError, HttpPorts, PortPlan, ProxyConfiguration, ProxySettings, Services};
+use k8s_openapi::ByteString;
 use kube::Client;
-use node_client::events::{EventType, NewEvent};
-use seam::Task;
+use node_client::events::{EventType, NewEvent, NodeWarnings};
+use seam::{Moment, Task};
 use serde_json::Value;
-use std_ext::CollectBTree;
+use std_ext::{CollectBTree, error_chain};
 
 use crate::context::Context;
 use crate::ingress::ports::Ports;
-use crate::ingress::secrets::Secrets;
+use crate::ingress::reports::InvalidSecrets;
+use crate::ingress::secrets::{Secrets, Snapshot};
 pub use crate::ingress::settings::IngressSettings;
 use crate::ingress::watch::ObjectCaches;
 
@@ -40,40 +40,97 @@ const RETRY: Duration = Duration::from_secs(5);
 /// Most threads of the proxy.
 const WORKERS_MAX: usize = 64;
 
+/// Maximum time for which a Secret that was not read yet holds up changes of routes and endpoints. The first configuration
+/// of an agent waits without a limit, because it would take the certificates from running sites.
+const SECRET_WAIT_MAX: Duration = Duration::from_secs(3);
+
 /// Starts the tasks that serve Ingresses.
 pub(crate) fn start(
     context: &Arc<Context>,
     client: &Client,
+    daemons: &Daemons,
     activity: Activity,
     settings: &IngressSettings,
 ) -> Vec<Task> {
-    let ports = Ports::new(client.clone(), Arc::clone(context));
+    let (mut ports, numbers) = (Ports::new(client.clone(), Arc::clone(context)), settings.ports(context.privileges));
+    let (daemons, spec) = (daemons.clone(), daemon_spec(settings, numbers));
     if !settings.enabled {
-        return vec![context.seam.spawn("close the ports of ingresses", ports.withdraw())];
+        return vec![context.seam.spawn("close the ports of ingresses", withdraw(daemons, spec, ports))];
     }
+
     let caches = ObjectCaches::default();
     let mut tasks = caches.start(&context.seam, client);
-    let server = IngressServer {
-        context: Arc::clone(context),
-        client: client.clone(),
-        secrets: Secrets::new(client.clone(), context.seam.clone(), caches.clone()),
-        ports,
-        numbers: settings.ports(context.privileges),
-        caches,
-        gateway_tasks: Vec::new(),
-        grpc_task: None,
-        policy_task: None,
-        system_cas: None,
-        metrics: Metrics::default(),
-        activity,
-        proxy: None,
-        object_count: 0,
-        versions: Vec::new(),
-        tables: Tables::default(),
-        reported: BTreeSet::new(),
-    };
-    tasks.push(context.seam.spawn("serve ingresses", server.run()));
+    let (seam, context, client) = (context.seam.clone(), Arc::clone(context), client.clone());
+    tasks.push(seam.spawn("serve ingresses", async move {
+        let proxy = daemons.adopt(spec).await;
+        ports.adopt(proxy.sockets());
+        let demand = reports::follow_demand(Arc::clone(&context), proxy.reports(), activity.clone());
+        let server = IngressServer {
+            secrets: Secrets::new(client.clone(), context.seam.clone(), caches.clone()),
+            context,
+            client,
+            ports,
+            numbers,
+            caches,
+            gateway_tasks: Vec::new(),
+            grpc_task: None,
+            policy_task: None,
+            system_cas: None,
+            activity,
+            proxy,
+            object_count: 0,
+            versions: Vec::new(),
+            plan: PortPlan::default(),
+            applied: None,
+            incomplete_since: None,
+            invalid_secrets: InvalidSecrets::new(),
+            reported: BTreeSet::new(),
+        };
+        tokio::join!(Box::pin(server.run()), demand);
+    }));
     tasks
+}
+
+fn daemon_spec(settings: &IngressSettings, numbers: HttpPorts) -> DaemonSpec {
+    let workers = std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX);
+    DaemonSpec {
+        name: ingress::DAEMON_NAME,
+        settings: serde_json::json!(ProxySettings { workers, https_port: numbers.https }),
+        metrics_prefix: ingress::METRICS_PREFIX,
+        drain_timeout: Duration::from_secs(settings.drain_timeout_seconds.into()),
+    }
+}
+
+/// Stops the proxy of an earlier agent on a node that serves no Ingresses. This does not wait for the API.
+async fn withdraw(daemons: Daemons, spec: DaemonSpec, ports: Ports) {
+    let proxy = daemons.adopt(spec).await;
+    if let Err(error) = configure(&proxy, &ProxyConfiguration::default(), Sockets::new()).await {
+        tracing::error!(error = %error_chain(&error), "cannot stop the Ingress proxy");
+    }
+    ports.withdraw().await;
+    // Only while the daemon is kept, a process that drains for too long is killed.
+    std::future::pending::<()>().await;
+}
+
+/// A failure to configure the proxy.
+#[derive(Debug, thiserror::Error)]
+enum ProxyError {
+    #[error(transparent)]
+    Configuration(#[from] ConfigurationError),
+    #[error(transparent)]
+    Daemon(#[from] DaemonError),
+}
+
+async fn configure(proxy: &Daemon, configuration: &ProxyConfiguration, sockets: Sockets) -> Result<(), ProxyError> {
+    Ok(proxy.configure(Configuration { data: Arc::new(configuration.encode()?), sockets }).await?)
+}
+
+/// All objects that the proxy needs, at one moment.
+struct Objects {
+    ingresses: Vec<Arc<Value>>,
+    gateways: api::gateway::Objects,
+    services: Services,
+    secrets: Snapshot,
 }
 
 /// Keeps the proxy as the objects of the API want it.
@@ -90,16 +147,19 @@ struct IngressServer {
     /// The watch of BackendTLSPolicies, with their API version.
     policy_task: Option<(String, Task)>,
     /// Read when the first policy needs them.
-    system_cas: Option<TrustedCas>,
-    metrics: Metrics,
+    system_cas: Option<Vec<ByteString>>,
     activity: Activity,
-    /// Started for the first Ingress.
-    proxy: Option<Proxy>,
+    proxy: Daemon,
     /// Number of Ingresses, routes and policies.
     object_count: usize,
-    /// Versions of the objects in the current routing tables.
+    /// Versions of the objects in the current configuration; empty before the first one.
     versions: Vec<String>,
-    tables: Tables,
+    plan: PortPlan,
+    /// The names of the sockets with which the proxy serves the current configuration; `None` if it does not yet.
+    applied: Option<Vec<String>>,
+    /// The time since which a Secret has not been read.
+    incomplete_since: Option<Moment>,
+    invalid_secrets: InvalidSecrets,
     /// Messages of events about certificates that cannot be used.
     reported: BTreeSet<(String, String)>,
 }
@@ -116,7 +176,7 @@ impl IngressServer {
         let seam = self.context.seam.clone();
         let (mut objects, mut services) = (self.caches.changes(), self.context.services.changes());
         loop {
-            let must_retry = self.update().await;
+            let retry = self.update().await;
             let updated = seam.moment();
             let changed = async {
                 tokio::select! {
@@ -124,8 +184,10 @@ impl IngressServer {
                     changed = services.changed() => changed.is_ok(),
                 }
             };
-            let is_running =
-                if must_retry { seam.timeout(RETRY, changed).await.unwrap_or(true) } else { changed.await };
+            let is_running = match retry {
+                Some(wait) => seam.timeout(wait, changed).await.unwrap_or(true),
+                None => changed.await,
+            };
             if !is_running {
                 return;
             }
@@ -159,73 +221,82 @@ impl IngressServer {
     }
 
     /// The CAs of the operating system, if a policy trusts them.
-    fn system_cas(&mut self, policies: &[Arc<Value>]) -> TrustedCas {
+    fn system_cas(&mut self, policies: &[Arc<Value>]) -> Vec<ByteString> {
         if policies.iter().all(|policy| policy["spec"]["validation"]["wellKnownCACertificates"].is_null()) {
-            return TrustedCas::default();
+            return Vec::new();
         }
-        self.system_cas.get_or_insert_with(|| TrustedCas::new(crypto::tls::system_certificates())).clone()
+        let read = || crypto::tls::system_certificates().iter().map(|der| ByteString(der.to_vec())).collect();
+        self.system_cas.get_or_insert_with(read).clone()
     }
 
-    /// Brings the proxy up to date. Returns whether that must be tried again.
-    async fn update(&mut self) -> bool {
+    /// Returns the objects; `None` until all kinds are listed.
+    fn objects(&mut self) -> Option<Objects> {
         self.watch_gateway_api();
-        let Some((ingresses, gateways)) = self.caches.served_ingresses().zip(self.caches.gateways()) else {
-            return false;
-        };
+        let (ingresses, gateways) = self.caches.served_ingresses().zip(self.caches.gateways())?;
         self.object_count = ingresses.len() + gateways.routes.len() + gateways.policies.len();
         self.secrets.watch(&wanted_secrets(&ingresses, &gateways));
-        let Some(services) = self.services(&ingresses, &gateways) else { return false };
+        let services = self.services(&ingresses, &gateways)?;
+        Some(Objects { ingresses, gateways, services, secrets: self.secrets.snapshot() })
+    }
 
-        // The version is read first, so that a change in between leads to another update.
-        let secrets_version = self.secrets.version();
-        let objects = Objects {
-            ingresses,
-            services: Arc::new(services),
-            secrets: self.secrets.all(DataKind::Secret),
-            config_maps: self.secrets.all(DataKind::ConfigMap),
-            system_cas: self.system_cas(&gateways.policies),
-            gateways,
-            ports: self.numbers,
-        };
-        let versions = versions(&objects, secrets_version);
+    /// Returns how much longer the next configuration waits for Secrets, if it does.
+    fn secret_wait(&mut self, secrets: &Snapshot) -> Option<Duration> {
+        let now = self.context.seam.moment();
+        self.incomplete_since = (!secrets.is_complete).then(|| self.incomplete_since.unwrap_or(now));
+        let waited = now.since(self.incomplete_since?);
+        if self.versions.is_empty() {
+            return Some(RETRY);
+        }
+        SECRET_WAIT_MAX.checked_sub(waited)
+    }
+
+    /// Brings the proxy up to date. Returns the time after which that must be tried again.
+    async fn update(&mut self) -> Option<Duration> {
+        let objects = self.objects()?;
+        if let Some(wait) = self.secret_wait(&objects.secrets) {
+            return Some(wait);
+        }
+        let versions = versions(&objects);
         if versions != self.versions {
-            self.tables = routing_tables(&objects, &self.metrics);
-            let known = objects.ingresses.iter().chain(&objects.gateways.routes);
-            let names: BTreeSet<(&str, &str)> = known.map(|object| name(object)).collect_btree();
-            self.metrics.retain(|namespace, name| names.contains(&(namespace, name)));
-            self.report_certificates(&objects);
-            self.versions = versions;
-            // Connections that are still open after the last Ingress get the answer that nothing is served any more.
-            self.proxy.iter().for_each(|proxy| proxy.set_tables(self.tables.clone()));
+            self.plan = PortPlan::new(&objects.ingresses, &objects.gateways, self.numbers);
+            (self.versions, self.applied) = (versions, None);
         }
-        if self.proxy.is_none() && self.tables.ports().next().is_some() {
-            match self.start_proxy() {
-                Ok(proxy) => self.proxy = Some(proxy),
-                Err(error) => {
-                    tracing::warn!(%error, "cannot start the proxy for Ingresses; retrying");
-                    return true;
-                }
+
+        let sockets = self.ports.bind(&self.plan, self.numbers, &objects.ingresses);
+        let names = Some(sockets.keys().cloned().collect());
+        if names != self.applied {
+            if let Err(error) = self.configure(objects, sockets).await {
+                let message = format!("cannot configure the Ingress proxy; retrying: {}", error_chain(&error));
+                NodeWarnings::new(self.context.events.clone(), self.context.node_name.clone())
+                    .record("IngressProxyFailed", message);
+                return Some(RETRY);
             }
+            self.applied = names;
         }
-        match &self.proxy {
-            Some(proxy) => self.ports.update(proxy, &self.tables, &objects).await,
-            // An earlier agent may have left some.
-            None => !self.ports.publish().await,
-        }
+        (!self.ports.announce(&self.plan, &self.invalid_secrets).await).then_some(RETRY)
+    }
+
+    async fn configure(&mut self, objects: Objects, sockets: Sockets) -> Result<(), ProxyError> {
+        let Objects { ingresses, gateways, services, secrets } = objects;
+        let system_cas = self.system_cas(&gateways.policies);
+        let mut configuration = ProxyConfiguration::new(self.numbers, ingresses.clone(), gateways, &secrets.data);
+        (configuration.services, configuration.system_cas) = (services.into_iter().collect(), system_cas);
+        configure(&self.proxy, &configuration, sockets).await?;
+
+        self.invalid_secrets = reports::invalid_secrets(&self.proxy.reports().borrow(), &secrets.data);
+        self.report_certificates(&ingresses);
+        Ok(())
     }
 
     /// Tells Ingresses once about a certificate that cannot be used. Missing ones are reported by the control plane.
-    fn report_certificates(&mut self, objects: &Objects) {
+    fn report_certificates(&mut self, ingresses: &[Arc<Value>]) {
         let mut problems = BTreeSet::new();
-        for ingress in &objects.ingresses {
+        for ingress in ingresses {
             for tls in json::items(ingress, "/spec/tls") {
                 let key = (name(ingress).0.to_owned(), json::text(tls, "/secretName").to_owned());
-                let certificate = objects.secrets.get(&key).map(|secret| &secret.certificate);
-                let Some(Err(error @ (CertificateError::Invalid(..) | CertificateError::Mismatch))) = certificate
-                else {
-                    continue;
-                };
-                let message = format!("Secret {}/{} cannot be used: {error}", key.0, key.1);
+                let Some(reason) = self.invalid_secrets.get(&key) else { continue };
+
+                let message = format!("Secret {}/{} cannot be used: {reason}", key.0, key.1);
                 let problem = (json::text(ingress, "/metadata/uid").to_owned(), message.clone());
                 if !self.reported.contains(&problem) {
                     let event = NewEvent::for_ingress(ingress, EventType::Warning, "InvalidSecret", message);
@@ -235,22 +306,6 @@ impl IngressServer {
             }
         }
         self.reported = problems;
-    }
-
-    fn start_proxy(&self) -> io::Result<Proxy> {
-        let workers = std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX);
-        // Pods have addresses that no certificate names.
-        let tls = ServerVerifier::insecure().client_config().map_err(io::Error::other)?.with_no_client_auth();
-        let proxy = Proxy::start(workers, self.numbers.https, &tls, &self.activity)?;
-        proxy.set_tables(self.tables.clone());
-        let metrics = self.context.seam.metrics();
-        metrics.register("bireme_ingress_requests", "Requests to Ingresses", self.metrics.requests.clone());
-        metrics.register(
-            "bireme_ingress_request_duration_seconds",
-            "Duration of requests, until the response is complete",
-            self.metrics.durations.clone(),
-        );
-        Ok(proxy)
     }
 
     /// Services with their slices in the namespaces of backends; `None` before they are known.
@@ -279,8 +334,8 @@ fn wanted_secrets(ingresses: &[Arc<Value>], gateways: &api::gateway::Objects) ->
     ingresses.iter().flat_map(of_ingress).chain(gateways.referenced_data()).collect_btree()
 }
 
-/// Versions of all objects, which tell whether the routing tables are still right.
-fn versions(objects: &Objects, secrets_version: u64) -> Vec<String> {
+/// Versions of all objects, which tell whether the configuration is still right.
+fn versions(objects: &Objects) -> Vec<String> {
     let gateways = &objects.gateways;
     let routing = [&objects.ingresses, &gateways.classes, &gateways.gateways, &gateways.routes, &gateways.policies];
     let routing = routing.into_iter().chain(gateways.grants.values()).flatten().map(|object| {
@@ -293,5 +348,5 @@ fn versions(objects: &Objects, secrets_version: u64) -> Vec<String> {
         [service.metadata.resource_version.clone().unwrap_or_default()].into_iter().chain(slices)
     });
     let namespaces = gateways.namespaces.iter().map(|(name, labels)| format!("{name}{labels}"));
-    routing.chain(services).chain(namespaces).chain([secrets_version.to_string()]).collect()
+    routing.chain(services).chain(namespaces).chain([objects.secrets.version.to_string()]).collect()
 }

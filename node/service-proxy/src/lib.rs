@@ -35,6 +35,7 @@ pub mod test_support;
 use std::sync::Arc;
 
 use ::ingress::Activity;
+use daemon::Daemons;
 use kube::Client;
 use seam::Task;
 
@@ -50,9 +51,9 @@ pub use services::host_ports::HostPortInUse;
 pub use trace::{TraceCheck, TracePort, TraceState, TraceTarget, TracedKind, TracedObjects, trace, trace_pod_port};
 
 /// Starts the proxy for Ingresses and Gateways, and the reports of demand for Services that scale to zero.
-pub fn start_ingress(context: Context, client: &Client, settings: &IngressSettings) -> Vec<Task> {
+pub fn start_ingress(context: Context, client: &Client, daemons: &Daemons, settings: &IngressSettings) -> Vec<Task> {
     let (context, activity) = (Arc::new(context), Activity::default());
     let mut tasks = Vec::from(service_demand::start(&context, client, &activity));
-    tasks.extend(ingress::start(&context, client, activity, settings));
+    tasks.extend(ingress::start(&context, client, daemons, activity, settings));
     tasks
 }

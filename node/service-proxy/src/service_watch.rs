@@ -203,6 +203,13 @@ impl ServiceWatch {
         (services.listed && slices.listed).then(|| with_slices.collect_btree())
     }
 
+    /// Whether a Service exists, and its clients start pods.
+    pub(crate) fn is_on_demand(&self, service: &ObjectKey) -> bool {
+        let caches = self.caches.lock();
+        let labels = caches.services.get(service).and_then(|service| service.metadata.labels.as_ref());
+        api::scale_from_zero::is_on_demand(labels)
+    }
+
     /// The Services to which these ports belong, of those whose clients start pods.
     pub(crate) fn on_demand(&self, ports: &BTreeSet<PortAddress>) -> BTreeSet<ObjectKey> {
         let caches = self.caches.lock();

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use api::gateway::{NODE_STATUS_ANNOTATION, NodeStatus};
 use api::ingress::PORTS_ANNOTATION;
-use ingress::{CertificateError, Listener, Objects, Proxy, Tables};
+use daemon::Sockets;
+use ingress::{HttpPorts, PortPlan, PortUse};
 use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use kube::api::Patch;
@@ -18,6 +20,7 @@ use std_ext::CollectBTree;
 
 use crate::context::Context;
 use crate::ingress::RETRY;
+use crate::ingress::reports::InvalidSecrets;
 
 /// Maximum number of unusable Secrets in the annotation, whose size is limited.
 const INVALID_SECRETS_MAX: usize = 100;
@@ -25,7 +28,7 @@ const INVALID_SECRETS_MAX: usize = 100;
 /// A port that should be open.
 #[derive(Default)]
 struct Port {
-    listener: Option<Listener>,
+    listener: Option<Arc<OwnedFd>>,
     /// The reason why it could not be opened.
     error: Option<String>,
     /// Ingresses whose events say that it is taken.
@@ -36,8 +39,7 @@ struct Port {
 pub(super) struct Ports {
     client: Client,
     context: Arc<Context>,
-    /// By number, and whether clients use TLS there.
-    ports: BTreeMap<(u16, bool), Port>,
+    ports: BTreeMap<u16, Port>,
     /// The annotations that the Node object should have.
     annotations: Value,
     /// Those that were written last. An earlier agent may have left others.
@@ -52,57 +54,65 @@ impl Ports {
 
     /// Removes what an earlier agent wrote to the Node object, on a node that serves no Ingresses.
     pub(super) async fn withdraw(mut self) {
+        self.context.network.set_ingress_ports(&[]);
         while !self.publish().await {
             self.context.seam.sleep(RETRY).await;
         }
     }
 
-    /// Opens exactly the ports of the tables. Returns whether that must be tried again.
-    pub(super) async fn update(&mut self, proxy: &Proxy, tables: &Tables, objects: &Objects) -> bool {
-        let wanted: BTreeSet<(u16, bool)> = tables.ports().collect_btree();
-        self.ports.retain(|port, _| wanted.contains(port));
-        for (number, is_https) in wanted {
-            let port = self.ports.entry((number, is_https)).or_default();
+    /// Takes over the sockets of an adopted proxy.
+    pub(super) fn adopt(&mut self, sockets: Sockets) {
+        for (name, socket) in sockets {
+            let address = socket.try_clone().and_then(|socket| TcpListener::from(socket).local_addr());
+            if let Some(number) =
+                address.ok().map(|address| address.port()).filter(|number| name == socket_name(*number))
+            {
+                self.ports.insert(number, Port { listener: Some(socket), ..Port::default() });
+            }
+        }
+    }
+
+    /// Binds exactly the ports of the plan, and returns their sockets. `ingresses` are told about ports that are taken.
+    pub(super) fn bind(&mut self, plan: &PortPlan, numbers: HttpPorts, ingresses: &[Arc<Value>]) -> Sockets {
+        self.ports.retain(|number, _| plan.ports.contains_key(number));
+        for &number in plan.ports.keys() {
+            let port = self.ports.entry(number).or_default();
             if port.listener.is_some() {
                 continue;
             }
-            match listen(proxy, number, is_https).await {
-                Ok(listener) => *port = Port { listener: Some(listener), ..Port::default() },
+            match listen(number) {
+                Ok(listener) => *port = Port { listener: Some(Arc::new(listener.into())), ..Port::default() },
                 Err(error) => {
-                    let is_of_ingresses = [objects.ports.http, objects.ports.https].contains(&number);
-                    let ingresses = if is_of_ingresses { &objects.ingresses[..] } else { &[] };
+                    let ingresses = if [numbers.http, numbers.https].contains(&number) { ingresses } else { &[] };
                     report(number, port, &error, ingresses, &self.context);
                 }
             }
         }
+        self.ports
+            .iter()
+            .filter_map(|(number, port)| Some((socket_name(*number), port.listener.clone()?)))
+            .collect_btree()
+    }
 
-        let open = self.ports.iter().filter(|(_, port)| port.listener.is_some()).map(|((number, _), _)| *number);
-        let shared: Vec<u16> = open.filter(|number| tables.service_port(*number).is_none()).collect();
+    /// Opens the firewall for the bound ports, which the proxy now serves, and publishes them. Returns whether all ports
+    /// are bound and published.
+    pub(super) async fn announce(&mut self, plan: &PortPlan, invalid: &InvalidSecrets) -> bool {
+        let open = self.ports.iter().filter(|(_, port)| port.listener.is_some()).map(|(number, _)| *number);
+        let shared: Vec<u16> = open.filter(|number| plan.ports.get(number) == Some(&PortUse::Shared)).collect();
         self.context.network.set_ingress_ports(&shared);
 
-        self.annotations = self.describe(tables, objects);
-        let is_published = self.publish().await;
-        !is_published || self.ports.values().any(|port| port.listener.is_none())
+        self.annotations = self.describe(plan, &shared, invalid);
+        self.publish().await && self.ports.values().all(|port| port.listener.is_some())
     }
 
     /// The annotations from which the controllers derive the status of Ingresses and Gateways.
-    fn describe(&self, tables: &Tables, objects: &Objects) -> Value {
-        let by_number: BTreeMap<u16, &Port> =
-            self.ports.iter().map(|((number, _), port)| (*number, port)).collect_btree();
-        let shared = by_number
-            .iter()
-            .filter(|(number, port)| port.listener.is_some() && tables.service_port(**number).is_none());
-        let open: Vec<String> = shared.map(|(number, _)| number.to_string()).collect();
-
-        let ports = tables.listener_ports.iter();
-        let ports = ports.filter_map(|(port, number)| Some((*port, by_number.get(number)?.error.clone())));
-        let secrets = objects.secrets.iter().filter_map(|((namespace, name), secret)| match &secret.certificate {
-            Err(CertificateError::Missing(_)) | Ok(_) => None,
-            Err(error) => Some((format!("{namespace}/{name}"), error.to_string())),
-        });
+    fn describe(&self, plan: &PortPlan, shared: &[u16], invalid: &InvalidSecrets) -> Value {
+        let open: Vec<String> = shared.iter().map(u16::to_string).collect();
+        let ports = plan.listener_ports.iter();
+        let ports = ports.filter_map(|(port, number)| Some((*port, self.ports.get(number)?.error.clone())));
+        let secrets = invalid.iter().map(|((namespace, name), reason)| (format!("{namespace}/{name}"), reason.clone()));
         let status =
             NodeStatus { ports: ports.collect_btree(), secrets: secrets.take(INVALID_SECRETS_MAX).collect_btree() };
-
         json!({
             PORTS_ANNOTATION: (!open.is_empty()).then(|| open.join(",")),
             NODE_STATUS_ANNOTATION: (!self.ports.is_empty()).then(|| json!(status).to_string()),
@@ -110,7 +120,7 @@ impl Ports {
     }
 
     /// Writes the annotations to the Node object. Returns whether they are there.
-    pub(super) async fn publish(&mut self) -> bool {
+    async fn publish(&mut self) -> bool {
         if self.written.as_ref() == Some(&self.annotations) {
             return true;
         }
@@ -129,11 +139,16 @@ impl Ports {
     }
 }
 
+/// The name of a port's socket in the node's network namespace.
+fn socket_name(port: u16) -> String {
+    format!("{port}/node")
+}
+
 /// Listens at all addresses of both families, or of IPv4 alone if the machine has no IPv6.
-async fn listen(proxy: &Proxy, port: u16, is_https: bool) -> io::Result<Listener> {
-    match proxy.listen(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), port, is_https).await {
+fn listen(port: u16) -> io::Result<TcpListener> {
+    match ingress::bind(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))) {
         Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
-            proxy.listen(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), port, is_https).await
+            ingress::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))
         }
         outcome => outcome,
     }

@@ -3,25 +3,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use api::gateway::{DataKind, DataRef, NamespacedName};
+use api::gateway::{DataKind, DataRef};
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use ingress::Credentials;
+use ingress::SecretData;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::Client;
 use node_client::api_watch::ApiWatch;
-use node_client::raw_object::RawApi;
+use node_client::raw_object::{RawApi, RawObject};
 use parking_lot::Mutex;
 use seam::{Seam, Task};
 use std_ext::CollectBTree;
 
 use super::watch::ObjectCaches;
 
-/// The keys and values of a Secret or ConfigMap.
-type Data = BTreeMap<String, Vec<u8>>;
+/// Wait for the first list of a watch, before the API is asked whether it refuses the object.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The watched Secrets and ConfigMaps.
 pub(super) struct Secrets {
@@ -30,7 +30,30 @@ pub(super) struct Secrets {
     /// Notified about changes.
     caches: ObjectCaches,
     tasks: BTreeMap<DataRef, Task>,
-    contents: Arc<(Mutex<BTreeMap<DataRef, Credentials>>, AtomicU64)>,
+    contents: Arc<Mutex<Contents>>,
+}
+
+#[derive(Default)]
+struct Contents {
+    /// The objects for which the API has answered; `None` if one does not exist.
+    objects: BTreeMap<DataRef, Option<Arc<SecretData>>>,
+    version: u64,
+}
+
+/// The watched objects at one moment.
+pub(super) struct Snapshot {
+    /// The objects that are known to exist.
+    pub data: BTreeMap<DataRef, Arc<SecretData>>,
+    /// A number that grows with each change.
+    pub version: u64,
+    /// Whether the API has answered for all objects. An object that was not read yet is not a missing one.
+    pub is_complete: bool,
+}
+
+impl Drop for Secrets {
+    fn drop(&mut self) {
+        self.tasks.values().for_each(Task::abort);
+    }
 }
 
 impl Secrets {
@@ -40,16 +63,18 @@ impl Secrets {
 
     /// Watches exactly these objects from now on.
     pub(super) fn watch(&mut self, wanted: &BTreeSet<DataRef>) {
-        let contents = &self.contents;
         self.tasks.retain(|key, task| {
             let stays = wanted.contains(key);
             if !stays {
                 task.abort();
-                contents.0.lock().remove(key);
             }
             stays
         });
-        for key in wanted {
+        // An aborted task may still have stored its object after the last call.
+        self.contents.lock().objects.retain(|key, _| self.tasks.contains_key(key));
+
+        // An object with another name cannot exist, and the API would refuse its watch forever.
+        for key in wanted.iter().filter(|(_, (_, name))| is_object_name(name)) {
             if !self.tasks.contains_key(key) {
                 let task = self.start(key.clone());
                 self.tasks.insert(key.clone(), task);
@@ -57,61 +82,75 @@ impl Secrets {
         }
     }
 
-    /// Contents of the objects of one kind that exist.
-    pub(super) fn all(&self, kind: DataKind) -> BTreeMap<NamespacedName, Credentials> {
-        let contents = self.contents.0.lock();
-        let of_kind = contents.iter().filter(|(key, _)| key.0 == kind);
-        of_kind.map(|((_, name), content)| (name.clone(), content.clone())).collect_btree()
-    }
-
-    /// A number that grows with each change.
-    pub(super) fn version(&self) -> u64 {
-        self.contents.1.load(Ordering::Relaxed)
+    pub(super) fn snapshot(&self) -> Snapshot {
+        let contents = self.contents.lock();
+        let existing =
+            contents.objects.iter().filter_map(|(key, data)| Some((key.clone(), Arc::clone(data.as_ref()?))));
+        let is_complete = self.tasks.keys().all(|key| contents.objects.contains_key(key));
+        Snapshot { data: existing.collect_btree(), version: contents.version, is_complete }
     }
 
     fn start(&self, key: DataRef) -> Task {
-        let mut versions = self.versions(&key);
+        let (kind, (namespace, name)) = &key;
+        let api = || match kind {
+            DataKind::Secret => RawApi::namespaced::<Secret>(&self.client, namespace),
+            DataKind::ConfigMap => RawApi::namespaced::<ConfigMap>(&self.client, namespace),
+        };
+        let (mut versions, refusal) =
+            (self.versions(*kind, api(), name), refusal(self.seam.clone(), api(), name.clone()));
         let (caches, contents) = (self.caches.clone(), Arc::clone(&self.contents));
-
         self.seam.spawn("watch a secret of an ingress", async move {
-            while let Some(data) = versions.next().await {
-                let credentials = data.as_ref().map(Credentials::of_secret);
-
-                let mut all = contents.0.lock();
-                match credentials {
-                    Some(credentials) => drop(all.insert(key.clone(), credentials)),
-                    None => drop(all.remove(&key)),
+            let mut next = tokio::select! {
+                first = versions.next() => first,
+                () = refusal => Some(None),
+            };
+            while let Some(data) = next {
+                {
+                    let mut contents = contents.lock();
+                    contents.objects.insert(key.clone(), data.map(Arc::new));
+                    contents.version += 1;
                 }
-                drop(all);
-                contents.1.fetch_add(1, Ordering::Relaxed);
                 caches.notify();
+                next = versions.next().await;
             }
         })
     }
 
     /// The data of each version of an object; `None` while it does not exist.
-    fn versions(&self, (kind, (namespace, name)): &DataRef) -> BoxStream<'static, Option<Data>> {
+    fn versions(&self, kind: DataKind, api: RawApi, name: &str) -> BoxStream<'static, Option<SecretData>> {
         match kind {
             DataKind::Secret => {
-                let watch = ApiWatch::<Secret>::new(RawApi::namespaced::<Secret>(&self.client, namespace));
-                let batches = watch.named(name).start(&self.seam);
-                batches.map(|mut batch| Some(binary_data(batch.pop()?.object?.data))).boxed()
+                let batches = ApiWatch::<Secret>::new(api).named(name).start(&self.seam);
+                batches.map(|mut batch| Some(batch.pop()?.object?.data.unwrap_or_default())).boxed()
             }
             DataKind::ConfigMap => {
-                let watch = ApiWatch::<ConfigMap>::new(RawApi::namespaced::<ConfigMap>(&self.client, namespace));
-                let batches = watch.named(name).start(&self.seam);
+                let batches = ApiWatch::<ConfigMap>::new(api).named(name).start(&self.seam);
                 batches.map(|mut batch| Some(config_map_data(*batch.pop()?.object?))).boxed()
             }
         }
     }
 }
 
-fn binary_data(data: Option<BTreeMap<String, ByteString>>) -> Data {
-    data.into_iter().flatten().map(|(name, value)| (name, value.0)).collect_btree()
+/// Waits until the API refuses an object to this node. It then counts as missing, or it would hold up all other routes.
+async fn refusal(seam: Seam, api: RawApi, name: String) {
+    loop {
+        seam.sleep(PROBE_INTERVAL).await;
+        if let Err(kube::Error::Api(status)) = api.get::<RawObject>(&name).await
+            && status.code == http::StatusCode::FORBIDDEN
+        {
+            tracing::warn!(name, reason = status.message, "cannot read an object that an Ingress or Gateway refers to");
+            return;
+        }
+    }
 }
 
-fn config_map_data(map: ConfigMap) -> Data {
-    let mut data = binary_data(map.binary_data);
-    data.extend(map.data.into_iter().flatten().map(|(name, text)| (name, text.into_bytes())));
+fn is_object_name(name: &str) -> bool {
+    name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'))
+}
+
+fn config_map_data(map: ConfigMap) -> SecretData {
+    let mut data = map.binary_data.unwrap_or_default();
+    data.extend(map.data.into_iter().flatten().map(|(name, text)| (name, ByteString(text.into_bytes()))));
     data
 }

@@ -6,6 +6,9 @@ use ingress::HttpPorts;
 use runtime_contract::privileges::Privileges;
 use serde::{Deserialize, Serialize};
 
+/// Default of [`IngressSettings::drain_timeout_seconds`].
+const DRAIN_TIMEOUT_SECONDS: u32 = 600;
+
 /// Section `ingress` of the configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default, rename_all = "camelCase")]
@@ -16,11 +19,13 @@ pub struct IngressSettings {
     pub http_port: Option<NonZeroU16>,
     /// Port for HTTPS, instead of 443.
     pub https_port: Option<NonZeroU16>,
+    /// Time for which a replaced proxy may finish its requests, streams and WebSockets.
+    pub drain_timeout_seconds: u32,
 }
 
 impl Default for IngressSettings {
     fn default() -> Self {
-        Self { enabled: true, http_port: None, https_port: None }
+        Self { enabled: true, http_port: None, https_port: None, drain_timeout_seconds: DRAIN_TIMEOUT_SECONDS }
     }
 }
 

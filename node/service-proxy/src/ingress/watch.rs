@@ -85,7 +85,24 @@ impl ObjectCaches {
 
     /// Watches the objects of the Gateway API.
     pub(super) fn start_gateways(&self, seam: &Seam, client: &Client) -> Vec<Task> {
-        WITH_GATEWAYS.map(|watched| self.spawn(seam, client, watched)).into()
+        let mut tasks = Vec::from(WITH_GATEWAYS.map(|watched| self.spawn(seam, client, watched)));
+        tasks.push(seam.spawn("discover reference grants", self.clone().discover_grants(seam.clone(), client.clone())));
+        tasks
+    }
+
+    /// Counts the ReferenceGrants as listed if the cluster lacks their CRD, which is optional.
+    async fn discover_grants(self, seam: Seam, client: Client) {
+        let resource = Watched::Grants.resource();
+        while !self.lock().contains_key(&Watched::Grants) {
+            let is_missing = match client.list_api_group_resources(&resource.api_version).await {
+                Ok(list) => list.resources.iter().all(|served| served.name != resource.plural),
+                Err(error) => matches!(error, kube::Error::Api(status) if status.code == http::StatusCode::NOT_FOUND),
+            };
+            if is_missing {
+                return self.change(Watched::Grants, |_| {});
+            }
+            seam.sleep(super::RETRY).await;
+        }
     }
 
     /// Watches GRPCRoutes.
@@ -132,8 +149,8 @@ impl ObjectCaches {
         class["metadata"]["annotations"][name].as_str().map(str::to_owned)
     }
 
-    /// The objects of the Gateway API; `None` until the kinds that restrict access are listed. Before that, an Ingress
-    /// could get the requests of a listener, or a route could send plain text to a backend that requires TLS.
+    /// The objects of the Gateway API; `None` until all kinds are listed. Before that, an Ingress could get the requests of
+    /// a listener, a route could send plain text to a backend that requires TLS, or a listener could lose its certificate.
     pub(super) fn gateways(&self) -> Option<gateway::Objects> {
         let has_policies = self.class_annotation(gateway::POLICIES_ANNOTATION).is_some();
         let (has_gateways, has_grpc_routes) = self.gateway_api();
@@ -142,6 +159,8 @@ impl ObjectCaches {
             (Watched::GatewayClasses, has_gateways),
             (Watched::Gateways, has_gateways),
             (Watched::Routes, has_gateways),
+            (Watched::Grants, has_gateways),
+            (Watched::Namespaces, has_gateways),
             (Watched::GrpcRoutes, has_grpc_routes),
             (Watched::BackendTlsPolicies, has_policies),
         ];
@@ -178,6 +197,7 @@ impl ObjectCaches {
                     if let Some(mut object) = object {
                         // Items of a list do not name their kind.
                         object["kind"] = resource.kind.as_str().into();
+                        object["metadata"].as_object_mut().and_then(|metadata| metadata.remove("managedFields"));
                         cache.insert(key, Arc::from(object));
                     } else {
                         cache.remove(&key);
