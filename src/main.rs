@@ -40,6 +40,7 @@ fn run() -> anyhow::Result<ExitCode> {
     match std::env::args().nth(1).as_deref() {
         Some(roles::launch::SERVER) => return run_with_log(roles::server::run).map(success),
         Some(roles::launch::NODE) => return run_with_log(roles::node::run).map(success),
+        Some(daemon::ROLE) => return run_with_log(roles::daemon::run).map(success),
         Some(roles::launch::JANITOR) => return roles::janitor::run().map(success),
         Some(roles::launch::VOLUME_BACKUP) => return backup::volume_schedule::run().map(success),
         Some(rootless::holder::ROLE) => return rootless::holder::run().map(success),

@@ -5,6 +5,7 @@
 //! - `server`: the control plane. It runs as an unprivileged user, because it parses requests from the network, and it
 //!   is the only role that reads the keys and the log.
 //! - `node`: the node agent. It runs as root, because it sets up containers and their network.
+//! - `daemon`: the Ingress proxy or the DNS server. The node starts these confined processes, and they outlive it.
 //! - `janitor`: removes an ephemeral cluster from the machine. It is a separate process so that it can do so even after
 //!   the parent was killed.
 //!
@@ -59,6 +60,7 @@ pub(crate) mod registry_imports;
 // The node.
 pub(crate) mod node;
 pub(crate) mod node_config;
+pub(crate) mod daemon;
 pub(crate) mod host_network;
 pub(crate) mod firewall;
 mod pod_network;

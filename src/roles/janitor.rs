@@ -86,6 +86,7 @@ pub(crate) fn clean(instance: &Instance) -> anyhow::Result<()> {
     if instance.privileges == Privileges::Rootless {
         return rootless::stop(&instance.run_dir(), &runtime_config(instance, None)?);
     }
+    super::daemon::stop(instance)?;
     let pods = pods(instance)?;
     // If another runtime fails to stop pods, their processes are killed with their cgroup. The error is returned at the
     // end.

@@ -90,6 +90,12 @@ pub(crate) fn init() {
     }
 }
 
+/// Returns the environment variables with which another process logs as this one does.
+pub(crate) fn environment() -> impl Iterator<Item = (String, String)> {
+    let names = [filter::VARIABLE, JSON_VARIABLE];
+    names.into_iter().filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?)))
+}
+
 /// Writes each event, which arrives in one call, as one line.
 struct EventWriter<W>(W);
 

@@ -62,6 +62,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     let host = launch.rootless.as_ref().map(HostPorts::enter).transpose()?;
     let async_runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the async runtime")?;
+    let mut has_ended_pods = false;
     let outcome = async_runtime.block_on(async {
         // The handler is installed first, because the signal kills a process without one.
         let mut power = signal(SignalKind::from_raw(Signal::SIGPWR as i32)).context("cannot watch for SIGPWR")?;
@@ -86,6 +87,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
                     }
                 };
                 tokio::join!(running.end_pods(), containers);
+                has_ended_pods = true;
             }
             () = Box::pin(follow_rotations(&running, &mut renewed)) => {}
         }
@@ -96,6 +98,9 @@ pub(crate) fn run() -> anyhow::Result<()> {
     });
     // A read of standard input may still be waiting, and may never end.
     async_runtime.shutdown_background();
+    if has_ended_pods {
+        super::daemon::stop(&launch.instance)?;
+    }
     outcome
 }
 
@@ -229,6 +234,7 @@ fn agent_config(launch: &NodeLaunch, image_dir: PathBuf, endpoint_port: u16) -> 
         protection: launch.protection.clone(),
         unsafe_sysctls: launch.unsafe_sysctls.clone(),
         ingress: launch.ingress.clone(),
+        daemons: super::daemon::of_node(&launch.instance, launch.ephemeral),
         static_pods: StaticPods { folder: launch.static_pod_path.clone(), url: launch.static_pod_url.clone() },
         version: VERSION.into(),
     })

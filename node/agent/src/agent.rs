@@ -159,7 +159,7 @@ async fn start(
     tasks.extend(context.policies.start(&seam, &client, config.node_name.clone(), &config.dir, sandboxes));
     tasks.push(local_volumes::start(&context.storage, client.clone()));
     tasks.push(seam.spawn("plugins", plugin_registry::run(Arc::clone(&context), Arc::clone(&pods), client.clone())));
-    tasks.extend(service_proxy::start_ingress(proxy_context(&context), &client, &config.ingress));
+    tasks.extend(service_proxy::start_ingress(proxy_context(&context), &client, &config.daemons, &config.ingress));
     tasks.push(seam.spawn("watch pods", watch_own_pods(Arc::clone(&pods), client.clone(), ownership.clone())));
     let groups = config.protection.shutdown.clone();
     let (sender, ready) = watch::channel(false);
@@ -215,6 +215,7 @@ fn endpoint_context(
         seam: context.seam.clone(),
         address: config.addresses.first().copied(),
         docker: config.docker_volumes.clone(),
+        daemons: config.daemons.clone(),
     }
 }
 

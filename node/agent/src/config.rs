@@ -58,6 +58,8 @@ pub struct AgentConfig {
     pub unsafe_sysctls: UnsafeSysctls,
     /// The proxy for Ingresses.
     pub ingress: IngressSettings,
+    /// The processes that outlive the agent: the Ingress proxy and the DNS server.
+    pub daemons: daemon::Daemons,
     /// Sources of static pods, which run without the API.
     pub static_pods: StaticPods,
     /// `status.nodeInfo.kubeletVersion`, e.g. `v1.37.0+bireme.0.1.0`.

@@ -189,6 +189,7 @@ impl Namespaces {
 
 /// Stops all pods of an instance. Their mounts, interfaces, rules and cgroups disappear with the namespaces.
 pub fn stop(run_dir: &Path, config: &LocalConfig) -> anyhow::Result<()> {
+    daemon::kill_all(run_dir).context("cannot stop the Ingress proxy and the DNS server")?;
     if let Some(namespaces) = Namespaces::recorded(run_dir)? {
         if !namespaces.holder.is_running() {
             runtime::cleanup::stop_shims(config).context("cannot stop the pods")?;

@@ -23,6 +23,7 @@ pub mod linux;
 
 pub mod local;
 pub mod roles;
+pub mod confinement;
 
 pub mod cleanup;
 pub mod images;

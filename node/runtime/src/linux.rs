@@ -49,7 +49,7 @@ pub(crate) mod worker_root;
 
 pub use apparmor::{can_load_default_profile, load_default_profile};
 pub(crate) use capability::drop_sys_admin;
-pub(crate) use empty_namespace::EmptyNamespace;
+pub(crate) use empty_namespace::{EmptyNamespace, enter_empty_root};
 pub use error::LaunchError;
 pub use exec::exec;
 pub use files::{Change, ChangeKind, ContainerFiles, FileStatus};

@@ -2,6 +2,9 @@
 
 use tracing_subscriber::EnvFilter;
 
+/// The environment variable with the filter.
+pub(super) const VARIABLE: &str = "BIREME_LOG";
+
 /// The filter if the variable is missing or invalid.
 const DEFAULT: &str = "info,openraft=error";
 
@@ -15,7 +18,7 @@ const MOVED_TARGETS: [(&str, &str); 5] = [
 ];
 
 pub(super) fn from_environment() -> EnvFilter {
-    let given = std::env::var("BIREME_LOG").ok().and_then(|text| parse(&text));
+    let given = std::env::var(VARIABLE).ok().and_then(|text| parse(&text));
     given.unwrap_or_else(|| EnvFilter::new(DEFAULT))
 }
 

@@ -16,7 +16,8 @@ pub(super) async fn summary(State(context): State<EndpointContext>) -> axum::Jso
 /// The agent's own metrics.
 pub(super) async fn agent_metrics(State(context): State<EndpointContext>) -> Response {
     context.pods.policies().count_dropped().await;
-    text_response(context.seam.metrics().text().map(|own| own + &context.usages.pods_and_claims()))
+    let daemons = context.daemons.metrics().await;
+    text_response(context.seam.metrics().text().map(|own| own + &context.usages.pods_and_claims() + &daemons))
 }
 
 pub(super) async fn resource_metrics(State(context): State<EndpointContext>) -> Response {

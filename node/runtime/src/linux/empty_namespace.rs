@@ -75,17 +75,33 @@ fn create_in_child() -> io::Result<OwnedFd> {
 }
 
 fn enter_empty_namespace() -> io::Result<File> {
-    unshare(CloneFlags::CLONE_NEWNS)?;
-    // Mounts in this namespace must not propagate to the node.
-    mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
+    enter_private_namespace()?;
     let namespace = File::open("/proc/self/ns/mnt")?;
 
     enter_new_tmpfs()?;
     fs::create_dir(STAGE.trim_start_matches('/'))?;
+    replace_root()?;
+    Ok(namespace)
+}
+
+/// Moves the calling process, which must have one thread, to a mount namespace with nothing but an empty, read-only root.
+pub(crate) fn enter_empty_root() -> io::Result<()> {
+    enter_private_namespace()?;
+    enter_new_tmpfs()?;
+    replace_root()
+}
+
+fn enter_private_namespace() -> io::Result<()> {
+    unshare(CloneFlags::CLONE_NEWNS)?;
+    // Mounts in this namespace must not propagate to the node.
+    Ok(mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?)
+}
+
+/// Makes the current directory the read-only root, and detaches the old root with all its mounts.
+fn replace_root() -> io::Result<()> {
     pivot_root(".", ".")?;
     umount2(".", MntFlags::MNT_DETACH)?;
-    make_root_read_only()?;
-    Ok(namespace)
+    make_root_read_only()
 }
 
 /// Mounts a tmpfs for a new root, and makes it the current directory.

@@ -16,7 +16,7 @@ use nix::errno::Errno;
 pub use compile::Filter;
 pub use default::default_profile;
 pub use oci::parse;
-pub use worker::worker_profile;
+pub use worker::{server_profile, worker_profile};
 
 /// Action for a system call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

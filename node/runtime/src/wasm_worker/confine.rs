@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 
 use nix::sched::CloneFlags;
 use nix::sys::signal::{SigSet, Signal};
-use nix::unistd::{Gid, Pid, Uid};
+use nix::unistd::Pid;
 use runtime_contract::privileges::Privileges;
 
 use super::{WorkerStdio, filter};
 use crate::cgroup::Cgroup;
+use crate::confinement::drop_privileges;
 use crate::linux::worker_root::{self, BindMount};
 use crate::shim::{ShimError, attempt};
 use crate::{linux, sys};
@@ -93,17 +94,4 @@ fn die_with_parent(shim: Pid) -> io::Result<()> {
     nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
     // The shim may have died just before.
     if nix::unistd::getppid() == shim { Ok(()) } else { Err(io::Error::other("the shim is dead")) }
-}
-
-/// Gives up all privileges for good: ids, capabilities, bounding set.
-fn drop_privileges(uid: u32, groups: &[u32]) -> io::Result<()> {
-    let groups: Vec<Gid> = groups.iter().copied().map(Gid::from_raw).collect();
-    nix::unistd::setgroups(&groups)?;
-    let gid = Gid::from_raw(uid);
-    nix::unistd::setresgid(gid, gid, gid)?;
-    sys::drop_bounding_set()?;
-    let uid = Uid::from_raw(uid);
-    // Leaving uid 0 for good clears the permitted, effective and ambient sets (capabilities(7)).
-    nix::unistd::setresuid(uid, uid, uid)?;
-    Ok(())
 }

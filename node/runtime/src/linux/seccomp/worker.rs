@@ -1,4 +1,5 @@
-//! The profile of Wasm workers: the system calls that the engine, its threads, files and sockets need, and no others.
+//! The profile of Wasm workers: the system calls that the engine, its threads, files and sockets need, and no others. The
+//! node's own network servers get a subset of it.
 //!
 //! A guest reaches the kernel only through the engine. This filter is the second barrier: an attacker who breaks out of
 //! the engine cannot reach another program, process, namespace or mount.
@@ -39,7 +40,6 @@ const PROCESS: &[&str] = &[
     "getuid",
     "madvise",
     "membarrier",
-    "memfd_create",
     "mincore",
     "mmap",
     "mprotect",
@@ -57,7 +57,6 @@ const PROCESS: &[&str] = &[
     "set_tid_address",
     "sigaltstack",
     "sysinfo",
-    "tgkill",
     "time",
     "timerfd_create",
     "timerfd_gettime",
@@ -65,13 +64,10 @@ const PROCESS: &[&str] = &[
     "uname",
 ];
 
-/// Files below preopened directories, and descriptors of all kinds. System calls that change an owner or a mode are
-/// missing, because WASI has no such functions. `umask` only affects new files, such as databases that later pods share.
-const FILES: &[&str] = &[
-    "access",
+/// Descriptors of all kinds.
+const DESCRIPTORS: &[&str] = &[
     "close",
     "close_range",
-    "copy_file_range",
     "dup",
     "dup2",
     "dup3",
@@ -82,13 +78,28 @@ const FILES: &[&str] = &[
     "epoll_pwait2",
     "epoll_wait",
     "eventfd2",
+    "fcntl",
+    "fstat",
+    "pipe2",
+    "poll",
+    "ppoll",
+    "pselect6",
+    "read",
+    "readv",
+    "write",
+    "writev",
+];
+
+/// Files below preopened directories. System calls that change an owner or a mode are
+/// missing, because WASI has no such functions. `umask` only affects new files, such as databases that later pods share.
+const FILES: &[&str] = &[
+    "access",
+    "copy_file_range",
     "faccessat",
     "faccessat2",
     "fadvise64",
     "fallocate",
-    "fcntl",
     "fdatasync",
-    "fstat",
     "fstatfs",
     "fsync",
     "ftruncate",
@@ -97,26 +108,21 @@ const FILES: &[&str] = &[
     "linkat",
     "lseek",
     "lstat",
+    "memfd_create",
     "mkdir",
     "mkdirat",
     "newfstatat",
     "open",
     "openat",
     "openat2",
-    "pipe2",
-    "poll",
-    "ppoll",
     "pread64",
     "preadv",
     "preadv2",
-    "pselect6",
     "pwrite64",
     "pwritev",
     "pwritev2",
-    "read",
     "readlink",
     "readlinkat",
-    "readv",
     "rename",
     "renameat",
     "renameat2",
@@ -131,8 +137,6 @@ const FILES: &[&str] = &[
     "unlink",
     "unlinkat",
     "utimensat",
-    "write",
-    "writev",
 ];
 
 /// Sockets. Creating one has conditions, see [`conditional`].
@@ -161,8 +165,11 @@ const INT: Compare = Compare::Masked(0xffff_ffff);
 /// `PAGEMAP_SCAN` of `linux/fs.h`, with which the engine finds the pages that an instance has written.
 const PAGEMAP_SCAN: u64 = 0xc060_6610;
 
+/// A system call, the number of an argument, and the values with which it is allowed.
+type Conditional = (&'static str, u8, Compare, Vec<u64>);
+
 /// System calls that are allowed only with certain values of one argument.
-fn conditional() -> Vec<(&'static str, u8, Compare, Vec<u64>)> {
+fn conditional() -> Vec<Conditional> {
     let int = |value: i32| u64::from(value.cast_unsigned());
     // Threads of this process, but no new processes.
     let thread = int(libc::CLONE_VM | libc::CLONE_THREAD | libc::CLONE_SIGHAND);
@@ -177,21 +184,36 @@ fn conditional() -> Vec<(&'static str, u8, Compare, Vec<u64>)> {
         // Only limits of this process.
         ("prlimit64", 0, INT, vec![0]),
         ("socket", 0, INT, [libc::AF_INET, libc::AF_INET6].map(int).to_vec()),
-        // The engine's tasks wake each other through a socket pair.
-        ("socketpair", 0, INT, vec![int(libc::AF_UNIX)]),
     ]
 }
 
-/// Returns the profile. Other system calls fail with EPERM, except `clone3`: it fails with ENOSYS, because a filter
-/// cannot read its flags, and C libraries then create threads with `clone`.
+/// Returns the profile of Wasm workers.
 #[must_use]
 pub fn worker_profile() -> Profile {
+    // The engine's tasks wake each other through a socket pair.
+    let pairs = ("socketpair", 0, INT, vec![libc::AF_UNIX.cast_unsigned().into()]);
+    allow_list("wasm worker", &[PROCESS, DESCRIPTORS, FILES, SOCKETS, &["tgkill"]], vec![pairs])
+}
+
+/// Returns the profile of a network server in the calling process. It shares the node's PID and network namespaces, and
+/// without root also its user and files, so it can neither open a file, nor signal or connect to another process.
+#[must_use]
+pub fn server_profile() -> Profile {
+    // The async runtime needs a pair. One of datagram sockets could send to any Unix socket.
+    let pairs = ("socketpair", 1, Compare::Masked(0xf), vec![libc::SOCK_STREAM.cast_unsigned().into()]);
+    let signals = ("tgkill", 0, INT, vec![std::process::id().into()]);
+    allow_list("network server", &[PROCESS, DESCRIPTORS, SOCKETS], vec![pairs, signals])
+}
+
+/// Returns a profile. Other system calls fail with EPERM, except `clone3`: it fails with ENOSYS, because a filter
+/// cannot read its flags, and C libraries then create threads with `clone`.
+fn allow_list(profile: &str, allowed: &[&[&str]], further: Vec<Conditional>) -> Profile {
     let numbers: BTreeMap<&str, i64> = table::SYSCALLS.iter().copied().collect_btree();
     // Some architectures lack old system calls.
-    let unconditional = [PROCESS, FILES, SOCKETS].concat().into_iter().filter_map(|name| numbers.get(name));
+    let unconditional = allowed.concat().into_iter().filter_map(|name| numbers.get(name));
     let mut rules: Vec<Rule> =
         unconditional.map(|&syscall| Rule { syscall, conditions: Vec::new(), action: Action::Allow }).collect();
-    for (name, argument, compare, values) in conditional() {
+    for (name, argument, compare, values) in conditional().into_iter().chain(further) {
         let Some(&syscall) = numbers.get(name) else { continue };
         rules.extend(values.into_iter().map(|value| Rule {
             syscall,
@@ -200,7 +222,7 @@ pub fn worker_profile() -> Profile {
         }));
     }
     rules.push(Rule { syscall: libc::SYS_clone3, conditions: Vec::new(), action: Action::Refuse(Errno::ENOSYS) });
-    Profile { name: "wasm worker".to_owned(), default: Action::Refuse(Errno::EPERM), rules, rules_32_bit: None }
+    Profile { name: profile.to_owned(), default: Action::Refuse(Errno::EPERM), rules, rules_32_bit: None }
 }
 
 #[cfg(test)]
@@ -211,7 +233,7 @@ mod tests {
     #[cfg(target_arch = "x86_64")]
     fn all_listed_names_are_system_calls() {
         let listed =
-            [PROCESS, FILES, SOCKETS].concat().into_iter().chain(conditional().into_iter().map(|(name, ..)| name));
+            [PROCESS, DESCRIPTORS, FILES, SOCKETS].concat().into_iter().chain(conditional().into_iter().map(|(name, ..)| name));
         let unknown: Vec<_> = listed.filter(|name| !table::SYSCALLS.iter().any(|(known, _)| known == name)).collect();
         assert!(unknown.is_empty(), "misspelt: {unknown:?}");
     }
