@@ -10,7 +10,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use dns::{Name, NamedPort, Resolver, Server, ServiceRecords, Upstreams};
+use dns::{BoundSockets, Configuration, ConfiguredService, InFlight, Listener};
+use dns::{Name, NamedPort, Resolver, ServiceRecords, Upstreams};
 use seam::Seam;
 
 const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -141,30 +142,42 @@ impl Drop for CoreDns {
     }
 }
 
+/// A cluster with 10,000 Services.
+fn configuration(upstream: SocketAddr) -> Configuration {
+    let ports = vec![NamedPort { name: "https".into(), protocol: "tcp".into(), number: 443 }];
+    let service = |number: u16| {
+        let [high, low] = number.to_be_bytes();
+        let addresses = vec![Ipv4Addr::new(10, 96, high, low).into()];
+        let records = ServiceRecords { addresses, ports: ports.clone(), ..ServiceRecords::default() };
+        let name = if number == 1 { "kubernetes".to_owned() } else { format!("service-{number}") };
+        ConfiguredService::new("default", &name, records)
+    };
+    Configuration {
+        domain: Name::parse("cluster.local").unwrap(),
+        is_complete: true,
+        namespaces: vec!["default".to_owned()],
+        services: (0..10_000).map(service).collect(),
+        upstreams: Upstreams { servers: vec![upstream], ..Upstreams::default() },
+    }
+}
+
 /// Runs the benchmark.
 pub(crate) fn run() {
     let upstream = upstream();
-    let tasks = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-    let server = tasks.block_on(async {
-        let resolver = Resolver::new(Seam::real(), Name::parse("cluster.local").unwrap());
-        resolver.set_upstreams(Upstreams { servers: vec![upstream], ..Upstreams::default() });
-        let ports = vec![NamedPort { name: "https".into(), protocol: "tcp".into(), number: 443 }];
-        resolver.change_records(|cluster| {
-            for number in 0..10_000_u16 {
-                let [high, low] = number.to_be_bytes();
-                let addresses = vec![Ipv4Addr::new(10, 96, high, low).into()];
-                let service = ServiceRecords { addresses, ports: ports.clone(), ..ServiceRecords::default() };
-                let name = if number == 1 { "kubernetes".to_owned() } else { format!("service-{number}") };
-                cluster.set_service("default", &name, Some(service));
-            }
-        });
-        Server::open(&Arc::new(resolver), LOOPBACK).await.unwrap()
+    let resolver = Arc::new(Resolver::new(Seam::real()));
+    resolver.configure(configuration(upstream));
+    let sockets = BoundSockets::bind(LOOPBACK).unwrap().udp;
+    let server = sockets[0].local_addr().unwrap();
+    let tasks = tokio::runtime::Builder::new_multi_thread().worker_threads(sockets.len()).enable_all().build().unwrap();
+    let listeners: Vec<Listener> = tasks.block_on(async {
+        sockets.into_iter().map(|socket| Listener::udp(&resolver, socket, &InFlight::default()).unwrap()).collect()
     });
+
     println!("{:10} {:10} {:>10} {:>8} {:>8}", "server", "names", "queries/s", "p50 µs", "p99 µs");
     let core_dns = CoreDns::start(upstream);
     // In turn, so that a busy neighbour disturbs both.
     for (kind, name) in NAMES {
-        show("bireme", kind, &measure(server.udp, name));
+        show("bireme", kind, &measure(server, name));
         if let Some(other) = core_dns.as_ref().filter(|other| other.knows_cluster || kind == "outside") {
             show("coredns", kind, &measure(other.address, name));
         }
@@ -172,5 +185,5 @@ pub(crate) fn run() {
     if core_dns.is_none() {
         println!("CoreDNS is not installed: COREDNS may name its program");
     }
-    drop((server, core_dns));
+    drop((listeners, core_dns));
 }

@@ -1,7 +1,12 @@
 //! Names of Services and pods, as pods look them up, and names outside the cluster, which a server of the test knows.
 
-use std::net::UdpSocket;
+use std::io::{Read, Write};
+use std::net::{TcpStream, UdpSocket};
+use std::path::Path;
 use std::process::Command;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use crate::support::cluster::Cluster;
 use crate::support::images::{BUSYBOX, Images};
@@ -9,7 +14,9 @@ use crate::support::kernel;
 use crate::support::kubectl::Kubectl;
 use crate::support::objects::{self, TIMEOUT, field, service};
 use crate::support::wait::{self, LIMIT};
-use dns::message::{DnsAnswer, Query, Record, RecordType, ResponseCode};
+use crate::support::{BIREME, first_release};
+use dns::Name;
+use dns::message::{DnsAnswer, Query, Question, Record, RecordType, Reply, ResponseCode};
 
 /// The server outside the cluster. Only this machine can reach it, so the node must ask it for its pods.
 const UPSTREAM: &str = "127.77.0.53";
@@ -147,4 +154,86 @@ fn linux_and_wasm_containers_find_services_pods_and_outside_names() {
     assert!(reported.is_some(), "no event about the error in the ConfigMap\n{}", cluster.logs());
     let metrics = kubectl.ok(&["get", "--raw", "/api/v1/nodes/node/proxy/metrics"]);
     assert!(metrics.contains("coredns_dns_requests_total{"), "{metrics}");
+}
+
+/// The node's DNS process, if it has exactly one.
+fn dns_process(cluster: &Cluster) -> Option<kernel::Process> {
+    let mut all = kernel::processes(&format!("bireme-{}/daemons", cluster.instance()));
+    all.retain(|process| process.command().starts_with("bireme-dns "));
+    all.pop().filter(|_| all.is_empty())
+}
+
+/// A query for the address of a Service, which is sent once by UDP and once by TCP.
+struct PendingQuery {
+    question: Question,
+    udp: UdpSocket,
+    tcp: TcpStream,
+}
+
+impl PendingQuery {
+    const ID: u16 = 7;
+
+    fn send(server: &str, service: &str) -> Self {
+        let name = Name::parse(&format!("{service}.default.svc.cluster.local")).unwrap();
+        let message = [&Self::ID.to_be_bytes()[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0], name.as_bytes(), &[0, 1, 0, 1]].concat();
+        let (udp, mut tcp) = (UdpSocket::bind("0.0.0.0:0").unwrap(), TcpStream::connect((server, 53)).unwrap());
+        udp.send_to(&message, (server, 53)).unwrap();
+        tcp.write_all(&[&u16::try_from(message.len()).unwrap().to_be_bytes(), &*message].concat()).unwrap();
+        udp.set_read_timeout(Some(LIMIT)).and(tcp.set_read_timeout(Some(LIMIT))).unwrap();
+        Self { question: Query::parse(&message).unwrap().question, udp, tcp }
+    }
+
+    /// Whether both responses have an address.
+    fn is_found(mut self) -> bool {
+        let (mut datagram, mut length) = (vec![0; 512], [0; 2]);
+        let received = self.udp.recv(&mut datagram).unwrap();
+        datagram.truncate(received);
+        self.tcp.read_exact(&mut length).unwrap();
+        let mut streamed = vec![0; u16::from_be_bytes(length).into()];
+        self.tcp.read_exact(&mut streamed).unwrap();
+
+        let parsed = [datagram, streamed].map(|response| Reply::parse(&response, Self::ID, &self.question));
+        parsed.iter().all(|reply| matches!(reply, Some(Reply::Answer(answer)) if answer.answers.len() == 1))
+    }
+}
+
+#[test]
+fn the_dns_process_outlives_the_node_and_is_replaced_while_a_query_waits() {
+    let mut cluster = Cluster::start();
+    // The cluster may have begun with the previous release.
+    if first_release() != Path::new(BIREME) {
+        cluster.stop();
+        cluster.restart();
+    }
+    let api = field(&cluster.kubectl(), "service/kubernetes", ".spec.clusterIP");
+    let server = format!("{}.10", api.strip_suffix(".1").unwrap());
+    let create = |cluster: &mut Cluster, name: &str| {
+        cluster.kubectl().run_with(&["apply", "-f", "-"], &service(name, "ports: [{port: 80}]")).ok();
+        cluster.wait_until("the Service resolves", LIMIT, |_| {
+            let name = format!("{name}.default.svc.cluster.local");
+            let output = Command::new(BUSYBOX).args(["nslookup", "-type=a", &name, &server]).output().unwrap();
+            String::from_utf8_lossy(&output.stdout).contains(&format!("Name:\t{name}")).then_some(())
+        });
+    };
+    create(&mut cluster, "before");
+    let first = cluster.wait_until("the DNS process runs", LIMIT, |cluster| dns_process(cluster));
+
+    cluster.stop();
+    assert!(PendingQuery::send(&server, "before").is_found());
+    cluster.restart();
+    assert!(PendingQuery::send(&server, "before").is_found());
+    create(&mut cluster, "after");
+    assert_eq!(dns_process(&cluster), Some(first));
+
+    // A stopped process reads nothing, so the query is still in the sockets when it is killed.
+    kill(Pid::from_raw(first.0), Signal::SIGSTOP).unwrap();
+    cluster.wait_until("all threads have stopped", LIMIT, |_| {
+        let mut threads = std::fs::read_dir(format!("/proc/{}/task", first.0)).unwrap().flatten();
+        let is_stopped = |status: String| status.contains("State:\tT");
+        threads.all(|thread| std::fs::read_to_string(thread.path().join("status")).is_ok_and(is_stopped)).then_some(())
+    });
+    let waiting = PendingQuery::send(&server, "after");
+    kill(Pid::from_raw(first.0), Signal::SIGKILL).unwrap();
+    assert!(waiting.is_found(), "{}", cluster.logs());
+    cluster.wait_until("another process runs", LIMIT, |cluster| dns_process(cluster).filter(|second| *second != first));
 }

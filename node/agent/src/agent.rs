@@ -243,7 +243,7 @@ async fn start_context(
     let services = ServiceWatch::default().with_direct_api(api.filter(|_| config.privileges == Privileges::None));
     let resolv_conf = &config.protection.resolv_conf;
     let saved = config.dir.join("names");
-    let dns = config.cluster_dns.clone().map(|cluster| NodeDns::new(seam, cluster, resolv_conf.clone(), saved));
+    let dns = config.cluster_dns.clone().map(|cluster| NodeDns::new(cluster, resolv_conf.clone(), saved));
     let services = services.with_dns(dns.clone()).with_endpoints_file(service_endpoints(config));
     let (events, events_task) = EventRecorder::start(seam, Arc::clone(&cluster), config.node_name.clone());
     let mut tasks = services.start(seam, client, Arc::clone(&network), config.node_name.clone(), api, &events);
@@ -253,7 +253,7 @@ async fn start_context(
         let sysctls = network_sysctls::enforce(seam.clone(), Arc::clone(&network), warnings);
         tasks.push(seam.spawn("network sysctls", sysctls));
     }
-    tasks.extend(dns.iter().flat_map(|dns| dns.start(seam, client, events.clone(), services.clone())));
+    tasks.extend(dns.iter().flat_map(|dns| dns.start(seam, client, config.daemons.clone(), events.clone(), services.clone())));
     let facts = node_facts(config, capacity);
     let images = runtime.list_images().await?;
     let is_supported = config.privileges == Privileges::Root && runtime.supports_default_apparmor();

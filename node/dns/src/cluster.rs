@@ -130,9 +130,19 @@ impl ClusterRecords {
         Self { domain, is_complete: false, serial: 1, namespaces, services, pointers }
     }
 
-    /// Notes that all Services are known, so that other names do not exist.
-    pub fn set_complete(&mut self) {
-        self.is_complete = true;
+    /// The domain of the cluster.
+    pub(crate) fn domain(&self) -> &Name {
+        &self.domain
+    }
+
+    /// Sets whether all Services are known, so that other names do not exist.
+    pub fn set_complete(&mut self, is_complete: bool) {
+        self.is_complete = is_complete;
+    }
+
+    /// The records of a Service.
+    pub(crate) fn service(&self, namespace: &str, name: &str) -> Option<&ServiceRecords> {
+        self.services.get(&service_key(namespace.as_bytes(), name.as_bytes())?)
     }
 
     /// Replaces the namespaces, whose names exist even without a Service.

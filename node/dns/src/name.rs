@@ -141,9 +141,26 @@ pub(crate) fn expand(message: &[u8], at: &mut usize, out: &mut Vec<u8>) -> Optio
 impl TryFrom<String> for Name {
     type Error = InvalidName;
 
+    /// Reads a name as it is displayed, with its escapes.
     fn try_from(text: String) -> Result<Self, InvalidName> {
-        Self::parse(&text)
+        if !text.contains('\\') {
+            return Self::parse(&text);
+        }
+        let labels: Option<Vec<Vec<u8>>> = text.split_terminator('.').map(unescape).collect();
+        labels.and_then(|labels| Self::from_labels(labels.iter().map(Vec::as_slice))).ok_or(InvalidName(text))
     }
+}
+
+/// Returns the bytes of a label in which a backslash and three digits stand for one byte.
+fn unescape(label: &str) -> Option<Vec<u8>> {
+    let mut parts = label.split('\\');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(3)?;
+        bytes.push(digits.parse().ok()?);
+        bytes.extend(rest.as_bytes());
+    }
+    Some(bytes)
 }
 
 impl From<Name> for String {

@@ -1,7 +1,7 @@
 //! Answers to questions: from the cluster's records, from the cache, or from other servers.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,6 +14,7 @@ use tokio::sync::{OnceCell, Semaphore, SemaphorePermit, watch};
 
 use crate::cache::{Cache, Freshness};
 use crate::cluster::{ClusterRecords, FoundName};
+use crate::configuration::{Configuration, Report};
 use crate::message::{DnsAnswer, Question, Record, RecordType, ResponseCode};
 use crate::metrics::DnsMetrics;
 use crate::name::Name;
@@ -37,6 +38,8 @@ pub struct Resolver {
     pub(crate) seam: Seam,
     pub(crate) metrics: DnsMetrics,
     cluster: RwLock<ClusterRecords>,
+    /// Namespaces and names of the Services of the last configuration.
+    configured: Mutex<HashSet<(String, String)>>,
     upstreams: ArcSwap<Upstreams>,
     cache: Cache,
     penalties: Penalties,
@@ -44,7 +47,7 @@ pub struct Resolver {
     waiting: Semaphore,
     /// Counter for the round-robin order of addresses in responses.
     turns: AtomicUsize,
-    loops: watch::Sender<Option<IpAddr>>,
+    report: watch::Sender<Report>,
 }
 
 /// Result of a search among the names that are known here.
@@ -57,41 +60,66 @@ pub(crate) enum Lookup {
 }
 
 impl Resolver {
-    /// A resolver for a cluster of this domain.
+    /// A resolver that answers nothing until it is configured.
     #[must_use]
-    pub fn new(seam: Seam, domain: Name) -> Self {
+    pub fn new(seam: Seam) -> Self {
         Self {
             metrics: DnsMetrics::register(seam.metrics()),
             seam,
-            cluster: RwLock::new(ClusterRecords::new(domain)),
+            cluster: RwLock::new(ClusterRecords::new(Name::root())),
+            configured: Mutex::default(),
             upstreams: ArcSwap::default(),
             cache: Cache::default(),
             penalties: Penalties::default(),
             flights: Mutex::default(),
             waiting: Semaphore::new(WAITING_MAX),
             turns: AtomicUsize::new(0),
-            loops: watch::Sender::new(None),
+            report: watch::Sender::default(),
         }
     }
 
-    /// Changes the cluster's records.
-    pub fn change_records(&self, change: impl FnOnce(&mut ClusterRecords)) {
-        change(&mut self.cluster.write());
+    /// Replaces the configuration. The cache stays, unless the upstream servers change.
+    ///
+    /// This blocks for long in a large cluster. The records are locked for one Service at a time, so queries continue.
+    pub fn configure(&self, configuration: Configuration) {
+        let Configuration { domain, is_complete, namespaces, services, upstreams } = configuration;
+        let mut configured = self.configured.lock();
+        self.set_upstreams(upstreams);
+        if *self.cluster.read().domain() != domain {
+            *self.cluster.write() = ClusterRecords::new(domain);
+        }
+
+        let mut removed = std::mem::replace(&mut *configured, HashSet::with_capacity(services.len()));
+        for mut service in services {
+            let records = service.take_records();
+            let key = (service.namespace, service.name);
+            if self.cluster.read().service(&key.0, &key.1) != Some(&records) {
+                self.cluster.write().set_service(&key.0, &key.1, Some(records));
+            }
+            removed.remove(&key);
+            configured.insert(key);
+        }
+        for (namespace, name) in removed {
+            self.cluster.write().set_service(&namespace, &name, None);
+        }
+
+        let mut cluster = self.cluster.write();
+        cluster.set_namespaces(namespaces.iter().map(String::as_str));
+        cluster.set_complete(is_complete);
     }
 
-    /// Sets the servers for other names.
-    pub fn set_upstreams(&self, upstreams: Upstreams) {
+    fn set_upstreams(&self, upstreams: Upstreams) {
         if **self.upstreams.load() != upstreams {
             self.upstreams.store(Arc::new(upstreams));
             self.cache.clear();
-            self.loops.send_replace(None);
+            self.report.send_modify(|report| report.looping_server = None);
         }
     }
 
     /// Reports an upstream server that sends our queries back to us.
     #[must_use]
-    pub fn loops(&self) -> watch::Receiver<Option<IpAddr>> {
-        self.loops.subscribe()
+    pub fn reports(&self) -> watch::Receiver<Report> {
+        self.report.subscribe()
     }
 
     /// The round-robin position of the first address in the next response.
@@ -193,7 +221,7 @@ impl Resolver {
         // A server that we asked has asked us the same, and then nobody answered.
         if !is_first && answer.is_none() && self.upstreams.load().contains(client) {
             tracing::warn!(server = %client, name = %question.name, "upstream DNS server sends queries back to this node");
-            self.loops.send_replace(Some(client));
+            self.report.send_modify(|report| *report = Report { looping_server: Some(client), loops: report.loops + 1 });
         }
         answer
     }

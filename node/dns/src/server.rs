@@ -5,25 +5,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrStorage, bind, setsockopt, socket, sockopt};
 use seam::{Moment, Seam, Task};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use crate::message::{DnsAnswer, Query, Refusal, ResponseCode};
 use crate::metrics::Transport;
 use crate::resolver::{Lookup, Resolver};
 
-/// Most sockets for UDP. The kernel spreads clients over them.
-const SOCKETS_MAX: usize = 4;
 /// Queries that a socket answers before other tasks get a turn.
 const BATCH: usize = 64;
 /// Longest query by UDP.
 pub(crate) const QUERY_MAX: usize = 4096;
-/// Bytes of queries that wait in a socket.
-const RECEIVE_BUFFER: usize = 1 << 20;
 /// Maximum number of connections.
 const CONNECTIONS_MAX: usize = 1000;
 /// Time after which an idle connection is closed.
@@ -31,61 +25,57 @@ pub(crate) const IDLE: Duration = Duration::from_secs(10);
 /// Pause after a failed accept, such as when no descriptors are left.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A server, which closes its sockets when it is dropped.
+/// A socket that is served. When this is dropped, nothing more is taken from the socket, but the queries and connections
+/// that were taken are completed.
 #[derive(Debug)]
-pub struct Server {
-    /// Address for datagrams.
-    pub udp: SocketAddr,
-    /// Address for connections.
-    pub tcp: SocketAddr,
-    tasks: Vec<Task>,
-}
+pub struct Listener(pub(crate) Task);
 
-impl Drop for Server {
+impl Drop for Listener {
     fn drop(&mut self) {
-        self.tasks.iter().for_each(Task::abort);
+        // The task never waits while it holds a query or a connection.
+        self.0.abort();
     }
 }
 
-impl Server {
-    /// Listens on an address. The system chooses the ports if its port is 0.
+/// The listeners, queries and connections that have not ended.
+#[derive(Debug, Default)]
+pub struct InFlight(watch::Sender<()>);
+
+/// Counts as in flight until it is dropped.
+pub(crate) type InFlightGuard = watch::Receiver<()>;
+
+impl InFlight {
+    pub(crate) fn guard(&self) -> InFlightGuard {
+        self.0.subscribe()
+    }
+
+    /// Waits until all have ended.
+    pub async fn drained(&self) {
+        self.0.closed().await;
+    }
+}
+
+impl Listener {
+    /// Answers the queries of a non-blocking UDP socket.
     ///
     /// # Errors
-    /// If the address does not exist or is in use.
-    pub fn open(resolver: &Arc<Resolver>, address: SocketAddr) -> BoxFuture<'_, io::Result<Self>> {
-        Box::pin(async move {
-            let listener = TcpListener::bind(address).await?;
-            let tcp = listener.local_addr()?;
-            let mut sockets = vec![datagram_socket(address)?];
-            let udp = sockets[0].local_addr()?;
-            let count = std::thread::available_parallelism().map_or(1, usize::from).min(SOCKETS_MAX);
-            for _ in 1..count {
-                sockets.push(datagram_socket(udp)?);
-            }
-            let seam = &resolver.seam;
-            let mut tasks = vec![seam.spawn("dns over tcp", accept(Arc::clone(resolver), listener))];
-            tasks.extend(sockets.into_iter().map(|socket| {
-                let served = serve_datagrams(Arc::clone(resolver), Arc::new(socket));
-                seam.spawn("dns over udp", served)
-            }));
-            Ok(Self { udp, tcp, tasks })
-        })
+    /// If the socket cannot be registered.
+    pub fn udp(resolver: &Arc<Resolver>, socket: std::net::UdpSocket, in_flight: &InFlight) -> io::Result<Self> {
+        let served = serve_datagrams(Arc::clone(resolver), Arc::new(UdpSocket::from_std(socket)?), in_flight.guard());
+        Ok(Self(resolver.seam.spawn("dns over udp", served)))
+    }
+
+    /// Answers the connections of a non-blocking TCP socket.
+    ///
+    /// # Errors
+    /// If the socket cannot be registered.
+    pub fn tcp(resolver: &Arc<Resolver>, socket: std::net::TcpListener, in_flight: &InFlight) -> io::Result<Self> {
+        let served = accept(Arc::clone(resolver), TcpListener::from_std(socket)?, in_flight.guard());
+        Ok(Self(resolver.seam.spawn("dns over tcp", served)))
     }
 }
 
-/// Binds a socket that shares its address with others of this process.
-fn datagram_socket(address: SocketAddr) -> io::Result<UdpSocket> {
-    let family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
-    let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
-    let socket = socket(family, SockType::Datagram, flags, None)?;
-    setsockopt(&socket, sockopt::ReusePort, &true)?;
-    // The kernel may allow less.
-    setsockopt(&socket, sockopt::RcvBuf, &RECEIVE_BUFFER)?;
-    bind(std::os::fd::AsRawFd::as_raw_fd(&socket), &SockaddrStorage::from(address))?;
-    UdpSocket::from_std(std::net::UdpSocket::from(socket))
-}
-
-async fn serve_datagrams(resolver: Arc<Resolver>, socket: Arc<UdpSocket>) {
+async fn serve_datagrams(resolver: Arc<Resolver>, socket: Arc<UdpSocket>, guard: InFlightGuard) {
     let mut buffer = vec![0; QUERY_MAX];
     loop {
         if let Err(error) = socket.readable().await {
@@ -111,11 +101,12 @@ async fn serve_datagrams(resolver: Arc<Resolver>, socket: Arc<UdpSocket>) {
             match resolver.look_up(&exchange.query.question) {
                 Lookup::Answer(answer) => send(&socket, &exchange.finish(&resolver, &answer), client),
                 lookup @ Lookup::Ask { .. } => {
-                    let (resolver, socket) = (Arc::clone(&resolver), Arc::clone(&socket));
+                    let (resolver, socket, guard) = (Arc::clone(&resolver), Arc::clone(&socket), guard.clone());
                     let seam = resolver.seam.clone();
                     seam.spawn("forwarded dns query", async move {
                         let answer = complete(&resolver, lookup, client).await;
                         send(&socket, &exchange.finish(&resolver, &answer), client);
+                        drop(guard);
                     });
                 }
             }
@@ -164,17 +155,17 @@ async fn complete(resolver: &Arc<Resolver>, lookup: Lookup, client: SocketAddr) 
     }
 }
 
-async fn accept(resolver: Arc<Resolver>, listener: TcpListener) {
+async fn accept(resolver: Arc<Resolver>, listener: TcpListener, guard: InFlightGuard) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while let Ok(place) = Arc::clone(&places).acquire_owned().await {
         match listener.accept().await {
             Ok((stream, client)) => {
-                let resolver = Arc::clone(&resolver);
+                let (resolver, guard) = (Arc::clone(&resolver), guard.clone());
                 let seam: Seam = resolver.seam.clone();
                 seam.spawn("dns connection", async move {
                     let outcome = serve_connection(&resolver, stream, client).await;
                     tracing::trace!(%client, ?outcome, "DNS connection closed");
-                    drop(place);
+                    drop((place, guard));
                 });
             }
             Err(error) => {

@@ -9,6 +9,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use seam::{Moment, Seam};
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
@@ -29,7 +30,7 @@ const STRAY_MAX: usize = 32;
 const BUFFER: usize = 4096;
 
 /// Servers for names outside the cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upstreams {
     /// Servers for all names, in the order in which they are asked.
     pub servers: Vec<SocketAddr>,
@@ -47,7 +48,8 @@ impl Upstreams {
     }
 
     /// Whether a server of this address is asked.
-    pub(crate) fn contains(&self, address: IpAddr) -> bool {
+    #[must_use]
+    pub fn contains(&self, address: IpAddr) -> bool {
         let all = self.stub_domains.iter().flat_map(|(_, servers)| servers).chain(&self.servers);
         all.into_iter().any(|server| server.ip() == address)
     }

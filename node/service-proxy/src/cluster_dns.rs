@@ -1,21 +1,22 @@
 //! The cluster's DNS server on this node: what it knows, where it listens, and which servers it asks.
 //!
-//! It listens on the node's own address among its pods. The node's table of Services leads the cluster's DNS Service
+//! The server runs in a process of its own, which outlives the agent. It listens on the node's own address among its pods. The node's table of Services leads the cluster's DNS Service
 //! there, unless that has endpoints.
 
 mod names;
+mod process;
 mod saved;
 mod settings;
+mod sockets;
 mod upstream;
 
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use api::ip_range::IpRange;
-use dns::{Name, Resolver, Server};
+use daemon::Daemons;
 use kube::Client;
 use network::contract::{Protocol, ServicePort};
 use node_client::api_watch::Change;
@@ -26,13 +27,13 @@ use tokio::sync::watch;
 
 use self::names::KnownServices;
 pub(crate) use self::names::{DNS_SERVICE, NamedObject};
+use self::settings::ServerSettings;
+use self::sockets::ListeningAddress;
 use crate::pod_dns::ClusterDns;
 use crate::service_watch::ServiceWatch;
 
 /// DNS port.
 const PORT: u16 = 53;
-/// Wait before an address is tried again on which the server cannot listen.
-const RETRY: Duration = Duration::from_secs(1);
 
 /// The cluster's DNS server on this node. Clones are the same server.
 #[derive(Clone, Debug)]
@@ -40,10 +41,12 @@ pub struct NodeDns(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    resolver: Arc<Resolver>,
     known: Mutex<KnownServices>,
     /// Notifies about changes of what is known.
     changes: watch::Sender<()>,
+    settings: watch::Sender<ServerSettings>,
+    /// The last upstream server that has sent a query back.
+    looping_server: watch::Sender<Option<IpAddr>>,
     /// File in which the names are saved.
     file: PathBuf,
     /// The file with the machine's own settings.
@@ -52,8 +55,10 @@ struct Inner {
     cluster_dns: ClusterDns,
     /// Addresses on which the server shall listen.
     wanted: watch::Sender<Vec<IpAddr>>,
-    /// Addresses on which it listens, by UDP and TCP.
-    listening: watch::Sender<Vec<(SocketAddr, SocketAddr)>>,
+    /// Whether `wanted` comes from the Node object, and not from an earlier agent. It changes only while that is locked.
+    has_ranges: AtomicBool,
+    /// Addresses on which it listens; `None` until the sockets of a running process are known.
+    listening: watch::Sender<Option<Vec<ListeningAddress>>>,
     /// Addresses of its Service.
     service: watch::Sender<Vec<IpAddr>>,
 }
@@ -61,26 +66,26 @@ struct Inner {
 impl NodeDns {
     /// A server that knows the names which an earlier one has saved in `file`. `resolv_conf` is the file with the machine's
     /// own settings.
-    pub fn new(seam: &Seam, cluster_dns: ClusterDns, resolv_conf: PathBuf, file: PathBuf) -> Self {
-        let domain = Name::parse(&cluster_dns.domain).unwrap_or_else(|_| Name::root());
+    pub fn new(cluster_dns: ClusterDns, resolv_conf: PathBuf, file: PathBuf) -> Self {
         let (addresses, mut known) = saved::read(&file).unwrap_or_default();
-        let resolver = Resolver::new(seam.clone(), domain);
-        resolver.change_records(|records| known.restore(records));
+        known.set_restored();
         Self(Arc::new(Inner {
-            resolver: Arc::new(resolver),
             changes: watch::Sender::default(),
+            settings: watch::Sender::default(),
+            looping_server: watch::Sender::default(),
             file,
             resolv_conf,
             cluster_dns,
             wanted: watch::Sender::new(addresses),
+            has_ranges: AtomicBool::new(false),
             listening: watch::Sender::default(),
             service: watch::Sender::new(known.dns_addresses()),
             known: Mutex::new(known),
         }))
     }
 
-    /// Starts to listen, and to follow the settings of the cluster and the machine.
-    pub fn start(&self, seam: &Seam, client: &Client, events: EventRecorder, services: ServiceWatch) -> Vec<Task> {
+    /// Adopts or starts the server, and follows the settings of the cluster and the machine.
+    pub fn start(&self, seam: &Seam, client: &Client, daemons: Daemons, events: EventRecorder, services: ServiceWatch) -> Vec<Task> {
         let mut listening = self.0.listening.subscribe();
         let lead_there = async move {
             while listening.changed().await.is_ok() {
@@ -90,7 +95,7 @@ impl NodeDns {
         vec![
             seam.spawn("lead the dns service to its server", lead_there),
             seam.spawn("save names", saved::follow(self.clone(), seam.clone())),
-            seam.spawn("listen for dns", self.clone().listen(seam.clone())),
+            seam.spawn("dns process", process::run(self.clone(), seam.clone(), daemons)),
             seam.spawn("dns settings", settings::follow(self.clone(), seam.clone(), client.clone(), events)),
             seam.spawn("names of namespaces", settings::follow_namespaces(self.clone(), seam.clone(), client.clone())),
         ]
@@ -105,12 +110,11 @@ impl NodeDns {
         let mut known = self.known();
         let mut is_own = false;
 
-        // The records are locked for one change at a time, so that a long list does not hold up queries.
         for Change { key, object, .. } in batch {
             let statement = object.as_deref().and_then(K::statement);
-            self.0.resolver.change_records(|records| is_own |= known.apply(&kind, key, statement, records));
+            is_own |= known.apply(&kind, key, statement);
         }
-        self.0.resolver.change_records(|records| is_own |= known.set_listed(&kind, records));
+        is_own |= known.set_listed(&kind);
 
         if is_own {
             self.0.service.send_replace(known.dns_addresses());
@@ -131,10 +135,25 @@ impl NodeDns {
     pub fn set_ranges(&self, ranges: &[IpRange]) {
         let addresses: Vec<IpAddr> = ranges.iter().map(|range| next_address(range.address)).collect();
         self.0.wanted.send_if_modified(|wanted| {
+            self.0.has_ranges.store(true, Ordering::Relaxed);
             let is_new = *wanted != addresses;
             *wanted = addresses;
             is_new
         });
+    }
+
+    /// Keeps the addresses of an adopted process until the ranges are known. The saved ones may be older.
+    fn keep_addresses(&self, addresses: Vec<IpAddr>) {
+        self.0.wanted.send_modify(|wanted| {
+            if !self.0.has_ranges.load(Ordering::Relaxed) {
+                *wanted = addresses;
+            }
+        });
+    }
+
+    /// Whether the server's addresses are known. An earlier table would cut a running process off from its Service.
+    pub(crate) fn has_addresses(&self) -> bool {
+        self.0.listening.borrow().is_some()
     }
 
     /// Leads the ports of the DNS Service to this server, as long as it has no endpoints of its own.
@@ -152,8 +171,8 @@ impl NodeDns {
             return None;
         }
         let listening = self.0.listening.borrow();
-        let (udp, tcp) = listening.iter().find(|(udp, _)| udp.is_ipv4() == address.is_ipv4())?;
-        let server = if protocol == Protocol::Udp { udp } else { tcp };
+        let open = listening.iter().flatten().find(|open| open.udp.is_ipv4() == address.is_ipv4())?;
+        let server = if protocol == Protocol::Udp { open.udp } else { open.tcp };
         Some((server.ip(), server.port()))
     }
 
@@ -174,54 +193,6 @@ impl NodeDns {
         let listening = self.0.wanted.borrow().clone();
         let service = self.0.service.borrow().clone();
         listening.into_iter().chain(service).chain(self.0.cluster_dns.servers.iter().copied()).collect()
-    }
-
-    /// Listens on the wanted addresses.
-    async fn listen(self, seam: Seam) {
-        let mut wanted = self.0.wanted.subscribe();
-        let mut servers: Vec<Server> = Vec::new();
-        loop {
-            let addresses = wanted.borrow_and_update().clone();
-            servers.retain(|server| addresses.contains(&server.udp.ip()));
-            let mut is_complete = true;
-            for address in addresses {
-                if servers.iter().any(|server| server.udp.ip() == address) {
-                    continue;
-                }
-                match self.open(address).await {
-                    Ok(server) => servers.push(server),
-                    Err(error) => {
-                        tracing::warn!(%address, %error, "cannot listen for DNS queries; retrying");
-                        is_complete = false;
-                    }
-                }
-            }
-            let listening = servers.iter().map(|server| (server.udp, server.tcp)).collect();
-            self.0.listening.send_if_modified(|old| {
-                let is_new = *old != listening;
-                *old = listening;
-                is_new
-            });
-            if is_complete {
-                if wanted.changed().await.is_err() {
-                    return;
-                }
-            } else {
-                seam.sleep(RETRY).await;
-            }
-        }
-    }
-
-    /// Listens on one address. If another program has the port on all addresses, the Service leads to another port.
-    async fn open(&self, address: IpAddr) -> io::Result<Server> {
-        let resolver = &self.0.resolver;
-        match Server::open(resolver, SocketAddr::new(address, PORT)).await {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                tracing::info!(%address, "port 53 is in use; the DNS Service leads to another port");
-                Server::open(resolver, SocketAddr::new(address, 0)).await
-            }
-            result => result,
-        }
     }
 }
 

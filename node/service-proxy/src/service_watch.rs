@@ -297,6 +297,9 @@ struct TableWriter {
 impl TableWriter {
     /// Computes the table and the report on load balancers; `None` until all objects are known.
     fn update(&mut self, now: Moment) -> Option<(Services, NodeReport)> {
+        if self.watch.dns().is_some_and(|dns| !dns.has_addresses()) {
+            return None;
+        }
         let mut caches = self.watch.caches.lock();
         if !(caches.services.listed && caches.slices.listed && caches.ranges.listed && caches.host_ports_restored) {
             return None;

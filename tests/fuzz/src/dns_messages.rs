@@ -1,6 +1,7 @@
-//! DNS messages of clients and of other servers.
+//! DNS messages of clients and of other servers, and the messages between the agent and the DNS process.
 
 use dns::message::{DnsAnswer, Query, Record, Refusal, Reply};
+use dns::{Configuration, Report, Resolver};
 
 /// Length of a message's header.
 const HEADER: usize = 12;
@@ -32,4 +33,20 @@ fn in_order(mut answer: DnsAnswer) -> DnsAnswer {
     let is_address = |record: &Record| matches!(record.record_type.0, 1 | 28);
     answer.answers.sort_by_key(is_address);
     answer
+}
+
+/// A configuration of the DNS process survives a round trip, and can be applied and replaced.
+pub(crate) fn configuration(data: &[u8]) {
+    let Ok(configuration) = Configuration::decode(data) else { return };
+    assert_eq!(Configuration::decode(&configuration.encode().unwrap()).unwrap(), configuration);
+
+    let resolver = Resolver::new(seam::Seam::real());
+    resolver.configure(configuration.clone());
+    resolver.configure(Configuration { services: Vec::new(), ..configuration });
+}
+
+/// A report of the DNS process survives a round trip.
+pub(crate) fn report(data: &[u8]) {
+    let Ok(report) = Report::decode(data) else { return };
+    assert_eq!(Report::decode(&report.encode().unwrap()).unwrap(), report);
 }

@@ -87,6 +87,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "spdy", run: stream_protocols::spdy },
     Target { name: "channel", run: stream_protocols::channels },
     Target { name: "dns-message", run: dns_messages::message },
+    Target { name: "dns-configuration", run: dns_messages::configuration },
+    Target { name: "dns-report", run: dns_messages::report },
     Target { name: "ingress-annotations", run: ingresses::annotations },
     #[cfg(feature = "node")]
     Target { name: "request-target", run: ingresses::request_target },

@@ -39,7 +39,7 @@ fn service(address: &str, ports: Vec<NamedPort>) -> ServiceRecords {
 fn shop() -> ClusterRecords {
     let mut cluster = ClusterRecords::new(Name::parse("cluster.local").unwrap());
     cluster.set_namespaces(["default", "shop"]);
-    cluster.set_complete();
+    cluster.set_complete(true);
     let mut set = |name: &str, records| cluster.set_service("shop", name, Some(records));
     set("web", service("10.96.1.1", vec![port("http", "tcp", 80), port("https", "tcp", 443), port("dns", "udp", 53)]));
     set("plain", service("10.96.1.2", vec![port("", "tcp", 80)]));

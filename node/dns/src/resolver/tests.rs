@@ -3,13 +3,13 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::AtomicBool;
 
+use futures::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
 use super::*;
 use crate::message::{Query, Reply};
-use crate::server::Server;
-use crate::{NamedPort, ServiceRecords};
+use crate::{BoundSockets, ConfiguredService, InFlight, Listener, NamedPort, ServiceRecords};
 
 const LOOPBACK: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 const LOOPBACK_V6: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::LOCALHOST), 0);
@@ -61,19 +61,59 @@ impl Upstream {
     }
 }
 
-fn resolver(seam: Seam, servers: Vec<SocketAddr>) -> Arc<Resolver> {
-    let resolver = Resolver::new(seam, Name::parse("cluster.local").unwrap());
-    resolver.set_upstreams(Upstreams { servers, ..Upstreams::default() });
+fn configuration(servers: Vec<SocketAddr>) -> Configuration {
     let ports = vec![NamedPort { name: "http".into(), protocol: "tcp".into(), number: 80 }];
     let addresses = vec!["10.96.0.7".parse().unwrap()];
     let service = ServiceRecords { addresses, ports, ..ServiceRecords::default() };
     let alias = |target| ServiceRecords { external_name: Some(Name::parse(target).unwrap()), ..Default::default() };
-    resolver.change_records(|cluster| {
-        cluster.set_service("default", "web", Some(service));
-        cluster.set_service("default", "away", Some(alias(OUTSIDE)));
-        cluster.set_service("default", "circle", Some(alias("circle.default.svc.cluster.local")));
-    });
+    let services = [("web", service), ("away", alias(OUTSIDE)), ("circle", alias("circle.default.svc.cluster.local"))];
+    Configuration {
+        domain: Name::parse("cluster.local").unwrap(),
+        is_complete: true,
+        namespaces: Vec::new(),
+        services: services.map(|(name, records)| ConfiguredService::new("default", name, records)).into(),
+        upstreams: Upstreams { servers, ..Upstreams::default() },
+    }
+}
+
+fn resolver(seam: Seam, servers: Vec<SocketAddr>) -> Arc<Resolver> {
+    let resolver = Resolver::new(seam);
+    resolver.configure(configuration(servers));
     Arc::new(resolver)
+}
+
+/// Served sockets.
+struct Server {
+    udp: SocketAddr,
+    tcp: SocketAddr,
+    listeners: Vec<Listener>,
+    in_flight: InFlight,
+}
+
+impl Server {
+    fn open(resolver: &Arc<Resolver>, address: SocketAddr) -> Self {
+        Self::serve(resolver, &BoundSockets::bind(address).unwrap())
+    }
+
+    fn serve(resolver: &Arc<Resolver>, sockets: &BoundSockets) -> Self {
+        let in_flight = InFlight::default();
+        let udp = sockets.udp.iter().map(|socket| Listener::udp(resolver, socket.try_clone().unwrap(), &in_flight));
+        let tcp = Listener::tcp(resolver, sockets.tcp.try_clone().unwrap(), &in_flight);
+        let listeners = udp.chain([tcp]).map(Result::unwrap).collect();
+        Self { udp: sockets.udp[0].local_addr().unwrap(), tcp: sockets.tcp.local_addr().unwrap(), listeners, in_flight }
+    }
+}
+
+async fn ask_by_tcp(stream: &mut TcpStream, question: &Question) -> DnsAnswer {
+    let query = Query::write(9, question);
+    stream.write_u16(query.len().try_into().unwrap()).await.unwrap();
+    stream.write_all(&query).await.unwrap();
+    let mut response = vec![0; stream.read_u16().await.unwrap().into()];
+    stream.read_exact(&mut response).await.unwrap();
+    match Reply::parse(&response, 9, question) {
+        Some(Reply::Answer(answer)) => answer,
+        other => panic!("{question:?}: {other:?}"),
+    }
 }
 
 async fn ask(server: SocketAddr, question: &Question) -> DnsAnswer {
@@ -93,7 +133,7 @@ async fn names_outside_the_cluster_are_asked_for_once_and_found_while_their_serv
     let upstream = Upstream::start().await;
     let (seam, clock) = Seam::real().with_adjustable_clock();
     let resolver = resolver(seam, vec![upstream.address]);
-    let server = Server::open(&resolver, LOOPBACK).await.unwrap();
+    let server = Server::open(&resolver, LOOPBACK);
     let outside = question(OUTSIDE, RecordType::A);
     let address = |answer: &DnsAnswer| answer.answers.last().map(|record| record.data.to_vec());
 
@@ -156,7 +196,7 @@ async fn a_server_that_does_not_respond_is_passed_over() {
     let closed = socket.local_addr().unwrap();
     socket.connect(closed).await.unwrap();
     let upstream = Upstream::start().await;
-    let server = Server::open(&resolver(Seam::real(), vec![closed, upstream.address]), LOOPBACK).await.unwrap();
+    let server = Server::open(&resolver(Seam::real(), vec![closed, upstream.address]), LOOPBACK);
     let missing = ask(server.udp, &question("missing.test", RecordType::A)).await;
     assert_eq!(missing.code, ResponseCode::NO_SUCH_NAME);
     let circle = ask(server.udp, &question("circle.default.svc.cluster.local", RecordType::A)).await;
@@ -169,7 +209,7 @@ async fn a_stub_domain_has_its_own_servers() {
     let resolver = resolver(Seam::real(), vec![first.address]);
     let stub_domains = vec![(Name::parse("corp.test").unwrap(), vec![second.address])];
     resolver.set_upstreams(Upstreams { servers: vec![first.address], stub_domains });
-    let server = Server::open(&resolver, LOOPBACK).await.unwrap();
+    let server = Server::open(&resolver, LOOPBACK);
     ask(server.udp, &question("www.corp.test", RecordType::A)).await;
     ask(server.udp, &question("www.mycorp.test", RecordType::A)).await;
     assert_eq!((first.queries(), second.queries()), (1, 1));
@@ -179,27 +219,64 @@ async fn a_stub_domain_has_its_own_servers() {
 async fn an_upstream_server_that_asks_us_back_is_reported() {
     let seam = Seam::real();
     let resolver = resolver(seam, Vec::new());
-    let server = Server::open(&resolver, LOOPBACK).await.unwrap();
+    let server = Server::open(&resolver, LOOPBACK);
     resolver.set_upstreams(Upstreams { servers: vec![server.udp], ..Upstreams::default() });
     let answer = ask(server.udp, &question(OUTSIDE, RecordType::A)).await;
     assert_eq!(answer.code, ResponseCode::SERVER_FAILURE);
-    let mut loops = resolver.loops();
-    assert_eq!(*loops.wait_for(Option::is_some).await.unwrap(), Some(LOOPBACK.ip()));
+    let report = *resolver.reports().wait_for(|report| report.loops > 0).await.unwrap();
+    assert_eq!(report.looping_server, Some(LOOPBACK.ip()));
 }
 
 #[tokio::test]
 async fn clients_and_upstream_servers_can_use_ipv6() {
     let upstream = Upstream::start().await;
-    let first = Server::open(&resolver(Seam::real(), vec![upstream.address]), LOOPBACK_V6).await.unwrap();
-    let second = Server::open(&resolver(Seam::real(), vec![first.udp]), LOOPBACK_V6).await.unwrap();
+    let first = Server::open(&resolver(Seam::real(), vec![upstream.address]), LOOPBACK_V6);
+    let second = Server::open(&resolver(Seam::real(), vec![first.udp]), LOOPBACK_V6);
     let outside = question(OUTSIDE, RecordType::A);
     assert_eq!(&*ask(second.udp, &outside).await.answers[0].data, [192, 0, 2, 1]);
 
     let mut stream = TcpStream::connect(second.tcp).await.unwrap();
-    let query = Query::write(9, &outside);
-    stream.write_u16(query.len().try_into().unwrap()).await.unwrap();
-    stream.write_all(&query).await.unwrap();
-    let mut response = vec![0; stream.read_u16().await.unwrap().into()];
-    stream.read_exact(&mut response).await.unwrap();
-    assert!(matches!(Reply::parse(&response, 9, &outside), Some(Reply::Answer(answer)) if answer.answers.len() == 1));
+    assert_eq!(ask_by_tcp(&mut stream, &outside).await.answers.len(), 1);
+}
+
+#[tokio::test]
+async fn a_configuration_replaces_the_services_and_keeps_the_cache() {
+    let upstream = Upstream::start().await;
+    let resolver = resolver(Seam::real(), vec![upstream.address]);
+    let server = Server::open(&resolver, LOOPBACK);
+    let service = async |name| ask(server.udp, &question(&format!("{name}.default.svc.cluster.local"), RecordType::A)).await;
+    assert_eq!(service("away").await.answers.len(), 2);
+
+    let web = ServiceRecords { addresses: vec!["10.96.0.8".parse().unwrap()], ..ServiceRecords::default() };
+    let services = vec![ConfiguredService::new("default", "web", web)];
+    resolver.configure(Configuration { services, ..configuration(vec![upstream.address]) });
+    assert_eq!(&*service("web").await.answers[0].data, [10, 96, 0, 8]);
+    assert_eq!(service("away").await.code, ResponseCode::NO_SUCH_NAME);
+    assert_eq!(ask(server.udp, &question(OUTSIDE, RecordType::A)).await.answers.len(), 1);
+    assert_eq!(upstream.queries(), 1);
+}
+
+#[tokio::test]
+async fn a_draining_server_completes_what_it_has_taken_and_leaves_the_rest_to_its_successor() {
+    let upstream = UdpSocket::bind(LOOPBACK).await.unwrap();
+    let sockets = BoundSockets::bind(LOOPBACK).unwrap();
+    let mut old = Server::serve(&resolver(Seam::real(), vec![upstream.local_addr().unwrap()]), &sockets);
+    let (address, web) = (old.udp, question("web.default.svc.cluster.local", RecordType::A));
+    let mut stream = TcpStream::connect(old.tcp).await.unwrap();
+    ask_by_tcp(&mut stream, &web).await;
+    let forwarded = tokio::spawn(async move { ask(address, &question(OUTSIDE, RecordType::A)).await });
+    let (respond, client) = receive(&upstream).await;
+
+    old.listeners.clear();
+    let successor = Arc::new(Resolver::new(Seam::real()));
+    successor.configure(Configuration { services: Vec::new(), ..configuration(Vec::new()) });
+    let _new = Server::serve(&successor, &sockets);
+    assert_eq!(ask(address, &web).await.code, ResponseCode::NO_SUCH_NAME);
+    assert_eq!(ask_by_tcp(&mut stream, &web).await.answers.len(), 1, "the connection stays with the old server");
+    drop(stream);
+
+    assert!(old.in_flight.drained().now_or_never().is_none());
+    upstream.send_to(&respond(1), client).await.unwrap();
+    old.in_flight.drained().await;
+    assert_eq!(&*forwarded.await.unwrap().answers[0].data, [192, 0, 2, 1]);
 }

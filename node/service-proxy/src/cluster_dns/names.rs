@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use api::docker_swarm;
-use dns::{ClusterRecords, EndpointRecords, Name, NamedPort, ServiceRecords};
+use dns::{ConfiguredService, EndpointRecords, Name, NamedPort, ServiceRecords};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
@@ -16,6 +16,8 @@ use std_ext::CollectBTree;
 
 /// Label that ties a slice to its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
+/// Plural names of the kinds from which names follow.
+const KINDS: [&str; 2] = ["services", "endpointslices"];
 /// Namespace and name of the Service of the DNS server.
 pub(crate) const DNS_SERVICE: (&str, &str) = ("kube-system", "kube-dns");
 
@@ -108,6 +110,13 @@ struct KnownService {
     slices: BTreeMap<String, Vec<EndpointRecords>>,
 }
 
+impl KnownService {
+    fn records(&self) -> Option<ServiceRecords> {
+        let records = self.records.clone()?;
+        Some(ServiceRecords { endpoints: self.slices.values().flatten().cloned().collect(), ..records })
+    }
+}
+
 /// Objects of one kind that the API has, by the Services that they are about.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct KnownObjects {
@@ -115,7 +124,11 @@ struct KnownObjects {
     /// Objects from the saved file that the watch has not reported yet.
     #[serde(skip)]
     unconfirmed: BTreeSet<ObjectKey>,
+    /// Whether this agent or an earlier one has listed them.
     is_listed: bool,
+    /// Whether this agent has listed them.
+    #[serde(skip)]
+    is_current: bool,
 }
 
 /// All Services and their endpoints, as the API has them.
@@ -127,14 +140,13 @@ pub(super) struct KnownServices {
 }
 
 impl KnownServices {
-    /// Applies the change of an object of a kind, given by its plural name, to the records. `statement` is `None` if the
-    /// object was deleted or concerns no Service. Returns whether the Service of the DNS server has changed.
+    /// Applies the change of an object of a kind, given by its plural name. `statement` is `None` if the object was
+    /// deleted or concerns no Service. Returns whether the Service of the DNS server has changed.
     pub(super) fn apply(
         &mut self,
         kind: &str,
         key: &ObjectKey,
         statement: Option<(ObjectKey, Statement)>,
-        records: &mut ClusterRecords,
     ) -> bool {
         let known = self.objects.entry(kind.to_owned()).or_default();
         known.unconfirmed.remove(key);
@@ -154,43 +166,45 @@ impl KnownServices {
             changed.push(service);
         }
 
-        for (namespace, name) in &changed {
-            records.set_service(namespace, name, self.records(namespace, name));
-        }
         changed.iter().any(|(namespace, name)| (namespace.as_str(), name.as_str()) == DNS_SERVICE)
     }
 
     /// Notes that all objects of a kind were applied, and forgets those that were deleted while the agent was not
     /// running. Returns whether the Service of the DNS server has changed.
-    pub(super) fn set_listed(&mut self, kind: &str, records: &mut ClusterRecords) -> bool {
+    pub(super) fn set_listed(&mut self, kind: &str) -> bool {
         let known = self.objects.entry(kind.to_owned()).or_default();
-        known.is_listed = true;
+        (known.is_listed, known.is_current) = (true, true);
 
         let mut is_own = false;
         for key in std::mem::take(&mut known.unconfirmed) {
-            is_own |= self.apply(kind, &key, None, records);
+            is_own |= self.apply(kind, &key, None);
         }
-        self.complete(records);
         is_own
     }
 
-    /// Writes all records, after the Services were read from the saved file.
-    pub(super) fn restore(&mut self, records: &mut ClusterRecords) {
+    /// Notes that the objects come from the saved file.
+    pub(super) fn set_restored(&mut self) {
         for known in self.objects.values_mut() {
             known.unconfirmed = known.services.keys().cloned().collect_btree();
         }
-
-        for (namespace, name) in self.services.keys() {
-            records.set_service(namespace, name, self.records(namespace, name));
-        }
-        self.complete(records);
     }
 
-    /// Notes that the records are complete, once all objects were listed.
-    fn complete(&self, records: &mut ClusterRecords) {
-        if ["services", "endpointslices"].iter().all(|kind| self.objects.get(*kind).is_some_and(|all| all.is_listed)) {
-            records.set_complete();
-        }
+    /// Whether all objects were listed, by this agent or an earlier one.
+    pub(super) fn is_complete(&self) -> bool {
+        KINDS.iter().all(|kind| self.objects.get(*kind).is_some_and(|all| all.is_listed))
+    }
+
+    /// Whether this agent has listed all objects.
+    pub(super) fn is_current(&self) -> bool {
+        KINDS.iter().all(|kind| self.objects.get(*kind).is_some_and(|all| all.is_current))
+    }
+
+    /// The records of all Services.
+    pub(super) fn all(&self) -> Vec<ConfiguredService> {
+        let configured = |((namespace, name), known): (&ObjectKey, &KnownService)| {
+            Some(ConfiguredService::new(namespace, name, known.records()?))
+        };
+        self.services.iter().filter_map(configured).collect()
     }
 
     fn learn(&mut self, service: &ObjectKey, name: String, statement: Statement) {
@@ -213,14 +227,9 @@ impl KnownServices {
         }
     }
 
-    fn records(&self, namespace: &str, name: &str) -> Option<ServiceRecords> {
-        let known = self.services.get(&(namespace.to_owned(), name.to_owned()))?;
-        let endpoints = known.slices.values().flatten().cloned().collect();
-        Some(ServiceRecords { endpoints, ..known.records.clone()? })
-    }
-
     /// Addresses of the Service of the DNS server.
     pub(super) fn dns_addresses(&self) -> Vec<IpAddr> {
-        self.records(DNS_SERVICE.0, DNS_SERVICE.1).map(|records| records.addresses).unwrap_or_default()
+        let known = self.services.get(&(DNS_SERVICE.0.to_owned(), DNS_SERVICE.1.to_owned()));
+        known.and_then(|known| Some(known.records.as_ref()?.addresses.clone())).unwrap_or_default()
     }
 }

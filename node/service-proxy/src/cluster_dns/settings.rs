@@ -1,9 +1,9 @@
 //! Follows the settings of the DNS server: the machine's file, the ConfigMap, and the namespaces.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::Duration;
 
+use dns::Upstreams;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
 use kube::{Client, ResourceExt};
@@ -12,7 +12,6 @@ use node_client::events::{EventRecorder, EventType, NewEvent};
 use node_client::raw_object::RawApi;
 use seam::Seam;
 use serde::de::IgnoredAny;
-use tokio::sync::watch;
 
 use super::NodeDns;
 use super::names::DNS_SERVICE;
@@ -21,12 +20,32 @@ use super::upstream::{DnsSettings, machine_servers};
 /// Interval at which the machine's file is read again.
 const FILE_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The parts of the server's configuration other than the Services.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ServerSettings {
+    /// `None` until the machine's file has been read.
+    pub(super) upstreams: Option<Upstreams>,
+    /// Whether `upstreams` takes account of the ConfigMap, or of its absence.
+    pub(super) has_config_map: bool,
+    /// `None` until they are listed.
+    pub(super) namespaces: Option<Vec<String>>,
+}
+
+impl ServerSettings {
+    /// Whether this agent has listed all objects from which they follow.
+    pub(super) fn is_current(&self) -> bool {
+        self.has_config_map && self.namespaces.is_some()
+    }
+}
+
 /// The settings of the ConfigMap `kube-system/kube-dns`.
 #[derive(Default)]
 struct ClusterSettings {
     /// The last valid settings, or the defaults if the ConfigMap does not exist.
     settings: DnsSettings,
     config_map: Option<Box<ConfigMap>>,
+    /// Whether it is known if the ConfigMap exists.
+    is_listed: bool,
 }
 
 impl ClusterSettings {
@@ -36,6 +55,7 @@ impl ClusterSettings {
     }
 
     fn apply(&mut self, batch: Vec<Change<ConfigMap>>, warn: impl Fn(&ConfigMap, String)) {
+        self.is_listed = true;
         for Change { object, .. } in batch {
             match &object {
                 Some(config_map) => match DnsSettings::parse(config_map) {
@@ -54,14 +74,19 @@ pub(super) async fn follow(dns: NodeDns, seam: Seam, client: Client, events: Eve
     let mut changes = ClusterSettings::watch(&seam, &client);
     let mut cluster = ClusterSettings::default();
     let mut had_server = true;
-    let mut loops = dns.0.resolver.loops();
+    let mut loops = dns.0.looping_server.subscribe();
+    let mut wanted = dns.0.wanted.subscribe();
     let mut service = dns.0.service.subscribe();
 
     loop {
         let own = dns.own_addresses();
         let upstreams = cluster.settings.upstreams(machine_servers(&dns.0.resolv_conf, &own), &own);
         let has_server = !upstreams.servers.is_empty();
-        dns.0.resolver.set_upstreams(upstreams);
+        dns.0.settings.send_if_modified(|settings| {
+            let is_new = settings.upstreams.as_ref() != Some(&upstreams) || settings.has_config_map != cluster.is_listed;
+            (settings.upstreams, settings.has_config_map) = (Some(upstreams), cluster.is_listed);
+            is_new
+        });
         if had_server && !has_server {
             let file = dns.0.resolv_conf.display();
             tracing::warn!(%file, "no DNS server outside the cluster is configured; only names of the cluster resolve");
@@ -74,20 +99,15 @@ pub(super) async fn follow(dns: NodeDns, seam: Seam, client: Client, events: Eve
             }
             () = seam.sleep(FILE_INTERVAL) => {}
             Ok(()) = service.changed() => {}
-            Some(server) = next_loop(&mut loops) => {
-                if let Some(config_map) = &cluster.config_map {
+            Ok(()) = wanted.changed() => {}
+            Ok(()) = loops.changed() => {
+                if let (Some(server), Some(config_map)) = (*loops.borrow(), &cluster.config_map) {
                     let message = format!("upstream server {server} sends queries back to the cluster's DNS server");
                     warn(&events, config_map, "DNSLoop", message);
                 }
             }
         }
     }
-}
-
-/// Waits for the next server that sends our queries back.
-async fn next_loop(loops: &mut watch::Receiver<Option<IpAddr>>) -> Option<IpAddr> {
-    loops.changed().await.ok()?;
-    *loops.borrow_and_update()
 }
 
 fn warn(events: &EventRecorder, config_map: &ConfigMap, reason: &'static str, message: String) {
@@ -117,7 +137,7 @@ pub(super) async fn follow_namespaces(dns: NodeDns, seam: Seam, client: Client) 
         }
 
         if has_changed {
-            dns.0.resolver.change_records(|records| records.set_namespaces(names.iter().map(String::as_str)));
+            dns.0.settings.send_modify(|settings| settings.namespaces = Some(names.iter().cloned().collect()));
         }
     }
 }
