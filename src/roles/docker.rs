@@ -197,6 +197,7 @@ impl DockerSettings {
             pod_ranges: instance.ranges().pods.into_iter().map(Into::into).collect(),
             service_ranges: instance.ranges().services.into_iter().map(Into::into).collect(),
             dns_servers: cluster_dns(instance).map(|dns| dns.servers).unwrap_or_default(),
+            daemons: super::daemon::of_node(instance, launch.ephemeral),
             build_cache_size: self.build_cache_size()?,
             wasm_config: agent::wasm_config_from_labels,
             rootless,

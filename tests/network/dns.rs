@@ -175,7 +175,8 @@ impl PendingQuery {
 
     fn send(server: &str, service: &str) -> Self {
         let name = Name::parse(&format!("{service}.default.svc.cluster.local")).unwrap();
-        let message = [&Self::ID.to_be_bytes()[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0], name.as_bytes(), &[0, 1, 0, 1]].concat();
+        let message =
+            [&Self::ID.to_be_bytes()[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0], name.as_bytes(), &[0, 1, 0, 1]].concat();
         let (udp, mut tcp) = (UdpSocket::bind("0.0.0.0:0").unwrap(), TcpStream::connect((server, 53)).unwrap());
         udp.send_to(&message, (server, 53)).unwrap();
         tcp.write_all(&[&u16::try_from(message.len()).unwrap().to_be_bytes(), &*message].concat()).unwrap();

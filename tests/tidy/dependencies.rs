@@ -106,6 +106,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "api",
             "builder",
             "buildkit",
+            "daemon",
             "dns",
             "dockerfile",
             "network",

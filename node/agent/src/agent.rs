@@ -253,7 +253,9 @@ async fn start_context(
         let sysctls = network_sysctls::enforce(seam.clone(), Arc::clone(&network), warnings);
         tasks.push(seam.spawn("network sysctls", sysctls));
     }
-    tasks.extend(dns.iter().flat_map(|dns| dns.start(seam, client, config.daemons.clone(), events.clone(), services.clone())));
+    tasks.extend(
+        dns.iter().flat_map(|dns| dns.start(seam, client, config.daemons.clone(), events.clone(), services.clone())),
+    );
     let facts = node_facts(config, capacity);
     let images = runtime.list_images().await?;
     let is_supported = config.privileges == Privileges::Root && runtime.supports_default_apparmor();

@@ -12,7 +12,7 @@ use crate::cluster::{EndpointRecords, NamedPort, ServiceRecords};
 use crate::name::Name;
 use crate::upstream::Upstreams;
 
-/// Version of both formats.
+/// Version of these formats, and of the configuration for [`containers`](crate::containers).
 const VERSION: u8 = 1;
 
 /// A message that cannot be read or written.

@@ -1,70 +1,100 @@
-//! A small server for one container. It answers the names that the container's networks have, and asks other servers
-//! for the rest.
+//! The DNS servers of Docker containers, as one daemon. Each answers the names that its container's networks have, and asks
+//! other servers for the rest.
 
+use std::collections::HashMap;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use seam::{Seam, Task};
+use arc_swap::ArcSwap;
+use daemon::{DaemonSpec, Service, ServiceError, Sockets};
+use futures::future::BoxFuture;
+use seam::Seam;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
+use crate::containers::ContainerConfiguration;
 use crate::message::{DnsAnswer, Query, Question, Refusal, ResponseCode};
-use crate::server::{ACCEPT_PAUSE, IDLE, QUERY_MAX};
+use crate::server::{ACCEPT_PAUSE, IDLE, InFlightGuard, Listener, QUERY_MAX};
+use crate::service::{self, Listeners, Socket};
 use crate::upstream::Penalties;
 
+/// Name of the daemon that serves containers.
+pub const CONTAINER_DAEMON: &str = "ctr-dns";
 /// Maximum number of queries and connections of one container that are served at a time.
 const CONCURRENT_MAX: usize = 256;
 
-/// The names that one container sees.
-pub trait Scope: Send + Sync + 'static {
-    /// Answers a question; `None` if other servers must be asked.
-    fn look_up(&self, question: &Question) -> Option<DnsAnswer>;
-
-    /// Returns the servers for other names. Without any, such questions fail.
-    fn upstreams(&self) -> Vec<SocketAddr>;
+/// The servers of all containers. After its prefix, the name of a socket is the id of its sandbox.
+#[derive(Debug)]
+pub struct ContainerService {
+    seam: Seam,
+    configuration: Arc<ArcSwap<ContainerConfiguration>>,
+    listeners: Listeners,
 }
 
-/// A server, which closes its sockets when it is dropped.
-#[derive(Debug)]
-pub struct Forwarder([Task; 2]);
-
+/// The server of one container.
 struct Context {
     seam: Seam,
-    scope: Box<dyn Scope>,
+    configuration: Arc<ArcSwap<ContainerConfiguration>>,
+    sandbox: String,
     penalties: Penalties,
     slots: Arc<Semaphore>,
+    /// Every listener, query and connection holds the context.
+    _in_flight: InFlightGuard,
 }
 
-impl Drop for Forwarder {
-    fn drop(&mut self) {
-        self.0.iter().for_each(Task::abort);
+impl ContainerService {
+    /// Describes the daemon.
+    #[must_use]
+    pub fn spec() -> DaemonSpec {
+        service::spec(CONTAINER_DAEMON, serde_json::Value::Null)
     }
 }
 
-impl Forwarder {
-    /// Serves bound sockets, which may belong to another network namespace.
-    ///
-    /// # Errors
-    /// If the sockets cannot be registered.
-    pub fn serve(
-        seam: &Seam,
-        udp: std::net::UdpSocket,
-        tcp: std::net::TcpListener,
-        scope: impl Scope,
-    ) -> io::Result<Self> {
-        udp.set_nonblocking(true)?;
-        tcp.set_nonblocking(true)?;
-        let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
+impl Default for ContainerService {
+    fn default() -> Self {
+        Self { seam: Seam::real(), configuration: Arc::default(), listeners: Listeners::default() }
+    }
+}
 
-        let slots = Arc::new(Semaphore::new(CONCURRENT_MAX));
-        let context =
-            Arc::new(Context { seam: seam.clone(), scope: Box::new(scope), penalties: Penalties::default(), slots });
-        Ok(Self([
-            seam.spawn("container dns over udp", Arc::clone(&context).serve_datagrams(Arc::new(udp))),
-            seam.spawn("container dns over tcp", context.accept(tcp)),
-        ]))
+impl Service for ContainerService {
+    fn configure(&mut self, data: &[u8], sockets: &Sockets) -> Result<(), ServiceError> {
+        self.configuration.store(Arc::new(ContainerConfiguration::decode(data)?));
+
+        // Both sockets of a container arrive together, and share its limit.
+        let mut contexts: HashMap<String, Arc<Context>> = HashMap::new();
+        Ok(self.listeners.update(sockets, |sandbox, socket, in_flight| {
+            let context = Arc::clone(contexts.entry(sandbox.to_owned()).or_insert_with(|| {
+                Arc::new(Context {
+                    seam: self.seam.clone(),
+                    configuration: Arc::clone(&self.configuration),
+                    sandbox: sandbox.to_owned(),
+                    penalties: Penalties::default(),
+                    slots: Arc::new(Semaphore::new(CONCURRENT_MAX)),
+                    _in_flight: in_flight.guard(),
+                })
+            }));
+            Ok(Listener(match socket {
+                Socket::Udp(udp) => self
+                    .seam
+                    .spawn("container dns over udp", context.serve_datagrams(Arc::new(UdpSocket::from_std(udp)?))),
+                Socket::Tcp(tcp) => {
+                    self.seam.spawn("container dns over tcp", context.accept(TcpListener::from_std(tcp)?))
+                }
+            }))
+        })?)
+    }
+
+    fn drain(&mut self) -> BoxFuture<'static, ()> {
+        self.listeners.drain()
+    }
+
+    fn reports(&self) -> watch::Receiver<Vec<u8>> {
+        watch::channel(Vec::new()).1
+    }
+
+    fn metrics(&self) -> String {
+        String::new()
     }
 }
 
@@ -77,16 +107,20 @@ impl Context {
             Err(Refusal::Response(response)) => return Some(response),
         };
 
-        let answer = match self.scope.look_up(&query.question) {
-            Some(answer) => answer,
-            None => {
-                let asked = self.penalties.ask(&self.seam, &self.scope.upstreams(), &query.question).await;
-                asked.unwrap_or_else(|_| DnsAnswer::empty(ResponseCode::SERVER_FAILURE))
-            }
-        };
+        let answer = self.answer(&query.question).await;
+        let answer = answer.unwrap_or_else(|| DnsAnswer::empty(ResponseCode::SERVER_FAILURE));
         // Several containers can have one name, and clients take the first address.
         let turn = usize::from(self.seam.random().u64().to_be_bytes()[0]);
         Some(query.respond(&answer, turn, is_datagram.then(|| query.datagram_max())))
+    }
+
+    async fn answer(&self, question: &Question) -> Option<DnsAnswer> {
+        let configuration = self.configuration.load_full();
+        let client = configuration.containers.get(&self.sandbox)?;
+        match configuration.look_up(client, question) {
+            Some(answer) => Some(answer),
+            None => self.penalties.ask(&self.seam, &client.upstreams, question).await.ok(),
+        }
     }
 
     async fn serve_datagrams(self: Arc<Self>, socket: Arc<UdpSocket>) {

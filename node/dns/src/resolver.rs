@@ -221,7 +221,8 @@ impl Resolver {
         // A server that we asked has asked us the same, and then nobody answered.
         if !is_first && answer.is_none() && self.upstreams.load().contains(client) {
             tracing::warn!(server = %client, name = %question.name, "upstream DNS server sends queries back to this node");
-            self.report.send_modify(|report| *report = Report { looping_server: Some(client), loops: report.loops + 1 });
+            self.report
+                .send_modify(|report| *report = Report { looping_server: Some(client), loops: report.loops + 1 });
         }
         answer
     }

@@ -22,7 +22,7 @@ use crate::containers::{Container, Exec};
 use crate::error::{Error, Result};
 use crate::events::EventLog;
 use crate::model::Labels;
-use crate::networks::{AddressPool, NetworkRecord, PortForwarder};
+use crate::networks::{AddressPool, ContainerDns, NetworkRecord, PortForwarder};
 use crate::orchestrator::Orchestrator;
 use crate::storage::{self, Collection};
 use crate::volumes::VolumeRecord;
@@ -60,6 +60,8 @@ pub struct EngineConfig {
     pub orchestrator: Option<Arc<dyn Orchestrator>>,
     /// The cluster's DNS servers.
     pub dns_servers: Vec<IpAddr>,
+    /// The processes that outlive the node, one of which answers the DNS queries of containers.
+    pub daemons: daemon::Daemons,
     /// Size in bytes to which the build cache is reduced after each build.
     pub build_cache_size: u64,
     /// Reader of the labels of Wasm containers.
@@ -76,6 +78,7 @@ pub struct Engine {
     pub(crate) network: Arc<Network>,
     pub(crate) links: ContainerLinks,
     pub(crate) filter: ContainerFilter,
+    pub(crate) dns: ContainerDns,
     pub(crate) seam: Seam,
     pub(crate) events: EventLog,
     pub(crate) builds: OnceLock<Builds>,
@@ -143,10 +146,12 @@ impl Engine {
             warnings.iter().for_each(|warning| tracing::error!("{warning}"));
 
             let filter = ContainerFilter::open(Arc::clone(&network), config.pod_ranges.clone());
+            let dns = ContainerDns::adopt(&config.daemons).await;
             let stopped = CancellationToken::new();
             let engine = Arc::new(Self {
                 links: ContainerLinks::open(Arc::clone(&network)).map_err(Error::system("prepare the networks"))?,
                 filter: filter.map_err(Error::system("prepare the packet filter"))?,
+                dns,
                 config,
                 runtime,
                 network,

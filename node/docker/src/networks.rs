@@ -32,6 +32,7 @@ use crate::spec::networks::{Subnet, check_network};
 use crate::{spec, time};
 pub(crate) use attachment::Attachment;
 pub(crate) use endpoints::NetworkResources;
+pub(crate) use names::ContainerDns;
 pub use ports::PortForwarder;
 pub(crate) use ports::PublishedPort;
 pub(crate) use routed::RoutedInterface;

@@ -85,7 +85,14 @@ impl NodeDns {
     }
 
     /// Adopts or starts the server, and follows the settings of the cluster and the machine.
-    pub fn start(&self, seam: &Seam, client: &Client, daemons: Daemons, events: EventRecorder, services: ServiceWatch) -> Vec<Task> {
+    pub fn start(
+        &self,
+        seam: &Seam,
+        client: &Client,
+        daemons: Daemons,
+        events: EventRecorder,
+        services: ServiceWatch,
+    ) -> Vec<Task> {
         let mut listening = self.0.listening.subscribe();
         let lead_there = async move {
             while listening.changed().await.is_ok() {

@@ -1,5 +1,6 @@
 //! DNS messages of clients and of other servers, and the messages between the agent and the DNS process.
 
+use dns::containers::ContainerConfiguration;
 use dns::message::{DnsAnswer, Query, Record, Refusal, Reply};
 use dns::{Configuration, Report, Resolver};
 
@@ -37,6 +38,9 @@ fn in_order(mut answer: DnsAnswer) -> DnsAnswer {
 
 /// A configuration of the DNS process survives a round trip, and can be applied and replaced.
 pub(crate) fn configuration(data: &[u8]) {
+    if let Ok(containers) = ContainerConfiguration::decode(data) {
+        assert_eq!(ContainerConfiguration::decode(&containers.encode().unwrap()).unwrap(), containers);
+    }
     let Ok(configuration) = Configuration::decode(data) else { return };
     assert_eq!(Configuration::decode(&configuration.encode().unwrap()).unwrap(), configuration);
 

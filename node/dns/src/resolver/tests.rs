@@ -244,7 +244,8 @@ async fn a_configuration_replaces_the_services_and_keeps_the_cache() {
     let upstream = Upstream::start().await;
     let resolver = resolver(Seam::real(), vec![upstream.address]);
     let server = Server::open(&resolver, LOOPBACK);
-    let service = async |name| ask(server.udp, &question(&format!("{name}.default.svc.cluster.local"), RecordType::A)).await;
+    let service =
+        async |name| ask(server.udp, &question(&format!("{name}.default.svc.cluster.local"), RecordType::A)).await;
     assert_eq!(service("away").await.answers.len(), 2);
 
     let web = ServiceRecords { addresses: vec!["10.96.0.8".parse().unwrap()], ..ServiceRecords::default() };

@@ -205,6 +205,7 @@ impl Engine {
         let saved = self.change_durably(container, |record| name.clone_into(&mut record.name)).await;
         self.objects().names.remove(if saved.is_ok() { old.as_str() } else { name });
         saved?;
+        log_failure(self.update_names().await);
         self.publish(container, "rename", &[("oldName", &format!("/{old}"))]);
         Ok(())
     }
@@ -238,7 +239,9 @@ impl Engine {
         if container.read(|record| record.host_config.links.iter().all(is_other)) {
             return Err(super::no_such_container(name));
         }
-        self.change_durably(&container, |record| record.host_config.links.retain(is_other)).await
+        self.change_durably(&container, |record| record.host_config.links.retain(is_other)).await?;
+        log_failure(self.update_names().await);
+        Ok(())
     }
 
     /// Changes the configuration of a container, whose lock the caller holds. It stays as it was if the record cannot

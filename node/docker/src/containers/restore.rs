@@ -60,6 +60,8 @@ impl Engine {
             }
         }
 
+        self.dns.set_outdated();
+        self.spawn(Arc::clone(self).follow_names());
         self.unmount_unused_volumes(self.volumes()).await;
         self.spawn(Arc::clone(self).restore_rules(deletions));
         Ok(())

@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use dns::forwarder::Forwarder;
 use network::containers::{Interface, InterfaceOptions, Uplink};
 use runtime_contract::SandboxId;
 
@@ -27,7 +26,6 @@ pub(crate) struct NetworkResources {
     ports: Vec<PortReservation>,
     /// The addresses of those ports that name none. There are none while no network publishes the container's ports.
     default_hosts: Vec<IpAddr>,
-    _dns: Option<Forwarder>,
 }
 
 impl Engine {
@@ -87,8 +85,10 @@ impl Engine {
         }
 
         change_run(&|run| run.attachment = Some(Attachment::default()));
-        self.serve_names(container, &netns).await.map(|dns| container.held().network._dns = Some(dns))?;
         self.apply_membership(container).await?;
+        // Every configuration that has these sockets must also have the container's addresses.
+        self.open_dns_sockets(sandbox, &netns).await?;
+        self.announce_names(sandbox).await?;
         self.publish_membership(container, "connect");
         Ok(())
     }
@@ -101,8 +101,8 @@ impl Engine {
 
         let forwarder = self.config.rootless.as_deref();
         let ports = attachment.ports.iter().map(|port| PortReservation::resume(*port, forwarder)).collect();
-        container.held().network = NetworkResources { ports, default_hosts, _dns: None };
-        self.serve_names(container, netns).await.map(|dns| container.held().network._dns = Some(dns))
+        container.held().network = NetworkResources { ports, default_hosts };
+        self.open_dns_sockets(&run.sandbox, netns).await
     }
 
     /// Ends the run of a container without processes, and frees its ports and addresses. Returns its sandbox.
@@ -122,6 +122,7 @@ impl Engine {
         }
 
         container.change(|record| record.state.run = None);
+        self.dns.set_outdated();
         if let Some(attachment) = &run.attachment {
             if !attachment.ports.is_empty() || run.routed.is_some() {
                 log_failure(self.update_rules().await);
@@ -201,6 +202,9 @@ impl Engine {
         log_failure(self.update_name_files(&earlier, &container.record()));
         if earlier.routed().is_some() {
             self.update_all_routes();
+        }
+        if earlier.state.run.is_some() {
+            log_failure(self.update_names().await);
         }
         changed
     }

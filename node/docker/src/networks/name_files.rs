@@ -5,9 +5,9 @@ use std::io::{self, Read};
 use std::net::IpAddr;
 use std::path::Path;
 
+use dns::containers::NODE_NAMES;
 use network::containers::RESOLVER;
 
-use super::names::NODE_NAMES;
 use super::{BRIDGE, HOST};
 use crate::containers::ContainerRecord;
 use crate::engine::Engine;

@@ -1,75 +1,62 @@
-//! The names that a container resolves through its DNS server.
+//! The names that containers resolve, and the confined process that serves them.
+//!
+//! The process runs while any container has a DNS server. It is apart from the cluster's, whose updates are larger and
+//! wait for the control plane.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
 
-use dns::Name;
-use dns::forwarder::{Forwarder, Scope};
-use dns::message::{DnsAnswer, Question, Record, RecordType, ResponseCode};
+use daemon::{Configuration, Daemon, Daemons, Sockets};
+use dns::containers::{ContainerConfiguration, ContainerNames, NetworkEndpoint};
+use dns::{ContainerService, TCP_PREFIX, UDP_PREFIX};
 use network::containers::{RESOLVER, ResolverSockets};
+use parking_lot::Mutex;
+use runtime_contract::SandboxId;
+use std_ext::CollectBTree;
+use tokio::sync::Notify;
 
 use super::BRIDGE;
-use crate::containers::{Container, ContainerRecord};
-use crate::engine::{Engine, short_id};
-use crate::error::{Error, Result};
+use crate::containers::ContainerRecord;
+use crate::engine::{Engine, Objects, short_id};
+use crate::error::{Error, Result, log_failure};
 use crate::spec;
 use crate::spec::networks::{dns_servers, split_link};
 
-/// The names of the node.
-pub(super) const NODE_NAMES: [&str; 2] = ["host.docker.internal", "gateway.docker.internal"];
-/// Seconds for which answers may be remembered. It is short, because a start may give a container another address.
-const TTL: u32 = 5;
+/// Wait before a failed update of the DNS process is tried again.
+const RETRY: Duration = Duration::from_secs(1);
 
-/// The names that one container sees.
-struct ContainerScope {
-    engine: Weak<Engine>,
-    container: Weak<Container>,
+/// The DNS servers of all containers.
+#[derive(Debug)]
+pub(crate) struct ContainerDns {
+    daemon: Daemon,
+    /// The sockets in the containers' network namespaces.
+    sockets: Mutex<Sockets>,
+    /// Held during an update, so that an older configuration never follows a newer one.
+    updating: tokio::sync::Mutex<()>,
+    /// Asks for an update in the background.
+    outdated: Notify,
 }
 
-impl Scope for ContainerScope {
-    fn look_up(&self, question: &Question) -> Option<DnsAnswer> {
-        let (engine, container) = (self.engine.upgrade()?, self.container.upgrade()?);
-        let name = question.name.to_string();
-        let name = name.trim_end_matches('.');
-        let record = |data: &[u8]| Record {
-            name: question.name.clone(),
-            record_type: question.record_type,
-            ttl: TTL,
-            data: data.into(),
-        };
-
-        let answers = if question.record_type == RecordType::PTR {
-            vec![record(engine.reverse_name(&container, name)?.as_bytes())]
-        } else {
-            let addresses = Some(engine.resolve(&container, name)).filter(|addresses| !addresses.is_empty())?;
-            let records = addresses.into_iter().filter_map(|address| match (address, question.record_type) {
-                (IpAddr::V4(address), RecordType::A) => Some(record(&address.octets())),
-                (IpAddr::V6(address), RecordType::AAAA) => Some(record(&address.octets())),
-                _ => None,
-            });
-            records.collect()
-        };
-        Some(DnsAnswer { answers, ..DnsAnswer::empty(ResponseCode::NO_ERROR) })
+impl ContainerDns {
+    /// Takes over the process and the sockets that an earlier run of the node has left, if any.
+    pub(crate) async fn adopt(daemons: &Daemons) -> Self {
+        let daemon = daemons.adopt(ContainerService::spec()).await;
+        Self { sockets: Mutex::new(daemon.sockets()), daemon, updating: Default::default(), outdated: Notify::new() }
     }
 
-    fn upstreams(&self) -> Vec<SocketAddr> {
-        let (Some(engine), Some(container)) = (self.engine.upgrade(), self.container.upgrade()) else {
-            return Vec::new();
-        };
-        let objects = engine.objects();
-        let servers = container.read(|record| match dns_servers(&record.host_config).unwrap_or_default() {
-            // Queries would be a way out of an internal network.
-            _ if objects.is_internal(record) => Vec::new(),
-            own if own.is_empty() => engine.config.dns_servers.clone(),
-            // The queries come from the node, so they cannot use the container's loopback.
-            own => {
-                let inside = |server| record.addresses().first().copied().filter(|_| server == Ipv4Addr::LOCALHOST);
-                own.into_iter().map(|server| inside(server).unwrap_or(server)).collect()
-            }
-        });
-        servers.into_iter().map(|server| SocketAddr::new(server, RESOLVER.port())).collect()
+    /// Has the process updated soon.
+    pub(crate) fn set_outdated(&self) {
+        self.outdated.notify_one();
     }
+}
+
+/// Returns the names of the UDP socket and the TCP socket of a sandbox.
+fn socket_names(sandbox: &str) -> [String; 2] {
+    [UDP_PREFIX, TCP_PREFIX].map(|prefix| format!("{prefix}{sandbox}"))
 }
 
 impl ContainerRecord {
@@ -94,13 +81,104 @@ impl ContainerRecord {
 }
 
 impl Engine {
-    /// Opens the DNS server inside the network namespace of a container.
-    pub(super) async fn serve_names(self: &Arc<Self>, container: &Arc<Container>, netns: &Path) -> Result<Forwarder> {
-        let attempt = "start the container's DNS server";
-        let ResolverSockets { udp, tcp } = self.links.open_resolver(netns).await.map_err(Error::system(attempt))?;
+    /// Opens the sockets of a container's DNS server inside its network namespace, unless they were adopted. Queries wait
+    /// in them until the next update.
+    pub(super) async fn open_dns_sockets(&self, sandbox: &SandboxId, netns: &Path) -> Result<()> {
+        let names = socket_names(&sandbox.0);
+        if names.iter().all(|name| self.dns.sockets.lock().contains_key(name)) {
+            return Ok(());
+        }
+        let opened = self.links.open_resolver(netns).await;
+        let ResolverSockets { udp, tcp } = opened.map_err(Error::system("start the container's DNS server"))?;
+        self.dns.sockets.lock().extend(names.into_iter().zip([OwnedFd::from(udp), OwnedFd::from(tcp)].map(Arc::new)));
+        Ok(())
+    }
 
-        let scope = ContainerScope { engine: Arc::downgrade(self), container: Arc::downgrade(container) };
-        Forwarder::serve(&self.seam, udp, tcp, scope).map_err(Error::system(attempt))
+    /// Makes the names of a starting container known. The only container need not wait for the start of the process,
+    /// because nobody else asks for them.
+    pub(super) async fn announce_names(&self, sandbox: &SandboxId) -> Result<()> {
+        let own = socket_names(&sandbox.0);
+        if self.dns.sockets.lock().keys().all(|name| own.contains(name)) {
+            self.dns.set_outdated();
+            return Ok(());
+        }
+        self.update_names().await
+    }
+
+    /// Gives the DNS process the current names and sockets. After a failure, that is repeated in the background.
+    pub(crate) async fn update_names(&self) -> Result<()> {
+        let _updating = self.dns.updating.lock().await;
+        let (names, sockets) = {
+            // Under this lock, no container can open sockets that `names` does not account for.
+            let mut sockets = self.dns.sockets.lock();
+            let names = ContainerConfiguration { gateways: self.host_gateways(), containers: self.container_names() };
+            let used = names.containers.keys().flat_map(|sandbox| socket_names(sandbox));
+            *sockets = used.filter_map(|name| sockets.remove_entry(&name)).collect_btree();
+            (names, sockets.clone())
+        };
+
+        let attempt = "update the containers' DNS server";
+        let data = Arc::new(names.encode().map_err(Error::system(attempt))?);
+        let configured = self.dns.daemon.configure(Configuration { data, sockets }).await;
+        configured.map_err(Error::system(attempt)).inspect_err(|_| self.dns.set_outdated())
+    }
+
+    /// Updates the DNS process whenever it is outdated.
+    pub(crate) async fn follow_names(self: Arc<Self>) {
+        let mut lacks_gateways = false;
+        loop {
+            tokio::select! {
+                () = self.dns.outdated.notified() => {}
+                () = tokio::time::sleep(RETRY), if lacks_gateways => {}
+            }
+            // A new node may get its addresses after its first container has started.
+            lacks_gateways = self.host_gateways().is_empty() && !self.dns.sockets.lock().is_empty();
+            if let failure @ Err(_) = self.update_names().await {
+                log_failure(failure);
+                tokio::time::sleep(RETRY).await;
+            }
+        }
+    }
+
+    /// Returns the names of all running containers, by the ids of their sandboxes.
+    fn container_names(&self) -> BTreeMap<String, ContainerNames> {
+        let objects = self.objects();
+        let running = objects.containers.values().chain(objects.build_steps.values()).filter_map(|container| {
+            container.read(|record| {
+                let sandbox = record.state.run.as_ref()?.sandbox.0.to_string();
+                let endpoint = |network: &str| match objects.build_steps.contains_key(&record.id) {
+                    // A build step finds the members of its network, but they do not find it.
+                    true => NetworkEndpoint::default(),
+                    false => NetworkEndpoint {
+                        names: record.dns_names(network).into_iter().map(str::to_owned).collect(),
+                        addresses: record.addresses_in(network),
+                    },
+                };
+                let names = ContainerNames {
+                    name: record.name.clone(),
+                    networks: record.networks.keys().map(|name| (name.clone(), endpoint(name))).collect_btree(),
+                    links: record.links().map(|(other, alias)| (other.to_owned(), alias.to_owned())).collect(),
+                    upstreams: self.upstreams(&objects, record),
+                };
+                Some((sandbox, names))
+            })
+        });
+        running.collect_btree()
+    }
+
+    /// Returns the servers that know other names for a container.
+    fn upstreams(&self, objects: &Objects, record: &ContainerRecord) -> Vec<SocketAddr> {
+        let servers = match dns_servers(&record.host_config).unwrap_or_default() {
+            // Queries would be a way out of an internal network.
+            _ if objects.is_internal(record) => Vec::new(),
+            own if own.is_empty() => self.config.dns_servers.clone(),
+            // The queries come from the node, so they cannot use the container's loopback.
+            own => {
+                let inside = |server| record.addresses().first().copied().filter(|_| server == Ipv4Addr::LOCALHOST);
+                own.into_iter().map(|server| inside(server).unwrap_or(server)).collect()
+            }
+        };
+        servers.into_iter().map(|server| SocketAddr::new(server, RESOLVER.port())).collect()
     }
 
     /// Returns the addresses at which containers reach the node: the gateways of the default network.
@@ -111,45 +189,6 @@ impl Engine {
         } else {
             subnets.iter().map(|subnet| subnet.gateway).collect()
         }
-    }
-
-    /// Returns the addresses that a name has for a container: those in the first of its networks that knows the name.
-    fn resolve(&self, container: &Container, name: &str) -> Vec<IpAddr> {
-        if NODE_NAMES.contains(&name) {
-            return self.host_gateways();
-        }
-        let (networks, linked) = container.read(|record| {
-            let link =
-                record.links().find(|(other, alias)| [other, alias].iter().any(|it| it.eq_ignore_ascii_case(name)));
-            (record.networks.keys().cloned().collect::<Vec<_>>(), link.map(|(other, _)| other.to_owned()))
-        });
-
-        let containers = self.containers();
-        let mut in_networks = networks.iter().map(|network| {
-            let unqualified = name.strip_suffix(&format!(".{}", network.to_ascii_lowercase())).unwrap_or(name);
-            let has_name = |other: &ContainerRecord| {
-                let is_named = |own: &&str| own.eq_ignore_ascii_case(name) || own.eq_ignore_ascii_case(unqualified);
-                linked.as_ref() == Some(&other.name) || other.dns_names(network).iter().any(is_named)
-            };
-            let addresses = |other: &ContainerRecord| {
-                (other.networks.contains_key(network) && has_name(other)).then(|| other.addresses_in(network))
-            };
-            containers.iter().filter_map(|other| other.read(addresses)).flatten().collect::<Vec<_>>()
-        });
-        in_networks.find(|addresses| !addresses.is_empty()).unwrap_or_default()
-    }
-
-    /// Returns the name of the member of a container's networks that a name in `in-addr.arpa` or `ip6.arpa` stands for.
-    fn reverse_name(&self, container: &Container, name: &str) -> Option<Name> {
-        let address = reversed_address(name)?;
-        let networks: Vec<String> =
-            container.read(|record| record.networks.keys().filter(|name| *name != BRIDGE).cloned().collect());
-
-        let name = |other: &ContainerRecord| {
-            let network = networks.iter().find(|network| other.addresses_in(network).contains(&address))?;
-            Name::parse(&format!("{}.{network}", other.name)).ok()
-        };
-        self.containers().iter().find_map(|other| other.read(name))
     }
 
     /// Returns the variables that `--link` sets on the default network.
@@ -185,13 +224,4 @@ impl Engine {
         }
         Ok(variables)
     }
-}
-
-fn reversed_address(name: &str) -> Option<IpAddr> {
-    if let Some(digits) = name.strip_suffix(".ip6.arpa") {
-        let digits = Some(digits.rsplit('.').collect::<String>()).filter(|digits| digits.len() == 32)?;
-        return Some(Ipv6Addr::from_bits(u128::from_str_radix(&digits, 16).ok()?).into());
-    }
-    let reversed: Ipv4Addr = name.strip_suffix(".in-addr.arpa")?.parse().ok()?;
-    Some(Ipv4Addr::from_bits(reversed.to_bits().swap_bytes()).into())
 }

@@ -142,12 +142,7 @@ pub(super) struct KnownServices {
 impl KnownServices {
     /// Applies the change of an object of a kind, given by its plural name. `statement` is `None` if the object was
     /// deleted or concerns no Service. Returns whether the Service of the DNS server has changed.
-    pub(super) fn apply(
-        &mut self,
-        kind: &str,
-        key: &ObjectKey,
-        statement: Option<(ObjectKey, Statement)>,
-    ) -> bool {
+    pub(super) fn apply(&mut self, kind: &str, key: &ObjectKey, statement: Option<(ObjectKey, Statement)>) -> bool {
         let known = self.objects.entry(kind.to_owned()).or_default();
         known.unconfirmed.remove(key);
         let old = match &statement {

@@ -83,7 +83,8 @@ pub(super) async fn follow(dns: NodeDns, seam: Seam, client: Client, events: Eve
         let upstreams = cluster.settings.upstreams(machine_servers(&dns.0.resolv_conf, &own), &own);
         let has_server = !upstreams.servers.is_empty();
         dns.0.settings.send_if_modified(|settings| {
-            let is_new = settings.upstreams.as_ref() != Some(&upstreams) || settings.has_config_map != cluster.is_listed;
+            let is_new =
+                settings.upstreams.as_ref() != Some(&upstreams) || settings.has_config_map != cluster.is_listed;
             (settings.upstreams, settings.has_config_map) = (Some(upstreams), cluster.is_listed);
             is_new
         });

@@ -118,7 +118,8 @@ async fn the_dns_service_leads_to_this_node_also_after_a_restart() {
     let empty = tempfile::tempdir().unwrap();
     let adopting = node_dns(&empty);
     adopting.keep_addresses(vec![udp.ip(), udp6.ip()]);
-    let adopted = listen(&adopting, ListeningAddress::of(both.into_iter().flat_map(|open| open.sockets.into_values()))).await;
+    let adopted =
+        listen(&adopting, ListeningAddress::of(both.into_iter().flat_map(|open| open.sockets.into_values()))).await;
     assert_eq!(adopted.iter().map(|open| (open.udp, open.tcp)).collect::<Vec<_>>(), [(udp, tcp), (udp6, tcp6)]);
 }
 
