@@ -13,7 +13,13 @@ use super::instance::Instance;
 type Constructor = fn(serde_json::Value) -> anyhow::Result<Box<dyn Service>>;
 
 /// The daemons: name, UID and GID, and constructor. The IDs are next to that of the API server.
-const DAEMONS: [(&str, u32, Constructor); 1] = [(ingress::DAEMON_NAME, 60_998, ingress_proxy)];
+const DAEMONS: [(&str, u32, Constructor); 3] = [
+    (ingress::DAEMON_NAME, 60_998, ingress_proxy),
+    (dns::CLUSTER_DAEMON, 60_997, |settings| {
+        Ok(Box::new(dns::ClusterService::start(serde_json::from_value(settings)?)?))
+    }),
+    (dns::CONTAINER_DAEMON, 60_995, |_| Ok(Box::new(dns::ContainerService::default()))),
+];
 
 fn ingress_proxy(settings: serde_json::Value) -> anyhow::Result<Box<dyn Service>> {
     Ok(Box::new(ingress::ProxyService::start(serde_json::from_value(settings)?)?))
