@@ -164,6 +164,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "registry-client",
             "runtime",
             "runtime-contract",
+            "seam",
             "spin",
             "streams",
             "dns",
