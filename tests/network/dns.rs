@@ -185,7 +185,7 @@ impl PendingQuery {
     }
 
     /// Whether both responses have an address.
-    fn is_found(mut self) -> bool {
+    fn finds_address(mut self) -> bool {
         let (mut datagram, mut length) = (vec![0; 512], [0; 2]);
         let received = self.udp.recv(&mut datagram).unwrap();
         datagram.truncate(received);
@@ -220,9 +220,9 @@ fn the_dns_process_outlives_the_node_and_is_replaced_while_a_query_waits() {
     let first = cluster.wait_until("the DNS process runs", LIMIT, |cluster| dns_process(cluster));
 
     cluster.stop();
-    assert!(PendingQuery::send(&server, "before").is_found());
+    assert!(PendingQuery::send(&server, "before").finds_address());
     cluster.restart();
-    assert!(PendingQuery::send(&server, "before").is_found());
+    assert!(PendingQuery::send(&server, "before").finds_address());
     create(&mut cluster, "after");
     assert_eq!(dns_process(&cluster), Some(first));
 
@@ -235,6 +235,6 @@ fn the_dns_process_outlives_the_node_and_is_replaced_while_a_query_waits() {
     });
     let waiting = PendingQuery::send(&server, "after");
     kill(Pid::from_raw(first.0), Signal::SIGKILL).unwrap();
-    assert!(waiting.is_found(), "{}", cluster.logs());
+    assert!(waiting.finds_address(), "{}", cluster.logs());
     cluster.wait_until("another process runs", LIMIT, |cluster| dns_process(cluster).filter(|second| *second != first));
 }
