@@ -141,10 +141,16 @@ impl Member {
 
     /// Gives a member with a node a configuration file.
     pub(crate) fn with_settings(mut self, settings: &str) -> Self {
-        let file = self.folder.path().join("settings.yaml");
-        fs::write(&file, format!("apiVersion: bireme.dev/v1alpha1\nkind: UpConfiguration\n{settings}")).unwrap();
+        let file = self.configure(settings);
         self.subcommand.push(format!("--config={}", file.display()));
         self
+    }
+
+    /// Replaces the file of [`Member::with_settings`] for the next start, and returns its path.
+    pub(crate) fn configure(&self, settings: &str) -> PathBuf {
+        let file = self.folder.path().join("settings.yaml");
+        fs::write(&file, format!("apiVersion: bireme.dev/v1alpha1\nkind: UpConfiguration\n{settings}")).unwrap();
+        file
     }
 
     /// Starts the member and waits until it is ready.

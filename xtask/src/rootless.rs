@@ -18,6 +18,7 @@ const SKIPPED: &[&str] = &[
     "::ci_",
     "upgraded_",
     "a_stack_runs",
+    "continuity::",
     "packet_delivery::",
     "policies_hold_between_nodes",
     // The node does not see what they mount, so the first would fill the real disk.

@@ -24,7 +24,7 @@ const MATCHING_OPTIONS: [&str; 4] = [
 /// Variable that tells the tests which binary to begin with.
 pub(crate) const OLD_BINARY: &str = "BIREME_OLD";
 /// The tests that restart durable clusters.
-const TESTS: [&str; 7] = [
+const TESTS: [&str; 8] = [
     "control_plane::durability::",
     "control_plane::members::",
     "control_plane::rolling_upgrade::",
@@ -32,6 +32,7 @@ const TESTS: [&str; 7] = [
     "docker::networks::upgraded",
     "docker::volumes::upgraded",
     "node::volume_upgrade::",
+    "network::continuity::extended::",
 ];
 
 /// Runs the tests.
