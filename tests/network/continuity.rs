@@ -86,7 +86,7 @@ impl Stage {
     }
 
     fn stop_traffic(&mut self) {
-        println!("{}", std::mem::take(&mut self.traffic).finish().unwrap());
+        std::mem::take(&mut self.traffic).finish().unwrap();
     }
 
     fn pod(&self) -> Netns {
@@ -151,9 +151,10 @@ impl Stage {
 }
 
 impl Drop for Stage {
+    #[allow(clippy::print_stderr, reason = "logs of a cluster whose test failed")]
     fn drop(&mut self) {
         if std::thread::panicking() {
-            println!("{}", self.testbed.control_plane.logs());
+            eprintln!("{}", self.testbed.control_plane.logs());
         }
     }
 }
