@@ -197,7 +197,8 @@ fn no_request_fails_during_restarts_renewals_upgrades_and_the_loss_of_quorum() {
     stage.member().stop();
     let resolvers = stage.folder.path().join("resolv.conf");
     fs::write(&resolvers, "nameserver 127.0.0.2\n").unwrap();
-    stage.member().configure(&format!("ingress: {{drainTimeoutSeconds: 900}}\nresolvConf: {}\n", resolvers.display()));
+    let settings = format!("ingress: {{drainTimeoutSeconds: 900}}\nnode: {{resolvConf: {}}}\n", resolvers.display());
+    stage.member().configure(&settings);
     stage.resume("a change of settings");
 
     let old = [PROXY, DNS].map(|name| (name, stage.processes(name)));
