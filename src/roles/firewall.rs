@@ -32,9 +32,21 @@ pub(crate) fn pod_traffic(instance: &Instance) -> PodTraffic {
     PodTraffic::new(instance.network_name(), instance.ranges().pods.into_iter().map(Into::into).collect())
 }
 
-/// Returns the run file in which a node lists the traffic that it expects, for `bireme doctor`.
+/// Returns the run file in which a node lists the traffic that it expects, for `bireme doctor` and its next run.
 pub(crate) fn exposure_file(instance: &Instance) -> PathBuf {
     instance.run_dir().join("exposure.json")
+}
+
+/// Returns the traffic that the node's previous run since the last boot has expected.
+pub(super) fn earlier_exposure(instance: &Instance, has_docker: bool) -> Exposure {
+    let earlier: Exposure = runfile::read(&exposure_file(instance))
+        .inspect_err(
+            |error| tracing::warn!(%error, "traffic of other nodes and Docker networks may pause during this start"),
+        )
+        .unwrap_or_default()
+        .unwrap_or_default();
+    // Only the Docker engine withdraws the exceptions for its bridges.
+    if has_docker { earlier } else { Exposure { bridges: BTreeSet::new(), ..earlier } }
 }
 
 pub(crate) fn tcp_port(address: SocketAddr) -> PortAddress {
@@ -58,6 +70,8 @@ pub(super) fn exposure(settings: &Settings, addresses: &[IpAddr], api: Option<So
 pub(super) struct Firewall {
     host: Arc<HostFirewall>,
     pods: PodTraffic,
+    /// The same with the bridges and further ranges to which the firewall was adapted at the start.
+    adapted: PodTraffic,
     rules: Result<ForeignRules, NetworkError>,
     changes: watch::Receiver<()>,
     exposure: watch::Receiver<Exposure>,
@@ -77,8 +91,9 @@ impl Firewall {
 
         let pods = pod_traffic(instance);
         let host = Arc::new(HostFirewall::open(&pods.interfaces, network_config(instance).run)?);
-        let rules = host.update(&pods).await;
-        Ok(Self { host, pods, rules, changes, exposure, machine, file: exposure_file(instance) })
+        let adapted = pods.with_exposure(&exposure.borrow());
+        let rules = host.update(&adapted).await;
+        Ok(Self { host, pods, adapted, rules, changes, exposure, machine, file: exposure_file(instance) })
     }
 
     pub(super) fn rules(&self) -> Arc<HostFirewall> {
@@ -88,7 +103,7 @@ impl Firewall {
     /// Follows changes of the firewall and of the node's ports, until the task is aborted. Each problem is reported once.
     pub(super) async fn follow(mut self, warnings: NodeWarnings) {
         let (mut reported, mut printed, mut saved) = (BTreeSet::new(), 0, None);
-        let (mut pods, mut is_outdated) = (self.pods.clone(), false);
+        let (mut pods, mut is_outdated) = (self.adapted.clone(), false);
         loop {
             let exposure = self.current_exposure();
             let previous = std::mem::replace(&mut pods, self.pods.with_exposure(&exposure));

@@ -25,7 +25,7 @@ use seam::Seam;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
-use super::firewall::{Firewall, tcp_port};
+use super::firewall::{Firewall, earlier_exposure, tcp_port};
 use super::host_network::HostNetwork;
 use super::identity::NodeCredentials;
 use super::launch::{NEW_CREDENTIALS, NodeLaunch};
@@ -281,6 +281,7 @@ async fn root_network(launch: &NodeLaunch) -> anyhow::Result<Option<(Arc<Network
     }
     let networking =
         Networking::open(&launch.instance, launch.pod_mtu).await.context("cannot set up the pod network")?;
+    networking.network.resume(earlier_exposure(&launch.instance, launch.docker.is_some())).await;
     for (user, ports) in launch.exposure.iter().flat_map(|machine| &machine.ports) {
         networking.network.expose(*user, ports.iter().copied());
     }

@@ -64,7 +64,6 @@ impl PodNetworking for Networking {
     }
 
     async fn set_nodes(&self, nodes: &ClusterNodes) -> Result<(), NetworkError> {
-        self.policies.set_nodes(nodes);
         self.network
             .set_nodes(nodes)
             .await
@@ -118,7 +117,7 @@ impl PodNetworking for Networking {
     }
 
     fn other_node_addresses(&self) -> Vec<IpAddr> {
-        self.policies.other_nodes()
+        self.network.other_node_addresses()
     }
 
     async fn set_policies(&self, rules: &PolicyRules) -> Result<(), NetworkError> {

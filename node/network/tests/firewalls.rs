@@ -222,6 +222,31 @@ fn pods_work_beside_ufw_and_docker_and_node_ports_follow_its_rules() {
     }
 }
 
+#[test]
+fn a_restarted_node_keeps_the_exceptions_for_named_bridges_and_further_ranges() {
+    on_node(false, |config| async move {
+        let host = Host::start(&config).await;
+        feed("iptables-nft-restore", UFW);
+        run("iptables-nft -A ufw-user-input -p tcp --dport 30080 -j ACCEPT");
+        let node_ranges = vec![([10, 200, 0, 0].into(), 24).into()];
+        let earlier = Exposure { node_ranges, bridges: ["shop0".to_owned()].into(), ..Exposure::default() };
+        host.firewall.update(&host.traffic.with_exposure(&earlier)).await.unwrap();
+        let adapted = rules_of("iptables-nft");
+        assert!(adapted.contains("-i shop0") && adapted.contains("-d 10.200.0.0/24"), "{adapted}");
+
+        // Neither the Services, the Nodes nor the Docker networks are known yet.
+        let restarted = Network::open(config.clone()).await.unwrap();
+        restarted.resume(earlier).await;
+        let traffic = host.traffic.with_exposure(&restarted.exposure().borrow());
+        HostFirewall::open(&config.name, config.run.clone()).unwrap().update(&traffic).await.unwrap();
+
+        assert_eq!(rules_of("iptables-nft"), adapted);
+        host.expect_pods_work().await;
+        host.expect_node_port(true).await;
+        host.stop().await;
+    });
+}
+
 /// Firewalld itself accepts every translated connection.
 #[test]
 fn node_ports_follow_the_rules_of_firewalld() {

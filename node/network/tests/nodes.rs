@@ -33,17 +33,21 @@ struct Machine {
     thread: Option<thread::JoinHandle<()>>,
 }
 
+fn node_config(netns: &Path, name: &str) -> NetworkConfig {
+    NetworkConfig {
+        run: netns.with_extension("run"),
+        pod_cidrs: Vec::new(),
+        service_cidrs: Vec::new(),
+        name: name.to_owned(),
+        pod_mtu: None,
+    }
+}
+
 impl Machine {
     /// Starts a node in the namespace. The cluster has assigned no range to it yet.
     fn start(netns: PathBuf, name: &str, address: &str, range: &str) -> Self {
         let (tasks, mut received) = mpsc::unbounded_channel::<Task>();
-        let config = NetworkConfig {
-            run: netns.with_extension("run"),
-            pod_cidrs: Vec::new(),
-            service_cidrs: Vec::new(),
-            name: name.to_owned(),
-            pod_mtu: None,
-        };
+        let config = node_config(&netns, name);
         let namespace = File::open(&netns).unwrap();
         let thread = thread::spawn(move || {
             setns(namespace, CloneFlags::CLONE_NEWNET).unwrap();
@@ -390,6 +394,29 @@ fn nodes_with_two_addresses_route_ipv6_directly_on_their_link_and_tunnel_it_over
             let answer = request_until_ready(&pods[0], SocketAddr::new(to.addresses[0], 8081)).await;
             assert_eq!(answer, format!("ipv6 {}", pods[0].addresses[0]), "{routes}");
         }
+    });
+}
+
+/// The API server can send the Services before the Nodes.
+#[test]
+fn pods_keep_their_address_towards_other_nodes_while_their_node_restarts() {
+    run_as_router(|folder| async move {
+        let [a, b, _] = machines(&folder, &V4).await;
+        a.set_nodes(&[&b]).await;
+        b.set_nodes(&[&a]).await;
+        let (client, server) = (a.pod("client").await, b.pod("server").await);
+
+        let config = node_config(&a.netns, "bna");
+        let restart = a.run_task(|earlier| async move {
+            let (restarted, exposure) = (Network::open(config).await.unwrap(), earlier.exposure().borrow().clone());
+            restarted.resume(exposure).await;
+            restarted.set_services(&Services::default()).await.unwrap();
+            restarted.other_node_addresses()
+        });
+        assert_eq!(restart.await, [b.own().parse::<IpAddr>().unwrap()], "policies must admit that node's proxy");
+
+        let answer = request(client.netns.as_deref(), SocketAddr::new(server.addresses[0], 8080)).await;
+        assert_eq!(answer, format!("server {}", client.addresses[0]));
     });
 }
 

@@ -10,6 +10,7 @@ use std_ext::CollectBTree;
 use tokio::sync::watch;
 
 use super::Network;
+use crate::config::node_addresses;
 use crate::contract::{ClusterNodes, PortAddress, Protocol, WireGuardEndpoint};
 use crate::error::NetworkError;
 use crate::firewall::{Exposure, PortUser};
@@ -79,6 +80,19 @@ impl Network {
     /// Returns the addresses of all attached pods.
     pub async fn pod_addresses(&self) -> Vec<IpAddr> {
         self.allocations.lock().await.all().flat_map(|allocation| allocation.addresses.clone()).collect()
+    }
+
+    /// Continues with the pod ranges of other nodes and the named bridges of an earlier run, until [`Network::set_nodes`] and
+    /// the Docker engine replace them. Rules that are loaded meanwhile would otherwise treat their traffic as foreign.
+    pub async fn resume(&self, Exposure { node_ranges, bridges, .. }: Exposure) {
+        self.services.lock().await.remote_ranges.clone_from(&node_ranges);
+        self.exposure.send_modify(|exposure| (exposure.node_ranges, exposure.bridges) = (node_ranges, bridges));
+    }
+
+    /// Returns the address of each other node among its pods.
+    #[must_use]
+    pub fn other_node_addresses(&self) -> Vec<IpAddr> {
+        node_addresses(&self.exposure.borrow().node_ranges)
     }
 
     /// Replaces the ports at which a user of the network expects connections from other machines.

@@ -11,8 +11,6 @@ use tokio::process::Command;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::super::config::node_addresses;
-use super::super::contract::ClusterNodes;
 use super::super::error::NetworkError;
 use super::super::family::INET;
 use super::super::netlink::NetlinkSocket;
@@ -39,7 +37,6 @@ pub struct PolicyFilter {
     /// [`crate::NetworkConfig::name`].
     name: String,
     table: Mutex<PolicyTable>,
-    other_nodes: parking_lot::Mutex<Vec<IpAddr>>,
 }
 
 /// The kernel's table, as far as this process knows it.
@@ -107,19 +104,7 @@ impl PolicyFilter {
         let socket = NetlinkSocket::netfilter().map_err(NetworkError::io("open a netfilter socket"))?;
         let handle = TableHandle::of(&socket, INET, &name)?;
         let table = PolicyTable { name: name.clone(), socket, content: None, handle, is_guarded: false };
-        Ok(Self { name, table: Mutex::new(table), other_nodes: parking_lot::Mutex::default() })
-    }
-
-    /// Remembers the nodes of the cluster.
-    pub fn set_nodes(&self, nodes: &ClusterNodes) {
-        let addresses = nodes.remote_nodes.iter().flat_map(|node| node_addresses(&node.ranges)).collect();
-        *self.other_nodes.lock() = addresses;
-    }
-
-    /// Returns the address of each other node among its pods.
-    #[must_use]
-    pub fn other_nodes(&self) -> Vec<IpAddr> {
-        self.other_nodes.lock().clone()
+        Ok(Self { name, table: Mutex::new(table) })
     }
 
     /// Replaces the rules in one transaction, and returns when they are in force. `node` has the node's own addresses
