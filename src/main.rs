@@ -43,6 +43,7 @@ fn run() -> anyhow::Result<ExitCode> {
         Some(roles::launch::JANITOR) => return roles::janitor::run().map(success),
         Some(roles::launch::VOLUME_BACKUP) => return backup::volume_schedule::run().map(success),
         Some(rootless::holder::ROLE) => return rootless::holder::run().map(success),
+        Some(rootless::relay::ROLE) => return rootless::relay::run().map(success),
         Some(commands::ci::supervisor::ROLE) => return Ok(commands::ci::supervisor::run()),
         Some(roles::cni::ROLE) => return roles::cni::run(),
         _ => {}

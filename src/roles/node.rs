@@ -59,7 +59,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
         // Before other threads start, because each has its own.
         network::local_nodes::enter(namespace).context("cannot enter the network of the node")?;
     }
-    let host = launch.rootless.as_ref().map(HostPorts::enter).transpose()?;
+    let host = launch.rootless.as_ref().map(|rootless| HostPorts::enter(rootless.holder)).transpose()?;
     let async_runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the async runtime")?;
     let outcome = async_runtime.block_on(async {

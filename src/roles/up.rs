@@ -226,7 +226,7 @@ impl Cluster {
         &mut self,
         settings: &Settings,
         credentials: NodeCredentials,
-        namespaces: Option<rootless::Namespaces>,
+        mut namespaces: Option<rootless::Namespaces>,
         progress: &Progress,
     ) -> anyhow::Result<()> {
         let local_node = settings.local_node.as_ref();
@@ -273,6 +273,9 @@ impl Cluster {
             runtime: settings.runtime.clone(),
         };
 
+        if let Some((namespaces, rootless)) = namespaces.as_mut().zip(launch.rootless.as_ref()) {
+            namespaces.connect_to_host(&self.instance.run_dir(), rootless)?;
+        }
         step(progress, "starting the node", self.start_node(&launch, namespaces.as_ref(), settings.logging), |()| {
             settings.node_name.clone()
         })

@@ -84,7 +84,8 @@ fn own_cgroup() -> Option<PathBuf> {
     CONTROLLERS.iter().all(|name| available.split_whitespace().any(|it| it == *name)).then_some(directory)
 }
 
-/// The role's process, as its parent sees it. If this is dropped before [`Helper::perform`], the process exits.
+/// The process of this role or of the relay, as its parent sees it. If this is dropped before [`Helper::perform`], it exits.
+#[derive(Debug)]
 pub(super) struct Helper(Child);
 
 impl Helper {
@@ -105,14 +106,22 @@ impl Helper {
             ]);
             command.arg(std::env::current_exe().context("cannot find the running binary")?);
         }
-        command.arg(ROLE).current_dir("/").env_remove(NOTIFY_SOCKET);
-        let process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
-        let mut helper = Self(process.context("cannot start the process for the user namespace")?);
+        let mut helper = Self::spawn(command.arg(ROLE)).context("cannot start the process for the user namespace")?;
 
         helper.read_report()?;
         helper.map_ids("newuidmap", getuid().as_raw(), SUBUID)?;
         helper.map_ids("newgidmap", getgid().as_raw(), SUBGID)?;
         Ok(helper)
+    }
+
+    pub(super) fn spawn(command: &mut Command) -> std::io::Result<Self> {
+        command.current_dir("/").env_remove(NOTIFY_SOCKET);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().map(Self)
+    }
+
+    /// Waits until the process has exited.
+    pub(super) fn wait(mut self) -> anyhow::Result<()> {
+        self.0.wait().map(drop).context("cannot wait for a child process")
     }
 
     pub(super) fn id(&self) -> u32 {
@@ -130,7 +139,7 @@ impl Helper {
     }
 
     /// Sends the task, and waits for its result: whether pods get cgroups.
-    pub(super) fn perform(mut self, task: &Task) -> anyhow::Result<bool> {
+    pub(super) fn perform(&mut self, task: &impl Serialize) -> anyhow::Result<bool> {
         let mut input = self.0.stdin.take().context("the process has no standard input")?;
         std::io::Write::write_all(&mut input, format!("{}\n", serde_json::to_string(task)?).as_bytes())?;
         self.read_report()
@@ -139,7 +148,7 @@ impl Helper {
     fn read_report(&mut self) -> anyhow::Result<bool> {
         let (output, mut line) = (self.0.stdout.as_mut().context("the process has no standard output")?, String::new());
         std::io::BufReader::new(output).read_line(&mut line)?;
-        match serde_json::from_str(&line).context("the process for the user namespace has exited")? {
+        match serde_json::from_str(&line).context("the process has exited before it could prepare the namespaces")? {
             Report::Ready(result) => Ok(result),
             Report::Failed(message) => anyhow::bail!("{message}"),
             Report::Waiting(_) | Report::Warning(_) | Report::CredentialsOutdated => {

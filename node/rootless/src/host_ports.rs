@@ -33,17 +33,32 @@ pub struct RootlessLaunch {
     pub allowed_ports: Vec<u16>,
 }
 
+impl RootlessLaunch {
+    /// Returns the ports that lead to the host: that of the API server, which ends with `up`, and those of the relay.
+    pub(super) fn outbound_ports(&self) -> (BTreeSet<OutboundPort>, BTreeSet<OutboundPort>) {
+        let resolv_conf = [Path::new("/etc/resolv.conf"), &self.resolv_conf];
+        let resolv_conf = resolv_conf.map(|file| std::fs::read_to_string(file).unwrap_or_default()).join("\n");
+        outbound_ports(self, &resolv_conf).into_iter().partition(|(_, _, target)| *target == self.api_target())
+    }
+
+    fn api_target(&self) -> SocketAddr {
+        if self.api.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, self.api.port()).into() } else { self.api }
+    }
+}
+
+/// A listener in the namespace that leads to the host: its protocol, its address, and its target there.
+pub(super) type OutboundPort = (Protocol, SocketAddr, SocketAddr);
+
 /// The node's remaining access to the host's network namespace.
 #[derive(Clone, Debug)]
 pub struct HostPorts(Side);
 
 impl HostPorts {
     /// Moves this process, which must have one thread, into the holder's namespaces. A new thread stays on the host's network.
-    pub fn enter(launch: &RootlessLaunch) -> anyhow::Result<Self> {
+    pub fn enter(holder: i32) -> anyhow::Result<Self> {
         let enter = |name: &str, kind| {
-            let entered =
-                File::open(format!("/proc/{}/ns/{name}", launch.holder)).and_then(|file| Ok(setns(file, kind)?));
-            entered.with_context(|| format!("cannot enter the {name} namespace of process {}", launch.holder))
+            let entered = File::open(format!("/proc/{holder}/ns/{name}")).and_then(|file| Ok(setns(file, kind)?));
+            entered.with_context(|| format!("cannot enter the {name} namespace of process {holder}"))
         };
         let directory = std::env::current_dir()?;
         enter("user", CloneFlags::CLONE_NEWUSER)?;
@@ -62,16 +77,7 @@ impl HostPorts {
 
     /// Forwards the ports that the node needs from its start. Returns the port for its endpoint: `usual_port`, if it is free.
     pub async fn open(&self, launch: &RootlessLaunch, usual_port: u16, tasks: &mut JoinSet<()>) -> anyhow::Result<u16> {
-        network::local_nodes::configure_loopback(NODE_ADDRESS).await?;
-        let node = Side(Handle::current());
-
-        let resolv_conf = [Path::new("/etc/resolv.conf"), &launch.resolv_conf];
-        let resolv_conf = resolv_conf.map(|file| std::fs::read_to_string(file).unwrap_or_default()).join("\n");
-        for (protocol, inside, target) in outbound_ports(launch, &resolv_conf) {
-            let listener = node.listen(protocol, inside).await;
-            let listener = listener.with_context(|| format!("cannot forward {inside} to the host"))?;
-            tasks.spawn(listener.forward(self.0.clone(), target));
-        }
+        self.forward_to_host(launch.outbound_ports().0, tasks).await?;
 
         let endpoint = match self.0.listen(Protocol::Tcp, (Ipv4Addr::LOCALHOST, usual_port).into()).await {
             // Another cluster on this machine has it.
@@ -80,8 +86,23 @@ impl HostPorts {
         };
         let endpoint = endpoint.context("cannot open a port for the node endpoint")?;
         let port = endpoint.port()?;
-        tasks.spawn(endpoint.forward(node, (NODE_ADDRESS, port).into()));
+        tasks.spawn(endpoint.forward(Side(Handle::current()), (NODE_ADDRESS, port).into()));
         Ok(port)
+    }
+
+    /// Forwards ports of the namespace to the host.
+    pub(super) async fn forward_to_host(
+        &self,
+        ports: BTreeSet<OutboundPort>,
+        tasks: &mut JoinSet<()>,
+    ) -> anyhow::Result<()> {
+        network::local_nodes::configure_loopback(NODE_ADDRESS).await?;
+        for (protocol, inside, target) in ports {
+            let listener = Side(Handle::current()).listen(protocol, inside).await;
+            let listener = listener.with_context(|| format!("cannot forward {inside} to the host"))?;
+            tasks.spawn(listener.forward(self.0.clone(), target));
+        }
+        Ok(())
     }
 
     /// Returns the publisher of the node's ports.
@@ -91,12 +112,12 @@ impl HostPorts {
 }
 
 /// Returns the listeners in the namespace that lead to the host, each with its target there.
-fn outbound_ports(launch: &RootlessLaunch, resolv_conf: &str) -> BTreeSet<(Protocol, SocketAddr, SocketAddr)> {
+fn outbound_ports(launch: &RootlessLaunch, resolv_conf: &str) -> BTreeSet<OutboundPort> {
     let on_loopback = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let mut ports = BTreeSet::new();
 
     // Any other address of the host is reachable like that of another machine.
-    let api = if launch.api.ip().is_unspecified() { on_loopback(launch.api.port()) } else { launch.api };
+    let api = launch.api_target();
     ports.extend(api.ip().is_loopback().then_some((Protocol::Tcp, api, api)));
 
     let servers =

@@ -4,10 +4,12 @@
 //! The parent and the API server stay on the host, so every command reaches them as in any other cluster.
 //!
 //! ```text
-//! host:        up ── server                 pasta (connections to other machines)
+//! host:        up ── server                 pasta (connections to other machines), relay (to the host's loopback)
 //!               │       ▲ API    ▼ ports      ▲
-//! namespaces:   └────── node ── pods ─────────┘      holder (outlives `up`, as pods do)
+//! namespaces:   └────── node ── pods ─────────┘      holder
 //! ```
+//!
+//! The holder, pasta and the [`relay`] outlive `up`, as pods do.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests assert"))]
 
@@ -17,6 +19,7 @@ mod host_ports;
 mod namespaces;
 mod prerequisites;
 mod publisher;
+pub mod relay;
 
 use std::net::Ipv4Addr;
 

@@ -1,5 +1,6 @@
 //! The lifetime of a rootless node's namespaces: from the first `up` until `down` or a reboot.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -13,14 +14,16 @@ use runtime_contract::runfile;
 use serde::{Deserialize, Serialize};
 
 use super::holder::{Helper, LEAF, Task};
+use super::host_ports::{OutboundPort, RootlessLaunch};
+use super::relay::Relay;
 use super::{GATEWAY, NODE_ADDRESS, PREFIX_LENGTH};
 
 /// Maximum number of passes that kill the processes in the namespaces. A process can fork during a pass.
 const KILL_PASSES_MAX: usize = 100;
-/// Interval at which pasta is checked, and started again if it has exited.
-const PASTA_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of restarts in a row after which pasta does not run.
-const PASTA_RESTARTS_MAX: u32 = 30;
+/// Interval at which pasta and the relay are checked, and started again if they have exited.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of restarts in a row after which such a process does not run.
+const RESTARTS_MAX: u32 = 30;
 
 /// The processes that keep a node's namespaces alive and connected. This is also the content of their run file.
 #[derive(Debug, Serialize, Deserialize)]
@@ -28,6 +31,9 @@ pub struct Namespaces {
     boot: Option<String>,
     holder: Process,
     pasta: Option<Process>,
+    /// Absent if no port but that of the API leads to the host.
+    #[serde(default)]
+    relay: Option<Relay>,
     /// The systemd scope with the cgroups of pods, if one could be delegated.
     scope: Option<String>,
 }
@@ -78,14 +84,14 @@ impl Namespaces {
         // The name is new each time, because systemd forgets an earlier scope only a moment after its end.
         let scope = format!("{}-{}.scope", config.cgroup_root, std::process::id());
         let in_scope = can_delegate().then(|| Helper::start(Some(&scope)).ok());
-        let (helper, is_delegated) = match in_scope.flatten() {
+        let (mut helper, is_delegated) = match in_scope.flatten() {
             Some(helper) => (helper, true),
             None => (Helper::start(None)?, false),
         };
 
         // The holder stays only after it has got its task, so no process is ever left without a record.
         let holder = Process::of(i32::try_from(helper.id())?).context("the process for the namespaces has exited")?;
-        let mut namespaces = Self { boot: boot_id(), holder, pasta: None, scope: None };
+        let mut namespaces = Self { boot: boot_id(), holder, pasta: None, relay: None, scope: None };
         namespaces.save(run_dir)?;
         namespaces.scope = helper.perform(&Task::Hold { is_delegated })?.then_some(scope);
         namespaces.save(run_dir)?;
@@ -121,49 +127,91 @@ impl Namespaces {
         let pid = fs::read_to_string(&pid_file).context("pasta has written no process ID")?;
         let pid = pid.trim().parse().context("pasta has written an invalid process ID")?;
         self.pasta = Some(Process::of(pid).context("pasta has exited")?);
-        self.save(run_dir)
+        self.save(run_dir)?;
+        // pasta works without this, but would end with a systemd service that runs `up`.
+        self.attach(u32::try_from(pid)?).unwrap_or_default();
+        Ok(())
     }
 
-    /// Restarts pasta whenever it exits. This never returns, and may be cancelled at any time.
+    /// Connects the namespaces to the host's resolvers and allowed ports. A relay that has exactly these keeps running.
+    pub fn connect_to_host(&mut self, run_dir: &Path, launch: &RootlessLaunch) -> anyhow::Result<()> {
+        self.set_relay(run_dir, launch.outbound_ports().1).context("cannot connect the node to ports of the host")
+    }
+
+    fn set_relay(&mut self, run_dir: &Path, ports: BTreeSet<OutboundPort>) -> anyhow::Result<()> {
+        if self.relay.as_ref().is_some_and(|relay| relay.ports == ports && relay.process.is_running()) {
+            return Ok(());
+        }
+        self.relay.iter_mut().try_for_each(Relay::stop)?;
+
+        // The relay stays only after it has got its ports, so no process is ever left without a record.
+        self.relay = (!ports.is_empty()).then(|| Relay::start(ports)).transpose()?;
+        self.save(run_dir)?;
+        let Some(relay) = &mut self.relay else { return Ok(()) };
+        if let Err(error) = relay.open(self.holder.id()) {
+            return relay.stop().and(Err(error));
+        }
+        let pid = u32::try_from(relay.process.id())?;
+        self.attach(pid)
+    }
+
+    /// Restarts pasta and the relay whenever they exit. This never returns, and may be cancelled at any time.
     pub async fn keep_connected(&mut self, run_dir: &Path, warn: fn(&str)) -> std::convert::Infallible {
-        let mut restarts = 0;
-        // Without pasta, the cluster is offline until its next start.
-        while self.pasta.is_some() {
-            tokio::time::sleep(PASTA_CHECK_INTERVAL).await;
-            if self.pasta.as_ref().is_some_and(Process::is_running) {
-                restarts = 0;
-                continue;
-            }
-            if restarts == 0 {
-                warn("pasta has exited, which ends the connections of pods to other machines: restarting it");
+        let (mut pasta_restarts, mut relay_restarts) = (0, 0);
+        while self.pasta.is_some() || self.relay.is_some() {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+
+            let has_exited = self.pasta.as_ref().is_some_and(|pasta| !pasta.is_running());
+            pasta_restarts = if has_exited { pasta_restarts + 1 } else { 0 };
+            if has_exited && !self.restart(("pasta", "other machines"), pasta_restarts, warn, |it| it.connect(run_dir))
+            {
+                self.pasta = None;
             }
 
-            restarts += 1;
-            // The ID of a dead holder may be that of another process.
-            let restarted = match self.holder.is_running() {
-                true if restarts <= PASTA_RESTARTS_MAX => self.connect(run_dir),
-                true => Err(anyhow::anyhow!("pasta keeps exiting")),
-                false => Err(anyhow::anyhow!("the process that holds the node's namespaces has exited")),
-            };
-            if let Err(error) = restarted
-                && restarts >= PASTA_RESTARTS_MAX
+            let exited = self.relay.as_ref().filter(|relay| !relay.process.is_running());
+            relay_restarts = if exited.is_some() { relay_restarts + 1 } else { 0 };
+            if let Some(ports) = exited.map(|relay| relay.ports.clone())
+                && !self.restart(("the relay", "the host"), relay_restarts, warn, |it| it.set_relay(run_dir, ports))
             {
-                warn(&format!("until the next start, pods cannot reach other machines: {error:#}"));
-                self.pasta = None;
+                self.relay = None;
             }
         }
         std::future::pending().await
     }
 
-    /// Moves a node into the delegated cgroup. Only systemd can move a process out of a login session's cgroup.
-    pub fn attach(&self, node: u32) -> anyhow::Result<()> {
+    /// Starts a process again that connects pods to a destination. Returns whether a further attempt is worthwhile.
+    fn restart(
+        &mut self,
+        (name, destination): (&str, &str),
+        attempt: u32,
+        warn: fn(&str),
+        start: impl FnOnce(&mut Self) -> anyhow::Result<()>,
+    ) -> bool {
+        if attempt == 1 {
+            warn(&format!("{name} has exited, which ends the connections of pods to {destination}: restarting it"));
+        }
+
+        // The ID of a dead holder may be that of another process.
+        let restarted = match self.holder.is_running() {
+            true if attempt <= RESTARTS_MAX => start(self),
+            true => Err(anyhow::anyhow!("{name} keeps exiting")),
+            false => Err(anyhow::anyhow!("the process that holds the node's namespaces has exited")),
+        };
+        let failure = restarted.err().filter(|_| attempt >= RESTARTS_MAX);
+        failure
+            .inspect(|error| warn(&format!("until the next start, pods cannot reach {destination}: {error:#}")))
+            .is_none()
+    }
+
+    /// Moves a process into the delegated cgroup. Only systemd can move it out of a login session's cgroup.
+    pub fn attach(&self, pid: u32) -> anyhow::Result<()> {
         let Some(scope) = &self.scope else { return Ok(()) };
         let mut busctl = Command::new("busctl");
         // The variable may name the bus of a desktop, or that of the user who has called `su`.
         busctl.env_remove("DBUS_SESSION_BUS_ADDRESS");
         busctl.args(["--user", "call", "org.freedesktop.systemd1", "/org/freedesktop/systemd1"]);
         busctl.args(["org.freedesktop.systemd1.Manager", "AttachProcessesToUnit", "ssau", scope]);
-        run_program(busctl.args([&format!("/{LEAF}"), "1", &node.to_string()])).context(
+        run_program(busctl.args([&format!("/{LEAF}"), "1", &pid.to_string()])).context(
             "cannot move the node into the cgroup of its pods: start it in a login session, or run `bireme down` first",
         )
     }
@@ -183,7 +231,8 @@ impl Namespaces {
             }
             Process::kill_all(&members)?;
         }
-        Process::kill_all(self.pasta.iter().chain([&self.holder]))
+        let relay = self.relay.iter().map(|relay| &relay.process);
+        Process::kill_all(self.pasta.iter().chain(relay).chain([&self.holder]))
     }
 }
 
