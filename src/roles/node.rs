@@ -178,8 +178,9 @@ async fn start(launch: &NodeLaunch, host: Option<HostPorts>) -> anyhow::Result<(
     let agent = Agent::start(config, Arc::clone(&runtime), Arc::clone(&networking), Seam::real()).await;
     let agent = agent.context("cannot start the node agent")?;
     let publisher = host.map(|host| host.publisher(Arc::new(PortEvents::new(&agent))));
-    if let Some((publisher, network)) = publisher.clone().zip(network.as_ref()) {
-        host_tasks.spawn(publisher.follow(network.exposure()));
+    if let Some((publisher, (networking, _))) = publisher.clone().zip(root_network.as_ref()) {
+        networking.publisher.send_replace(Some(publisher.clone()));
+        host_tasks.spawn(publisher.follow(networking.network.exposure()));
     }
     if let Some((networking, Some(firewall))) = root_network {
         networking.network.expose(PortUser::NodeEndpoint, [tcp_port(agent.endpoint())]);

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use api::ip_range::IpRange;
 use network::contract::{ClusterNodes, PodNetwork, PortAddress, Services, SysctlWarning, WireGuardEndpoint};
 use network::firewall::PortUser;
-use network::pod_networking::{NetworkError, PodNetworking};
+use network::pod_networking::{BindSocket, NetworkError, PodNetworking};
 use network::policies::{DroppedPackets, PolicyFilter, PolicyRules};
 use network::{Network, NetworkConfig};
+use rootless::Publisher;
 use runtime_contract::privileges::Privileges;
 use tokio::sync::watch;
 
@@ -30,6 +31,8 @@ pub(super) struct Networking {
     cluster_ranges: Vec<IpRange>,
     /// Whether the network is in a namespace to which other machines cannot route.
     is_rootless: bool,
+    /// Opens ports on the host of a rootless node. It is set once the agent has started, because it records events.
+    pub(super) publisher: watch::Sender<Option<Publisher>>,
 }
 
 impl Networking {
@@ -42,7 +45,13 @@ impl Networking {
 
         let policies = PolicyFilter::open(config.name.clone())?;
         let (cluster_ranges, is_rootless) = (pod_traffic(instance).ranges, instance.privileges == Privileges::Rootless);
-        Ok(Self { network: Network::open(config).await?, policies, cluster_ranges, is_rootless })
+        Ok(Self {
+            network: Network::open(config).await?,
+            policies,
+            cluster_ranges,
+            is_rootless,
+            publisher: watch::Sender::new(None),
+        })
     }
 }
 
@@ -86,6 +95,16 @@ impl PodNetworking for Networking {
     fn set_ingress_ports(&self, ports: &[u16]) {
         let addresses = ports.iter().map(|port| SocketAddr::from(([0; 4], *port)));
         self.network.expose(PortUser::Ingress, addresses.map(tcp_port));
+    }
+
+    fn address_behind_host(&self) -> Option<IpAddr> {
+        self.is_rootless.then_some(rootless::NODE_ADDRESS.into())
+    }
+
+    async fn listen_on_host(&self, port: u16, bind: BindSocket, is_retry: bool) -> Option<OwnedFd> {
+        let publisher =
+            self.publisher.subscribe().wait_for(|it| it.is_some() || !self.is_rootless).await.ok()?.clone()?;
+        publisher.listen_for_proxy(port, bind, is_retry).await
     }
 
     fn pod_ranges(&self) -> Vec<IpRange> {

@@ -196,6 +196,11 @@ fn a_rootless_node_reports_the_ports_limits_and_ids_that_it_lacks() {
     run_rootless(&["start_engine", "publish_ports", "describe_limits", "name_missing_ids", "reach_the_host"]);
 }
 
+#[test]
+fn a_rootless_node_serves_ingresses_and_dns_while_it_is_stopped_and_restarts() {
+    run_rootless(&["start_engine", "serve_while_stopped"]);
+}
+
 mod extended {
     #[test]
     fn a_rootless_container_gets_its_ports_back_after_a_restart_of_the_node() {

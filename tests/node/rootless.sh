@@ -178,7 +178,10 @@ start_engine() {
     import_box
 }
 
-recorded_pid() { python3 -c 'import json, sys; print(json.load(sys.stdin)["body"][sys.argv[1]]["pid"])' "$1" < "$data/run/namespaces.json"; }
+recorded_pid() {
+    python3 -c 'import functools, json, sys; print(functools.reduce(dict.get, sys.argv[1:], json.load(sys.stdin)))' \
+        body "$@" pid < "$data/run/namespaces.json"
+}
 set_automatic_ports() {
     nsenter --target "$(recorded_pid holder)" --user --net --preserve-credentials \
         sh -c "echo $1 $2 > /proc/sys/net/ipv4/ip_local_port_range"
@@ -262,6 +265,62 @@ reopen_ports() {
     eventually 'TCP port 7081 is not reachable' cat up.log
     kill $other
     eventually '^docker$' get http://127.0.0.1:7081
+}
+
+# resolves NAME: the pod `looker` gets an answer, even while no API server runs. Each outside name is new to the cache.
+resolves() {
+    local pod
+    pod=$(pgrep --uid "$(id -u)" --oldest --full '^/bin/sh /bin/serve looker')
+    nsenter --target "$pod" --user --net --mount --preserve-credentials /bin/nslookup -type=a "$1" | grep -A1 '^Name'
+}
+
+site_is_up() {
+    is looker get http://127.0.0.1:8080
+    has "$service_address" resolves looker.default.svc.cluster.local.
+    has 192.0.2.99 resolves "outside$((++lookups)).example."
+}
+
+serve_while_stopped() {
+    python3 "$(dirname "$0")/resolver.py" 127.0.0.53 &
+    /bin/busybox httpd -f -p 127.0.0.1:8080 -h site &
+    other=$!
+    eventually '^host$' get http://127.0.0.1:8080
+    pod looker
+    kubectl create service clusterip looker --tcp 80
+    service_address=$(kubectl get service looker -o jsonpath='{.spec.clusterIP}') lookups=0
+    # Clients on the host count as the node.
+    kubectl create ingress looker --rule '/*=looker:80' \
+        --annotation nginx.ingress.kubernetes.io/whitelist-source-range=10.255.255.2/32
+    eventually 'TCP port 8080 is not reachable' cat up.log
+    eventually 'TCP port 8080' kubectl get events --field-selector reason=HostPortUnavailable
+    kill $other
+    eventually '^looker$' get http://127.0.0.1:8080
+    eventually "$service_address" resolves looker.default.svc.cluster.local.
+    exits 7 get http://192.0.2.10:8080
+
+    kill -KILL "$(recorded_pid relay process)"
+    eventually 'the relay has exited' cat up.log
+    eventually '^host$' in_pod looker wget -qO- http://10.255.255.2:7002
+    processes="$(recorded_pid pasta) $(recorded_pid relay process)"
+
+    stop
+    site_is_up
+    (until [ -e restarted ]; do site_is_up; done) &
+    client=$!
+    up --rootless --docker --allow-host-port 7002
+    # A new route shows that the new agent has configured the proxy.
+    kubectl create ingress later --rule 'later.example/*=missing:80'
+    eventually '^50[0-9]$' get --header 'Host: later.example' --output /dev/null --write-out '%{http_code}' http://127.0.0.1:8080
+    touch restarted
+    wait $client
+    site_is_up
+    is "$processes" echo "$(recorded_pid pasta) $(recorded_pid relay process)"
+    is '' sed -n '/not reachable/p' up.log
+
+    stop
+    bireme down
+    exits 7 get http://127.0.0.1:8080
+    is '' own_processes
 }
 
 restart_and_remove() {

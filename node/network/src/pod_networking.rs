@@ -1,7 +1,8 @@
 //! The pod network as the agent needs it. `main` adapts the real one, so that tests can replace it.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 
 use api::ip_range::IpRange;
@@ -21,6 +22,9 @@ pub struct NetworkError {
     #[source]
     pub cause: Box<dyn std::error::Error + Send + Sync>,
 }
+
+/// A function that creates a listening socket in the network namespace of the calling thread.
+pub type BindSocket = fn(SocketAddr) -> io::Result<OwnedFd>;
 
 /// The pod network of a node.
 #[async_trait]
@@ -52,6 +56,16 @@ pub trait PodNetworking: Send + Sync + std::fmt::Debug {
 
     /// Sets the TCP ports at which the node serves Ingresses and Gateways, which a firewall should let through.
     fn set_ingress_ports(&self, _: &[u16]) {}
+
+    /// The node's address, if the node has a network namespace that its host can enter only through [`Self::listen_on_host`].
+    fn address_behind_host(&self) -> Option<IpAddr> {
+        None
+    }
+
+    /// Opens a TCP port on the host of such a node. If that fails, the operator is warned, unless this `is_retry`.
+    async fn listen_on_host(&self, _port: u16, _bind: BindSocket, _is_retry: bool) -> Option<OwnedFd> {
+        None
+    }
 
     /// Ranges from which pods get their addresses; none before the cluster has assigned them, and without root.
     fn pod_ranges(&self) -> Vec<IpRange> {

@@ -27,7 +27,7 @@ const QUEUE_MAX: usize = 64;
 pub(super) struct Side(pub(super) Handle);
 
 impl Side {
-    async fn create<T: Send + 'static>(
+    pub(super) async fn create<T: Send + 'static>(
         &self,
         socket: impl Future<Output = io::Result<T>> + Send + 'static,
     ) -> io::Result<T> {

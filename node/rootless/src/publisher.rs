@@ -7,12 +7,14 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt, ready};
-use network::contract::PortAddress;
+use network::contract::{PortAddress, Protocol};
 use network::firewall::{Exposure, PortUser};
+use network::pod_networking::BindSocket;
 use processes::{Report, parent_pipe};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -69,38 +71,53 @@ impl Publisher {
         }
     }
 
-    /// Opens a port of the host. The error says what to do about a privileged one.
-    async fn listen(&self, PortAddress { address, protocol, port }: PortAddress) -> io::Result<Listener> {
-        self.host.listen(protocol, (address, port).into()).await.map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied => {
-                let command = format!("sudo sysctl net.ipv4.ip_unprivileged_port_start={port}");
-                io::Error::new(error.kind(), format!("{error}. Use a port above 1023, or run `{command}`"))
-            }
-            _ => error,
+    /// Opens a TCP port of the host for the Ingress proxy, or warns that it cannot. `bind` runs in the host's network namespace.
+    pub fn listen_for_proxy(&self, port: u16, bind: BindSocket, is_retry: bool) -> BoxFuture<'_, Option<OwnedFd>> {
+        Box::pin(async move {
+            let port = PortAddress { address: Ipv4Addr::LOCALHOST.into(), protocol: Protocol::Tcp, port };
+            let bound = self.host.create(async move { bind((port.address, port.port).into()) }).await;
+            bound.map_err(|error| self.warn(port, &with_remedy(error, port.port), is_retry)).ok()
         })
+    }
+
+    async fn listen(&self, PortAddress { address, protocol, port }: PortAddress) -> io::Result<Listener> {
+        self.host.listen(protocol, (address, port).into()).await.map_err(|error| with_remedy(error, port))
     }
 
     /// Forwards a port of the host as soon as it can be opened, and warns until then.
     async fn forward_when_free(self, port: PortAddress, target: SocketAddr) {
-        let mut has_warned = false;
+        let mut is_retry = false;
         loop {
-            let error = match self.listen(port).await {
+            match self.listen(port).await {
                 Ok(listener) => return listener.forward(self.node, target).await,
-                Err(error) => error,
-            };
-
-            let protocol = format!("{:?}", port.protocol).to_uppercase();
-            let message =
-                format!("{protocol} port {} is not reachable from the host at {}: {error}", port.port, port.address);
-            // Each time, because the port may pass to another pod.
-            self.warnings.warn_pods(port, REASON, &message);
-            if !std::mem::replace(&mut has_warned, true) {
-                self.warnings.warn_node(REASON, message.clone());
-                // If the parent is gone, this process ends anyway.
-                parent_pipe::write(&Report::<()>::Warning(message)).unwrap_or_default();
+                Err(error) => self.warn(port, &error, std::mem::replace(&mut is_retry, true)),
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
+    }
+
+    fn warn(&self, port: PortAddress, error: &io::Error, is_retry: bool) {
+        let protocol = format!("{:?}", port.protocol).to_uppercase();
+        let message =
+            format!("{protocol} port {} is not reachable from the host at {}: {error}", port.port, port.address);
+        // Each time, because the port may pass to another pod.
+        self.warnings.warn_pods(port, REASON, &message);
+        if !is_retry {
+            self.warnings.warn_node(REASON, message.clone());
+            // If the parent is gone, this process ends anyway.
+            parent_pipe::write(&Report::<()>::Warning(message)).unwrap_or_default();
+        }
+    }
+}
+
+/// Adds to the error about a privileged port what to do.
+fn with_remedy(error: io::Error, port: u16) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => {
+            let command = format!("sudo sysctl net.ipv4.ip_unprivileged_port_start={port}");
+            io::Error::new(error.kind(), format!("{error}. Use a port above 1023, or run `{command}`"))
+        }
+        _ => error,
     }
 }
 
@@ -141,10 +158,8 @@ fn container_route(port: PortAddress) -> Option<(PortAddress, SocketAddr)> {
 
 /// Returns the ports to open on the host, each with its target in the namespace.
 fn cluster_ports(exposure: &Exposure) -> BTreeMap<PortAddress, SocketAddr> {
-    // The API server and the dashboard are on the host already, and the Docker engine opens the ports of its containers.
-    let is_published = |user: &PortUser| {
-        matches!(user, PortUser::Ingress | PortUser::Service | PortUser::DockerApi | PortUser::Registry)
-    };
+    // The API server and the dashboard are on the host already, and the Docker engine and the proxy ask for their ports.
+    let is_published = |user: &PortUser| matches!(user, PortUser::Service | PortUser::DockerApi | PortUser::Registry);
     let ports = exposure.ports.iter().chain(&exposure.loopback_ports).filter(|(user, _)| is_published(user));
 
     let mut routes = BTreeMap::new();
