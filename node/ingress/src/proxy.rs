@@ -154,6 +154,10 @@ impl Proxy {
     /// # Errors
     /// If the descriptor is not a socket, or the system refuses to watch it.
     pub fn accept(&self, listener: std::net::TcpListener, port: u16, is_https: bool) -> io::Result<Listener> {
+        self.accept_at(listener, Port { number: port, is_https, node: None })
+    }
+
+    pub(crate) fn accept_at(&self, listener: std::net::TcpListener, port: Port) -> io::Result<Listener> {
         let address = listener.local_addr()?;
         // Another process may take the connection that has woken this one up.
         fcntl(&listener, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
@@ -164,7 +168,7 @@ impl Proxy {
         let listener = TcpListener::from_std(listener)?;
         let (open, closed) = oneshot::channel();
         let (workers, quota) = (Arc::clone(&self.workers), Arc::clone(&self.quota));
-        runtime.spawn(accept(listener, closed, workers, quota, Port { number: port, is_https }, self.drain.guard()));
+        runtime.spawn(accept(listener, closed, workers, quota, port, self.drain.guard()));
         Ok(Listener { _open: open, address })
     }
 

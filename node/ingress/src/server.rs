@@ -68,6 +68,8 @@ const START_TIME: Duration = Duration::from_secs(60);
 pub(crate) struct Port {
     pub number: u16,
     pub is_https: bool,
+    /// The address that stands for both ends of every connection, if the socket is on the host of a rootless node.
+    pub node: Option<std::net::IpAddr>,
 }
 
 /// The state of a worker's thread.
@@ -129,7 +131,8 @@ impl ResolvesServerCert for Certificates {
 impl Server {
     /// Serves a connection until it ends.
     pub(crate) async fn serve(self: &Arc<Self>, stream: std::net::TcpStream, address: SocketAddr, port: Port) {
-        let local = stream.local_addr().ok().map(|local| local.ip().to_canonical());
+        let address = port.node.map_or(address, |node| SocketAddr::new(node, address.port()));
+        let local = port.node.or_else(|| Some(stream.local_addr().ok()?.ip().to_canonical()));
         let mut socket = Socket { port: port.number, address: local, tls: None };
         let public_port = self.tables.load().service_port(port.number).unwrap_or(port.number);
         let client = |socket| Arc::new(Client::at(socket, address, port.is_https, public_port));

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use crate::configuration::{ProxyConfiguration, ProxyReport, ProxySettings, SecretData};
 use crate::credentials::{Fingerprint, fingerprint};
+use crate::server::Port;
 use crate::{Activity, CertificateError, Credentials, Listener, Metrics, Objects, Proxy, TrustedCas, routing_tables};
 
 /// The name of the daemon.
@@ -24,6 +25,7 @@ pub const DAEMON_NAME: &str = "ingress";
 pub const METRICS_PREFIX: &str = "bireme_ingress_";
 
 /// The proxy in its own process. It serves each socket whose name is `PORT/…` by the routing table of that port.
+/// If the name ends in `/ADDRESS`, clients count as coming from and arriving at that address.
 #[derive(Debug)]
 pub struct ProxyService {
     proxy: Proxy,
@@ -114,11 +116,13 @@ impl ProxyService {
         let mut result = Ok(());
         for (name, socket) in sockets {
             let port = name.split_once('/').and_then(|(port, _)| ports.get_key_value(&port.parse().ok()?));
-            let Some((&port, &is_https)) = port else { continue };
+            let Some((&number, &is_https)) = port else { continue };
+            let port =
+                Port { number, is_https, node: name.rsplit('/').next().and_then(|address| address.parse().ok()) };
             let key = (name.clone(), is_https);
             let listener = match earlier.remove(&key).filter(|(known, _)| Arc::ptr_eq(known, socket)) {
                 Some((_, listener)) => Ok(listener),
-                None => socket.try_clone().and_then(|socket| self.proxy.accept(socket.into(), port, is_https)),
+                None => socket.try_clone().and_then(|socket| self.proxy.accept_at(socket.into(), port)),
             };
             match listener {
                 Ok(listener) => drop(self.listeners.insert(key, (Arc::clone(socket), listener))),

@@ -262,7 +262,7 @@ impl IngressServer {
             (self.versions, self.applied) = (versions, None);
         }
 
-        let sockets = self.ports.bind(&self.plan, self.numbers, &objects.ingresses);
+        let sockets = self.ports.bind(&self.plan, self.numbers, &objects.ingresses).await;
         let names = Some(sockets.keys().cloned().collect());
         if names != self.applied {
             if let Err(error) = self.configure(objects, sockets).await {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
@@ -40,6 +40,8 @@ pub(super) struct Ports {
     client: Client,
     context: Arc<Context>,
     ports: BTreeMap<u16, Port>,
+    /// The shared ports on the host of a rootless node; `None` for one that could not be opened there.
+    host_ports: BTreeMap<u16, Option<Arc<OwnedFd>>>,
     /// The annotations that the Node object should have.
     annotations: Value,
     /// Those that were written last. An earlier agent may have left others.
@@ -49,7 +51,7 @@ pub(super) struct Ports {
 impl Ports {
     pub(super) fn new(client: Client, context: Arc<Context>) -> Self {
         let annotations = json!({PORTS_ANNOTATION: null, NODE_STATUS_ANNOTATION: null});
-        Self { client, context, ports: BTreeMap::new(), annotations, written: None }
+        Self { client, context, ports: BTreeMap::new(), host_ports: BTreeMap::new(), annotations, written: None }
     }
 
     /// Removes what an earlier agent wrote to the Node object, on a node that serves no Ingresses.
@@ -64,16 +66,22 @@ impl Ports {
     pub(super) fn adopt(&mut self, sockets: Sockets) {
         for (name, socket) in sockets {
             let address = socket.try_clone().and_then(|socket| TcpListener::from(socket).local_addr());
-            if let Some(number) =
-                address.ok().map(|address| address.port()).filter(|number| name == socket_name(*number))
-            {
+            let Ok(number) = address.map(|address| address.port()) else { continue };
+            if name == socket_name(number) {
                 self.ports.insert(number, Port { listener: Some(socket), ..Port::default() });
+            } else if self
+                .context
+                .network
+                .address_behind_host()
+                .is_some_and(|node| name == host_socket_name(number, node))
+            {
+                self.host_ports.insert(number, Some(socket));
             }
         }
     }
 
     /// Binds exactly the ports of the plan, and returns their sockets. `ingresses` are told about ports that are taken.
-    pub(super) fn bind(&mut self, plan: &PortPlan, numbers: HttpPorts, ingresses: &[Arc<Value>]) -> Sockets {
+    pub(super) async fn bind(&mut self, plan: &PortPlan, numbers: HttpPorts, ingresses: &[Arc<Value>]) -> Sockets {
         self.ports.retain(|number, _| plan.ports.contains_key(number));
         for &number in plan.ports.keys() {
             let port = self.ports.entry(number).or_default();
@@ -88,21 +96,48 @@ impl Ports {
                 }
             }
         }
-        self.ports
-            .iter()
-            .filter_map(|(number, port)| Some((socket_name(*number), port.listener.clone()?)))
-            .collect_btree()
+
+        let mut sockets = self.bind_on_host(plan).await;
+        sockets.extend(
+            self.ports.iter().filter_map(|(number, port)| Some((socket_name(*number), port.listener.clone()?))),
+        );
+        sockets
+    }
+
+    /// Binds the shared ports on the host of a rootless node too, where they stay open while no agent runs.
+    async fn bind_on_host(&mut self, plan: &PortPlan) -> Sockets {
+        let Some(node) = self.context.network.address_behind_host() else { return Sockets::new() };
+        let shared = self.shared(plan);
+        self.host_ports.retain(|number, _| shared.contains(number));
+
+        for number in shared {
+            let known = self.host_ports.get(&number);
+            if known.is_none_or(Option::is_none) {
+                let bind = |address| ingress::bind(address).map(OwnedFd::from);
+                let socket = self.context.network.listen_on_host(number, bind, known.is_some()).await;
+                self.host_ports.insert(number, socket.map(Arc::new));
+            }
+        }
+        let open = self.host_ports.iter();
+        open.filter_map(|(number, socket)| Some((host_socket_name(*number, node), socket.clone()?))).collect_btree()
+    }
+
+    /// Returns the bound ports that clients reach directly, not through a Service.
+    fn shared(&self, plan: &PortPlan) -> Vec<u16> {
+        let open = self.ports.iter().filter(|(_, port)| port.listener.is_some()).map(|(number, _)| *number);
+        open.filter(|number| plan.ports.get(number) == Some(&PortUse::Shared)).collect()
     }
 
     /// Opens the firewall for the bound ports, which the proxy now serves, and publishes them. Returns whether all ports
     /// are bound and published.
     pub(super) async fn announce(&mut self, plan: &PortPlan, invalid: &InvalidSecrets) -> bool {
-        let open = self.ports.iter().filter(|(_, port)| port.listener.is_some()).map(|(number, _)| *number);
-        let shared: Vec<u16> = open.filter(|number| plan.ports.get(number) == Some(&PortUse::Shared)).collect();
+        let shared = self.shared(plan);
         self.context.network.set_ingress_ports(&shared);
 
         self.annotations = self.describe(plan, &shared, invalid);
-        self.publish().await && self.ports.values().all(|port| port.listener.is_some())
+        let is_bound =
+            self.ports.values().all(|port| port.listener.is_some()) && self.host_ports.values().all(Option::is_some);
+        self.publish().await && is_bound
     }
 
     /// The annotations from which the controllers derive the status of Ingresses and Gateways.
@@ -142,6 +177,11 @@ impl Ports {
 /// The name of a port's socket in the node's network namespace.
 fn socket_name(port: u16) -> String {
     format!("{port}/node")
+}
+
+/// The name of a port's socket on the host of a rootless node. The proxy treats its clients as if they were on the node.
+fn host_socket_name(port: u16, node: IpAddr) -> String {
+    format!("{port}/host/{node}")
 }
 
 /// Listens at all addresses of both families, or of IPv4 alone if the machine has no IPv6.
