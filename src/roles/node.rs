@@ -25,7 +25,7 @@ use seam::Seam;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
-use super::firewall::{Firewall, tcp_port};
+use super::firewall::{Firewall, earlier_exposure, tcp_port};
 use super::host_network::HostNetwork;
 use super::identity::NodeCredentials;
 use super::launch::{NEW_CREDENTIALS, NodeLaunch};
@@ -59,7 +59,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
         // Before other threads start, because each has its own.
         network::local_nodes::enter(namespace).context("cannot enter the network of the node")?;
     }
-    let host = launch.rootless.as_ref().map(HostPorts::enter).transpose()?;
+    let host = launch.rootless.as_ref().map(|rootless| HostPorts::enter(rootless.holder)).transpose()?;
     let async_runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the async runtime")?;
     let mut has_ended_pods = false;
@@ -183,8 +183,9 @@ async fn start(launch: &NodeLaunch, host: Option<HostPorts>) -> anyhow::Result<(
     let agent = Agent::start(config, Arc::clone(&runtime), Arc::clone(&networking), Seam::real()).await;
     let agent = agent.context("cannot start the node agent")?;
     let publisher = host.map(|host| host.publisher(Arc::new(PortEvents::new(&agent))));
-    if let Some((publisher, network)) = publisher.clone().zip(network.as_ref()) {
-        host_tasks.spawn(publisher.follow(network.exposure()));
+    if let Some((publisher, (networking, _))) = publisher.clone().zip(root_network.as_ref()) {
+        networking.publisher.send_replace(Some(publisher.clone()));
+        host_tasks.spawn(publisher.follow(networking.network.exposure()));
     }
     if let Some((networking, Some(firewall))) = root_network {
         networking.network.expose(PortUser::NodeEndpoint, [tcp_port(agent.endpoint())]);
@@ -287,6 +288,7 @@ async fn root_network(launch: &NodeLaunch) -> anyhow::Result<Option<(Arc<Network
     }
     let networking =
         Networking::open(&launch.instance, launch.pod_mtu).await.context("cannot set up the pod network")?;
+    networking.network.resume(earlier_exposure(&launch.instance, launch.docker.is_some())).await;
     for (user, ports) in launch.exposure.iter().flat_map(|machine| &machine.ports) {
         networking.network.expose(*user, ports.iter().copied());
     }
