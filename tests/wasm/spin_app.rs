@@ -23,6 +23,7 @@ fn a_spin_app_runs_and_scales_without_an_operator() {
     let (tool, registry, fixture) = (tool(), Images::accepting_pushes(), fixture());
     let image = tool.ok(&["push", &create_application(&tool), &format!("{}/shop:1", registry.address())]);
     let (cluster, kubectl) = (&fixture.cluster, fixture.cluster.kubectl().in_new_namespace("spin-app"));
+    kubectl.ok(&["label", "namespace/spin-app", "pod-security.kubernetes.io/enforce=restricted"]);
     let spec = json!({
         "image": image.trim(), "executor": "containerd-shim-spin", "replicas": 1,
         "variables": [{"name": "token", "value": "secret"}],

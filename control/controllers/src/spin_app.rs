@@ -114,6 +114,7 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
                 .into_iter()
                 .collect()
         }
+        ("", "namespaces") => apps(view, Some(key.name())),
         (GROUP, EXECUTORS) => apps(view, Some(key.namespace())),
         ("", "secrets" | "configmaps") => possible_users(view, key),
         ("node.k8s.io", "runtimeclasses") | operator::WEBHOOKS => all(view),

@@ -56,6 +56,22 @@ fn replicas_are_restored_unless_another_controller_decides_them() {
 }
 
 #[test]
+fn pods_get_a_security_context_only_in_a_restricted_namespace() {
+    for (level, expected) in [("baseline", None), ("restricted", Some(true))] {
+        let mut view = with_app(&json!({"image": "shop"}));
+        let labels = json!({"pod-security.kubernetes.io/enforce": level});
+        put_custom(
+            &mut view,
+            "",
+            "namespaces",
+            &json!({"metadata": {"name": "default", "uid": "n", "labels": labels}}),
+        );
+        let container = &written(&view, "deployments")["spec"]["template"]["spec"]["containers"][0];
+        assert_eq!(container["securityContext"]["runAsNonRoot"].as_bool(), expected, "{level}");
+    }
+}
+
+#[test]
 fn a_changed_secret_replaces_the_pods_and_stays_out_of_the_deployment() {
     let option = json!({"name": "url", "valueFrom": {"secretKeyRef": {"name": "shop", "key": "url"}}});
     let mut view = with_app(

@@ -13,6 +13,8 @@ const PORT: u16 = 80;
 const PORT_NAME: &str = "http-app";
 /// The RuntimeClass of SpinKube's shim, which need not exist.
 const SHIM_CLASS: &str = "wasmtime-spin-v2";
+/// The label of a namespace with its enforced level of Pod Security.
+const ENFORCE_LABEL: &str = "pod-security.kubernetes.io/enforce";
 
 /// Returns the key of the label by which the Service selects pods.
 fn ready_label(app: &App<'_>) -> String {
@@ -66,6 +68,15 @@ fn pod_spec(app: &App<'_>, config: &Value, secret: &str) -> Result<Value, AppErr
         container[format!("{check}Probe")] = probe;
     }
 
+    if is_restricted(app)? {
+        container["securityContext"] = json!({
+            "runAsNonRoot": true,
+            "allowPrivilegeEscalation": false,
+            "capabilities": {"drop": ["ALL"]},
+            "seccompProfile": {"type": "RuntimeDefault"},
+        });
+    }
+
     let has_shim_class = app.view.find("node.k8s.io", "runtimeclasses", "", SHIM_CLASS).is_some();
     let class = match (config["runtimeClassName"].as_str(), config.get("spinImage")) {
         (Some(_), Some(_)) => {
@@ -89,6 +100,13 @@ fn pod_spec(app: &App<'_>, config: &Value, secret: &str) -> Result<Value, AppErr
         "containers": [container],
         "volumes": volumes,
     }))
+}
+
+/// Whether the application's namespace enforces the Pod Security level `restricted`. Elsewhere pods get no security context,
+/// as with SpinKube, because other runtimes refuse `runAsNonRoot` for an image without a user.
+fn is_restricted(app: &App<'_>) -> Result<bool, AppError> {
+    let Some(namespace) = app.view.find("", "namespaces", "", app.record.key.namespace()) else { return Ok(false) };
+    Ok(namespace.decode::<Value>()?["metadata"]["labels"][ENFORCE_LABEL] == "restricted")
 }
 
 /// Returns the volumes of the pod and the mounts of its container.
