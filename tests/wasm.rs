@@ -15,6 +15,7 @@ mod shared_process;
 mod spin;
 mod spin1;
 mod spin_app;
+mod spin_image;
 mod store_commands;
 mod store_upgrade;
 pub(crate) mod templates;

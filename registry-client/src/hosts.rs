@@ -252,17 +252,23 @@ impl HostSettings {
 
     /// Builds an HTTP client with these settings and the proxies of the environment.
     pub(crate) fn http_client(&self, redirects: fn() -> Policy) -> Result<reqwest::Client, HostError> {
+        self.http_client_with(|builder| builder.redirect(redirects()))
+    }
+
+    /// Like [`HostSettings::http_client`], with any further settings.
+    pub(crate) fn http_client_with(
+        &self,
+        configure: impl FnOnce(reqwest::ClientBuilder) -> reqwest::ClientBuilder,
+    ) -> Result<reqwest::Client, HostError> {
         let proxies = ProxySettings::from_env();
         let proxy = Proxy::custom(move |url| proxies.proxy_for(&url.as_str().parse().ok()?).map(ToString::to_string));
-        reqwest::Client::builder()
+        let builder = reqwest::Client::builder()
             .user_agent(USER_AGENT)
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE)
-            .redirect(redirects())
             .tls_backend_preconfigured(self.tls_config()?)
-            .proxy(proxy)
-            .build()
-            .map_err(|error| HostError(format!("cannot set up TLS: {}", error_chain(&error))))
+            .proxy(proxy);
+        configure(builder).build().map_err(|error| HostError(format!("cannot set up TLS: {}", error_chain(&error))))
     }
 }
 

@@ -7,6 +7,7 @@ pub mod blobs;
 pub mod keyed_lock;
 pub mod digest;
 pub mod docker_config;
+pub mod download;
 pub mod go_json;
 mod request_error;
 pub mod hosts;

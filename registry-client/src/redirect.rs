@@ -7,7 +7,7 @@ use reqwest::{Response, Url};
 use crate::request_error::RequestError;
 
 /// Maximum number of redirects of one request.
-const REDIRECTS_MAX: usize = 10;
+pub(crate) const REDIRECTS_MAX: usize = 10;
 
 /// Calls `send` with a URL, and then with the target of each redirect. Returns the last response.
 pub(crate) async fn follow<F: Future<Output = Result<Response, RequestError>>>(
@@ -25,7 +25,7 @@ pub(crate) async fn follow<F: Future<Output = Result<Response, RequestError>>>(
     Err(RequestError::Permanent(format!("it redirects the request more than {REDIRECTS_MAX} times")))
 }
 
-fn is_repeated_elsewhere(method: &Method, status: StatusCode) -> bool {
+pub(crate) fn is_repeated_elsewhere(method: &Method, status: StatusCode) -> bool {
     match status {
         StatusCode::MOVED_PERMANENTLY
         | StatusCode::FOUND

@@ -109,6 +109,8 @@ pub(crate) struct NodeLaunch {
     pub(crate) code_sharing: Option<CodeSharing>,
     #[serde(default)]
     pub(crate) compile_limits: wasm::CompileLimits,
+    #[serde(default)]
+    pub(crate) spin_source_ranges: runtime::images::SourceRanges,
     pub(crate) registries: ClientConfig,
     pub(crate) image_signatures: SignaturePolicy,
     pub(crate) registry: Option<RegistrySettings>,

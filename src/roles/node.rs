@@ -256,6 +256,7 @@ impl Containers {
         config.signatures = launch.image_signatures.clone();
         config.default_ulimits = launch.default_ulimits.clone();
         config.compile_limits = launch.compile_limits;
+        config.spin_source_ranges = launch.spin_source_ranges.clone();
         config.code_sharing = launch.code_sharing.clone().map(with_credentials).transpose()?;
         let image_dir = config.state.clone();
         let runtime = LocalRuntime::open(config).await?;

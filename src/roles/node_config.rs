@@ -32,6 +32,7 @@ pub(crate) fn runtime_config(
         signatures: registry_client::signature::SignaturePolicy::default(),
         code_sharing: None,
         compile_limits: runtime::config::CompileLimits::default(),
+        spin_source_ranges: runtime::images::SourceRanges::default(),
         default_ulimits: Vec::new(),
         protocol: Versions::default(),
     })

@@ -12,8 +12,9 @@ const FILE: &str = "/proc/self/oom_score_adj";
 const PROTECTED: i32 = -999;
 /// First arguments of the processes that must not be protected. Shims, containers and Wasm workers descend from the zygote.
 /// `why` and `net` are children of the server when the dashboard runs them.
-const UNPROTECTED_ROLES: [&str; 6] = [
+const UNPROTECTED_ROLES: [&str; 7] = [
     runtime::roles::ZYGOTE,
+    runtime::images::inspector::ROLE,
     wasm::COMPILE_ROLE,
     wasm::plugins::CHILD_ROLE,
     registry_client::unpack::ROLE,

@@ -93,6 +93,8 @@ struct ConfigFile {
     service_node_port_range: Option<String>,
     #[serde(default)]
     wasm_compiler: WasmCompilerSettings,
+    #[serde(default)]
+    allowed_spin_source_ranges: runtime::images::SourceRanges,
     /// Connection settings of registries, by name.
     #[serde(default)]
     registries: ClientConfig,
@@ -176,6 +178,8 @@ pub(crate) struct Settings {
     pub(crate) code_sharing: Option<CodeSharing>,
     /// Limits for compiling the Wasm artifacts of pods.
     pub(crate) compile_limits: wasm::CompileLimits,
+    /// Local addresses from which the components of Spin images may be downloaded.
+    pub(crate) spin_source_ranges: runtime::images::SourceRanges,
     /// Whether the server looks up the imports of a new pod's images, to refuse a pod that no node can run.
     pub(crate) check_wasm_imports: bool,
     /// Whether the server refuses new addresses in `spec.externalIPs` of Services.
@@ -310,6 +314,7 @@ pub(crate) fn resolve(flags: &Up, privileges: Privileges) -> anyhow::Result<Sett
         default_ulimits: file.map(|file| file.default_ulimits.resolve()).transpose()?.unwrap_or_default(),
         code_sharing: file.and_then(|file| file.compiled_code.clone()),
         compile_limits: compile_limits.context("wasmCompiler")?.unwrap_or_default(),
+        spin_source_ranges: file.map(|file| file.allowed_spin_source_ranges.clone()).unwrap_or_default(),
         deny_service_external_ips: file.is_some_and(|file| file.deny_service_external_ips),
         check_wasm_imports: file.and_then(|file| file.check_wasm_imports).unwrap_or(true),
         registries: file.map(registries).transpose()?.unwrap_or_default(),

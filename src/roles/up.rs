@@ -264,6 +264,7 @@ impl Cluster {
             unsafe_sysctls: settings.unsafe_sysctls.clone(),
             code_sharing: settings.code_sharing.clone(),
             compile_limits: settings.compile_limits,
+            spin_source_ranges: settings.spin_source_ranges.clone(),
             registries: settings.registries.clone(),
             image_signatures: settings.signatures.images.clone(),
             registry: settings.registry.clone(),

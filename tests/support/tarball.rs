@@ -15,20 +15,27 @@ pub(crate) struct Entry {
     kind: u8,
     target: String,
     content: Vec<u8>,
+    mode: u32,
 }
 
 impl Entry {
     pub(crate) fn file(path: &str, content: &[u8]) -> Self {
-        Self { path: path.into(), kind: b'0', target: String::new(), content: content.into() }
+        Self { path: path.into(), kind: b'0', target: String::new(), content: content.into(), mode: 0o755 }
+    }
+
+    /// Lets only root read it.
+    pub(crate) fn private(self) -> Self {
+        Self { mode: 0o600, ..self }
     }
 
     pub(crate) fn link(path: &str, target: &str) -> Self {
-        Self { path: path.into(), kind: b'2', target: target.into(), content: Vec::new() }
+        Self { path: path.into(), kind: b'2', target: target.into(), content: Vec::new(), mode: 0o755 }
     }
 
     /// Header of GNU tar for a name of `length` bytes; the name must follow.
     pub(crate) fn long_name(length: usize) -> Vec<u8> {
-        Self { path: "././@LongLink".into(), kind: b'L', target: String::new(), content: Vec::new() }.header(length)
+        Self { path: "././@LongLink".into(), kind: b'L', target: String::new(), content: Vec::new(), mode: 0o755 }
+            .header(length)
     }
 
     /// Header and padded content (POSIX.1-1988, ustar).
@@ -41,7 +48,7 @@ impl Entry {
         let mut header = vec![0; BLOCK];
         let mut put = |at: usize, bytes: &[u8]| header[at..at + bytes.len()].copy_from_slice(bytes);
         put(0, self.path.as_bytes());
-        put(100, b"0000755\0");
+        put(100, format!("{:07o}\0", self.mode).as_bytes());
         put(108, b"0000000\0");
         put(116, b"0000000\0");
         put(124, format!("{length:011o}\0").as_bytes());

@@ -272,7 +272,7 @@ fn toml_errors_name_causes_that_are_hard_to_see() {
 
 #[test]
 fn an_image_with_a_manifest_runs_and_reads_only_its_own_files() {
-    let fixture = fixture();
+    let fixture = super::spin_image::allowing_loopback("");
     let (cluster, images) = (&fixture.cluster, &fixture.images);
     let kubectl = cluster.kubectl().in_new_namespace("spin-image");
     let on_node = cluster.folder().join("outside-of-the-image");
@@ -288,7 +288,7 @@ fn an_image_with_a_manifest_runs_and_reads_only_its_own_files() {
     let lower = [
         Entry::file("cases.wasm", &binary),
         Entry::file("page", page().as_bytes()),
-        Entry::file("assets/small.txt", b"small"),
+        Entry::file("assets/small.txt", b"small").private(),
         Entry::file("assets/deleted", b"old"),
     ];
     let upper = [

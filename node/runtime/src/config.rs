@@ -35,6 +35,8 @@ pub struct LocalConfig {
     pub code_sharing: Option<CodeSharing>,
     /// Limits for compiling Wasm artifacts.
     pub compile_limits: CompileLimits,
+    /// Local addresses from which the components of Spin images may be downloaded.
+    pub spin_source_ranges: crate::images::SourceRanges,
     /// Resource limits of Linux containers that replace the built-in defaults.
     pub default_ulimits: Vec<Ulimit>,
     /// Protocol versions for shims. Only tests of upgrades change the default.

@@ -10,7 +10,7 @@
 //!
 //! Reading order: [`detect`] finds the kind of a manifest, [`entrypoint`] searches unpacked layers, [`store`] keeps the
 //! index, [`pull`] runs all steps. Nothing here trusts a manifest's statements about a Wasm artifact: the bytes are
-//! inspected.
+//! inspected, in the confined process of [`inspector`].
 
 mod building;
 mod built_in;
@@ -21,18 +21,21 @@ pub mod detect;
 pub mod export;
 mod entrypoint;
 pub mod import;
+pub mod inspector;
 mod layer_size;
 mod local;
 mod layers;
 mod leases;
 mod lineage;
 mod names;
+mod outdated_modules;
 pub mod remote_kind;
 pub mod pull;
 pub mod code_sharing;
 mod repair;
 mod repo_digests;
 mod signatures;
+mod source_ranges;
 pub mod spin_artifact;
 pub mod spin_package;
 pub mod store;
@@ -45,4 +48,5 @@ pub use leases::Lease;
 pub use local::UNNAMED_REPOSITORY;
 pub use names::ResolvedName;
 pub use signatures::UnverifiedImage;
+pub use source_ranges::SourceRanges;
 pub use store::{ImageContent, ImageStore, StoredImage};

@@ -48,7 +48,7 @@ mod wasm_rootfs;
 pub(crate) mod worker_root;
 
 pub use apparmor::{can_load_default_profile, load_default_profile};
-pub(crate) use capability::drop_sys_admin;
+pub(crate) use capability::{drop_sys_admin, keep_only_capabilities};
 pub(crate) use empty_namespace::EmptyNamespace;
 pub use error::LaunchError;
 pub use exec::exec;

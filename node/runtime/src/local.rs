@@ -115,6 +115,7 @@ impl LocalRuntime {
             let images = ImageStore::open(&images_dir, &code_dir, &config.exe, config.registry, privileges, sharing)
                 .map_err(|error| system_error("open the image store", io::Error::other(error_chain(&error))))?
                 .with_compile_limits(config.compile_limits)
+                .allowing_sources(config.spin_source_ranges)
                 .requiring_signatures(config.signatures);
             let cgroup = layout.shims_cgroup();
             let LocalConfig { exe, ephemeral, default_ulimits, .. } = config;

@@ -1,8 +1,8 @@
 //! The hidden roles of the binary.
 //!
 //! `main` calls [`run_if_role`] before any thread or async runtime exists. Each role is one process: the zygote is
-//! long-lived, `compile` and `unpack` are short-lived, confined children that process untrusted bytes. Shims and
-//! workers are forks of the zygote and need no role.
+//! long-lived, `inspect`, `compile` and `unpack` are short-lived, confined children that process untrusted bytes. Shims
+//! and workers are forks of the zygote and need no role.
 
 /// `argv[1]` of the zygote.
 pub const ZYGOTE: &str = "zygote";
@@ -18,6 +18,9 @@ pub fn run_if_role() -> Option<i32> {
     }
     if role == wasm::COMPILE_ROLE {
         return Some(wasm::child_main());
+    }
+    if role == crate::images::inspector::ROLE {
+        return Some(crate::images::inspector::child_main());
     }
     if role == registry_client::unpack::ROLE {
         let arguments: Vec<String> = arguments.filter_map(|argument| argument.into_string().ok()).collect();

@@ -171,7 +171,7 @@ impl Application {
             version: text("version").map(str::to_owned),
             runtime_config: None,
             variables: variables.collect_btree(),
-            components: locked.components.iter().map(Component::new).collect::<Result<_>>()?,
+            components: locked.components.iter().map(Component::new).collect(),
             http: Vec::new(),
             redis: Vec::new(),
             cron: Vec::new(),
@@ -206,12 +206,7 @@ impl Application {
         if !self.is_server() && self.commands.is_empty() {
             return invalid("the application has no trigger".to_owned());
         }
-        if self.components.is_empty() {
-            return Err(Error::unsupported("an application without components".to_owned(), "add a component"));
-        }
-        if self.components.len() > MAX_COMPONENTS {
-            return invalid(format!("the application has more than {MAX_COMPONENTS} components: split it"));
-        }
+        self.check_components()?;
         if serde_json::to_vec(self).map_err(Error::json("the application"))?.len() > MAX_SIZE {
             return invalid(format!("the application's routes and settings have more than {MAX_SIZE} bytes"));
         }
@@ -240,6 +235,33 @@ impl Application {
         of_components.chain(of_triggers).try_for_each(|template| variables.expand(template).map(drop))?;
         self.cron.iter().try_for_each(|trigger| CronSchedule::parse(&trigger.cron_expression).map(drop))?;
         Router::new(&self.http).map(drop)
+    }
+
+    /// Checks what a node relies on in an application that another process has validated: the number of components, and
+    /// that their IDs are file names.
+    ///
+    /// # Errors
+    /// One of these is not the case.
+    pub fn check_components(&self) -> Result<()> {
+        if self.components.is_empty() {
+            return Err(Error::unsupported("an application without components".to_owned(), "add a component"));
+        }
+        if self.components.len() > MAX_COMPONENTS {
+            return Err(Error::Invalid(format!("the application has more than {MAX_COMPONENTS} components: split it")));
+        }
+
+        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+        match self
+            .components
+            .iter()
+            .map(|component| &component.id)
+            .find(|id| id.is_empty() || !id.bytes().all(is_valid))
+        {
+            Some(id) => {
+                Err(Error::Invalid(format!("the component ID {id:?} is invalid: use letters, digits and hyphens")))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Returns the distinct digests of the components' binaries, sorted.
@@ -307,17 +329,11 @@ fn trigger_setting<'a>(locked: &'a LockedApp, trigger_type: &str, key: &str) -> 
 }
 
 impl Component {
-    fn new(locked: &LockedComponent) -> Result<Self> {
-        let id = &locked.id;
-        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
-        if id.is_empty() || !id.bytes().all(is_valid) {
-            return Err(Error::Invalid(format!("the component ID {id:?} is invalid: use letters, digits and hyphens")));
-        }
-
+    fn new(locked: &LockedComponent) -> Self {
         let grants = &locked.metadata;
         let http_hosts = from_http_hosts(&grants.allowed_http_hosts);
-        Ok(Self {
-            id: id.clone(),
+        Self {
+            id: locked.id.clone(),
             source: locked.source.digest.clone(),
             env: locked.env.clone(),
             config: locked.config.clone(),
@@ -326,7 +342,7 @@ impl Component {
             databases: grants.databases.clone(),
             ai_models: grants.ai_models.clone(),
             has_files: !locked.files.is_empty(),
-        })
+        }
     }
 }
 

@@ -87,7 +87,7 @@ pub fn package_in_place(
 ) -> Result<(Vec<u8>, FileSources)> {
     let mut app = lock(manifest, binaries)?;
     let mut search = FileSearch::new(locate);
-    let mut sources = FileSources::default();
+    let mut sources: FileSources = FileSources::default();
     for (locked, component) in app.components.iter_mut().zip(manifest.components.values()) {
         for (path, location) in search.files_of(component)? {
             let key = sources.layers.len().to_string();
@@ -157,7 +157,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::write_files;
+    use crate::{FileWriter, write_files};
 
     const MANIFEST: &str = r#"
         spin_manifest_version = 2
@@ -178,7 +178,7 @@ mod tests {
         (0..count).for_each(|number| fs::write(path(&format!("assets/{number}.txt")), content(number)).unwrap());
         ["assets/sub/small", "assets/a.tmp"].iter().for_each(|name| fs::write(path(name), "s").unwrap());
 
-        let (mut types, mut sources, mut locked) = (Vec::new(), FileSources::default(), Vec::new());
+        let (mut types, mut sources, mut locked) = (Vec::new(), <FileSources>::default(), Vec::new());
         let mut sink = |media_type: &'static str, bytes: &[u8]| {
             types.push(media_type);
             let file = path(&digest(bytes));
@@ -192,7 +192,10 @@ mod tests {
         let binaries = [("web".to_owned(), digest(b"wasm"))].into();
         package(&Manifest::parse(MANIFEST).unwrap(), &|file| Some(dir.path().join(file)), &binaries, &mut sink)
             .unwrap();
-        write_files(&LockedApp::parse(&locked).unwrap(), &sources, &path("out")).unwrap();
+        let out = path("out");
+        let mut writer = FileWriter::new(&out).unwrap();
+        write_files(&LockedApp::parse(&locked).unwrap(), &sources, &|path| fs::File::open(path), &mut writer).unwrap();
+        writer.finish().unwrap();
 
         let read = |name: &str| fs::read_to_string(path("out/web").join(name)).ok();
         assert_eq!((read("1.txt"), read("assets/0.txt")), (Some(content(1)), Some(content(0))));

@@ -2,6 +2,9 @@
 
 use std::io;
 
+/// Maximum length in bytes of a line that an error quotes.
+const MAX_QUOTED_LINE: usize = 200;
+
 /// Result of this crate's functions.
 pub type Result<T> = std::result::Result<T, Error>;
 
@@ -33,7 +36,17 @@ pub enum Error {
     },
     /// The manifest cannot be parsed.
     #[error("the manifest is invalid")]
-    Toml(#[from] toml::de::Error),
+    Toml(#[source] toml::de::Error),
+    /// The manifest cannot be parsed at a line that is too long to be quoted.
+    #[error("the manifest is invalid at line {line}, column {column}: {message}")]
+    LongLine {
+        /// Number of the line.
+        line: usize,
+        /// Position in the line.
+        column: usize,
+        /// The start of the parser's message.
+        message: String,
+    },
     /// A line that cannot be parsed has a character that looks like a space.
     #[error("line {0} has a no-break space (U+00A0): replace it with an ordinary space")]
     NoBreakSpace(usize, #[source] toml::de::Error),
@@ -49,11 +62,18 @@ pub enum Error {
 }
 
 impl Error {
-    /// Describes a syntax error in the text of a manifest.
+    /// Describes an error in the text of a manifest.
     pub(crate) fn syntax(text: &str, error: toml::de::Error) -> Self {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         let index = before.matches('\n').count();
-        match text.lines().nth(index) {
+        // An error at the end of the text is shown in its last line.
+        match text.lines().nth(index).or_else(|| text.lines().last()) {
+            Some(line) if line.len() > MAX_QUOTED_LINE => Self::LongLine {
+                line: index + 1,
+                column: before.chars().rev().take_while(|character| *character != '\n').count() + 1,
+                // The message can quote a key or a value.
+                message: error.message().chars().take(MAX_QUOTED_LINE).collect(),
+            },
             Some(line) if line.contains('\u{a0}') => Self::NoBreakSpace(index + 1, error),
             _ => Self::Toml(error),
         }

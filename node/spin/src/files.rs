@@ -1,11 +1,12 @@
 //! Writes the static files of an artifact to a directory.
 //!
 //! Only the locked application names paths. Entries of a bundle are found by their digests, so that neither their names
-//! nor their types matter.
+//! nor their types matter. [`write_files`] reads the artifact and a [`FileWriter`] writes the directory, so that they can
+//! run in different processes.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
@@ -23,7 +24,7 @@ const MAX_ENTRIES: usize = 100_000;
 /// Maximum number of bytes that are written for an application.
 const MAX_BYTES: u64 = 4 << 30;
 
-/// Name of the file for the current entry of a bundle. No component has this ID.
+/// Name of the file for staged content. No component has this ID.
 const SCRATCH: &str = ".entry";
 
 /// The encoding of inline files, which Spin writes without padding.
@@ -32,41 +33,64 @@ pub(crate) const INLINE: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_encode_padding(false).with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// The verified layers of an artifact that contain files.
+/// The verified layers of an artifact that contain files. `L` is the location of a layer.
 #[derive(Clone, Debug, Default)]
-pub struct FileSources {
+pub struct FileSources<L = PathBuf> {
     /// Layers of one file each, by digest.
-    pub layers: BTreeMap<String, PathBuf>,
+    pub layers: BTreeMap<String, L>,
     /// Bundles.
-    pub bundles: Vec<PathBuf>,
+    pub bundles: Vec<L>,
 }
 
-/// Writes the files of each component to `root/ID`, readable for all users. `root` is an empty directory.
+/// The destination of an application's files. Content comes before its paths, because only its digest tells which paths
+/// an entry of a bundle has.
+pub trait FileSink {
+    /// Stores the content for the following calls of [`FileSink::place`].
+    ///
+    /// # Errors
+    /// A limit is exceeded, or reading or writing fails.
+    fn stage(&mut self, content: &mut dyn Read) -> io::Result<()>;
+
+    /// Creates the file `ID/PATH` with the staged content.
+    ///
+    /// # Errors
+    /// The path is invalid, a limit is exceeded, or writing fails.
+    fn place(&mut self, path: &Path) -> io::Result<()>;
+}
+
+/// Writes the files of each component to `ID/PATH` of a sink. `open` opens a layer.
 ///
 /// # Errors
 /// A path leads out of its directory, a file is not in the artifact, a limit is exceeded, or writing fails.
-pub fn write_files(app: &LockedApp, sources: &FileSources, root: &Path) -> Result<()> {
-    let mut writer = FileWriter { root, entries: 0, bytes: 0 };
-    set_mode(root, 0o755).map_err(Error::io(format!("prepare {}", root.display())))?;
-
+pub fn write_files<L>(
+    app: &LockedApp,
+    sources: &FileSources<L>,
+    open: &dyn Fn(&L) -> io::Result<File>,
+    sink: &mut dyn FileSink,
+) -> Result<()> {
     let mut in_bundles: BTreeMap<&str, Vec<PathBuf>> = BTreeMap::new();
     for component in &app.components {
         for file in &component.files {
             let path = relative_path(&component.id, file)?;
             let digest = file.digest.as_deref().unwrap_or_default();
-            match (&file.inline, sources.layers.get(digest)) {
+            let staged = match (&file.inline, sources.layers.get(digest)) {
                 (Some(inline), _) => {
                     let invalid = |_| Error::Invalid(format!("the content of {} is not Base64", path.display()));
-                    writer.write(&path, INLINE.decode(inline).map_err(invalid)?.as_slice())?;
+                    sink.stage(&mut INLINE.decode(inline).map_err(invalid)?.as_slice())
                 }
-                (None, Some(layer)) => writer.copy(layer, &path)?,
-                (None, None) => in_bundles.entry(digest).or_default().push(path),
-            }
+                (None, Some(layer)) => open(layer).and_then(|mut layer| sink.stage(&mut layer)),
+                (None, None) => {
+                    in_bundles.entry(digest).or_default().push(path);
+                    continue;
+                }
+            };
+            staged.and_then(|()| sink.place(&path)).map_err(Error::io(format!("write the file {}", path.display())))?;
         }
     }
 
     for bundle in &sources.bundles {
-        writer.extract(bundle, &mut in_bundles)?;
+        let extracted = open(bundle).and_then(|bundle| extract(bundle, &mut in_bundles, sink));
+        extracted.map_err(Error::io("unpack a bundle of files"))?;
     }
     match in_bundles.values().flatten().next() {
         Some(path) => Err(Error::Invalid(format!("the artifact lacks the file {}: push it again", path.display()))),
@@ -74,108 +98,127 @@ pub fn write_files(app: &LockedApp, sources: &FileSources, root: &Path) -> Resul
     }
 }
 
+/// Writes the `wanted` files that a bundle has, and removes them from the map.
+fn extract(bundle: File, wanted: &mut BTreeMap<&str, Vec<PathBuf>>, sink: &mut dyn FileSink) -> io::Result<()> {
+    let mut archive = file_io::TarReader::new(flate2::read::GzDecoder::new(bundle).take(MAX_BYTES + 1));
+    for entry in archive.entries()? {
+        let mut content = HashingReader { inner: entry?, hash: Sha256::new() };
+        sink.stage(&mut content)?;
+
+        let digest = format!("sha256:{}", hex::encode(content.hash.finalize()));
+        wanted.remove(digest.as_str()).unwrap_or_default().iter().try_for_each(|path| sink.place(path))?;
+    }
+    Ok(())
+}
+
 /// Returns the path of a file below the root.
 fn relative_path(component: &str, file: &LockedFile) -> Result<PathBuf> {
-    let is_below =
-        |path: &str| !path.is_empty() && Path::new(path).components().all(|part| matches!(part, Component::Normal(_)));
-    if is_below(component) && is_below(&file.path) {
+    if is_below(Path::new(component)) && is_below(Path::new(&file.path)) {
         Ok(Path::new(component).join(&file.path))
     } else {
         Err(Error::Invalid(format!("the file {:?} is outside the directory of component {component:?}", file.path)))
     }
 }
 
+fn is_below(path: &Path) -> bool {
+    !path.as_os_str().is_empty() && path.components().all(|part| matches!(part, Component::Normal(_)))
+}
+
 fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
-/// Creates files below a root, within the limits.
-struct FileWriter<'a> {
+/// Creates regular files below a root, readable for all users and within the limits. It does not trust its caller.
+#[derive(Debug)]
+pub struct FileWriter<'a> {
     root: &'a Path,
+    /// The file with the staged content: [`SCRATCH`], or the path at which it was first placed.
+    staged: Option<PathBuf>,
     entries: usize,
     bytes: u64,
 }
 
-impl FileWriter<'_> {
-    fn copy(&mut self, source: &Path, path: &Path) -> Result<()> {
-        self.write(path, File::open(source).map_err(Error::io(format!("read {}", source.display())))?)
+impl<'a> FileWriter<'a> {
+    /// Starts to write to an empty directory.
+    ///
+    /// # Errors
+    /// The directory cannot be changed.
+    pub fn new(root: &'a Path) -> io::Result<Self> {
+        set_mode(root, 0o755)?;
+        Ok(Self { root, staged: None, entries: 0, bytes: 0 })
     }
 
-    fn write(&mut self, path: &Path, content: impl Read) -> Result<()> {
-        self.create(path, content).map_err(Error::io(format!("write the file {}", path.display())))
+    /// Removes staged content that has no path.
+    ///
+    /// # Errors
+    /// It cannot be removed.
+    pub fn finish(self) -> io::Result<()> {
+        self.staged.filter(|staged| *staged == self.root.join(SCRATCH)).map_or(Ok(()), fs::remove_file)
     }
 
-    fn create(&mut self, path: &Path, content: impl Read) -> io::Result<()> {
-        let mut target = self.root.to_owned();
-        for name in path {
-            if !target.is_dir() {
-                fs::create_dir(&target)?;
-                set_mode(&target, 0o755)?;
-                self.entries += 1;
-            }
-            target.push(name);
+    fn create_directories(&mut self, file: &Path) -> io::Result<()> {
+        let missing: Vec<&Path> = file.ancestors().skip(1).take_while(|directory| !directory.is_dir()).collect();
+        for directory in missing.into_iter().rev() {
+            self.count_entry(0)?;
+            fs::create_dir(directory)?;
+            set_mode(directory, 0o755)?;
         }
+        Ok(())
+    }
 
+    fn create_file(&mut self, path: &Path, content: &mut dyn Read) -> io::Result<()> {
+        let size = io::copy(&mut content.take(MAX_BYTES.saturating_sub(self.bytes) + 1), &mut File::create(path)?)?;
+        self.count_entry(size)?;
+        set_mode(path, 0o644)
+    }
+
+    fn count_entry(&mut self, size: u64) -> io::Result<()> {
         self.entries += 1;
-        self.bytes += io::copy(&mut content.take(self.remaining()), &mut File::create(&target)?)?;
-        self.check_limits()?;
-        set_mode(&target, 0o644)
-    }
-
-    /// Returns one more than the bytes that may still be written.
-    fn remaining(&self) -> u64 {
-        MAX_BYTES.saturating_sub(self.bytes) + 1
-    }
-
-    fn check_limits(&self) -> io::Result<()> {
+        self.bytes += size;
         if self.entries > MAX_ENTRIES || self.bytes > MAX_BYTES {
             let message = format!("the application has more than {MAX_ENTRIES} files or {MAX_BYTES} bytes of files");
             return Err(io::Error::other(message));
         }
         Ok(())
     }
+}
 
-    /// Writes the `wanted` files that a bundle has, and removes them from the map.
-    fn extract(&mut self, bundle: &Path, wanted: &mut BTreeMap<&str, Vec<PathBuf>>) -> Result<()> {
-        let failed = || Error::io("read a bundle of files");
-        let decoder = flate2::read::GzDecoder::new(File::open(bundle).map_err(failed())?);
-        let mut archive = file_io::TarReader::new(decoder.take(self.remaining()));
+impl FileSink for FileWriter<'_> {
+    fn stage(&mut self, content: &mut dyn Read) -> io::Result<()> {
         let scratch = self.root.join(SCRATCH);
+        self.create_file(&scratch, content)?;
+        self.staged = Some(scratch);
+        Ok(())
+    }
 
-        for entry in archive.entries().map_err(failed())? {
-            let mut entry = entry.map_err(failed())?;
-            let mut output = HashingWriter { file: File::create(&scratch).map_err(failed())?, hash: Sha256::new() };
-            let size = io::copy(&mut entry, &mut output).map_err(failed())?;
+    fn place(&mut self, path: &Path) -> io::Result<()> {
+        if !is_below(path) || path.components().count() < 2 {
+            return Err(io::Error::other("the path is outside the directories of the components"));
+        }
+        let staged = self.staged.clone().ok_or_else(|| io::Error::other("the file has no content"))?;
+        let target = self.root.join(path);
+        self.create_directories(&target)?;
 
-            let digest = format!("sha256:{}", hex::encode(output.hash.finalize()));
-            match wanted.remove(digest.as_str()) {
-                Some(paths) => paths.iter().try_for_each(|path| self.copy(&scratch, path))?,
-                None => {
-                    self.entries += 1;
-                    self.bytes += size;
-                    self.check_limits().map_err(failed())?;
-                }
-            }
-            fs::remove_file(&scratch).map_err(failed())?;
+        if staged == self.root.join(SCRATCH) {
+            fs::rename(&staged, &target)?;
+            self.staged = Some(target);
+        } else if staged != target {
+            self.create_file(&target, &mut File::open(staged)?)?;
         }
         Ok(())
     }
 }
 
-struct HashingWriter {
-    file: File,
+struct HashingReader<R> {
+    inner: R,
     hash: Sha256,
 }
 
-impl Write for HashingWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file.write_all(bytes)?;
-        self.hash.update(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
+impl<R: Read> Read for HashingReader<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.inner.read(buffer)?;
+        self.hash.update(&buffer[..count]);
+        Ok(count)
     }
 }
 
@@ -188,7 +231,29 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let component = LockedComponent { id: id.to_owned(), files: vec![file], ..LockedComponent::default() };
         let app = LockedApp { components: vec![component], ..LockedApp::default() };
-        write_files(&app, &FileSources::default(), root.path()).map(|()| root)
+        let mut writer = FileWriter::new(root.path()).unwrap();
+        write_files(&app, &FileSources::<PathBuf>::default(), &|path| File::open(path), &mut writer).map(|()| root)
+    }
+
+    #[test]
+    fn the_writer_refuses_paths_outside_its_root_and_leaves_only_placed_files() {
+        let root = tempfile::tempdir().unwrap();
+        let inner = root.path().join("files");
+        fs::create_dir(&inner).unwrap();
+        let mut writer = FileWriter::new(&inner).unwrap();
+        assert!(writer.place(Path::new("web/a")).is_err());
+
+        writer.stage(&mut &b"hi"[..]).unwrap();
+        let absolute = root.path().join("a");
+        for path in ["../a", "web/../../a", absolute.to_str().unwrap(), "web", ""] {
+            assert!(writer.place(Path::new(path)).unwrap_err().to_string().contains("outside"), "{path}");
+        }
+        ["web/a", "web/b", "web/a"].iter().for_each(|path| writer.place(Path::new(path)).unwrap());
+        writer.stage(&mut &b"unused"[..]).unwrap();
+        writer.finish().unwrap();
+
+        assert_eq!(["web/a", "web/b"].map(|path| fs::read_to_string(inner.join(path)).unwrap()), ["hi", "hi"]);
+        assert_eq!([root.path(), &inner].map(|dir| dir.read_dir().unwrap().count()), [1, 1]);
     }
 
     #[test]

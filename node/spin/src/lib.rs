@@ -22,7 +22,7 @@ pub mod wagi;
 pub use application::{Application, Component, HttpTarget, HttpTrigger, MAX_COMPONENTS, RedisTrigger, StaticResponse};
 pub use cron::{CronSchedule, CronTrigger};
 pub use error::{Error, Result};
-pub use files::{FileSources, write_files};
+pub use files::{FileSink, FileSources, FileWriter, write_files};
 pub use locked::LockedApp;
 pub use outbound::{InternalTarget, OutboundHosts};
 pub use routes::{RouteMatch, Router};

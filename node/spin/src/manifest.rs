@@ -170,7 +170,7 @@ impl Manifest {
                 let message = "the application has no trigger: add a [[trigger.http]] or a [[trigger.redis]]";
                 return Err(Error::Invalid(message.to_owned()));
             }
-            Some(version) if *version == 2 => toml::from_str(text)?,
+            Some(version) if *version == 2 => toml::from_str(text).map_err(|error| Error::syntax(text, error))?,
             Some(version) if version == "1" => version1::convert(document)?,
             Some(version) if version == "2" || *version == 1 => {
                 let remedy = "write 2 without quotes, or \"1\" with quotes";
@@ -388,6 +388,20 @@ mod tests {
     fn an_application_without_triggers_is_told_to_add_one() {
         let error = Manifest::parse(HEADER).unwrap_err().to_string();
         assert!(error.contains("no trigger") && error.contains("[[trigger.http]]"), "{error}");
+    }
+
+    #[test]
+    fn an_error_does_not_quote_a_long_line() {
+        let long = "x".repeat(10_000);
+        for line in [
+            format!("a = '{long}"),
+            format!("a = ['{long}',\n"),
+            format!("{long} = 1"),
+            format!("variables = '{long}'"),
+        ] {
+            let error = std_ext::error_chain(&Manifest::parse(&format!("{HEADER}trigger = {{}}\n{line}")).unwrap_err());
+            assert!(error.contains("is invalid at line") && error.len() < 400, "{error}");
+        }
     }
 
     #[test]

@@ -13,14 +13,14 @@ const NOBODY: u32 = 65_534;
 /// Takes network, files and identity away from this process, which must have one thread.
 ///
 /// Without root the user stays that of the caller, and where the kernel allows no user namespaces, network and files
-/// stay as well.
-pub(crate) fn isolate() -> nix::Result<()> {
+/// stay as well. With `root`, which needs privileges, that directory becomes the root instead of an empty one.
+pub(crate) fn isolate(root: Option<&Path>) -> nix::Result<()> {
     let namespaces = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWIPC | CloneFlags::CLONE_NEWNS;
-    if geteuid().is_root() {
+    if geteuid().is_root() || root.is_some() {
         match unshare(namespaces) {
-            Ok(()) => empty_root()?,
+            Ok(()) => root.map_or_else(empty_root, enter)?,
             // Root without privileges, as in another container: the process has none either.
-            Err(Errno::EPERM) => {}
+            Err(Errno::EPERM) if root.is_none() => {}
             Err(errno) => return Err(errno),
         }
         let user = Uid::from_raw(NOBODY);
@@ -41,6 +41,10 @@ fn empty_root() -> nix::Result<()> {
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC | MsFlags::MS_RDONLY;
     mount(Some("none"), "/proc", Some("tmpfs"), flags, none)?;
-    chroot("/proc")?;
+    enter(Path::new("/proc"))
+}
+
+fn enter(root: &Path) -> nix::Result<()> {
+    chroot(root)?;
     chdir("/")
 }

@@ -1,5 +1,6 @@
 //! Messages between the processes of a node.
 
+use runtime::images::inspector::protocol::{Message, receive, send};
 use runtime::protocol::{OLDEST, Reply, Request, VERSION, ZygoteReply, ZygoteRequest};
 use runtime::wire;
 use serde::Serialize;
@@ -20,4 +21,12 @@ fn check_round_trip<T: Serialize + DeserializeOwned>(data: &[u8]) {
     let (again, length) = wire::decode::<T>(&frame, VERSION..=VERSION).unwrap().unwrap();
     assert_eq!(length, frame.len());
     assert_eq!(wire::encode(&again, VERSION).unwrap(), frame);
+}
+
+/// A valid message of the inspector survives a round trip.
+pub(crate) fn inspector(data: &[u8]) {
+    let Ok(message) = receive::<Message>(data) else { return };
+    let mut frame = Vec::new();
+    send(&mut frame, &message).unwrap();
+    assert_eq!(receive::<Message>(frame.as_slice()).unwrap(), message);
 }

@@ -93,6 +93,8 @@ pub const TARGETS: &[Target] = &[
     #[cfg(feature = "node")]
     Target { name: "frame", run: frames::all },
     #[cfg(feature = "node")]
+    Target { name: "inspector-message", run: frames::inspector },
+    #[cfg(feature = "node")]
     Target { name: "store-message", run: store_messages::all },
     #[cfg(feature = "node")]
     Target { name: "sql-script", run: store_messages::script },

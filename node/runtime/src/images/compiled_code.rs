@@ -159,6 +159,7 @@ impl ImageStore {
     /// Compiles all artifacts that have no code for this release, one after another, so that the first pod after an
     /// upgrade need not wait; then removes the code of earlier releases.
     pub async fn refresh_compiled_code(self: Arc<Self>) {
+        self.update_modules().await;
         self.prepare_outdated().await;
         for digest in self.artifacts_without_code() {
             // Prevents garbage collection meanwhile.

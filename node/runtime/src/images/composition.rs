@@ -9,6 +9,8 @@ use runtime_contract::Image;
 use serde::{Deserialize, Serialize};
 use std_ext::CollectBTree;
 
+use super::inspector::InspectorError;
+use super::inspector::protocol::{Composed, Job};
 use super::store::{CodeError, ImageContent, ImageStore, StoreError, StoredImage};
 
 /// A composed component. It is a blob of the store for as long as all its parts are.
@@ -29,10 +31,7 @@ pub enum CompositionError {
     NotAComponent(String),
     /// The components do not fit together.
     #[error(transparent)]
-    Compose(#[from] wasm::ComposeError),
-    /// The result is invalid.
-    #[error("the composed component is invalid")]
-    Inspect(#[from] wasm::InspectError),
+    Compose(#[from] InspectorError),
     /// The result cannot be compiled.
     #[error("the composed component cannot be compiled")]
     Compile(#[from] CodeError),
@@ -61,13 +60,10 @@ impl ImageStore {
         let parts = images.map(|image| named_artifact(&*image?)).collect::<Result<Vec<_>, _>>()?;
 
         let digests: Vec<Digest> = parts.iter().map(|(_, digest)| digest.clone()).collect();
-        let lock = self.composition_locks.lock(&digests).await;
-        let store = Arc::clone(self);
-        let composition = tokio::task::spawn_blocking(move || {
-            let _lock = lock;
-            store.find_or_compose(&parts, digests)
-        });
-        let Composition { digest: composed, imports, .. } = composition.await.map_err(io::Error::other)??;
+        let Composition { digest: composed, imports, .. } = {
+            let _lock = self.composition_locks.lock(&digests).await;
+            Box::pin(self.find_or_compose(parts, digests)).await?
+        };
         self.compiled_code(&composed, Some(&image.image.id)).await?;
 
         let mut content = image.content.clone();
@@ -81,9 +77,9 @@ impl ImageStore {
         }))
     }
 
-    fn find_or_compose(
-        &self,
-        parts: &[(String, Digest)],
+    async fn find_or_compose(
+        self: &Arc<Self>,
+        parts: Vec<(String, Digest)>,
         digests: Vec<Digest>,
     ) -> Result<Composition, CompositionError> {
         let known = self.with_index(|index| index.compositions.iter().find(|known| known.parts == digests).cloned());
@@ -91,13 +87,15 @@ impl ImageStore {
             return Ok(known);
         }
 
-        let binaries = digests.iter().map(|digest| self.blobs.read(digest)).collect::<Result<Vec<_>, _>>()?;
-        let parts = parts.iter().zip(&binaries).map(|((name, _), bytes)| wasm::Part { name, bytes, provides: None });
-        let parts: Vec<_> = parts.collect();
-        let bytes = wasm::compose(parts[0], &parts[1..])?;
+        let (mut inspector, session) = self.start_inspector(Job::Compose(parts)).await?;
+        let (Composed { digest, imports }, session) = inspector.answer::<Composed>(session).await?;
+        session.check_readable(&digest)?;
 
-        let imports = wasm::inspect(&bytes)?.imports;
-        let composition = Composition { parts: digests, digest: self.blobs.put(&bytes)?, imports };
+        let (store, composition) = (Arc::clone(self), Composition { parts: digests, digest, imports });
+        tokio::task::spawn_blocking(move || store.record_composition(composition)).await.map_err(io::Error::other)?
+    }
+
+    fn record_composition(&self, composition: Composition) -> Result<Composition, CompositionError> {
         self.update_index(|index| {
             let artifacts = artifacts(index.images.values());
             index.compositions.retain(|other| other.parts != composition.parts && other.is_made_of(&artifacts));

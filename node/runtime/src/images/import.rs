@@ -143,7 +143,9 @@ impl ImageStore {
                 "it has more than {limit} bytes: raise wasmCompiler.maxArtifactSize"
             )));
         }
-        let artifact = wasm::inspect(&bytes).map_err(|error| ImportError::Wasm(error.to_string()))?;
+        let binary = self.blobs.put(&bytes).map_err(ImportError::Read)?;
+        let artifact = tokio::runtime::Handle::current().block_on(self.inspect(&binary));
+        let artifact = artifact.map_err(|error| ImportError::Wasm(std_ext::error_chain(&error)))?;
         let component = (artifact.form == wasm::BinaryFormat::Component)
             .then_some(WasmComponent { exports: artifact.exports, imports: artifact.imports });
         let digest = wasm_artifact(&self.blobs, &bytes, component).map_err(ImportError::Read)?;

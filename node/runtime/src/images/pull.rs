@@ -20,9 +20,9 @@ use tokio::sync::mpsc;
 
 use super::detect::{self, ManifestKind, UnsupportedManifest};
 use super::entrypoint;
+use super::inspector::InspectorError;
 use super::layers::LayerError;
 use super::local::Origin;
-use super::spin_artifact::SpinError;
 use super::store::{CodeError, ImageContent, ImageStore, Index, StoreError, StoredImage};
 
 /// Layers of one image that are fetched or unpacked at the same time.
@@ -93,7 +93,7 @@ pub enum ImageError {
         reference: String,
         /// Cause.
         #[source]
-        source: wasm::InspectError,
+        source: InspectorError,
     },
     /// The artifact exceeds the node's size limit.
     #[error("{reference}: {source}")]
@@ -111,7 +111,7 @@ pub enum ImageError {
         reference: String,
         /// Cause.
         #[source]
-        source: Box<SpinError>,
+        source: InspectorError,
     },
     /// The image's platform is Wasm, but its entrypoint is missing or something else.
     #[error("{reference}: the image's platform is Wasm, but its entrypoint {entrypoint:?} is not a Wasm binary")]
@@ -344,10 +344,7 @@ impl PullJob<'_> {
         let manifest = self.manifest;
         let config = self.config(manifest)?;
         match self.detect(&config)? {
-            ManifestKind::Artifact(layer) => {
-                let bytes = self.store.blobs.read(&layer.digest).map_err(|source| self.disk_error(source))?;
-                self.prepare_artifact(config.config, layer.digest, bytes, Vec::new()).await
-            }
+            ManifestKind::Artifact(layer) => self.prepare_artifact(config.config, layer.digest, Vec::new()).await,
             ManifestKind::Spin => Box::pin(self.prepare_spin(config.config)).await,
             kind @ (ManifestKind::WasmImage | ManifestKind::Image) => {
                 let layers = self.unpack(manifest, &config).await?;
@@ -355,8 +352,9 @@ impl PullJob<'_> {
                 match self.read_wasm_entrypoint(&config.config, &paths)? {
                     Some((bytes, has_other_files)) => {
                         let digest = self.store.blobs.put(&bytes).map_err(|source| self.disk_error(source))?;
+                        drop(bytes);
                         let layers = if has_other_files { layers } else { Vec::new() };
-                        self.prepare_artifact(config.config, digest, bytes, layers).await
+                        self.prepare_artifact(config.config, digest, layers).await
                     }
                     None if spin_image::is_spin_image(&kind, &config.config, &paths) => {
                         Box::pin(self.prepare_spin_image(config.config, paths)).await
@@ -380,7 +378,8 @@ impl PullJob<'_> {
             ManifestKind::WasmImage | ManifestKind::Image if self.store.privileges == Privileges::None => {
                 return Err(ImageError::NeedsRoot { reference: self.reference.to_owned() });
             }
-            ManifestKind::Spin | ManifestKind::WasmImage | ManifestKind::Image => {}
+            ManifestKind::Spin => self.check_spin_size()?,
+            ManifestKind::WasmImage | ManifestKind::Image => {}
         }
         Ok(kind)
     }
@@ -477,12 +476,11 @@ impl PullJob<'_> {
         &self,
         process: ProcessConfig,
         digest: Digest,
-        bytes: Vec<u8>,
         layers: Vec<Digest>,
     ) -> Result<StoredImage, ImageError> {
         let reference = self.reference.to_owned();
-        let artifact =
-            wasm::inspect(&bytes).map_err(|source| ImageError::Artifact { reference: reference.clone(), source })?;
+        let artifact = Box::pin(self.store.inspect(&digest)).await;
+        let artifact = artifact.map_err(|source| ImageError::Artifact { reference: reference.clone(), source })?;
         // A library, or an artifact with missing imports, can only be part of a composition, which is compiled as a whole.
         if artifact.entry != wasm::EntryPoint::Reactor && wasm::missing_imports(&artifact).is_empty() {
             let compiled = self.store.compiled_code(&digest, Some(self.reference)).await;

@@ -1,16 +1,49 @@
 //! Reads Spin's artifact from a store that has all its layers.
 
-use std::io;
-use std::path::Path;
+use std::fs::File;
+use std::io::{self, Read};
 
 use registry_client::manifest::{Descriptor, Manifest};
 use registry_client::{BlobStore, Digest};
 use spin::artifact::{APPLICATION_LAYER, BUNDLE_LAYER, WASM_LAYER};
-use spin::{Application, FileSources, LockedApp};
+use spin::{Application, FileSink, FileSources, LockedApp};
 use std_ext::CollectBTree;
 use wasm::{BinaryFormat, EntryPoint};
 
-use crate::linux::ContainerFiles;
+/// The blobs of an application: a store, or those that the agent gives to the inspector.
+pub trait Blobs: std::fmt::Debug {
+    /// Opens a blob.
+    ///
+    /// # Errors
+    /// It does not exist or cannot be opened.
+    fn open(&self, digest: &Digest) -> io::Result<File>;
+
+    /// Stores bytes under their digest.
+    ///
+    /// # Errors
+    /// They cannot be written.
+    fn put(&self, bytes: &[u8]) -> io::Result<Digest>;
+
+    /// Reads a blob.
+    ///
+    /// # Errors
+    /// It does not exist or cannot be read.
+    fn read(&self, digest: &Digest) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.open(digest)?.read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+}
+
+impl Blobs for BlobStore {
+    fn open(&self, digest: &Digest) -> io::Result<File> {
+        File::open(self.path(digest))
+    }
+
+    fn put(&self, bytes: &[u8]) -> io::Result<Digest> {
+        BlobStore::put(self, bytes)
+    }
+}
 
 /// Reasons why a Spin application cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -40,6 +73,12 @@ pub enum SpinError {
     /// The binary of a component or of one of its dependencies is not available.
     #[error("cannot load the component {0}")]
     Load(String, #[source] super::spin_package::LoadError),
+    /// A component and its dependencies are too large together.
+    #[error(
+        "the component and its dependencies have more than {0} bytes together: make them smaller, or raise \
+         wasmCompiler.maxArtifactSize"
+    )]
+    PartsTooLarge(u64),
     /// A source is in a package registry.
     #[error("the source {0} from a package registry is not supported: download it with `wkg get`, and name the file")]
     PackageSource(String),
@@ -60,10 +99,8 @@ pub struct SpinArtifact {
     pub binaries: Vec<SpinBinary>,
     /// Digest that identifies its static files; `None` if it has none.
     pub files: Option<Digest>,
-    locked: LockedApp,
-    sources: FileSources,
-    /// The image that the paths of `sources` lead into. They are valid only while it is mounted.
-    mounted_image: Option<ContainerFiles>,
+    pub(super) locked: LockedApp,
+    sources: FileSources<Digest>,
 }
 
 /// The binary of one or more components.
@@ -80,11 +117,11 @@ pub struct SpinBinary {
 /// Returns the locked application of an artifact, with its layer.
 pub(super) fn read_locked<'a>(
     manifest: &'a Manifest,
-    blobs: &BlobStore,
+    blobs: &dyn Blobs,
 ) -> Result<(&'a Descriptor, LockedApp), SpinError> {
     let layer = manifest.layers.iter().find(|layer| layer.media_type == APPLICATION_LAYER);
     let layer = layer.ok_or_else(|| SpinError::MissingLayer(APPLICATION_LAYER.to_owned()))?;
-    if blobs.path(&layer.digest).metadata()?.len() > LockedApp::MAX_SIZE {
+    if blobs.open(&layer.digest)?.metadata()?.len() > LockedApp::MAX_SIZE {
         return Err(SpinError::TooLarge);
     }
     Ok((layer, LockedApp::parse(&blobs.read(&layer.digest)?)?))
@@ -95,7 +132,7 @@ impl SpinArtifact {
     ///
     /// # Errors
     /// The application is invalid or not supported.
-    pub fn read(manifest: &Manifest, blobs: &BlobStore) -> Result<Self, SpinError> {
+    pub fn read(manifest: &Manifest, blobs: &dyn Blobs) -> Result<Self, SpinError> {
         let (layer, locked) = read_locked(manifest, blobs)?;
         let application = Application::new(&locked)?;
 
@@ -103,30 +140,22 @@ impl SpinArtifact {
         let binaries = binaries.collect::<Result<_, _>>()?;
 
         // An application reaches only the blobs of its own manifest.
-        let path = |layer: &Descriptor| blobs.path(&layer.digest);
+        let digest = |layer: &Descriptor| layer.digest.clone();
         let sources = FileSources {
-            layers: manifest.layers.iter().map(|layer| (layer.digest.to_string(), path(layer))).collect_btree(),
-            bundles: manifest.layers.iter().filter(|layer| layer.media_type == BUNDLE_LAYER).map(path).collect(),
+            layers: manifest.layers.iter().map(|layer| (layer.digest.to_string(), digest(layer))).collect_btree(),
+            bundles: manifest.layers.iter().filter(|layer| layer.media_type == BUNDLE_LAYER).map(digest).collect(),
         };
         let has_files = application.components.iter().any(|component| component.has_files);
         let files = has_files.then(|| Digest::of(format!("files of {}", layer.digest).as_bytes()));
-        Ok(Self { application, binaries, files, locked, sources, mounted_image: None })
+        Ok(Self { application, binaries, files, locked, sources })
     }
 
-    /// Takes the static files from an image, as [`spin::artifact::package_in_place`] has found them.
-    pub(super) fn use_files_of_image(&mut self, image_id: &str, image: ContainerFiles, sources: FileSources) {
-        // The locked application does not identify their contents.
-        self.files = self.files.is_some().then(|| Digest::of(format!("files in the image {image_id}").as_bytes()));
-        self.sources = sources;
-        self.mounted_image.replace(image);
-    }
-
-    /// Writes the static files to an empty directory. Blocks.
+    /// Writes the static files to a sink. Blocks.
     ///
     /// # Errors
     /// A file is invalid or missing, or cannot be written.
-    pub fn write_files(&self, dir: &Path) -> Result<(), SpinError> {
-        Ok(spin::write_files(&self.locked, &self.sources, dir)?)
+    pub fn write_files(&self, blobs: &dyn Blobs, sink: &mut dyn FileSink) -> Result<(), SpinError> {
+        Ok(spin::write_files(&self.locked, &self.sources, &|digest| blobs.open(digest), sink)?)
     }
 
     /// Returns the imports and exports of all components together.
@@ -147,7 +176,7 @@ fn inspect(
     application: &Application,
     source: &str,
     manifest: &Manifest,
-    blobs: &BlobStore,
+    blobs: &dyn Blobs,
 ) -> Result<SpinBinary, SpinError> {
     let mut ids = application.components.iter().filter(|it| it.source == source).map(|it| it.id.clone());
     let id = ids.clone().next().unwrap_or_default();

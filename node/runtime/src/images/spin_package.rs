@@ -2,18 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::time::Duration;
 
+use registry_client::Digest;
 use registry_client::manifest::{Descriptor, Manifest, media};
-use registry_client::{BlobStore, Client, Digest};
 use spin::artifact::WASM_LAYER;
 use spin::manifest::{ManifestComponent, Source};
 use wasm::Part;
 
-use super::spin_artifact::SpinError;
+use super::spin_artifact::{Blobs, SpinError};
 
-/// Maximum duration of a component's download.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
+/// Path at which Spin's shim expects the manifest of an image.
+pub(super) const IMAGE_MANIFEST: &str = "/spin.toml";
 
 /// The reason why a binary cannot be loaded.
 pub type LoadError = Box<dyn std::error::Error + Send + Sync>;
@@ -24,17 +23,18 @@ pub type Loader<'a> = &'a dyn Fn(&Source) -> Result<Vec<u8>, LoadError>;
 /// An artifact that is being written.
 #[derive(Debug)]
 pub struct SpinPackage<'a> {
-    blobs: &'a BlobStore,
+    blobs: &'a dyn Blobs,
     layers: Vec<Descriptor>,
 }
 
 impl<'a> SpinPackage<'a> {
     /// Starts an artifact without layers.
-    pub fn new(blobs: &'a BlobStore) -> Self {
+    pub fn new(blobs: &'a dyn Blobs) -> Self {
         Self { blobs, layers: Vec::new() }
     }
 
-    /// Stores each component, with its dependencies composed into it. Returns their digests by ID.
+    /// Stores each component, with its dependencies composed into it. Returns their digests by ID. `max_size` limits the
+    /// bytes of one component and its dependencies together.
     ///
     /// # Errors
     /// The application is not supported, or a binary cannot be loaded.
@@ -42,13 +42,15 @@ impl<'a> SpinPackage<'a> {
         &mut self,
         manifest: &spin::manifest::Manifest,
         load: Loader<'_>,
+        max_size: u64,
     ) -> Result<BTreeMap<String, String>, SpinError> {
         // Before any download, so that an unsupported application is refused at once.
         spin::Application::new(&manifest.lock())?;
 
         let mut digests = BTreeMap::new();
         for (id, component) in &manifest.components {
-            let binary = composed(manifest, component, load).map_err(|cause| SpinError::Load(id.clone(), cause))?;
+            let binary = composed(manifest, component, load, max_size);
+            let binary = binary.map_err(|cause| SpinError::Load(id.clone(), cause))?;
             digests.insert(id.clone(), self.add(WASM_LAYER, &binary)?.to_string());
         }
         Ok(digests)
@@ -92,6 +94,7 @@ fn composed(
     manifest: &spin::manifest::Manifest,
     component: &ManifestComponent,
     load: Loader<'_>,
+    max_size: u64,
 ) -> Result<Vec<u8>, LoadError> {
     let dependencies = manifest.dependencies(component)?;
     if dependencies.len() > wasm::MAX_DEPENDENCIES {
@@ -102,34 +105,21 @@ fn composed(
         return Ok(root);
     }
 
-    let binaries = dependencies.iter().map(|(_, source)| load(source)).collect::<Result<Vec<_>, _>>()?;
-    let parts = dependencies.iter().zip(&binaries).map(|((name, _), bytes)| {
+    let mut binaries = vec![root];
+    for (_, source) in &dependencies {
+        binaries.push(load(source)?);
+        check_composed_size(&binaries, max_size)?;
+    }
+
+    let parts = dependencies.iter().zip(&binaries[1..]).map(|((name, _), bytes)| {
         let without_version = name.split('@').next();
         Part { name, bytes, provides: without_version }
     });
-    Ok(wasm::compose(Part { name: "the component", bytes: &root, provides: None }, &parts.collect::<Vec<_>>())?)
+    Ok(wasm::compose(Part { name: "the component", bytes: &binaries[0], provides: None }, &parts.collect::<Vec<_>>())?)
 }
 
-/// Downloads a binary of at most `limit` bytes.
-///
-/// # Errors
-/// The download fails, is too large, or has another digest.
-pub async fn download(client: &Client, url: &str, digest: &Digest, limit: u64) -> io::Result<Vec<u8>> {
-    let request = client.http_client().map_err(io::Error::other)?.get(url).timeout(DOWNLOAD_TIMEOUT);
-    let response = request.send().await.map_err(io::Error::other)?;
-    let mut response = response.error_for_status().map_err(io::Error::other)?;
-
-    let mut bytes = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(io::Error::other)? {
-        bytes.extend_from_slice(&chunk);
-        if bytes.len() as u64 > limit {
-            return Err(io::Error::other(format!("the download has more than {limit} bytes")));
-        }
-    }
-    if Digest::of(&bytes) != *digest {
-        return Err(io::Error::other(format!(
-            "the download does not have the digest {digest} that the manifest names"
-        )));
-    }
-    Ok(bytes)
+/// Checks that parts together do not exceed the maximum size of the composed component, which contains them all.
+pub(super) fn check_composed_size(parts: &[Vec<u8>], max_size: u64) -> Result<(), SpinError> {
+    let size: u64 = parts.iter().map(|part| part.len() as u64).sum();
+    if size > max_size { Err(SpinError::PartsTooLarge(max_size)) } else { Ok(()) }
 }

@@ -153,24 +153,6 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// Inspects those modules again that an earlier release could not run, but that may now be converted to components.
-    fn update_modules(&mut self, blobs: &BlobStore) {
-        for StoredImage { image, content, .. } in self.images.values_mut().map(Arc::make_mut) {
-            let uses_interfaces = || {
-                image.imports.iter().any(|name| !name.starts_with("wasi_"))
-                    || image.exports.iter().any(|name| name.contains(['#', '-']))
-            };
-            if let ImageContent::Wasm { digest, form: form @ wasm::BinaryFormat::Module, entry, .. } = content
-                && uses_interfaces()
-                && let Ok(bytes) = blobs.read(digest)
-                && let Ok(artifact) = wasm::inspect(&bytes)
-            {
-                (*form, *entry) = (artifact.form, artifact.entry);
-                (image.imports, image.exports) = (artifact.imports, artifact.exports);
-            }
-        }
-    }
-
     /// Corrects the entry points that an earlier release stored.
     fn update_entry_points(&mut self) {
         for stored in self.images.values_mut().map(Arc::make_mut) {
@@ -236,6 +218,9 @@ pub struct ImageStore {
     pub(super) shared: Option<SharedCode>,
     pub(super) compile_limits: wasm::CompileLimits,
     pub(super) compilations: Compilations,
+    /// Limits the number of inspector processes.
+    pub(super) inspectors: tokio::sync::Semaphore,
+    pub(super) source_ranges: super::SourceRanges,
     /// Held while the artifacts with these digests are composed.
     pub(super) composition_locks: KeyedLocks<Vec<Digest>>,
     pub(super) signatures: SignaturePolicy,
@@ -284,7 +269,6 @@ impl ImageStore {
         index.add_volumes(&blobs);
         index.add_ai_models(&blobs);
         index.update_entry_points();
-        index.update_modules(&blobs);
         index.add_local_references(&client);
 
         let scratch = dir.join("import");
@@ -302,6 +286,8 @@ impl ImageStore {
             shared,
             compile_limits: wasm::CompileLimits::default(),
             compilations: Compilations::default(),
+            inspectors: tokio::sync::Semaphore::new(super::inspector::MAX_INSPECTORS),
+            source_ranges: super::SourceRanges::default(),
             composition_locks: KeyedLocks::default(),
             signatures: SignaturePolicy::default(),
             pull_lock: tokio::sync::RwLock::default(),
@@ -487,28 +473,5 @@ mod tests {
         let mut index = index_with(&id, ImageContent::Linux { layers: Vec::new() });
         index.add_volumes(&blobs);
         assert_eq!(index.images[&id].process.volumes, volumes);
-    }
-
-    #[test]
-    fn a_module_of_an_earlier_release_becomes_a_component() {
-        let dir = tempfile::tempdir().unwrap();
-        let blobs = BlobStore::open(dir.path()).unwrap();
-        let export = "wasi:http/incoming-handler@0.2.0#handle";
-        let module =
-            wat::parse_str(format!(r#"(module (@custom "component-type" "") (func (export "{export}")))"#)).unwrap();
-        let digest = blobs.put(&module).unwrap();
-        let (form, entry) = (wasm::BinaryFormat::Module, wasm::EntryPoint::Reactor);
-        let content = ImageContent::Wasm { digest, form, entry, layers: None };
-        let image = serde_json::json!({"id": "a", "reference": "a", "kind": SandboxKind::Wasm, "size": 0, "imports": [], "exports": [export]});
-        let stored =
-            StoredImage { image: serde_json::from_value(image).unwrap(), process: ProcessConfig::default(), content };
-
-        let mut index = Index { images: [("a".to_owned(), Arc::new(stored))].into(), ..Index::default() };
-        index.update_modules(&blobs);
-        let content = &index.images["a"].content;
-        assert!(matches!(
-            content,
-            ImageContent::Wasm { form: wasm::BinaryFormat::Component, entry: wasm::EntryPoint::Http, .. }
-        ));
     }
 }

@@ -145,6 +145,11 @@ pub(crate) fn drop_sys_admin() -> Result<(), nix::errno::Errno> {
     sys::set_capabilities(sys::permitted_capabilities()? & !bits(&["SYS_ADMIN"]))
 }
 
+/// Makes these capabilities the permitted and effective sets of this process.
+pub(crate) fn keep_only_capabilities(names: &[&str]) -> Result<(), nix::errno::Errno> {
+    sys::set_capabilities(bits(names))
+}
+
 fn number(name: &str) -> Option<u8> {
     let upper = name.to_ascii_uppercase();
     let plain = upper.strip_prefix("CAP_").unwrap_or(&upper);

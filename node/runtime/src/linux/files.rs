@@ -109,13 +109,6 @@ impl ContainerFiles {
         Ok(FileStatus { stat, link_target: link_target.map(|target| self.resolve(&target).unwrap_or(target)) })
     }
 
-    /// Returns a path on the node for an existing file, with all links resolved inside the root. Like
-    /// [`ContainerFiles::root_path`], it is only for files that cannot change.
-    pub(crate) fn locate_on_node(&self, path: &Path) -> Option<PathBuf> {
-        let resolved = self.resolve(&Path::new("/").join(path))?;
-        Some(self.root_path().join(resolved.strip_prefix("/").ok()?))
-    }
-
     /// Returns a path without links.
     fn resolve(&self, path: &Path) -> Option<PathBuf> {
         let name = |fd: &OwnedFd| std::fs::read_link(format!("/proc/self/fd/{}", fd.as_raw_fd())).ok();

@@ -6,6 +6,7 @@
 mod compat;
 mod compile;
 mod default;
+mod inspector;
 mod oci;
 mod program;
 mod table;
@@ -15,6 +16,7 @@ use nix::errno::Errno;
 
 pub use compile::Filter;
 pub use default::default_profile;
+pub(crate) use inspector::inspector_profile;
 pub use oci::parse;
 pub use worker::worker_profile;
 

@@ -111,7 +111,9 @@ impl SpinApp {
         if !dir.is_dir() {
             std::fs::create_dir_all(parent)?;
             let partial = tempfile::tempdir_in(parent)?;
-            self.artifact.write_files(partial.path())?;
+            let mut writer = spin::FileWriter::new(partial.path())?;
+            self.artifact.write_files(&self.blobs, &mut writer)?;
+            writer.finish()?;
             // Another process may have written the same files meanwhile.
             std::fs::rename(partial.path(), &dir).or_else(|error| if dir.is_dir() { Ok(()) } else { Err(error) })?;
         }

@@ -18,6 +18,9 @@ const MAX_SEARCH_COST: usize = 256 << 20;
 /// Cost of looking at a path, in addition to its length.
 const VISIT_COST: usize = 128;
 
+/// Maximum number of characters that the patterns of an application may compare in the worst case.
+const MAX_MATCH_COST: usize = 1 << 30;
+
 /// An item of a component's `files`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(untagged, expecting = "a pattern, or a table with source and destination")]
@@ -37,17 +40,20 @@ pub(crate) struct FileSearch<'a> {
     locate: Locator<'a>,
     /// The rest of [`MAX_SEARCH_COST`].
     budget: usize,
+    /// The rest of [`MAX_MATCH_COST`].
+    match_budget: usize,
 }
 
 impl<'a> FileSearch<'a> {
     pub(crate) fn new(locate: Locator<'a>) -> Self {
-        Self { locate, budget: MAX_SEARCH_COST }
+        Self { locate, budget: MAX_SEARCH_COST, match_budget: MAX_MATCH_COST }
     }
 
     /// Returns a component's files on disk by the guest's paths, which have no leading slash.
     pub(crate) fn files_of(&mut self, component: &ManifestComponent) -> Result<BTreeMap<String, PathBuf>> {
         let excluded = component.exclude_files.iter().map(|text| Pattern::new(text).map_err(invalid_pattern(text)));
         let excluded = excluded.collect::<Result<Vec<_>>>()?;
+        let exclusion_cost = excluded.iter().map(cost_per_byte).sum();
 
         let mut files = BTreeMap::new();
         for mount in &component.files {
@@ -67,8 +73,10 @@ impl<'a> FileSearch<'a> {
                 _ => return Err(Error::Invalid(format!("{source} in `files` does not exist"))),
             };
 
-            for (name, file) in self.matching_files(base, pattern)? {
-                self.spend(excluded.len() + destination.len() + file.as_os_str().len())?;
+            let found = self.matching_files(base, pattern)?;
+            self.spend_on_matching(exclusion_cost, found.iter().map(|(name, _)| name.as_os_str().len()).sum())?;
+            for (name, file) in found {
+                self.spend(destination.len() + file.as_os_str().len())?;
                 if !excluded.iter().any(|pattern| pattern.matches_path(&name)) {
                     let relative = name.strip_prefix(base).map_err(|_| outside(&name))?;
                     files.insert(guest_path(&Path::new(destination).join(relative))?, file);
@@ -109,10 +117,14 @@ impl<'a> FileSearch<'a> {
 
     fn matching_entries(&mut self, directory: &Path, location: &Path, pattern: &Pattern) -> Result<Vec<PathBuf>> {
         let failed = |error| Error::io(format!("read {}", directory.display()))(error);
+        self.spend(pattern.as_str().len())?;
+        let cost = cost_per_byte(pattern);
+
         let mut entries = Vec::new();
         for entry in location.read_dir().map_err(failed)? {
             let name = entry.map_err(failed)?.file_name();
             self.spend(directory.as_os_str().len() + name.len())?;
+            self.spend_on_matching(cost, name.len())?;
             if pattern.matches_path(Path::new(&name)) {
                 entries.push(directory.join(name));
             }
@@ -126,6 +138,22 @@ impl<'a> FileSearch<'a> {
         self.budget = self.budget.checked_sub(cost).ok_or_else(|| Error::Invalid(MESSAGE.to_owned()))?;
         Ok(())
     }
+
+    fn spend_on_matching(&mut self, cost_per_byte: usize, bytes: usize) -> Result<()> {
+        const MESSAGE: &str = "`files` and `exclude_files` have too many or too long patterns for these files: use fewer \
+            or shorter patterns, or leave the excluded files out of the application's directory";
+        let rest = self.match_budget.checked_sub(cost_per_byte.saturating_mul(bytes));
+        self.match_budget = rest.ok_or_else(|| Error::Invalid(MESSAGE.to_owned()))?;
+        Ok(())
+    }
+}
+
+/// Returns the most comparisons that a pattern needs for each byte of a path. The text between two `*` is tried at each
+/// position until it matches, and is never tried again afterwards.
+fn cost_per_byte(pattern: &Pattern) -> usize {
+    let text = pattern.as_str();
+    // In brackets, `*` is an ordinary character.
+    if text.contains('[') { text.len() } else { 1 + text.split('*').skip(1).map(str::len).max().unwrap_or(0) }
 }
 
 fn guest_path(path: &Path) -> Result<String> {
@@ -165,7 +193,7 @@ mod tests {
         let locate = |path: &Path| Some(dir.path().join(path));
         let find = |files: &str| {
             let component: ManifestComponent = toml::from_str(&format!("source = ''\nfiles = [{files}]")).unwrap();
-            let found = FileSearch { locate: &locate, budget: 100_000 }.files_of(&component);
+            let found = FileSearch { budget: 100_000, ..FileSearch::new(&locate) }.files_of(&component);
             found.map_or_else(|error| error.to_string(), |files| files.into_keys().collect::<Vec<_>>().join(" "))
         };
         std::fs::create_dir_all(dir.path().join("web/css")).unwrap();
@@ -182,5 +210,27 @@ mod tests {
             std::os::unix::fs::symlink(".", dir.path().join(name)).unwrap();
         }
         assert!(find("'web'").contains("too many paths"));
+    }
+
+    #[test]
+    fn long_patterns_for_long_names_are_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let locate = |path: &Path| Some(dir.path().join(path));
+        let count = |settings: String| {
+            let component: ManifestComponent = toml::from_str(&format!("source = ''\n{settings}")).unwrap();
+            let found = FileSearch { match_budget: 100_000, ..FileSearch::new(&locate) }.files_of(&component);
+            found.map(|files| files.len()).map_err(|error| error.to_string())
+        };
+        for number in 0..10 {
+            std::fs::write(dir.path().join(format!("{}{number}", "a".repeat(200))), "").unwrap();
+        }
+
+        assert_eq!(count("files = ['*']\nexclude_files = ['**/*.tmp', '*a7']".to_owned()), Ok(9));
+        for pattern in [format!("*{}b", "a".repeat(100)), format!("*[{}]", "b*".repeat(50))] {
+            for settings in [format!("files = ['{pattern}']"), format!("files = ['*']\nexclude_files = ['{pattern}']")]
+            {
+                assert!(count(settings).unwrap_err().contains("too long patterns"), "{pattern}");
+            }
+        }
     }
 }

@@ -67,7 +67,7 @@ fn prepare() -> Result<(Limits, Compiler, Option<Incremental>), String> {
         incremental = Some(Incremental { functions: Arc::new(FunctionCache::parse(previous.into())), output });
     }
 
-    confine(&limits).map_err(|error| format!("cannot confine the compiler: {error}"))?;
+    confine(&limits, None).map_err(|error| format!("cannot confine the compiler: {error}"))?;
     Ok((limits, compiler, incremental))
 }
 

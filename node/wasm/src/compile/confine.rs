@@ -1,5 +1,7 @@
 //! Confinement of the compile child.
 
+use std::path::Path;
+
 use nix::sys::prctl;
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::Signal;
@@ -34,9 +36,9 @@ impl Limits {
     }
 }
 
-/// Sets the limits, and removes access to everything but the open descriptors. Must run while the process has one
-/// thread.
-pub(super) fn confine(limits: &Limits) -> nix::Result<()> {
+/// Sets the limits, and removes access to everything but the open descriptors and the files in `root`. Must run
+/// while the process has one thread.
+pub(super) fn confine(limits: &Limits, root: Option<&Path>) -> nix::Result<()> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     // A large artifact may need more memory than the machine has left. The kernel then kills the compiler, not a pod.
     // Without /proc, the limits still apply.
@@ -48,7 +50,7 @@ pub(super) fn confine(limits: &Limits) -> nix::Result<()> {
     setrlimit(Resource::RLIMIT_FSIZE, limits.output, limits.output)?;
     setrlimit(Resource::RLIMIT_NOFILE, MAX_DESCRIPTORS, MAX_DESCRIPTORS)?;
     setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
-    isolate()?;
+    isolate(root)?;
     // A change of the user clears it.
     prctl::set_pdeathsig(Signal::SIGKILL)
 }

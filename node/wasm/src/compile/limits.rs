@@ -3,12 +3,13 @@
 //! The defaults grow with the artifact. A language runtime of 18 MB takes 10 s and 370 MB, and gets several times that.
 //! A hostile module of 0.6 MB that would take 33 s and 2.4 GB is stopped.
 
+use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::CompileError;
-use super::confine::Limits;
+use super::confine::{Limits, confine};
 
 const MIB: u64 = 1 << 20;
 
@@ -62,6 +63,15 @@ impl CompileLimits {
         if size > self.input { Err(CompileError::TooLarge { size, limit: self.input }) } else { Ok(()) }
     }
 
+    /// Confines this process like the compiler of a small artifact. It must have one thread. `root` becomes its root
+    /// directory, which is otherwise empty.
+    ///
+    /// # Errors
+    /// The kernel refuses.
+    pub fn confine(&self, root: Option<&Path>) -> std::io::Result<()> {
+        Ok(confine(&self.for_child(0), root)?)
+    }
+
     /// Returns the limits of the process that compiles an artifact of this size.
     pub(super) fn for_child(&self, size: u64) -> Limits {
         let default_cpu = (size / MIB * CPU_SECONDS_PER_MIB).max(MIN_CPU_SECONDS) * BUILD_SLOWDOWN;
@@ -75,7 +85,8 @@ impl CompileLimits {
     }
 
     /// Returns the elapsed time after which compiling an artifact of this size is stopped.
-    pub(super) fn wall_time(&self, size: u64) -> Duration {
+    #[must_use]
+    pub fn wall_time(&self, size: u64) -> Duration {
         let cpu = Duration::from_secs(self.for_child(size).cpu);
         self.wall.unwrap_or(cpu.saturating_mul(WALL_TIME_PER_CPU_TIME).max(MIN_WALL_TIME))
     }

@@ -9,5 +9,5 @@ use crate::isolation::isolate;
 pub(super) fn confine() -> nix::Result<()> {
     prctl::set_no_new_privs()?;
     setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
-    isolate()
+    isolate(None)
 }

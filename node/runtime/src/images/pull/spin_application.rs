@@ -1,39 +1,37 @@
-//! Prepares Spin applications: compiles their components, and writes their files as one layer.
+//! Prepares Spin applications: has the inspector read them, writes their files as one layer, and compiles their components.
 
-use std::io;
-use std::sync::Arc;
-
+use registry_client::Digest;
 use registry_client::manifest::ProcessConfig;
 use runtime_contract::{Image, SandboxKind};
+use spin::artifact::WASM_LAYER;
 
 use super::{ImageError, PullJob};
-use crate::images::spin_artifact::{SpinArtifact, SpinError};
+use crate::images::inspector::InspectorError;
+use crate::images::inspector::protocol::{Job, SpinAnswer};
 use crate::images::{ImageContent, StoredImage};
 
 impl PullJob<'_> {
-    pub(super) async fn prepare_spin(&self, process: ProcessConfig) -> Result<StoredImage, ImageError> {
-        let (manifest, blobs) = (self.manifest.clone(), Arc::clone(&self.store.blobs));
-        let read = tokio::task::spawn_blocking(move || SpinArtifact::read(&manifest, &blobs)).await;
-        let read = read.map_err(|error| self.disk_error(io::Error::other(error)))?;
-        self.store_spin(read.map_err(|source| self.spin_error(source))?, process).await
+    /// Checks the sizes of the components in Spin's artifact, before they are fetched.
+    pub(super) fn check_spin_size(&self) -> Result<(), ImageError> {
+        let mut sum = 0_u64;
+        for layer in self.manifest.layers.iter().filter(|layer| layer.media_type == WASM_LAYER) {
+            self.check_size(layer.size)?;
+            sum = sum.saturating_add(layer.size);
+        }
+        let limit = self.store.max_application_size();
+        if sum > limit { Err(self.spin_error(InspectorError::TooLarge(limit))) } else { Ok(()) }
     }
 
-    /// Writes the files of an application, and compiles its components.
-    pub(super) async fn store_spin(
-        &self,
-        artifact: SpinArtifact,
-        process: ProcessConfig,
-    ) -> Result<StoredImage, ImageError> {
-        let artifact = Arc::new(artifact);
-        if let Some(name) = artifact.files.clone() {
-            let artifact = Arc::clone(&artifact);
-            let written = self.store.layers.ensure_written(name, move |dir| artifact.write_files(dir)).await;
-            written.map_err(|source| self.spin_error(source))?;
-        }
+    pub(super) async fn prepare_spin(&self, process: ProcessConfig) -> Result<StoredImage, ImageError> {
+        self.store_spin(Job::SpinArtifact(Box::new(self.manifest.clone())), process).await
+    }
+
+    /// Reads an application, writes its files, and compiles its components.
+    pub(super) async fn store_spin(&self, job: Job, process: ProcessConfig) -> Result<StoredImage, ImageError> {
+        let (answer, files) = self.read_spin(job).await.map_err(|source| self.spin_error(source))?;
+        let SpinAnswer { application, binaries, interfaces } = answer;
 
         // With missing imports nothing is compiled: creating the container reports them.
-        let interfaces = artifact.interfaces();
-        let binaries: Vec<_> = artifact.binaries.iter().map(|binary| binary.digest.clone()).collect();
         if wasm::missing_imports(&interfaces).is_empty() {
             for digest in &binaries {
                 let compiled = self.store.compiled_code(digest, Some(self.reference)).await;
@@ -45,15 +43,32 @@ impl PullJob<'_> {
             kind: SandboxKind::Wasm,
             imports: interfaces.imports,
             exports: interfaces.exports,
-            uses_stores: artifact.application.uses_stores(),
+            uses_stores: application.uses_stores(),
             ..self.image(self.manifest, &process)
         };
-        let application = Box::new(artifact.application.clone());
-        let content = ImageContent::Spin { application, binaries, files: artifact.files.clone() };
-        Ok(StoredImage { image, process, content })
+        Ok(StoredImage { image, process, content: ImageContent::Spin { application, binaries, files } })
     }
 
-    pub(super) fn spin_error(&self, source: SpinError) -> ImageError {
-        ImageError::Spin { reference: self.reference.to_owned(), source: Box::new(source) }
+    /// Returns the application, and the name of the layer with its files if it has any.
+    async fn read_spin(&self, job: Job) -> Result<(SpinAnswer, Option<Digest>), InspectorError> {
+        let (mut inspector, session) = self.store.start_inspector(job).await?;
+        let (answer, mut session) = inspector.answer::<SpinAnswer>(session).await?;
+        let SpinAnswer { application, binaries, .. } = &answer;
+        if application.check_components().is_err() || application.sources().len() != binaries.len() {
+            return Err(InspectorError::Protocol("the application is invalid"));
+        }
+        binaries.iter().try_for_each(|digest| session.check_readable(digest))?;
+
+        // No other image gets this layer, because its content is whatever the inspector sends.
+        let has_files = application.components.iter().any(|component| component.has_files);
+        let files = has_files.then(|| Digest::of(format!("files in the image {}", self.id).as_bytes()));
+        if let Some(name) = files.clone() {
+            inspector.supervise(self.store.layers.ensure_written(name, move |dir| session.receive_files(dir))).await?;
+        }
+        Ok((answer, files))
+    }
+
+    fn spin_error(&self, source: InspectorError) -> ImageError {
+        ImageError::Spin { reference: self.reference.to_owned(), source }
     }
 }

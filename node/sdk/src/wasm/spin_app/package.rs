@@ -1,22 +1,28 @@
 //! Packages the directory of a Spin application as an artifact.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::Context;
+use registry_client::download::download;
 use registry_client::manifest::Manifest;
-use registry_client::{BlobStore, Client, ClientConfig, Digest};
+use registry_client::{BlobStore, Digest};
 use runtime::images::spin_artifact::{SpinArtifact, SpinError};
-use runtime::images::spin_package::{SpinPackage, download};
+use runtime::images::spin_package::SpinPackage;
 use spin::manifest::Source;
 
 /// Maximum size of a downloaded component in bytes.
 const MAX_DOWNLOAD: u64 = 512 << 20;
 
+/// Maximum duration of its download.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
+
 /// Stores the artifact for the manifest in `file`. Returns the OCI manifest and its digest.
 pub(in crate::wasm) fn package(file: &Path, blobs: &BlobStore) -> anyhow::Result<(Manifest, Digest)> {
     let (manifest, dir) = super::read_manifest(file)?;
     let mut package = SpinPackage::new(blobs);
-    let binaries = package.add_components(&manifest, &|source| Ok(load(source, &dir, blobs)?))?;
+    // The limit for a component is a setting of the node that runs it.
+    let binaries = package.add_components(&manifest, &|source| Ok(load(source, &dir, blobs)?), u64::MAX)?;
     let mut sink = |media_type: &'static str, bytes: &[u8]| package.add(media_type, bytes).map(drop);
     let config = spin::artifact::package(&manifest, &|file| Some(dir.join(file)), &binaries, &mut sink)?;
     let manifest = package.finish(&config)?;
@@ -50,15 +56,14 @@ fn load(source: &Source, dir: &Path, blobs: &BlobStore) -> anyhow::Result<Vec<u8
 }
 
 fn cached_download(url: &str, digest: &Digest, blobs: &BlobStore) -> anyhow::Result<Vec<u8>> {
-    if blobs.has(digest) {
-        return Ok(blobs.read(digest)?);
+    if !blobs.has(digest) {
+        // The manifest is the user's own, so it may name any address.
+        let download = async {
+            tokio::time::timeout(DOWNLOAD_TIMEOUT, download(url, digest, MAX_DOWNLOAD, &|_| true, blobs)).await
+        };
+        crate::single_threaded_runtime()?.block_on(download)??;
     }
-
-    let client = Client::new(ClientConfig::default());
-    let runtime = crate::single_threaded_runtime()?;
-    let bytes = runtime.block_on(download(&client, url, digest, MAX_DOWNLOAD))?;
-    blobs.put(&bytes)?;
-    Ok(bytes)
+    Ok(blobs.read(digest)?)
 }
 
 #[cfg(test)]
