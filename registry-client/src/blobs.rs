@@ -21,6 +21,8 @@ pub struct BlobStore {
     partial: PathBuf,
     serial: AtomicU64,
     locks: KeyedLocks<Digest>,
+    /// Apart from `locks`, whose keys the author of a manifest chooses.
+    verification_locks: KeyedLocks<Digest>,
 }
 
 impl BlobStore {
@@ -32,7 +34,8 @@ impl BlobStore {
     pub fn open(dir: &Path) -> io::Result<Self> {
         let whole = dir.join("sha256");
         let partial = dir.join("partial");
-        let store = Self { dir: whole, partial, serial: AtomicU64::new(0), locks: KeyedLocks::default() };
+        let (locks, verification_locks) = Default::default();
+        let store = Self { dir: whole, partial, serial: AtomicU64::new(0), locks, verification_locks };
         std::fs::create_dir_all(&store.dir)?;
         std::fs::create_dir_all(&store.partial)?;
         store.sweep_partial(PARTIAL_KEPT, |_| true)?;
@@ -133,6 +136,11 @@ impl BlobStore {
         self.locks.lock(digest).await
     }
 
+    /// Waits until nobody else verifies a stored blob through the download with this name.
+    pub(crate) async fn lock_verification(&self, name: &Digest) -> KeyGuard {
+        self.verification_locks.lock(name).await
+    }
+
     /// Starts a blob whose digest is not known yet.
     ///
     /// # Errors
@@ -146,13 +154,13 @@ impl BlobStore {
         Ok(BlobWriter { dir, path, file, hasher, length: 0, on_drop: OnDrop::Delete, _guard: None })
     }
 
-    /// Resumes a blob. A partial file is read again to compute its digest. The writer holds the guard of
-    /// [`BlobStore::lock`].
+    /// Resumes the download with this name. A partial file is read again to compute its digest. The writer holds the guard
+    /// of [`BlobStore::lock`].
     ///
     /// # Errors
     /// When the disk cannot be written.
-    pub fn resume(&self, digest: &Digest, guard: KeyGuard) -> io::Result<BlobWriter> {
-        let path = self.partial.join(digest.hex());
+    pub fn resume(&self, name: &Digest, guard: KeyGuard) -> io::Result<BlobWriter> {
+        let path = self.partial.join(name.hex());
         let mut file = File::options().read(true).write(true).create(true).truncate(false).open(&path)?;
         let mut hasher = Hasher::default();
         let mut length = 0;
@@ -210,6 +218,11 @@ impl BlobWriter {
         self.length
     }
 
+    /// Returns the digest of the bytes so far.
+    pub(crate) fn digest(&self) -> Digest {
+        self.hasher.clone().finish()
+    }
+
     /// Truncates the blob to start again.
     ///
     /// # Errors
@@ -242,7 +255,7 @@ impl BlobWriter {
 
     /// Stores the blob under the digest of its content, and returns that.
     pub(crate) fn store(self) -> io::Result<Digest> {
-        let digest = self.hasher.clone().finish();
+        let digest = self.digest();
         self.finish(&digest)
     }
 }

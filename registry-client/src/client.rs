@@ -8,9 +8,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
 use crate::authenticator::{Actions, Authenticator};
+use crate::blob_records::BlobRecords;
 use crate::hosts::{ClientConfig, HostError, HostSettings};
 use crate::manifest::{Platform, PlatformPreference};
 use crate::manifest_cache::ManifestCache;
+use crate::pull::ReusePolicy;
 use crate::reference::Reference;
 use crate::remote_repository::RemoteRepository;
 use crate::session::Session;
@@ -53,6 +55,9 @@ pub struct Client {
     download_http: Arc<OnceLock<reqwest::Client>>,
     /// Manifests that need not be fetched again.
     pub(crate) manifests: Option<Arc<ManifestCache>>,
+    /// Records in which the sources of fetched blobs are noted.
+    pub(crate) records: Option<Arc<BlobRecords>>,
+    pub(crate) reuse: ReusePolicy,
     /// Slots for blobs that are fetched at the same time.
     pub(crate) slots: Arc<Semaphore>,
     pub(crate) preferred: PlatformPreference,
@@ -69,6 +74,8 @@ impl Client {
             shared_http: Arc::default(),
             download_http: Arc::default(),
             manifests: None,
+            records: None,
+            reuse: ReusePolicy::Any,
             slots: Arc::new(Semaphore::new(BLOBS_MAX)),
             preferred: PlatformPreference::default(),
             platform: None,
@@ -80,6 +87,18 @@ impl Client {
     #[must_use]
     pub fn caching_manifests(self, dir: PathBuf) -> Self {
         Self { manifests: Some(Arc::new(ManifestCache::new(dir))), ..self }
+    }
+
+    /// Returns a client that records the source of each blob that it fetches.
+    #[must_use]
+    pub fn recording_sources(self, records: Arc<BlobRecords>) -> Self {
+        Self { records: Some(records), ..self }
+    }
+
+    /// Returns a client whose pulls reuse stored blobs according to a policy.
+    #[must_use]
+    pub fn reusing(self, reuse: ReusePolicy) -> Self {
+        Self { reuse, ..self }
     }
 
     /// Returns a client that prefers this platform, where an index has several.

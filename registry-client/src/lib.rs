@@ -3,6 +3,7 @@
 //! This crate knows nothing of pods.
 
 pub mod archive;
+mod blob_records;
 pub mod blobs;
 pub mod keyed_lock;
 pub mod digest;
@@ -35,12 +36,13 @@ pub mod id_map;
 pub mod overlay;
 pub mod unpack;
 
+pub use blob_records::BlobRecords;
 pub use blobs::BlobStore;
 pub use client::{Client, Credentials};
 pub use digest::Digest;
 pub use hosts::ClientConfig;
 pub use progress::Progress;
-pub use pull::{PullError, PulledImage, ResolvedImage};
+pub use pull::{PullError, PulledImage, ResolvedImage, ReusePolicy};
 pub use push::PushError;
 pub use reference::Reference;
 pub use remote_image::RemoteImage;

@@ -1,6 +1,6 @@
 //! Pulls images and artifacts into a [`BlobStore`].
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
@@ -15,10 +15,19 @@ use crate::manifest::{Descriptor, Manifest};
 use crate::progress::{Meter, Progress};
 use crate::reference::Reference;
 use crate::request_error::TRIES;
-use crate::source::{ImageSource, ResolvedManifest};
+use crate::source::{AccessCheck, ImageSource, ResolvedManifest};
 
 /// Blobs of one image that are fetched at the same time: enough to fill a link, without a heavy load on the registry.
 pub const PARALLEL_BLOBS: usize = 4;
+
+/// The stored content that a pull may use without fetching it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReusePolicy {
+    /// All content, for a user who can read the whole store anyway.
+    Any,
+    /// Only content that the pull is proven to have access to.
+    Proven,
+}
 
 /// A pulled image. All its blobs are in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,8 +134,16 @@ impl Client {
 
         // A mirror that fails is skipped; the registry is tried again.
         let remotes = mirrors.into_iter().map(|mirror| (mirror, 1)).chain([(registry, TRIES)]).collect();
-        let (manifests, slots) = (self.manifests.clone(), Arc::clone(&self.slots));
-        Ok(ImageSource { reference: reference.clone(), remotes, manifests, slots })
+        Ok(ImageSource {
+            reference: reference.clone(),
+            remotes,
+            manifests: self.manifests.clone(),
+            manifest_source: OnceLock::new(),
+            records: self.records.clone(),
+            access: (self.reuse == ReusePolicy::Proven)
+                .then(|| Box::new(AccessCheck::new(self.clone(), credentials.cloned()))),
+            slots: Arc::clone(&self.slots),
+        })
     }
 
     /// Finds the manifest for this machine. The other blobs can then be fetched.
@@ -210,7 +227,8 @@ impl ResolvedImage {
         Meter::new(self.parts().iter().map(|part| part.size).fold(0, u64::saturating_add), progress)
     }
 
-    /// Fetches a blob into the store, unless it is there, and verifies it. A later call resumes a blob that broke off.
+    /// Fetches a blob into the store, unless it is there and the client's [`ReusePolicy`] allows its use, and verifies it.
+    /// A later call resumes a blob that broke off.
     ///
     /// # Errors
     /// See [`PullError`].

@@ -5,7 +5,7 @@
 mod pages;
 mod upload;
 
-use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_RANGE, HeaderMap, HeaderValue, RANGE};
+use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, HeaderValue, RANGE};
 use http::{Method, StatusCode};
 use reqwest::{Response, Url};
 
@@ -65,8 +65,7 @@ impl RemoteRepository {
 
     /// Fetches a blob from an offset on, or from the beginning if the registry does not support ranges.
     pub(crate) async fn fetch_blob(&self, digest: &Digest, offset: u64) -> Result<BlobResponse, RequestError> {
-        // A response that is compressed in transit has neither the requested length nor the requested range.
-        let mut headers = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
+        let mut headers = accept_identity();
         if offset > 0
             && let Ok(range) = HeaderValue::try_from(format!("bytes={offset}-"))
         {
@@ -76,6 +75,13 @@ impl RemoteRepository {
         let offset =
             if body.status() == StatusCode::PARTIAL_CONTENT { range_start(body.headers()).unwrap_or(0) } else { 0 };
         Ok(BlobResponse { offset, body })
+    }
+
+    /// Returns the length of a blob, or `None` if the repository does not tell it.
+    pub(crate) async fn blob_length(&self, digest: &Digest) -> Result<Option<u64>, RequestError> {
+        let response = self.request(Method::HEAD, &format!("blobs/{digest}"), &accept_identity()).await?;
+        let length = response.headers().get(CONTENT_LENGTH).filter(|_| response.status() == StatusCode::OK);
+        Ok(length.and_then(|length| length.to_str().ok()?.parse().ok()))
     }
 
     /// Sends a HEAD request. Returns `None` if the connection fails: some servers know other methods alone, and if there is
@@ -111,6 +117,11 @@ impl RemoteRepository {
 /// Returns the response if it is a success.
 async fn successful(response: Response) -> Result<Response, RequestError> {
     if response.status().is_success() { Ok(response) } else { Err(RequestError::from_response(response).await) }
+}
+
+/// A response that is compressed in transit has neither the requested length nor the requested range.
+fn accept_identity() -> HeaderMap {
+    HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))])
 }
 
 fn accept_manifests() -> HeaderMap {

@@ -1,12 +1,15 @@
 //! Reads images from the mirrors of a registry, then from the registry itself.
 
+mod access;
 mod blob;
+mod download;
 mod failures;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::Semaphore;
 
+use crate::blob_records::{BlobRecords, BlobSource};
 use crate::digest::Digest;
 use crate::manifest::{Descriptor, Document, Manifest, Platform, PlatformPreference, host_architecture};
 use crate::manifest_cache::ManifestCache;
@@ -16,6 +19,7 @@ use crate::remote_repository::RemoteRepository;
 use crate::request::{Pace, next_chunk, read_body};
 use crate::request_error::{RequestError, with_retries};
 
+pub(crate) use access::AccessCheck;
 pub(crate) use failures::Failures;
 
 /// Most nested indexes before a manifest. Image builders nest them once.
@@ -31,6 +35,11 @@ pub(crate) struct ImageSource {
     /// again.
     pub(crate) remotes: Vec<(RemoteRepository, u32)>,
     pub(crate) manifests: Option<Arc<ManifestCache>>,
+    /// The mirror or registry that has sent or confirmed the manifest, and thereby admitted this pull to the repository.
+    pub(crate) manifest_source: OnceLock<BlobSource>,
+    pub(crate) records: Option<Arc<BlobRecords>>,
+    /// Absent if the pull may use any stored blob.
+    pub(crate) access: Option<Box<AccessCheck>>,
     /// Slots for blobs that are fetched at the same time, shared with all other pulls.
     pub(crate) slots: Arc<Semaphore>,
 }
@@ -42,6 +51,11 @@ pub(crate) struct ResolvedManifest {
     pub(crate) index: Option<Digest>,
     pub(crate) manifest: Manifest,
     pub(crate) bytes: Vec<u8>,
+}
+
+/// Returns the name under which a mirror or the registry of an image is recorded.
+fn blob_source(image: &Reference, remote: &RemoteRepository) -> BlobSource {
+    BlobSource { mirror: remote.origin.is_some().then(|| remote.base_url.clone()), ..BlobSource::at_registry(image) }
 }
 
 impl ImageSource {
@@ -114,7 +128,10 @@ impl ImageSource {
         let (mut failures, mut has_answered) = (Failures::new(self, MANIFEST), false);
         for (remote, tries) in &self.remotes {
             match with_retries(*tries, || remote.manifest_digest(name)).await {
-                Ok(Some(digest)) => return Ok(Some(digest)),
+                Ok(Some(digest)) => {
+                    self.manifest_source.get_or_init(|| blob_source(&self.reference, remote));
+                    return Ok(Some(digest));
+                }
                 Ok(None) => has_answered = true,
                 Err(error) => failures.add(remote, error),
             }
@@ -134,6 +151,7 @@ impl ImageSource {
                 Ok(bytes) => match (expected, Digest::of(&bytes)) {
                     (Some(expected), actual) if *expected != actual => failures.add_mismatch(remote, expected, actual),
                     (_, actual) => {
+                        self.manifest_source.get_or_init(|| blob_source(&self.reference, remote));
                         if let Some(manifests) = &self.manifests {
                             manifests.write(&self.reference, &actual, &bytes);
                         }

@@ -49,6 +49,7 @@ const RULES: &[(&str, Rule)] = &[
     ("node/runtime/images/blobs/**", Rule::Rebuilt),
     ("node/runtime/images/layers/**", Rule::Rebuilt),
     ("node/runtime/images/manifests/*", Rule::Rebuilt),
+    ("node/runtime/images/records/*", Rule::Rebuilt),
     ("node/runtime/images/registry/**", Rule::Rebuilt),
 ];
 

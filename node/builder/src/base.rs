@@ -74,7 +74,9 @@ async fn find_or_pull(build: &Build, request: &ImageRequest, reference: &Referen
     let (name, credentials) = (reference.to_string(), build.credentials(reference).await?);
     let failed = || Error::system(format!("pull the image {}", request.reference));
     let image = if is_native {
-        let pulled = task.track(&name, |progress| store.pull(&name, None, credentials.as_ref(), Some(progress))).await;
+        let pulled = task
+            .track(&name, |progress| store.pull_for_administrator(&name, None, credentials.as_ref(), Some(progress)))
+            .await;
         let pulled =
             store.find_complete(&pulled.map_err(failed())?.image.id).map_err(Error::system("read the image"))?;
         lease_image(store, &pulled.manifest).await?

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <state>/images/blobs/sha256/<hex>   verified content, as pulled
+//! <state>/images/records/<hex>        sources and diff id of a blob, with which a pull proves its access
 //! <state>/images/layers/<hex>/        unpacked layers, each moved here by one rename
 //! <state>/images/index.json           run file: references and images
 //! <state>/images/registry/            repositories of the built-in registry; their content is in blobs

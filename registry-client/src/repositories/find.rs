@@ -1,11 +1,27 @@
 //! Finds images of this registry without a request over the network.
 
-use super::{RepositoryError, RepositoryStore};
+use super::{Repository, RepositoryError, RepositoryStore};
 use crate::digest::Digest;
-use crate::local::read_document;
+use crate::local::{BlobReader, read_document, resolve_local};
 use crate::manifest::PlatformPreference;
 use crate::pull::{PullError, PulledImage};
 use crate::reference::Reference;
+
+/// The content that was pushed to one repository. A manifest can name more: its foreign layers need not be pushed.
+struct RepositoryContent<'a> {
+    store: &'a RepositoryStore,
+    repository: &'a Repository,
+}
+
+impl BlobReader for RepositoryContent<'_> {
+    fn has(&self, digest: &Digest) -> bool {
+        self.store.has(self.repository, digest)
+    }
+
+    fn read_document(&self, digest: &Digest) -> std::io::Result<Vec<u8>> {
+        self.store.read_small_blob(digest)
+    }
+}
 
 impl RepositoryStore {
     /// Sets the names (`host[:port]`) under which clients reach the registry. They must not contain names that a client
@@ -46,7 +62,12 @@ impl RepositoryStore {
             }
         };
         match digest {
-            Ok(Some(digest)) => PulledImage::from_store(reference, &self.blobs, &digest, preferred),
+            Ok(Some(digest)) => resolve_local(
+                reference,
+                &RepositoryContent { store: self, repository: &repository },
+                &digest,
+                preferred,
+            ),
             Ok(None) | Err(RepositoryError::ManifestUnknown { .. }) => Err(unknown()),
             Err(RepositoryError::Disk { cause, .. }) => {
                 Err(PullError::Disk { reference: reference.to_string(), what: "the manifest".into(), cause })

@@ -4,8 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::{Failures, ImageSource};
+use super::download::Download;
+use super::{Failures, ImageSource, blob_source};
 use crate::blobs::{BlobStore, BlobWriter};
+use crate::digest::Digest;
 use crate::keyed_lock::KeyGuard;
 use crate::manifest::Descriptor;
 use crate::progress::Meter;
@@ -15,7 +17,8 @@ use crate::request::{Pace, next_chunk};
 use crate::request_error::{RequestError, RetryPolicy};
 
 impl ImageSource {
-    /// Fetches a blob into the store, unless it is there. If another pull fetches the same blob, this waits for it.
+    /// Fetches a blob into the store, unless it is there and this pull may use it. If another pull fetches the same blob,
+    /// this waits for it.
     pub(crate) async fn fetch_blob(
         &self,
         part: &Descriptor,
@@ -37,30 +40,41 @@ struct BlobFetch<'a> {
 
 impl BlobFetch<'_> {
     async fn run(&self, blobs: &Arc<BlobStore>) -> Result<(), PullError> {
+        let (digest, name) = (&self.part.digest, self.name());
         let mut remotes = self.source.remotes.as_slice();
         loop {
-            let guard = blobs.lock(&self.part.digest).await;
-            if blobs.has(&self.part.digest) {
+            // A slow registry that has yet to prove that it has a stored blob delays only the pulls from that repository.
+            let is_stored = blobs.has(digest);
+            let guard = if is_stored { blobs.lock_verification(&name).await } else { blobs.lock(digest).await };
+            if blobs.has(digest) != is_stored {
+                continue;
+            }
+            if is_stored && self.may_reuse(blobs).await {
                 self.meter.add(self.part.size);
                 return Ok(());
             }
+
             // The semaphore is never closed.
             let _slot = self.source.slots.acquire().await;
-            let mut writer = self.open(blobs, guard).await?;
-            let resumed_length = writer.length();
+            let mut download =
+                if is_stored { Download::hashed(guard) } else { Download::Stored(self.open(blobs, guard).await?) };
+            let resumed_length = download.length();
             self.meter.add(resumed_length);
-            if let Err(error) = self.fetch_remaining(remotes, &mut writer).await {
-                if matches!(error, PullError::Disk { .. }) {
-                    // The disk is full, so the partial file is deleted.
-                    writer.discard();
+            let remote = match self.fetch_remaining(remotes, &mut download).await {
+                Ok(remote) => remote,
+                Err(error) => {
+                    if matches!(error, PullError::Disk { .. }) {
+                        // The disk is full, so the partial file is deleted.
+                        download.discard();
+                    }
+                    return Err(error);
                 }
-                return Err(error);
-            }
-            let expected = self.part.digest.clone();
-            let actual = self.blocking(move || writer.finish(&expected)).await?;
-            if actual == self.part.digest {
+            };
+            let actual = self.finish(download, remote).await?;
+            if actual == *digest {
                 return Ok(());
             }
+
             self.meter.take_back(self.part.size);
             let error = self.source.digest_mismatch(&self.what, &self.part.digest, actual);
             match remotes {
@@ -77,13 +91,44 @@ impl BlobFetch<'_> {
         }
     }
 
+    /// Returns the name of this download. It includes the repository: otherwise a registry could complete the partial
+    /// file of somebody else's blob by guessing its last bytes.
+    fn name(&self) -> Digest {
+        let image = &self.source.reference;
+        Digest::of(format!("{}/{}@{}", image.registry(), image.repository(), self.part.digest).as_bytes())
+    }
+
+    async fn may_reuse(&self, blobs: &BlobStore) -> bool {
+        let Some(access) = &self.source.access else { return true };
+        Box::pin(access.allows(self.source, blobs, &self.part.digest)).await
+    }
+
+    /// Returns the digest of a download. If that is the expected one, the blob is stored, with `remote` as a source.
+    async fn finish(&self, download: Download, remote: &RemoteRepository) -> Result<Digest, PullError> {
+        let (expected, records) = (self.part.digest.clone(), self.source.records.clone());
+        let source = blob_source(&self.source.reference, remote);
+        self.blocking(move || {
+            let actual = download.digest();
+            // Pulls that wait for the blob must find its record as soon as it appears.
+            if let Some(records) = records.filter(|_| actual == expected) {
+                records.add_source(&expected, source);
+            }
+            match download {
+                Download::Stored(writer) => writer.finish(&expected),
+                Download::Hashed { .. } => Ok(actual),
+            }
+        })
+        .await
+    }
+
     /// Opens the partial blob of an earlier attempt, or a new one.
     async fn open(&self, blobs: &Arc<BlobStore>, guard: KeyGuard) -> Result<BlobWriter, PullError> {
         let store = Arc::clone(blobs);
-        let descriptor = self.part.clone();
+        let (descriptor, name) = (self.part.clone(), self.name());
         self.blocking(move || {
-            let mut writer = store.resume(&descriptor.digest, guard)?;
-            if writer.length() > descriptor.size {
+            let mut writer = store.resume(&name, guard)?;
+            // Even a complete file is not taken without a request, which shows that this pull has access.
+            if writer.length() >= descriptor.size {
                 writer.restart()?;
             }
             let missing = descriptor.size - writer.length();
@@ -113,22 +158,19 @@ impl BlobFetch<'_> {
         PullError::Disk { reference: self.source.name(), what: self.what.clone(), cause }
     }
 
-    /// Fetches the rest of the blob.
-    async fn fetch_remaining(
+    /// Fetches the rest of the blob. Returns the mirror or registry that has completed it.
+    async fn fetch_remaining<'r>(
         &self,
-        remotes: &[(RemoteRepository, u32)],
-        writer: &mut BlobWriter,
-    ) -> Result<(), PullError> {
+        remotes: &'r [(RemoteRepository, u32)],
+        writer: &mut Download,
+    ) -> Result<&'r RemoteRepository, PullError> {
         let mut failures = Failures::new(self.source, &self.what);
         for (remote, tries) in remotes {
             let mut policy = RetryPolicy::new(*tries);
             // Both span the attempts, or a host could send a few bytes with each one forever.
             let (mut pace, mut longest) = (Pace::start(), writer.length());
             loop {
-                if writer.length() == self.part.size && self.part.size > 0 {
-                    return Ok(());
-                }
-                let Some(error) = self.stream(remote, writer, &mut pace).await? else { return Ok(()) };
+                let Some(error) = self.stream(remote, writer, &mut pace).await? else { return Ok(remote) };
                 if writer.length() > longest {
                     longest = writer.length();
                     policy.reset();
@@ -150,7 +192,7 @@ impl BlobFetch<'_> {
     async fn stream(
         &self,
         remote: &RemoteRepository,
-        writer: &mut BlobWriter,
+        writer: &mut Download,
         pace: &mut Pace,
     ) -> Result<Option<RequestError>, PullError> {
         let transient = |why: String| Ok(Some(RequestError::Transient { why, after: None }));

@@ -173,8 +173,9 @@ async fn pull_one(
     let earlier = store.get_for_kind(&name, kind).map(|stored| stored.image.id.clone());
     let heading = json!({"status": format!("Pulling from {}", reference.repository()), "id": reference.tag()});
 
-    let pulled = report
-        .track(Some(heading), (&row, "Downloading"), |progress| store.pull(&name, kind, credentials, Some(progress)));
+    let pulled = report.track(Some(heading), (&row, "Downloading"), |progress| {
+        store.pull_for_administrator(&name, kind, credentials, Some(progress))
+    });
     let stored = pulled.await.map_err(|error| match error {
         ImageError::Pull(error) => pull_error(error),
         other => Error::system("pull the image")(other),

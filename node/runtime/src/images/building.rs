@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use registry_client::image_builder::{PackedLayer, hash_layer, pack_layer};
 use registry_client::manifest::{Descriptor, PlatformPreference, ProcessConfig};
-use registry_client::{BlobStore, Digest, PulledImage, Reference};
+use registry_client::{BlobStore, Digest, PulledImage, Reference, ReusePolicy};
 use runtime_contract::{Image, SandboxKind};
 use serde::{Deserialize, Serialize};
 
@@ -102,6 +102,9 @@ impl ImageStore {
             // Prevents garbage collection until the digests are known.
             let _lock = store.pull_lock.read().await;
             let (diff_id, (blob, length)) = store.layers.create(fill, identify).await?;
+            if let Some(blob) = &blob {
+                store.records.set_diff_id(&blob.digest, &diff_id);
+            }
             let layer = BuildLayer { diff_id, blob, annotations: BTreeMap::new() };
             let lease = store.leases.acquire(layer.digests());
             Ok((layer, length, lease))
@@ -124,6 +127,7 @@ impl ImageStore {
             self.layers.discard(diff_id);
             return Err(io::Error::other(LayerError::Missing(diff_id.clone())));
         }
+        self.records.set_diff_id(&layer.blob.digest, diff_id);
         Ok((layer.blob, lease))
     }
 
@@ -173,7 +177,8 @@ impl ImageStore {
                     continue;
                 };
                 let (path, lower) = (self.blobs.path(&blob.digest), Some(self.layer_paths(&names)));
-                names.extend(self.layers.ensure_unpacked(&self.exe, path, blob, &diff_ids[..=index], lower).await?);
+                let stack = &diff_ids[..=index];
+                names.extend(self.layers.ensure_unpacked(&self.exe, path, blob, stack, lower, ReusePolicy::Any).await?);
             }
             Ok(names)
         })

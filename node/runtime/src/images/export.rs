@@ -122,6 +122,9 @@ impl ImageStore {
             let _lock = self.pull_lock.read().await;
             let complete = self.find_complete(name)?;
             self.client.push(&to, credentials, &self.blobs, &complete.digest, progress).await?;
+            for part in std::iter::once(&complete.manifest.config).chain(&complete.manifest.layers) {
+                self.records.add_pushed(&part.digest, &to);
+            }
             if let Err(error) = self.mark_pushed(&to) {
                 tracing::warn!(image = %to, %error, "cannot record that an image was pushed");
             }

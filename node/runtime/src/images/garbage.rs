@@ -68,6 +68,8 @@ impl ImageStore {
         let partial = self.layers.partial();
         let freed_content =
             clean(self.layers.dir(), partial, &layers)?.saturating_add(clean(self.blobs.dir(), partial, &blobs)?);
+        let records = self.records.retain(|name| blobs.contains(name));
+        records.map_err(|source| StoreError::Sweep { dir: self.blobs.dir().to_owned(), source })?;
         Ok(freed_content.saturating_add(freed_code))
     }
 }

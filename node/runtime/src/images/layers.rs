@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use file_io::file_tree::remove_tree;
 use parking_lot::{Mutex, MutexGuard};
-use registry_client::Digest;
 use registry_client::keyed_lock::KeyedLocks;
 use registry_client::manifest::Descriptor;
 use registry_client::unpack::{DEFAULT_ACL, UnpackError, is_layer, unpack_layer};
+use registry_client::{BlobRecords, Digest, ReusePolicy};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
@@ -76,6 +76,7 @@ pub enum LayerError {
 pub(super) struct LayerStore {
     dir: PathBuf,
     partial: PathBuf,
+    records: Arc<BlobRecords>,
     serial: AtomicU64,
     claims: KeyedLocks<Digest>,
     /// Layers that this process has unpacked or checked.
@@ -88,11 +89,12 @@ pub(super) struct LayerStore {
 
 impl LayerStore {
     /// Opens the directory and removes unfinished layers of an earlier process.
-    pub(super) fn open(dir: &Path) -> io::Result<LayerStore> {
+    pub(super) fn open(dir: &Path, records: Arc<BlobRecords>) -> io::Result<LayerStore> {
         let permits = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let layers = LayerStore {
             dir: dir.to_owned(),
             partial: dir.join("partial"),
+            records,
             serial: AtomicU64::new(0),
             claims: KeyedLocks::default(),
             checked: Mutex::default(),
@@ -124,6 +126,9 @@ impl LayerStore {
     /// Unpacks a layer's blob in a confined child process, unless the layer exists, and returns its name. `diff_ids` are
     /// those of the layers below and its own, `lower` the directories of the layers below. Returns `None` if the layer
     /// leaves out directories and `lower` is `None`. Unpacking continues even if the caller is cancelled.
+    ///
+    /// A config can claim any diff id. So with [`ReusePolicy::Proven`], a blob that has never been unpacked is unpacked even
+    /// if the layer exists. Hashing it would not do: other names in the store are digests of texts that anybody can guess.
     pub(super) async fn ensure_unpacked(
         self: &Arc<Self>,
         exe: &Path,
@@ -131,9 +136,11 @@ impl LayerStore {
         layer: &Descriptor,
         diff_ids: &[Digest],
         lower: Option<Vec<PathBuf>>,
+        reuse: ReusePolicy,
     ) -> Result<Option<Digest>, LayerError> {
         let names = LayerNames::of(diff_ids);
-        if let Some(name) = self.find(&names).await {
+        let job = UnpackJob { layers: Arc::clone(self), digest: layer.digest.clone(), names, lower, reuse };
+        if let Some(name) = job.find_reusable().await {
             return Ok(Some(name));
         }
         if !is_layer(&layer.media_type) {
@@ -142,7 +149,6 @@ impl LayerStore {
                 media_type: layer.media_type.clone(),
             });
         }
-        let job = UnpackJob { layers: Arc::clone(self), digest: layer.digest.clone(), names, lower };
         tokio::spawn(job.run(exe.to_owned(), blob)).await?
     }
 
@@ -284,12 +290,20 @@ struct UnpackJob {
     digest: Digest,
     names: LayerNames,
     lower: Option<Vec<PathBuf>>,
+    reuse: ReusePolicy,
 }
 
 impl UnpackJob {
+    /// Returns the name of the layer, if it exists and may be used for this blob.
+    async fn find_reusable(&self) -> Option<Digest> {
+        let is_allowed = self.reuse == ReusePolicy::Any
+            || self.layers.records.diff_id(&self.digest).as_ref() == Some(&self.names.diff_id);
+        if is_allowed { self.layers.find(&self.names).await } else { None }
+    }
+
     async fn run(self, exe: PathBuf, blob: PathBuf) -> Result<Option<Digest>, LayerError> {
         let _lock = self.layers.claims.lock(&self.names.diff_id).await;
-        if let Some(name) = self.layers.find(&self.names).await {
+        if let Some(name) = self.find_reusable().await {
             return Ok(Some(name));
         }
         // The semaphore is never closed.
@@ -313,6 +327,11 @@ impl UnpackJob {
         if unpacked.diff_id != *wanted {
             return Err(LayerError::DiffId { digest: digest(), found: unpacked.diff_id, wanted: wanted.clone() });
         }
+        self.layers.records.set_diff_id(&self.digest, wanted);
+        if let Some(existing) = self.layers.find(&self.names).await {
+            return Ok(Some(existing));
+        }
+
         let name = if unpacked.depends_on_lower { &self.names.in_stack } else { wanted };
         let committed = commit_layer(partial.to_owned(), self.layers.path(name)).await;
         committed.map_err(|source| self.disk_error(source))?;

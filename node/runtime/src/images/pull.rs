@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt};
 use registry_client::manifest::{Descriptor, ImageConfig, Manifest, PlatformPreference, ProcessConfig};
 use registry_client::progress::Meter;
 use registry_client::signature::SignatureError;
-use registry_client::{Credentials, Digest, PullError, PulledImage, Reference, ResolvedImage};
+use registry_client::{Credentials, Digest, PullError, PulledImage, Reference, ResolvedImage, ReusePolicy};
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{Image, SandboxKind};
 use std_ext::error_chain;
@@ -158,9 +158,21 @@ impl ImageError {
     }
 }
 
+/// The user for whom an image is pulled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Requester {
+    /// Somebody who may have only what their credentials give access to.
+    Tenant,
+    /// A user of the Docker API or the builder.
+    Administrator,
+    /// A Docker service with a login.
+    ServiceLogin,
+}
+
 impl ImageStore {
     /// Pulls an image: fetches and verifies it, detects its kind, unpacks or compiles it, and records it. Of an image
-    /// for several platforms, the variant for `kind` is used.
+    /// for several platforms, the variant for `kind` is used. Content that the node has already is reused only if this pull
+    /// could have fetched it.
     ///
     /// # Errors
     /// A step failed. Fetched blobs stay for the next attempt.
@@ -171,7 +183,21 @@ impl ImageStore {
         credentials: Option<&'a Credentials>,
         progress: Option<mpsc::Sender<registry_client::Progress>>,
     ) -> BoxFuture<'a, Result<Arc<StoredImage>, ImageError>> {
-        self.pull_as(reference, kind, credentials, progress, Origin::Registry)
+        self.pull_as(reference, kind, credentials, progress, Requester::Tenant)
+    }
+
+    /// Pulls an image for a user who can read all images of the node, and may therefore reuse any content.
+    ///
+    /// # Errors
+    /// Same as [`ImageStore::pull`].
+    pub fn pull_for_administrator<'a>(
+        self: &'a Arc<Self>,
+        reference: &'a str,
+        kind: Option<SandboxKind>,
+        credentials: Option<&'a Credentials>,
+        progress: Option<mpsc::Sender<registry_client::Progress>>,
+    ) -> BoxFuture<'a, Result<Arc<StoredImage>, ImageError>> {
+        self.pull_as(reference, kind, credentials, progress, Requester::Administrator)
     }
 
     /// Pulls an image for a Docker service. Other pods do not gain access to it through the service's login.
@@ -185,8 +211,8 @@ impl ImageStore {
         credentials: Option<&'a Credentials>,
         progress: Option<mpsc::Sender<registry_client::Progress>>,
     ) -> BoxFuture<'a, Result<Arc<StoredImage>, ImageError>> {
-        let origin = if credentials.is_some() { Origin::ServiceLogin } else { Origin::Registry };
-        self.pull_as(reference, kind, credentials, progress, origin)
+        let requester = if credentials.is_some() { Requester::ServiceLogin } else { Requester::Administrator };
+        self.pull_as(reference, kind, credentials, progress, requester)
     }
 
     fn pull_as<'a>(
@@ -195,7 +221,7 @@ impl ImageStore {
         kind: Option<SandboxKind>,
         credentials: Option<&'a Credentials>,
         progress: Option<mpsc::Sender<registry_client::Progress>>,
-        origin: Origin,
+        requester: Requester,
     ) -> BoxFuture<'a, Result<Arc<StoredImage>, ImageError>> {
         Box::pin(async move {
             let parsed: Reference = reference.parse()?;
@@ -207,7 +233,7 @@ impl ImageStore {
             let verified = self.verify_signature(&parsed, credentials).await?;
             // The tag may have moved since the signature was verified.
             let source = verified.as_ref().map_or_else(|| parsed.clone(), |verified| parsed.pinned(&verified.digest));
-            let stored = self.pull_from(&source, reference, kind, credentials, progress, origin).await?;
+            let stored = self.pull_from(&source, reference, kind, credentials, progress, requester).await?;
             if let Some(verified) = verified {
                 self.record_signer(&stored, &verified.key)?;
             }
@@ -224,8 +250,10 @@ impl ImageStore {
         kind: Option<SandboxKind>,
         credentials: Option<&Credentials>,
         progress: Option<mpsc::Sender<registry_client::Progress>>,
-        origin: Origin,
+        requester: Requester,
     ) -> Result<Arc<StoredImage>, ImageError> {
+        let origin = if requester == Requester::ServiceLogin { Origin::ServiceLogin } else { Origin::Registry };
+        let reuse = if requester == Requester::Tenant { ReusePolicy::Proven } else { ReusePolicy::Any };
         let parsed: Reference = reference.parse()?;
         let preferred =
             if kind == Some(SandboxKind::Wasm) { PlatformPreference::Wasm } else { PlatformPreference::Linux };
@@ -235,11 +263,21 @@ impl ImageStore {
         }
         drop(lock);
 
-        let resolved = self.client.preferring(preferred).resolve(source, credentials).await?;
+        let resolved = self.client.preferring(preferred).reusing(reuse).resolve(source, credentials).await?;
         let id = image_id(&parsed, &resolved.digest);
         let index = resolved.index.as_ref();
+        let source = Some((&resolved, resolved.meter(progress)));
+        let mut job = PullJob { store: self, reference, id, manifest: &resolved.manifest, source, reuse };
+        let _blobs = job.lease_blobs(&resolved).await;
+        // An image with this id is no proof of access: it may be a copy that was tagged or imported under this name.
+        let is_known = self.get(&job.id).is_some();
+        if is_known && reuse == ReusePolicy::Proven {
+            job.fetch_blobs(&resolved).await?;
+            job.source = None;
+        }
+
         let lock = self.pull_lock.read().await;
-        if let Some(existing) = self.find_runnable(&id).await {
+        if is_known && let Some(existing) = self.find_runnable(&job.id).await {
             let image = Image { reference: reference.to_owned(), ..existing.image.clone() };
             return Ok(self.record(
                 &parsed,
@@ -251,9 +289,7 @@ impl ImageStore {
         }
         drop(lock);
 
-        let source = Some((&resolved, resolved.meter(progress)));
-        let mut job = PullJob { store: self, reference, id, manifest: &resolved.manifest, source };
-        let _leases = job.download(&resolved).await?;
+        let _layers = job.download(&resolved).await?;
         job.source = None;
         let _lock = self.pull_lock.read().await;
         Ok(self.record(&parsed, kind, job.prepare().await?, origin, index)?)
@@ -271,8 +307,10 @@ impl ImageStore {
     ) -> BoxFuture<'a, Result<Arc<StoredImage>, ImageError>> {
         Box::pin(async move {
             let id = image_id(parsed, &pulled.digest);
-            let image =
-                PullJob { store: self, reference, id, manifest: &pulled.manifest, source: None }.prepare().await?;
+            // Tenants may be able to push to the built-in registry.
+            let reuse = if origin == Origin::Local { ReusePolicy::Any } else { ReusePolicy::Proven };
+            let job = PullJob { store: self, reference, id, manifest: &pulled.manifest, source: None, reuse };
+            let image = job.prepare().await?;
             // No registry is known to have the index of an imported archive.
             let index = pulled.index.as_ref().filter(|_| !matches!(origin, Origin::Local));
             Ok(self.record(parsed, kind, image, origin, index)?)
@@ -302,7 +340,8 @@ impl ImageStore {
         let Ok(complete) = self.find_complete(id) else { return Ok(false) };
 
         let reference = &stored.image.reference;
-        let job = PullJob { store: self, reference, id: id.clone(), manifest: &complete.manifest, source: None };
+        let (manifest, reuse) = (&complete.manifest, ReusePolicy::Any);
+        let job = PullJob { store: self, reference, id: id.clone(), manifest, source: None, reuse };
         let image = job.prepare().await?;
         self.update_index(|index: &mut Index| index.images.get_mut(id).map(|current| *current = Arc::new(image)))?;
         Ok(true)
@@ -336,6 +375,7 @@ struct PullJob<'a> {
     manifest: &'a Manifest,
     /// The registry's image and the progress of its download; `None` if the content is in the store already.
     source: Option<(&'a ResolvedImage, Meter)>,
+    reuse: ReusePolicy,
 }
 
 impl PullJob<'_> {
@@ -444,7 +484,8 @@ impl PullJob<'_> {
         lower: Option<Vec<PathBuf>>,
     ) -> Result<Option<Digest>, ImageError> {
         let blob = self.store.blobs.path(&layer.digest);
-        let unpacked = self.store.layers.ensure_unpacked(&self.store.exe, blob, layer, diff_ids, lower).await;
+        let unpacked =
+            self.store.layers.ensure_unpacked(&self.store.exe, blob, layer, diff_ids, lower, self.reuse).await;
         unpacked.map_err(|source| ImageError::Layer { reference: self.reference.to_owned(), source })
     }
 

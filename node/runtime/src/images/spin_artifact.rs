@@ -109,7 +109,10 @@ impl SpinArtifact {
             bundles: manifest.layers.iter().filter(|layer| layer.media_type == BUNDLE_LAYER).map(path).collect(),
         };
         let has_files = application.components.iter().any(|component| component.has_files);
-        let files = has_files.then(|| Digest::of(format!("files of {}", layer.digest).as_bytes()));
+        // The application only names its files. Without the layers, its copy would get those of another tenant's artifact.
+        let layers: Vec<_> = manifest.layers.iter().map(|layer| layer.digest.as_str()).collect();
+        let files =
+            has_files.then(|| Digest::of(format!("files of {} in {}", layer.digest, layers.join(" ")).as_bytes()));
         Ok(Self { application, binaries, files, locked, sources, mounted_image: None })
     }
 

@@ -11,7 +11,7 @@ use registry_client::keyed_lock::KeyedLocks;
 use registry_client::manifest::{Document, ImageConfig, ProcessConfig};
 use registry_client::repositories::RepositoryError;
 use registry_client::signature::SignaturePolicy;
-use registry_client::{BlobStore, Client, ClientConfig, Digest, Reference, RepositoryStore};
+use registry_client::{BlobRecords, BlobStore, Client, ClientConfig, Digest, Reference, RepositoryStore};
 use runtime_contract::privileges::Privileges;
 use runtime_contract::runfile::{self, RunFileError};
 use runtime_contract::{Image, ImageLineage, SandboxKind};
@@ -228,6 +228,7 @@ impl Index {
 #[derive(Debug)]
 pub struct ImageStore {
     pub(super) blobs: Arc<BlobStore>,
+    pub(super) records: Arc<BlobRecords>,
     pub(super) layers: Arc<LayerStore>,
     pub(super) client: Client,
     pub(super) exe: PathBuf,
@@ -279,6 +280,8 @@ impl ImageStore {
 
         damaged_blobs::remove_damaged_blobs(&blobs).map_err(open)?;
         damaged_blobs::remove_damaged_links(&dir.join("registry"), &repositories).map_err(open)?;
+        let records = Arc::new(BlobRecords::open(dir.join("records")).map_err(open)?);
+        records.retain(|name| blobs.dir().join(name).exists()).map_err(open)?;
         let has_blobs = std::fs::read_dir(blobs.dir()).map_err(open)?.next().is_some();
         let mut index = repair::read_index(&index_file, has_blobs)?;
         index.add_volumes(&blobs);
@@ -294,8 +297,9 @@ impl ImageStore {
             repositories,
             blobs,
             scratch,
-            layers: Arc::new(LayerStore::open(&dir.join("layers")).map_err(open)?),
-            client,
+            layers: Arc::new(LayerStore::open(&dir.join("layers"), Arc::clone(&records)).map_err(open)?),
+            client: client.recording_sources(Arc::clone(&records)),
+            records,
             exe: exe.to_owned(),
             privileges,
             cache,

@@ -15,6 +15,7 @@ mod dense;
 mod escapes;
 mod garbage;
 mod images;
+mod layer_access;
 mod leaks;
 mod linux;
 mod network;
@@ -56,6 +57,15 @@ const CHECKS: &[Check] = &checks! {
         images_of_all_builders_run_as_with_containerd
         image_volumes_are_writable_in_a_read_only_container
         a_module_that_was_pushed_without_its_type_runs;
+    layer_access:
+        a_digest_gives_no_access_to_a_blob
+        a_diff_id_gives_no_access_to_a_layer
+        wasm_and_the_files_of_spin_applications_stay_private
+        a_download_in_progress_is_shared_only_with_access
+        accessible_layers_are_downloaded_once
+        a_manifest_from_a_mirror_gives_no_access_to_blobs_of_the_registry
+        the_built_in_registry_gives_access_only_to_what_was_pushed
+        content_of_unknown_origin_stays_usable_and_is_verified_once;
     garbage:
         unused_images_are_removed_while_a_pull_waits_for_its_registry;
     wasm:
