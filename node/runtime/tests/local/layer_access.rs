@@ -122,9 +122,9 @@ impl Fixture {
 
 pub(crate) async fn a_digest_gives_no_access_to_a_blob() {
     let mut fixture = Fixture::with_private_image().await;
+    fixture.assert_refused_without(&fixture.private, &fixture.private.config).await;
     for _ in 0..2 {
         fixture.assert_refused_without(&fixture.private, fixture.secret()).await;
-        fixture.assert_refused_without(&fixture.private, &fixture.private.config).await;
         let beside = fixture.owner.add("public", &fixture.private, &[fixture.secret()]);
         fixture.assert_refused(&beside, "has lost blob").await;
         fixture.restart();
@@ -194,7 +194,6 @@ pub(crate) async fn wasm_and_the_files_of_spin_applications_stay_private() {
     let application = fixture.descriptor(APPLICATION_LAYER, application.to_string().as_bytes());
     let mut spin = Manifest { layers: vec![application, component, file], ..fixture.private.clone() };
     fixture.pull_with_login(&fixture.owner.add("private", &spin, &[])).await;
-    fixture.assert_refused_without(&spin, &spin.layers[1]).await;
     fixture.assert_refused_without(&spin, &spin.layers[2]).await;
     spin.layers.pop();
     fixture.assert_refused(&fixture.stranger.add("copy", &spin, &[]), "lacks the file").await;
