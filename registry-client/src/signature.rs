@@ -62,7 +62,7 @@ impl Client {
     ) -> BoxFuture<'a, Result<Verified, SignatureError>> {
         Box::pin(async move {
             let source = self.source(reference, credentials).map_err(SignatureError::Unavailable)?;
-            verify(&SignedRepository::Remote(source), keys).await
+            verify(&SignedRepository::Remote(Box::new(source)), keys).await
         })
     }
 }

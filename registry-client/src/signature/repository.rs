@@ -12,7 +12,7 @@ use crate::source::{Failures, ImageSource};
 
 /// The repository of an image.
 pub(super) enum SignedRepository<'a> {
-    Remote(ImageSource),
+    Remote(Box<ImageSource>),
     Local(&'a RepositoryStore, &'a Reference),
 }
 
