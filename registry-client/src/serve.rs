@@ -1,54 +1,64 @@
 //! The built-in registry: serves push and pull by the OCI distribution specification 1.1 from a [`RepositoryStore`].
+//!
+//! ```text
+//! client ── TLS, HTTP/1.1 or HTTP/2 ──> frontend ── HTTP/1.1 over a socket pair ──> backend ──> store
+//! ```
+//!
+//! The [`Frontend`] accepts connections, and authenticates and authorizes each request. It needs no files, so a node
+//! runs it in a confined process. The backend has the store, and gets only permitted requests, encoded anew.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use http_util::connection::{self, Handler, Stream};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use nix::sys::socket::{setsockopt, sockopt};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::Semaphore;
-use tokio_rustls::TlsAcceptor;
+use tokio::net::{TcpListener, TcpSocket, UnixStream};
+use tokio::task::JoinSet;
 
 mod access;
 mod response;
 mod route;
+mod request_body;
+mod frontend;
+mod forward;
+mod channel;
 mod blobs;
 mod service;
 mod manifests;
 mod uploads;
 
 pub use access::{Access, AccessError, Rights};
+pub use frontend::{Frontend, FrontendSockets};
 
+use crate::repositories::RepositoryStore;
 use service::RegistryService;
 use uploads::Uploads;
 
 /// Connections that wait to be accepted.
 const BACKLOG: u32 = 1024;
-use crate::repositories::RepositoryStore;
-
-/// Connections served at the same time; more wait to be accepted.
-const CONNECTIONS_MAX: usize = 256;
 /// Delay after a connection could not be accepted, so that a lack of file descriptors does not cause a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Timeout of TLS handshakes and of reading the head of a request, and so also of idle connections.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval at which abandoned uploads are removed.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Time that an upload waits for its next request.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Configuration of the registry.
+/// Configuration of a registry whose frontend runs in this process.
 #[derive(Debug)]
 pub struct RegistryConfig {
-    /// Address; port 0 picks a free one.
-    pub listen: SocketAddr,
     /// Users and their permissions.
     pub access: Access,
     /// HTTPS instead of HTTP.
     pub tls: Option<Arc<rustls::ServerConfig>>,
+    /// The address and the limits.
+    pub backend: BackendConfig,
+}
+
+/// The part of a registry's configuration that its frontend does not need.
+#[derive(Debug)]
+pub struct BackendConfig {
+    /// Address; port 0 picks a free one.
+    pub listen: SocketAddr,
     /// Most bytes that the registry stores.
     pub quota: Option<u64>,
     /// Time that an upload waits for its next request before it is removed.
@@ -61,8 +71,8 @@ impl RegistryConfig {
     /// Configures plain HTTP, with the same permissions for everybody.
     #[must_use]
     pub fn plain(listen: SocketAddr, rights: Rights) -> Self {
-        let access = Access::everybody(rights);
-        Self { listen, access, tls: None, quota: None, upload_timeout: UPLOAD_TIMEOUT, hosts: Vec::new() }
+        let backend = BackendConfig { listen, quota: None, upload_timeout: UPLOAD_TIMEOUT, hosts: Vec::new() };
+        Self { access: Access::everybody(rights), tls: None, backend }
     }
 }
 
@@ -70,37 +80,45 @@ impl RegistryConfig {
 #[derive(Debug)]
 pub struct Registry {
     address: SocketAddr,
-    task: tokio::task::JoinHandle<()>,
+    tasks: JoinSet<()>,
 }
 
 impl Registry {
-    /// Starts to serve a store.
+    /// Starts to serve a store, with the frontend in this process.
     ///
     /// # Errors
     /// When the address cannot be bound.
-    pub fn start(config: RegistryConfig, store: Arc<RepositoryStore>) -> BoxFuture<'static, std::io::Result<Self>> {
+    pub fn start(config: RegistryConfig, store: Arc<RepositoryStore>) -> BoxFuture<'static, io::Result<Self>> {
         Box::pin(async move {
-            let listener = listen(config.listen)?;
-            let address = listener.local_addr()?;
-            store.set_hosts(hosts(address, config.hosts));
-            let uploads = Arc::new(Uploads::new(config.upload_timeout, config.quota));
-            let uses_tls = config.tls.is_some();
-            let service = Arc::new(RegistryService { store, uploads, access: config.access, uses_tls });
-            let task = tokio::spawn(accept(listener, config.tls.map(TlsAcceptor::from), service));
-            Ok(Self { address, task })
+            let (mut registry, sockets) = Self::start_backend(config.backend, store)?;
+            registry.tasks.spawn(Frontend::new(sockets, config.access, config.tls)?.run());
+            Ok(registry)
         })
+    }
+
+    /// Binds the address and starts the backend on the current async runtime. Clients wait until a [`Frontend`] runs with
+    /// the returned sockets. If it crashes, another can take its place.
+    ///
+    /// # Errors
+    /// When the address cannot be bound.
+    pub fn start_backend(config: BackendConfig, store: Arc<RepositoryStore>) -> io::Result<(Self, FrontendSockets)> {
+        let listener = listen(config.listen)?.into_std()?;
+        let address = listener.local_addr()?;
+        let (own_end, frontend_end) = UnixStream::pair()?;
+        let sockets = FrontendSockets { listener: listener.into(), channel: frontend_end.into_std()?.into() };
+
+        store.set_hosts(hosts(address, config.hosts));
+        let uploads = Arc::new(Uploads::new(config.upload_timeout, config.quota));
+        let mut tasks = JoinSet::new();
+        tasks.spawn(Arc::clone(&uploads).expire_regularly());
+        tasks.spawn(Arc::new(RegistryService { store, uploads }).run(own_end));
+        Ok((Self { address, tasks }, sockets))
     }
 
     /// Address on which it listens.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
-    }
-}
-
-impl Drop for Registry {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }
 
@@ -114,7 +132,7 @@ fn hosts(address: SocketAddr, configured: Vec<String>) -> Vec<String> {
 }
 
 /// Listens on an address. `[::]` includes IPv4 whatever `net.ipv6.bindv6only` says.
-fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv6() { TcpSocket::new_v6() } else { TcpSocket::new_v4() }?;
     if address.is_ipv6() {
         setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
@@ -122,63 +140,6 @@ fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
-}
-
-async fn accept(listener: TcpListener, tls: Option<TlsAcceptor>, service: Arc<RegistryService>) {
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    // The tasks of connections belong to this set, so that they stop with the registry.
-    let mut connections = tokio::task::JoinSet::new();
-    let mut expiry = tokio::time::interval(EXPIRY_INTERVAL.min(service.uploads.timeout()));
-    loop {
-        let connection = async {
-            // The semaphore is never closed.
-            let slot = Arc::clone(&slots).acquire_owned().await.ok();
-            (listener.accept().await, slot)
-        };
-        let (accepted, slot) = tokio::select! {
-            connection = connection => connection,
-            _ = expiry.tick() => {
-                service.uploads.expire();
-                continue;
-            }
-        };
-        let stream = match accepted {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection to the registry");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        while connections.try_join_next().is_some() {}
-        let tls = tls.clone();
-        let service = Arc::clone(&service);
-        connections.spawn(async move {
-            serve_connection(stream, tls, service).await;
-            drop(slot);
-        });
-    }
-}
-
-async fn serve_connection(stream: TcpStream, tls: Option<TlsAcceptor>, service: Arc<RegistryService>) {
-    let Some(tls) = tls else { return serve_http(Box::new(stream), service).await };
-    match tokio::time::timeout(HEADER_TIMEOUT, tls.accept(stream)).await {
-        Ok(Ok(stream)) => serve_http(Box::new(stream), service).await,
-        Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
-        Err(elapsed) => tracing::debug!(%elapsed, "TLS handshake timed out"),
-    }
-}
-
-async fn serve_http(stream: Stream, service: Arc<RegistryService>) {
-    let handler = Handler::new(move |request| {
-        let service = Arc::clone(&service);
-        async move { service.respond(request).await }
-    });
-    let mut server = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
-    server.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
-    if let Err(error) = connection::serve(&server, stream, handler).await {
-        tracing::debug!(%error, "connection to the registry failed");
-    }
 }
 
 #[cfg(test)]

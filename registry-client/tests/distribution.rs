@@ -74,12 +74,9 @@ fn send_request(address: SocketAddr, request: &str, headers: &[(&str, &str)], bo
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut head = format!("{request} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n");
     head.extend(headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")));
-    if !headers.iter().any(|(name, _)| *name == "Content-Length") {
-        head.push_str(&format!("Content-Length: {}\r\n", body.len()));
-    }
+    head.push_str(&format!("Content-Length: {}\r\n", body.len()));
     stream.write_all(format!("{head}\r\n").as_bytes()).unwrap();
-    // If the server refuses the request early, it does not read the whole body.
-    stream.write_all(body).unwrap_or_default();
+    stream.write_all(body).unwrap();
     let mut response = Vec::new();
     stream.read_to_end(&mut response).unwrap();
     let end = response.windows(4).position(|window| window == b"\r\n\r\n").expect("a head");
@@ -282,7 +279,7 @@ fn manifests_are_stored_unchanged_and_named_by_tags() {
     let headers = [("Content-Type", MANIFEST)];
     let bytes = bytes.as_bytes();
     let wrong = [("Content-Type", INDEX)];
-    let long_body = [("Content-Length", "5000000")];
+    let long_body = vec![b' '; 5_000_000];
     let by_digest = path(digest.as_str());
     run_steps(
         address,
@@ -297,7 +294,7 @@ fn manifests_are_stored_unchanged_and_named_by_tags() {
             step(format!("PUT {}", path("v1")), 400)
                 .with_body(&headers, b"{}")
                 .expects(&[("code", "MANIFEST_INVALID")]),
-            step(format!("PUT {}", path("v1")), 413).with_body(&long_body, b""),
+            step(format!("PUT {}", path("v1")), 413).with_body(&headers, &long_body),
             step(format!("PUT {by_digest}"), 400).with_body(&headers, b"{}").expects(&[("code", "DIGEST_INVALID")]),
             step(format!("PUT {by_digest}"), 201).with_body(&headers, bytes),
             step(format!("PUT {}", path("v1")), 201)
@@ -406,7 +403,7 @@ fn an_upload_that_breaks_off_is_kept_until_its_timeout() {
     break_off(&patient);
     assert_eq!(patient.partial_files(), 1);
 
-    let server = serve(|config| config.upload_timeout = Duration::from_secs(2));
+    let server = serve(|config| config.backend.upload_timeout = Duration::from_secs(2));
     break_off(&server);
     let started = Instant::now();
     while server.partial_files() > 0 {
@@ -417,7 +414,7 @@ fn an_upload_that_breaks_off_is_kept_until_its_timeout() {
 
 #[test]
 fn an_upload_that_exceeds_the_quota_leaves_no_file() {
-    let server = serve(|config| config.quota = Some(1000));
+    let server = serve(|config| config.backend.quota = Some(1000));
     let address = server.registry.address();
     let large = vec![1; 2000];
     let path = format!("POST /v2/app/blobs/uploads/?digest={}", Digest::of(&large));
@@ -426,4 +423,32 @@ fn an_upload_that_exceeds_the_quota_leaves_no_file() {
     assert_eq!(server.partial_files(), 0);
     descriptor(address, "app", CONFIG, &[1; 1000]);
     run_steps(address, &[step("POST /v2/app/blobs/uploads/", 507)]);
+}
+
+#[test]
+fn a_client_that_sends_a_large_body_before_it_reads_learns_why_it_was_refused() {
+    // More than the buffers of the sockets hold.
+    let large = vec![1; 32 << 20];
+    let path = format!("POST /v2/app/blobs/uploads/?digest={}", Digest::of(b"other"));
+    let full = serve(|config| config.backend.quota = Some(1000));
+    run_steps(full.registry.address(), &[step(&path, 507).with_body(&[], &large)]);
+    let read_only = serve(|config| config.access = Access::everybody(Rights::Pull));
+    run_steps(read_only.registry.address(), &[step(&path, 403).with_body(&[], &large)]);
+}
+
+#[test]
+fn requests_that_break_off_free_their_place_in_the_backend() {
+    let server = serve(|_| {});
+    let address = server.registry.address();
+    let blob = descriptor(address, "app", CONFIG, &vec![1; 8 << 20]);
+    let request = format!("GET /v2/app/blobs/{} HTTP/1.1\r\nHost: x\r\n\r\n", blob["digest"].as_str().unwrap());
+    // More than the backend serves at the same time.
+    for _ in 0..1100 {
+        let mut stream = TcpStream::connect(address).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+    }
 }

@@ -25,7 +25,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("file-io", &[]),
     ("base2histogram", &[]),
     ("dirs", &[]),
-    ("registry-client", &["file-io", "crypto", "http-util"]),
+    ("registry-client", &["file-io", "crypto", "http-util", "wasm-primitives"]),
     ("api-client", &["streams", "api-wire", "crypto", "http-util"]),
     ("cli", &["api", "api-client", "api-kinds", "api-wire"]),
     ("backends", &["crypto", "file-io", "http-util"]),

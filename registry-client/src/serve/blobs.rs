@@ -7,10 +7,11 @@ use std::sync::Arc;
 use futures::TryStreamExt;
 use http::{HeaderMap, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, StreamBody};
-use hyper::body::{Frame, Incoming};
+use hyper::body::Frame;
 use oci_distribution::errors::OciErrorCode;
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 
+use super::request_body::RequestBody;
 use super::response::{ErrorResponse, ResponseBuilder};
 use super::route::query_parameter;
 use super::service::RegistryService;
@@ -23,7 +24,7 @@ const CHUNK_SIZE: usize = 1 << 16;
 impl RegistryService {
     pub(super) async fn blob(
         &self,
-        request: &Request<Incoming>,
+        request: &Request<RequestBody>,
         repository: Repository,
         digest: Digest,
     ) -> Result<ResponseBuilder, ErrorResponse> {
@@ -89,7 +90,7 @@ impl RegistryService {
     /// Starts an upload. None is needed if the blob is mounted from another repository or comes with this request.
     pub(super) async fn begin_upload(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         repository: Repository,
     ) -> Result<ResponseBuilder, ErrorResponse> {
         if *request.method() != Method::POST {
@@ -129,7 +130,7 @@ impl RegistryService {
     /// Continues, finishes or cancels an upload.
     pub(super) async fn continue_upload(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         repository: Repository,
         id: String,
     ) -> Result<ResponseBuilder, ErrorResponse> {
@@ -160,7 +161,7 @@ impl RegistryService {
     /// Receives the last bytes of an upload and stores it as a blob.
     async fn finish_upload(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         repository: Repository,
         id: &str,
     ) -> Result<ResponseBuilder, ErrorResponse> {

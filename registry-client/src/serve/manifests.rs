@@ -2,10 +2,11 @@
 
 use http::{HeaderName, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
-use hyper::body::{Body, Incoming};
+use hyper::body::Body;
 use oci_distribution::errors::OciErrorCode;
 use serde_json::json;
 
+use super::request_body::RequestBody;
 use super::response::{ErrorResponse, ResponseBuilder};
 use super::route::{ManifestReference, query_parameter};
 use super::service::RegistryService;
@@ -24,7 +25,7 @@ const FILTERS_HEADER: HeaderName = HeaderName::from_static("oci-filters-applied"
 impl RegistryService {
     pub(super) async fn manifest(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         repository: Repository,
         reference: ManifestReference,
     ) -> Result<ResponseBuilder, ErrorResponse> {
@@ -56,7 +57,7 @@ impl RegistryService {
 
     async fn put_manifest(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         repository: Repository,
         reference: ManifestReference,
     ) -> Result<ResponseBuilder, ErrorResponse> {

@@ -68,6 +68,24 @@ impl Endpoint {
         }
     }
 
+    /// Returns the path that [`Endpoint::parse`] turns into this endpoint.
+    pub(super) fn path(&self) -> String {
+        match self {
+            Self::Version => "/v2/".to_owned(),
+            Self::Token => "/v2/token".to_owned(),
+            Self::Catalog => "/v2/_catalog".to_owned(),
+            Self::Tags(repository) => format!("/v2/{repository}/tags/list"),
+            Self::Manifest(repository, ManifestReference::Tag(tag)) => format!("/v2/{repository}/manifests/{tag}"),
+            Self::Manifest(repository, ManifestReference::Digest(digest)) => {
+                format!("/v2/{repository}/manifests/{digest}")
+            }
+            Self::Blob(repository, digest) => format!("/v2/{repository}/blobs/{digest}"),
+            Self::Uploads(repository) => format!("/v2/{repository}/blobs/uploads/"),
+            Self::Upload(repository, id) => format!("/v2/{repository}/blobs/uploads/{id}"),
+            Self::Referrers(repository, digest) => format!("/v2/{repository}/referrers/{digest}"),
+        }
+    }
+
     /// Repository that the endpoint belongs to.
     pub(super) fn repository(&self) -> Option<&Repository> {
         match self {

@@ -1,44 +1,74 @@
-//! HTTP service of the registry: authorizes a request, dispatches it by endpoint, and turns the result into a response.
+//! The backend of the registry: dispatches a request that the frontend has permitted by its endpoint, and turns the
+//! result into a response.
 
 use std::sync::Arc;
 
-use http::{Method, Request, Response, StatusCode, header};
-use hyper::body::Incoming;
+use http::{Method, Request, Response, StatusCode};
+use http_util::connection::{self, Handler};
 use oci_distribution::errors::OciErrorCode;
+use tokio::net::UnixStream;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 
-use super::access::{Access, AccessDecision, InvalidCredentials, Rights, Scheme};
+use super::request_body::RequestBody;
 use super::response::{Body, ErrorResponse, ResponseBuilder};
 use super::route::Endpoint;
 use super::uploads::Uploads;
+use super::{ACCEPT_PAUSE, channel};
 use crate::repositories::{self, RepositoryStore};
+
+/// Requests served at the same time, each on its own connection; more wait in the frontend.
+const REQUESTS_MAX: usize = 1024;
 
 /// Handles requests.
 #[derive(Debug)]
 pub(super) struct RegistryService {
     pub(super) store: Arc<RepositoryStore>,
     pub(super) uploads: Arc<Uploads>,
-    pub(super) access: Access,
-    /// Whether clients connect over HTTPS.
-    pub(super) uses_tls: bool,
 }
 
 impl RegistryService {
-    pub(super) async fn respond(&self, request: Request<Incoming>) -> Response<Body> {
-        let request_line = format!("{} {}", request.method(), request.uri().path());
-        let response = match Endpoint::parse(request.method(), request.uri().path()) {
-            Ok(Endpoint::Token) => self.issue_token(&request).await,
-            Ok(endpoint) => match self.authorize(&request, &endpoint).await {
-                Ok(()) => self.dispatch(request, endpoint).await.unwrap_or_else(ErrorResponse::into_response),
-                Err(response) => response,
-            },
-            Err(error) => error.into_response(),
-        };
-        let response = response.finish();
-        tracing::debug!(request_line, status = response.status().as_u16(), "registry request");
-        response
+    /// Serves the frontend at the other end of `frontend`, until that end is closed.
+    pub(super) async fn run(self: Arc<Self>, frontend: UnixStream) {
+        let slots = Arc::new(Semaphore::new(REQUESTS_MAX));
+        // The tasks of connections belong to this set, so that they stop with the registry.
+        let mut connections = JoinSet::new();
+        while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
+            let stream = match channel::accept(&frontend).await {
+                Ok(stream) => stream,
+                Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => return,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot open a connection for the registry's next request");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            while connections.try_join_next().is_some() {}
+            let service = Arc::clone(&self);
+            connections.spawn(async move {
+                service.serve_connection(stream).await;
+                drop(slot);
+            });
+        }
     }
 
-    async fn dispatch(&self, request: Request<Incoming>, endpoint: Endpoint) -> Result<ResponseBuilder, ErrorResponse> {
+    async fn serve_connection(self: Arc<Self>, stream: UnixStream) {
+        let handler = Handler::new(move |request| {
+            let service = Arc::clone(&self);
+            async move { service.respond(request.map(RequestBody::new)).await }
+        });
+        let settings = hyper::server::conn::http1::Builder::new();
+        if let Err(error) = connection::serve_http1(&settings, Box::new(stream), handler).await {
+            tracing::debug!(%error, "a request to the registry broke off");
+        }
+    }
+
+    async fn respond(&self, request: Request<RequestBody>) -> Response<Body> {
+        self.dispatch(request).await.unwrap_or_else(ErrorResponse::into_response).finish()
+    }
+
+    async fn dispatch(&self, request: Request<RequestBody>) -> Result<ResponseBuilder, ErrorResponse> {
+        let endpoint = Endpoint::parse(request.method(), request.uri().path())?;
         let reads = matches!(*request.method(), Method::GET | Method::HEAD);
         let query = request.uri().query().map(str::to_owned);
         match endpoint {
@@ -57,68 +87,6 @@ impl RegistryService {
             Endpoint::Version | Endpoint::Token | Endpoint::Catalog | Endpoint::Tags(_) | Endpoint::Referrers(..) => {
                 Err(ErrorResponse::no_method())
             }
-        }
-    }
-
-    /// Checks the permission for a request. The error is the response for a client without it.
-    async fn authorize(&self, request: &Request<Incoming>, endpoint: &Endpoint) -> Result<(), ResponseBuilder> {
-        let needed = match *request.method() {
-            Method::GET | Method::HEAD => Rights::Pull,
-            _ => Rights::Push,
-        };
-        // Clients send this request first, to learn whether the registry has users at all.
-        let needs_challenge = *endpoint == Endpoint::Version
-            && self.access.has_users()
-            && !request.headers().contains_key(header::AUTHORIZATION);
-        match self.access.authorize(request.headers(), needed).await {
-            AccessDecision::Granted if !needs_challenge => Ok(()),
-            AccessDecision::Granted | AccessDecision::Unauthenticated => Err(self.challenge(request, endpoint, needed)),
-            AccessDecision::Denied => {
-                let message = "you may pull from this registry, not push to it";
-                Err(ErrorResponse::new(StatusCode::FORBIDDEN, OciErrorCode::Denied, message).into_response())
-            }
-        }
-    }
-
-    /// Builds the response that asks for credentials (RFC 9110, section 11.6.1).
-    fn challenge(&self, request: &Request<Incoming>, endpoint: &Endpoint, needed: Rights) -> ResponseBuilder {
-        let error = ErrorResponse::new(
-            StatusCode::UNAUTHORIZED,
-            OciErrorCode::Unauthorized,
-            "authentication required: log in to this registry",
-        );
-        let challenge = match self.access.scheme() {
-            Scheme::Basic => "Basic realm=\"bireme\"".to_owned(),
-            Scheme::Bearer => {
-                let scheme = if self.uses_tls { "https" } else { "http" };
-                let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
-                let host = host.or_else(|| request.uri().authority().map(http::uri::Authority::as_str));
-                let host = host.and_then(|host| host.parse::<http::uri::Authority>().ok());
-                let host = host.map_or_else(|| "localhost".to_owned(), |host| host.to_string());
-                let actions = if needed == Rights::Push { "pull,push" } else { "pull" };
-                let scope = endpoint.repository().map(|name| format!(",scope=\"repository:{name}:{actions}\""));
-                format!("Bearer realm=\"{scheme}://{host}/v2/token\",service=\"bireme\"{}", scope.unwrap_or_default())
-            }
-        };
-        error.into_response().header(header::WWW_AUTHENTICATE, &challenge)
-    }
-
-    async fn issue_token(&self, request: &Request<Incoming>) -> ResponseBuilder {
-        // Clients try a POST request of OAuth 2 first, and fall back to GET if it is not found.
-        if request.method() != Method::GET {
-            return ErrorResponse::no_path().into_response();
-        }
-        match self.access.issue_token(request.headers()).await {
-            Ok((token, lifetime)) => {
-                let body = serde_json::json!({"token": token, "access_token": token, "expires_in": lifetime.as_secs()});
-                ResponseBuilder::json("application/json", &body)
-            }
-            Err(InvalidCredentials) => ErrorResponse::new(
-                StatusCode::UNAUTHORIZED,
-                OciErrorCode::Unauthorized,
-                "user name or password is wrong",
-            )
-            .into_response(),
         }
     }
 

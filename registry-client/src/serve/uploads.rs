@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use http::{HeaderMap, HeaderName, StatusCode, header};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use oci_distribution::errors::OciErrorCode;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
+use super::request_body::RequestBody;
 use super::response::{ErrorResponse, ResponseBuilder};
 use crate::blobs::BlobWriter;
 use crate::repositories::{Repository, RepositoryStore};
@@ -19,6 +19,8 @@ use crate::repositories::{Repository, RepositoryStore};
 const UPLOADS_MAX: usize = 256;
 /// Header with the id of an upload, for clients that do not use `Location`.
 const UPLOAD_ID: HeaderName = HeaderName::from_static("docker-upload-uuid");
+/// Interval at which abandoned uploads are removed.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Longest pause of a client within a request.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
@@ -46,10 +48,6 @@ pub(super) struct Upload {
 impl Uploads {
     pub(super) fn new(timeout: Duration, quota: Option<u64>) -> Self {
         Self { active: Mutex::default(), timeout, quota }
-    }
-
-    pub(super) fn timeout(&self) -> Duration {
-        self.timeout
     }
 
     /// Starts an upload and returns its id. Blocks for the disk.
@@ -95,8 +93,16 @@ impl Uploads {
         self.lock().remove(id);
     }
 
+    /// Removes abandoned uploads, until the future is dropped.
+    pub(super) async fn expire_regularly(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(EXPIRY_INTERVAL.min(self.timeout)).await;
+            self.expire();
+        }
+    }
+
     /// Removes uploads that have waited too long for a request.
-    pub(super) fn expire(&self) {
+    fn expire(&self) {
         // An upload that a request has locked is in use.
         let is_alive = |upload: &Arc<AsyncMutex<Upload>>| {
             upload.try_lock().map_or(true, |upload| upload.last_used.elapsed() < self.timeout)
@@ -106,7 +112,7 @@ impl Uploads {
 
     /// Receives the body of a request. After an error of the server the content is dropped; after a lost connection the
     /// client can continue.
-    pub(super) async fn receive(&self, upload: &mut Upload, body: Incoming) -> Result<(), ErrorResponse> {
+    pub(super) async fn receive(&self, upload: &mut Upload, body: RequestBody) -> Result<(), ErrorResponse> {
         let outcome = self.write(upload, body).await;
         if outcome.as_ref().is_err_and(|error| error.status.is_server_error()) {
             upload.writer = None;
@@ -114,7 +120,7 @@ impl Uploads {
         outcome
     }
 
-    async fn write(&self, upload: &mut Upload, mut body: Incoming) -> Result<(), ErrorResponse> {
+    async fn write(&self, upload: &mut Upload, mut body: RequestBody) -> Result<(), ErrorResponse> {
         let length_max = upload.length_max;
         let writer = upload.writer.as_mut().ok_or_else(|| ErrorResponse::invalid_upload("the upload is finished"))?;
         loop {
