@@ -27,15 +27,6 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time within which a child must stop when it is asked to; then it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// User as which a child runs.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum User {
-    /// The user of its parent.
-    Same,
-    /// An unprivileged user and group with this id.
-    Id(u32),
-}
-
 /// Something that a child does without being asked.
 #[derive(Debug)]
 pub(crate) enum ChildEvent {
@@ -65,7 +56,6 @@ impl Child {
     pub(crate) async fn start<R: DeserializeOwned>(
         role: &'static str,
         launch: &impl Serialize,
-        user: User,
         directory: &Path,
         log: &ChildLog,
         on_start: impl FnOnce(u32) -> anyhow::Result<()>,
@@ -77,18 +67,11 @@ impl Child {
         }
         let relay = log.attach(&mut command).with_context(|| format!("cannot open the log {}", log.display()))?;
         command.arg(role).stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
-        if let User::Id(id) = user {
-            command.uid(id).gid(id);
-        }
-        // The child inherits the working directory instead of changing to it, so it needs no permission for the parent
-        // directories.
-        let previous_dir = std::env::current_dir().context("cannot read the working directory")?;
-        std::env::set_current_dir(directory).with_context(|| format!("cannot enter {}", directory.display()))?;
-        let process = command.spawn();
+        let process = command.current_dir(directory).spawn();
         // The command holds the writing end of the log's pipe.
         drop(command);
-        std::env::set_current_dir(previous_dir).context("cannot return to the working directory")?;
-        let mut process = process.with_context(|| format!("cannot start the {role} process"))?;
+        let mut process =
+            process.with_context(|| format!("cannot start the {role} process in {}", directory.display()))?;
         process.id().map_or(Ok(()), on_start)?;
         let stdin = process.stdin.take();
         let stdout = process.stdout.take().context("the child has no standard output")?;

@@ -40,6 +40,8 @@ pub(crate) fn read<T: DeserializeOwned>() -> anyhow::Result<T> {
 /// Launch data of the server. Its working directory is its data directory.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ServerLaunch {
+    /// The UID and GID to which it changes first, if it is started as root.
+    pub(crate) user: Option<u32>,
     pub(crate) listen: SocketAddr,
     pub(crate) advertise: Vec<IpAddr>,
     /// Additional DNS names and IP addresses in the server's certificate.

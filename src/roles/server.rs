@@ -46,6 +46,7 @@ pub(crate) const REMOVED: i32 = 3;
 pub(crate) fn run() -> anyhow::Result<()> {
     let launch: ServerLaunch = super::launch::read().context("cannot read the launch data")?;
     process_setup::raise_open_files()?;
+    runtime::confinement::confine_api_server(launch.user).context("cannot confine the server")?;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     runtime
         .on_thread_unpark(allocator::keep_blocks)

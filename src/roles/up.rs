@@ -23,7 +23,7 @@ use runtime_contract::privileges::Privileges;
 use seam::Seam;
 
 use super::audit::make_log_folder;
-use super::child::{Child, User};
+use super::child::Child;
 use super::identity::{Identity, NodeCredentials};
 use super::instance::{Instance, start_checks};
 use super::launch::{JANITOR, JanitorLaunch, NODE, NodeLaunch, SERVER, ServerLaunch, ServerReport};
@@ -307,7 +307,7 @@ impl Cluster {
         let launch = JanitorLaunch { instance: instance.clone(), data: instance.data.clone(), sockets };
         // Its log must not be in the directory that it removes.
         let log = &ChildLog::discarded();
-        let (janitor, ()) = Child::start(JANITOR, &launch, User::Same, Path::new("/"), log, |_| Ok(())).await?;
+        let (janitor, ()) = Child::start(JANITOR, &launch, Path::new("/"), log, |_| Ok(())).await?;
         Ok(janitor)
     }
 
@@ -321,6 +321,7 @@ impl Cluster {
         let addresses = node_address::resolve(settings, None).await?;
         let reachable = addresses.iter().filter(|_| settings.listen.ip().is_unspecified());
         let launch = ServerLaunch {
+            user,
             listen: settings.listen,
             advertise: node_address::advertised(settings.listen, &addresses),
             tls_sans: reachable.map(ToString::to_string).chain(settings.host.tls_sans.clone()).collect(),
@@ -347,7 +348,7 @@ impl Cluster {
         // The process id is recorded at once, so that the next `up` can wait for a child that never became ready.
         let on_start = |server| instance.note_children(&[server]);
         let log = ChildLog::new(instance.data.join("server.log"), settings.logging);
-        Child::start(SERVER, &launch, user, &dir, &log, on_start).await
+        Child::start(SERVER, &launch, &dir, &log, on_start).await
     }
 
     async fn start_node(
@@ -364,7 +365,7 @@ impl Cluster {
             namespaces.map_or(Ok(()), |namespaces| namespaces.attach(node))
         };
         let log = ChildLog::new(self.instance.data.join("node.log"), logging);
-        let (node, ()) = Child::start(NODE, launch, User::Same, &dir, &log, on_start).await?;
+        let (node, ()) = Child::start(NODE, launch, &dir, &log, on_start).await?;
 
         register_with_janitor(&mut self.janitor, &node).await?;
         self.node = Some(node);
@@ -440,15 +441,15 @@ fn check_capabilities(status: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Gives a file or directory to the user of the server, and returns that user.
-pub(crate) fn hand_over(instance: &Instance, path: &Path) -> anyhow::Result<User> {
+/// Gives a file or directory to the user of the server, and returns that user unless it is that of this process.
+pub(crate) fn hand_over(instance: &Instance, path: &Path) -> anyhow::Result<Option<u32>> {
     match instance.privileges {
         Privileges::Root => {
             chown(path, Some(SERVER_USER), Some(SERVER_USER))
                 .with_context(|| format!("cannot change the owner of {}", path.display()))?;
-            Ok(User::Id(SERVER_USER))
+            Ok(Some(SERVER_USER))
         }
-        Privileges::Rootless | Privileges::None => Ok(User::Same),
+        Privileges::Rootless | Privileges::None => Ok(None),
     }
 }
 

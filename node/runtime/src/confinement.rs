@@ -3,6 +3,8 @@
 //! The process gets a user of its own, no capabilities, an empty and read-only root directory, and a seccomp allow-list
 //! without any system call that opens a file. It stays in the node's network namespace. Without root, it keeps the node's
 //! user and root directory, and only the filter confines it.
+//!
+//! The API server gets as much of this as its work allows: see [`confine_api_server`].
 
 use std::ffi::CStr;
 use std::io;
@@ -13,7 +15,7 @@ use runtime_contract::Limits;
 use runtime_contract::privileges::Privileges;
 
 use crate::cgroup::{CgroupError, Hierarchy};
-use crate::linux::seccomp::{Filter, server_profile};
+use crate::linux::seccomp::{Filter, api_server_profile, server_profile};
 use crate::linux::{LaunchError, enter_empty_root};
 use crate::sys;
 
@@ -78,15 +80,31 @@ pub fn confine_server(confinement: &ServerConfinement<'_>) -> Result<(), Confine
     Ok(Filter::compile(&server_profile())?.load()?)
 }
 
+/// Confines the API server, which must have one thread. If it was started as root, `uid` becomes its UID and GID.
+///
+/// It keeps the machine's root directory: its settings can name any path, and the files for name resolution, the trusted
+/// CAs and the libraries of its children are replaced while it runs.
+///
+/// # Errors
+/// The first step that fails.
+pub fn confine_api_server(uid: Option<u32>) -> Result<(), ConfinementError> {
+    attempt("check that there is one thread", sys::check_single_threaded())?;
+    if let Some(uid) = uid {
+        attempt("drop privileges", drop_privileges(uid, &[]))?;
+    }
+    attempt("disable new privileges", prctl::set_no_new_privs())?;
+    Ok(Filter::compile(&api_server_profile())?.load_keeping_speculation()?)
+}
+
 /// Gives up all privileges for good: ids, capabilities, bounding set.
 pub(crate) fn drop_privileges(uid: u32, groups: &[u32]) -> io::Result<()> {
     let groups: Vec<Gid> = groups.iter().copied().map(Gid::from_raw).collect();
     nix::unistd::setgroups(&groups)?;
     let gid = Gid::from_raw(uid);
     nix::unistd::setresgid(gid, gid, gid)?;
-    sys::drop_bounding_set()?;
+    wasm::drop_bounding_set()?;
     let uid = Uid::from_raw(uid);
-    // Leaving uid 0 for good clears the permitted, effective and ambient sets (capabilities(7)).
     nix::unistd::setresuid(uid, uid, uid)?;
-    Ok(())
+    // Leaving uid 0 does not clear the inheritable set (capabilities(7)).
+    Ok(wasm::clear_capabilities()?)
 }

@@ -113,19 +113,6 @@ fn close_range(first: libc::c_uint, last: libc::c_uint) -> io::Result<()> {
     if closed < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-/// Removes every capability from the bounding set, so that no program can regain one.
-pub(crate) fn drop_bounding_set() -> io::Result<()> {
-    // The kernel returns EINVAL after the last capability that it knows.
-    for capability in 0..64 as libc::c_ulong {
-        // SAFETY: this call takes integers only.
-        if unsafe { libc::prctl(libc::PR_CAPBSET_DROP, capability, 0, 0, 0) } < 0 {
-            let error = io::Error::last_os_error();
-            return if error.raw_os_error() == Some(libc::EINVAL) { Ok(()) } else { Err(error) };
-        }
-    }
-    Ok(())
-}
-
 /// Sends a signal by number, because images may use real-time signals, which have no names in libraries.
 pub(crate) fn send_signal(pid: Pid, signal: i32) -> io::Result<()> {
     // SAFETY: this call takes integers only.

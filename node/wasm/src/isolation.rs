@@ -7,13 +7,15 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{Gid, Uid, chdir, chroot, geteuid, setgroups, setresgid, setresuid};
 
+use crate::sys::{clear_capabilities, drop_bounding_set};
+
 /// `nobody`: owns nothing.
 const NOBODY: u32 = 65_534;
 
 /// Takes network, files and identity away from this process, which must have one thread.
 ///
 /// Without root the user stays that of the caller, and where the kernel allows no user namespaces, network and files
-/// stay as well.
+/// stay as well. The API server's seccomp profile lists the flags that are used here.
 pub(crate) fn isolate() -> nix::Result<()> {
     let namespaces = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWIPC | CloneFlags::CLONE_NEWNS;
     if geteuid().is_root() {
@@ -27,12 +29,17 @@ pub(crate) fn isolate() -> nix::Result<()> {
         let group = Gid::from_raw(NOBODY);
         setgroups(&[])?;
         setresgid(group, group, group)?;
-        return setresuid(user, user, user);
+        drop_bounding_set()?;
+        setresuid(user, user, user)?;
+        return clear_capabilities();
     }
     match unshare(namespaces | CloneFlags::CLONE_NEWUSER).and_then(|()| empty_root()) {
-        Ok(()) | Err(Errno::EPERM | Errno::EACCES | Errno::ENOSPC | Errno::EINVAL) => Ok(()),
-        Err(errno) => Err(errno),
+        Ok(()) | Err(Errno::EPERM | Errno::EACCES | Errno::ENOSPC | Errno::EINVAL) => {}
+        Err(errno) => return Err(errno),
     }
+    // A process has all capabilities in its new user namespace, with which it could leave the root directory again.
+    drop_bounding_set()?;
+    clear_capabilities()
 }
 
 /// Makes an empty, read-only file system the root. It is mounted on `/proc`, the one directory that always exists.

@@ -44,6 +44,7 @@ pub use inspect::{
     Artifact, InspectError, MissingImport, Unsupported, inspect, leading_imports, missing_imports,
     unimplemented_imports,
 };
+pub use sys::{clear_capabilities, drop_bounding_set};
 pub use tmp::{TMP, needs_tmp};
 pub use wasm_host::Abi;
 pub use wasm_host::interfaces::unimplemented::{is_stubbed, stub_imports};

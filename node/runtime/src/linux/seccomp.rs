@@ -3,6 +3,7 @@
 //! A [`Profile`] is data: a default action and rules. Our own ([`default_profile`]) and those in files of the OCI
 //! runtime specification ([`parse`](oci::parse)) are compiled to BPF in the same way ([`Filter`]).
 
+mod api_server;
 mod compat;
 mod compile;
 mod default;
@@ -13,6 +14,7 @@ mod worker;
 
 use nix::errno::Errno;
 
+pub use api_server::api_server_profile;
 pub use compile::Filter;
 pub use default::default_profile;
 pub use oci::parse;

@@ -225,7 +225,7 @@ pub(super) fn set_file_ids(uid: u32, gid: u32) -> Result<()> {
 }
 
 /// Loads a seccomp filter for this process. Needs `CAP_SYS_ADMIN` or no-new-privileges.
-pub(super) fn load_filter(filter: &[seccompiler::sock_filter]) -> Result<()> {
+pub(super) fn load_filter(filter: &[seccompiler::sock_filter], flags: libc::c_ulong) -> Result<()> {
     // The kernel's `sock_fprog`.
     #[repr(C)]
     struct Program {
@@ -235,7 +235,7 @@ pub(super) fn load_filter(filter: &[seccompiler::sock_filter]) -> Result<()> {
     let len = u16::try_from(filter.len()).map_err(|_| Errno::E2BIG)?;
     let program = Program { len, filter: filter.as_ptr() };
     // SAFETY: the program describes the slice, whose items have the kernel's `sock_filter` layout.
-    let result = unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program) };
+    let result = unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program) };
     Errno::result(result).map(drop)
 }
 

@@ -88,8 +88,18 @@ impl Filter {
     /// # Errors
     /// The kernel refuses.
     pub fn load(&self) -> Result<(), LaunchError> {
+        self.load_with(0)
+    }
+
+    /// Like [`Filter::load`], but the CPU keeps speculating. By default, kernels before 5.16 restrict that for every
+    /// process with a filter, which slows all of its code.
+    pub(crate) fn load_keeping_speculation(&self) -> Result<(), LaunchError> {
+        self.load_with(libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW)
+    }
+
+    fn load_with(&self, flags: libc::c_ulong) -> Result<(), LaunchError> {
         let Some(program) = &self.program else { return Ok(()) };
-        sys::load_filter(program).map_err(LaunchError::system("load the seccomp filter"))
+        sys::load_filter(program, flags).map_err(LaunchError::system("load the seccomp filter"))
     }
 }
 

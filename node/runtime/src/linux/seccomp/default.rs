@@ -92,7 +92,7 @@ const BY_CAPABILITY: &[(&str, &[&str])] = &[
 ];
 
 /// `clone` flags that create a namespace: mount, cgroup, UTS, IPC, user, process, network.
-const NAMESPACE_FLAGS: [i32; 7] = [
+pub(super) const NAMESPACE_FLAGS: [i32; 7] = [
     libc::CLONE_NEWNS,
     libc::CLONE_NEWCGROUP,
     libc::CLONE_NEWUTS,

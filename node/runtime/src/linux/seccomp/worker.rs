@@ -12,7 +12,7 @@ use std_ext::CollectBTree;
 use super::{Action, Compare, Condition, Profile, Rule, table};
 
 /// Memory, threads, signals and time of one process.
-const PROCESS: &[&str] = &[
+pub(super) const PROCESS: &[&str] = &[
     "arch_prctl",
     "brk",
     "clock_getres",
@@ -65,7 +65,7 @@ const PROCESS: &[&str] = &[
 ];
 
 /// Descriptors of all kinds.
-const DESCRIPTORS: &[&str] = &[
+pub(super) const DESCRIPTORS: &[&str] = &[
     "close",
     "close_range",
     "dup",
@@ -92,7 +92,7 @@ const DESCRIPTORS: &[&str] = &[
 
 /// Files below preopened directories. System calls that change an owner or a mode are
 /// missing, because WASI has no such functions. `umask` only affects new files, such as databases that later pods share.
-const FILES: &[&str] = &[
+pub(super) const FILES: &[&str] = &[
     "access",
     "copy_file_range",
     "faccessat",
@@ -140,7 +140,7 @@ const FILES: &[&str] = &[
 ];
 
 /// Sockets. Creating one has conditions, see [`conditional`].
-const SOCKETS: &[&str] = &[
+pub(super) const SOCKETS: &[&str] = &[
     "accept",
     "accept4",
     "bind",
@@ -160,13 +160,13 @@ const SOCKETS: &[&str] = &[
 ];
 
 /// Compares the low half of an argument, because the kernel reads only that of an `int`.
-const INT: Compare = Compare::Masked(0xffff_ffff);
+pub(super) const INT: Compare = Compare::Masked(0xffff_ffff);
 
 /// `PAGEMAP_SCAN` of `linux/fs.h`, with which the engine finds the pages that an instance has written.
 const PAGEMAP_SCAN: u64 = 0xc060_6610;
 
 /// A system call, the number of an argument, and the values with which it is allowed.
-type Conditional = (&'static str, u8, Compare, Vec<u64>);
+pub(super) type Conditional = (&'static str, u8, Compare, Vec<u64>);
 
 /// System calls that are allowed only with certain values of one argument.
 fn conditional() -> Vec<Conditional> {
@@ -207,7 +207,7 @@ pub fn server_profile() -> Profile {
 
 /// Returns a profile. Other system calls fail with EPERM, except `clone3`: it fails with ENOSYS, because a filter
 /// cannot read its flags, and C libraries then create threads with `clone`.
-fn allow_list(profile: &str, allowed: &[&[&str]], further: Vec<Conditional>) -> Profile {
+pub(super) fn allow_list(profile: &str, allowed: &[&[&str]], further: Vec<Conditional>) -> Profile {
     let numbers: BTreeMap<&str, i64> = table::SYSCALLS.iter().copied().collect_btree();
     // Some architectures lack old system calls.
     let unconditional = allowed.concat().into_iter().filter_map(|name| numbers.get(name));
@@ -232,8 +232,10 @@ mod tests {
     #[test]
     #[cfg(target_arch = "x86_64")]
     fn all_listed_names_are_system_calls() {
-        let listed =
-            [PROCESS, DESCRIPTORS, FILES, SOCKETS].concat().into_iter().chain(conditional().into_iter().map(|(name, ..)| name));
+        let listed = [PROCESS, DESCRIPTORS, FILES, SOCKETS]
+            .concat()
+            .into_iter()
+            .chain(conditional().into_iter().map(|(name, ..)| name));
         let unknown: Vec<_> = listed.filter(|name| !table::SYSCALLS.iter().any(|(known, _)| known == name)).collect();
         assert!(unknown.is_empty(), "misspelt: {unknown:?}");
     }
