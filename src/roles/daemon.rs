@@ -13,7 +13,8 @@ use super::instance::Instance;
 type Constructor = fn(serde_json::Value) -> anyhow::Result<Box<dyn Service>>;
 
 /// The daemons: name, UID and GID, and constructor. The IDs are next to that of the API server.
-const DAEMONS: [(&str, u32, Constructor); 1] = [(ingress::DAEMON_NAME, 60_998, ingress_proxy)];
+const DAEMONS: [(&str, u32, Constructor); 2] =
+    [(ingress::DAEMON_NAME, 60_998, ingress_proxy), (super::registry::DAEMON_NAME, 60_996, super::registry::service)];
 
 fn ingress_proxy(settings: serde_json::Value) -> anyhow::Result<Box<dyn Service>> {
     Ok(Box::new(ingress::ProxyService::start(serde_json::from_value(settings)?)?))
@@ -43,7 +44,8 @@ pub(crate) fn run() -> anyhow::Result<()> {
     let (name, uid, constructor) = known.with_context(|| format!("unknown daemon {:?}", launch.name))?;
 
     let process_name = CString::new(format!("bireme-{name}"))?;
-    let confinement = ServerConfinement { privileges: launch.privileges, name: &process_name, uid, cgroup: &launch.cgroup };
+    let confinement =
+        ServerConfinement { privileges: launch.privileges, name: &process_name, uid, cgroup: &launch.cgroup };
     confine_server(&confinement).with_context(|| format!("cannot confine the {name} process"))?;
 
     super::process_setup::single_threaded_runtime()?.block_on(async {

@@ -15,7 +15,6 @@ use network::firewall::PortUser;
 use network::pod_networking::PodNetworking;
 use nix::sys::signal::Signal;
 use processes::{Report, parent_pipe};
-use registry_client::serve::Registry;
 use rootless::HostPorts;
 use runtime::config::CodeSharing;
 use runtime::local::LocalRuntime;
@@ -32,6 +31,7 @@ use super::launch::{NEW_CREDENTIALS, NodeLaunch};
 use super::node_config::{cluster_dns, runtime_config};
 use super::pod_network::Networking;
 use super::port_warnings::PortEvents;
+use super::registry::RunningRegistry;
 use super::remote_runtime::{self, RemoteRuntimeSettings};
 use super::{peer_probes, process_setup, ruleset_repair};
 
@@ -148,7 +148,7 @@ async fn use_new_credentials(agent: &agent::RunningAgent) -> anyhow::Result<()> 
 
 /// Optional servers of a node, which run until they are dropped.
 struct Servers {
-    _registry: Option<Registry>,
+    _registry: Option<RunningRegistry>,
     _cri: Option<cri::serve::Server>,
     docker: Option<docker::Server>,
     /// The tasks that follow the machine's firewall, or forward its ports.
@@ -245,7 +245,7 @@ struct Containers {
     runtime: Arc<dyn Runtime>,
     /// The same, if it is the node's own.
     local_runtime: Option<Arc<LocalRuntime>>,
-    registry: Option<Registry>,
+    registry: Option<RunningRegistry>,
     /// Directory of the images.
     image_dir: PathBuf,
 }
@@ -266,7 +266,10 @@ impl Containers {
         let image_dir = config.state.clone();
         let runtime = LocalRuntime::open(config).await?;
         let registry = match &launch.registry {
-            Some(settings) => Some(settings.start(&launch.identity, Arc::clone(runtime.repositories())).await?),
+            Some(settings) => {
+                let store = Arc::clone(runtime.repositories());
+                Some(Box::pin(settings.start(&launch.instance, &launch.identity, store)).await?)
+            }
             None => None,
         };
         Ok(Self { local_runtime: Some(Arc::clone(&runtime)), runtime, registry, image_dir })

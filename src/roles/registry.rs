@@ -1,5 +1,7 @@
 //! Settings of the built-in registry of a node, which serves images of the node's own store.
 
+mod process;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,14 +9,15 @@ use std::time::Duration;
 
 use anyhow::Context;
 use api::quantity::Quantity;
+use daemon::Daemon;
 use registry_client::RepositoryStore;
-use registry_client::serve::{Access, Registry, RegistryConfig, Rights};
-use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use registry_client::serve::{BackendConfig, Registry};
 use serde::{Deserialize, Serialize};
 
 use super::identity::NodeCredentials;
+use super::instance::Instance;
+pub(super) use process::{DAEMON_NAME, service};
+use process::{FrontendConfig, KeyPair};
 
 /// Default address: the port of other registries, on loopback only.
 const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 5000);
@@ -44,6 +47,12 @@ pub(crate) struct RegistrySettings {
     key: Option<PathBuf>,
 }
 
+/// A running registry. It stops serving when this is dropped, and its process exits with the agent.
+pub(crate) struct RunningRegistry {
+    _backend: Registry,
+    _frontend: Daemon,
+}
+
 fn listen() -> SocketAddr {
     LISTEN
 }
@@ -66,7 +75,7 @@ impl RegistrySettings {
             "push and anonymousPull require authentication: set htpasswd to the path of an htpasswd file",
         );
         anyhow::ensure!(self.certificate.is_some() == self.key.is_some(), "certificate and key must be set together");
-        self.access()?;
+        self.frontend(None)?;
         self.bytes()?;
         Ok(self)
     }
@@ -78,12 +87,14 @@ impl RegistrySettings {
         (self.htpasswd.is_none() && self.certificate.is_none() && port != 0).then_some(host)
     }
 
-    fn access(&self) -> anyhow::Result<Access> {
-        // Everybody who can reach loopback is on this machine. Other registries without users work like this too.
-        let Some(path) = &self.htpasswd else { return Ok(Access::everybody(Rights::Push)) };
-        let anonymous = if self.anonymous_pull { Rights::Pull } else { Rights::Nothing };
-        Access::from_htpasswd(&read(path)?, self.push.as_deref(), anonymous)
-            .with_context(|| format!("htpasswd: {}", path.display()))
+    /// Reads and validates the users for the registry's process.
+    fn frontend(&self, tls: Option<KeyPair>) -> anyhow::Result<FrontendConfig> {
+        let htpasswd = self.htpasswd.as_deref().map(read).transpose()?;
+        let config = FrontendConfig { htpasswd, push: self.push.clone(), anonymous_pull: self.anonymous_pull, tls };
+        if let Some(path) = &self.htpasswd {
+            config.access().with_context(|| format!("htpasswd: {}", path.display()))?;
+        }
+        Ok(config)
     }
 
     fn bytes(&self) -> anyhow::Result<Option<u64>> {
@@ -93,28 +104,25 @@ impl RegistrySettings {
         Ok(Some(bytes.context("quota: must be greater than zero")?))
     }
 
-    fn tls(&self, node: &NodeCredentials) -> anyhow::Result<Option<Arc<ServerConfig>>> {
+    fn key_pair(&self, node: &NodeCredentials) -> anyhow::Result<Option<KeyPair>> {
         let (certificate, key) = match (&self.certificate, &self.key) {
             (Some(certificate), Some(key)) => (read(certificate)?, read(key)?),
             _ if self.listen.ip().is_loopback() => return Ok(None),
             _ => (node.serving_certificate.clone(), node.serving_key.clone()),
         };
-        let chain = CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<Vec<_>, _>>();
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).context("key: no private key in PEM")?;
-        let mut tls = ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(chain.context("certificate: no certificate in PEM")?, key)
-            .context("certificate and key")?;
-        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Some(Arc::new(tls)))
+        Ok(Some(KeyPair { certificate, key }))
     }
 
-    /// Starts the registry of a node.
-    pub(crate) async fn start(&self, node: &NodeCredentials, store: Arc<RepositoryStore>) -> anyhow::Result<Registry> {
-        let config = RegistryConfig {
+    /// Starts the registry of a node: its backend in this process, and its frontend in a confined one.
+    pub(crate) async fn start(
+        &self,
+        instance: &Instance,
+        node: &NodeCredentials,
+        store: Arc<RepositoryStore>,
+    ) -> anyhow::Result<RunningRegistry> {
+        let frontend = self.frontend(self.key_pair(node)?)?;
+        let config = BackendConfig {
             listen: self.listen,
-            access: self.access()?,
-            tls: self.tls(node)?,
             quota: self.bytes()?,
             upload_timeout: UPLOAD_TIMEOUT,
             hosts: self.names.clone(),
@@ -124,10 +132,14 @@ impl RegistrySettings {
             tracing::warn!(error = format!("{error:#}"), "cannot add the WIT packages to the registry");
         }
 
-        let registry = Registry::start(config, store).await;
-        let registry = registry.with_context(|| format!("registry: cannot listen on {}", self.listen))?;
-        tracing::info!(address = %registry.address(), "serving the registry");
-        Ok(registry)
+        // The process of an earlier agent exits by itself, but may still have the port.
+        daemon::kill(&instance.run_dir(), DAEMON_NAME).context("registry: cannot stop its previous process")?;
+        let started = Registry::start_backend(config, store);
+        let (backend, sockets) = started.with_context(|| format!("registry: cannot listen on {}", self.listen))?;
+        let frontend =
+            process::start(instance, &frontend, sockets).await.context("registry: cannot start its process")?;
+        tracing::info!(address = %backend.address(), "serving the registry");
+        Ok(RunningRegistry { _backend: backend, _frontend: frontend })
     }
 }
 

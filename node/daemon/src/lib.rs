@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 pub use error::DaemonError;
 pub use launch::{DaemonConfig, DaemonSpec, Launch, ROLE};
-pub use records::kill_all;
+pub use records::{kill, kill_all};
 pub use service::{Service, ServiceError, serve};
 pub use supervisor::{Daemon, Daemons};
 

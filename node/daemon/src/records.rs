@@ -115,11 +115,24 @@ fn entries(directory: &Path) -> Result<Vec<PathBuf>, DaemonError> {
 /// # Errors
 /// If the records cannot be read, or a process does not exit.
 pub fn kill_all(run_dir: &Path) -> Result<(), DaemonError> {
+    kill_recorded(entries(&run_dir.join(DIRECTORY))?.into_iter().map(Records))
+}
+
+/// Like [`kill_all`], for one daemon that the caller has not adopted.
+///
+/// # Errors
+/// Those of [`kill_all`].
+pub fn kill(run_dir: &Path, name: &str) -> Result<(), DaemonError> {
+    kill_recorded([Records::new(run_dir, name)])
+}
+
+fn kill_recorded(daemons: impl IntoIterator<Item = Records>) -> Result<(), DaemonError> {
     let mut running = Vec::new();
-    for directory in entries(&run_dir.join(DIRECTORY))? {
-        running.extend(Records(directory).running()?);
+    for records in daemons {
+        running.extend(records.running()?);
     }
-    Process::kill_all(running.iter().map(|(_, record)| &record.process)).map_err(|error| DaemonError::Kill(error.into()))
+    Process::kill_all(running.iter().map(|(_, record)| &record.process))
+        .map_err(|error| DaemonError::Kill(error.into()))
 }
 
 #[cfg(test)]
