@@ -7,6 +7,7 @@ mod host_settings;
 pub(crate) mod joining;
 mod loss;
 mod pressure;
+mod processes;
 pub(crate) mod reboot;
 mod rootless;
 mod volume_upgrade;

@@ -68,6 +68,11 @@ impl Cluster {
         Self::start_prepared(StateLifetime::Durable, None, |folder| write_settings(folder, &settings(folder)))
     }
 
+    /// Starts an ephemeral cluster with a configuration file.
+    pub(crate) fn ephemeral_with(settings: &str) -> Self {
+        Self::start_prepared(StateLifetime::Ephemeral, None, |folder| write_settings(folder, settings))
+    }
+
     /// Replaces the configuration file for the next start.
     pub(crate) fn configure(&self, settings: &str) {
         write_settings(self.folder(), settings);

@@ -13,7 +13,14 @@ use super::cluster::Cluster;
 pub(crate) struct Process(pub(crate) i32);
 
 impl Process {
-    fn read(self, file: &str) -> String {
+    /// All processes of the machine.
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        let entries = fs::read_dir("/proc").unwrap().flatten();
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).map(Self)
+    }
+
+    /// A file of its directory in `/proc`; empty if it has exited.
+    pub(crate) fn read(self, file: &str) -> String {
         let path = format!("/proc/{}/{file}", self.0);
         fs::read(&path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
     }
@@ -96,9 +103,7 @@ pub(crate) fn child(cluster: &Cluster, role: &str) -> Process {
 /// The child of a process that has a role.
 #[track_caller]
 pub(crate) fn child_of(parent: Pid, role: &str) -> Process {
-    let all = fs::read_dir("/proc").unwrap().flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    let mut children = all
-        .map(Process)
+    let mut children = Process::all()
         .filter(|process| process.command().contains(role) && process.parent() == Some(Process(parent.as_raw())));
     children.next().unwrap_or_else(|| panic!("process {parent} has no child {role}"))
 }

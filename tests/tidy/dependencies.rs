@@ -82,7 +82,18 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("node-client", &["api", "seam"]),
     (
         "service-proxy",
-        &["http-util", "api", "crypto", "daemon", "dns", "ingress", "network", "node-client", "runtime-contract", "seam"],
+        &[
+            "http-util",
+            "api",
+            "crypto",
+            "daemon",
+            "dns",
+            "ingress",
+            "network",
+            "node-client",
+            "runtime-contract",
+            "seam",
+        ],
     ),
     (
         "volumes",

@@ -1,0 +1,220 @@
+//! The table of processes in the security model, compared with what the kernel reports about a running cluster.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+
+use anyhow::{Context, bail, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::json;
+
+use crate::support::cluster::Cluster;
+use crate::support::images::Images;
+use crate::support::kernel::{Process, child};
+use crate::support::objects::{self, wait_for_field};
+use crate::support::unused_port::unused_port;
+use crate::support::{http, repository, wait};
+
+const PAGE: &str = "docs/security/security-model.md";
+/// The processes that may hold neither a file nor the environment of the agent.
+const NETWORK_SERVERS: [&str; 3] = ["bireme-ingress", "bireme-dns", "bireme-registry"];
+const CAPABILITY_SETS: [&str; 5] = ["CapInh", "CapPrm", "CapEff", "CapBnd", "CapAmb"];
+/// The lowest ID that distributions do not give to people or services.
+const FIRST_OWN_ID: u32 = 60_001;
+
+/// A row of the table.
+#[derive(Debug)]
+struct Row {
+    /// The name of the process, or its first argument.
+    name: String,
+    user: String,
+    capabilities: String,
+    no_new_privs: String,
+    seccomp: String,
+    root: String,
+}
+
+/// Reads the first table of the section, which has the long-running processes.
+fn documented_rows() -> Vec<Row> {
+    let page = fs::read_to_string(repository(PAGE)).unwrap();
+    let section = page.split_once("\n## Processes and privileges\n").unwrap().1;
+    let table = section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));
+    let row = |line: &str| {
+        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+        let [user, capabilities, no_new_privs, seccomp, root] = [2, 3, 4, 5, 6].map(|column| cells[column].to_owned());
+        Row { name: cells[1].split('`').nth(1).unwrap().to_owned(), user, capabilities, no_new_privs, seccomp, root }
+    };
+    table.skip(2).map(row).collect()
+}
+
+/// Returns the values of a field in the status of a thread (proc_pid_status(5)).
+fn field<'a>(status: &'a str, name: &str) -> anyhow::Result<Vec<&'a str>> {
+    let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    Ok(line.with_context(|| format!("no {name}"))?.split_whitespace().collect())
+}
+
+impl Row {
+    fn describes(&self, process: Process) -> bool {
+        let name = process.read("comm");
+        match name.trim() {
+            // A shim and a worker have the arguments of the zygote.
+            name if name.starts_with("bireme-") => name == self.name,
+            _ => process.read("cmdline").split('\0').nth(1) == Some(&self.name),
+        }
+    }
+
+    fn check(&self, process: Process) -> anyhow::Result<()> {
+        for thread in fs::read_dir(format!("/proc/{}/task", process.0))? {
+            let status = fs::read_to_string(thread?.path().join("status"))?;
+            self.check_user(&status).and_then(|()| self.check_privileges(&status)).context(status)?;
+        }
+        self.check_root(process)?;
+        if NETWORK_SERVERS.contains(&self.name.as_str()) {
+            check_inheritance(process)?;
+        }
+        Ok(())
+    }
+
+    fn check_user(&self, status: &str) -> anyhow::Result<()> {
+        let ids = [field(status, "Uid")?, field(status, "Gid")?].concat();
+        ensure!(ids.iter().all(|id| *id == ids[0]), "it has several IDs");
+        match self.user.as_str() {
+            "Per pod" => ensure!(ids[0].parse::<u32>()? >= FIRST_OWN_ID, "it may have the ID of somebody else"),
+            user => ensure!(ids[0] == user, "it has another ID"),
+        }
+        ensure!(self.user == "0" || field(status, "Groups")?.is_empty(), "it has supplementary groups");
+        Ok(())
+    }
+
+    fn check_privileges(&self, status: &str) -> anyhow::Result<()> {
+        // The test itself may run with fewer capabilities or with a filter, which the cluster then inherits.
+        let own = fs::read_to_string("/proc/self/status")?;
+        let is_inherited = |name| Ok::<_, anyhow::Error>(field(status, name)? == field(&own, name)?);
+        for set in CAPABILITY_SETS {
+            match self.capabilities.as_str() {
+                "All" => ensure!(is_inherited(set)?, "{set} is not that of root"),
+                "None" => ensure!(field(status, set)? == ["0000000000000000"], "{set} is not empty"),
+                other => bail!("unknown capabilities {other:?}"),
+            }
+        }
+        match self.no_new_privs.as_str() {
+            "Yes" => ensure!(field(status, "NoNewPrivs")? == ["1"], "it can gain privileges"),
+            "No" => ensure!(is_inherited("NoNewPrivs")?, "it has no_new_privs"),
+            other => bail!("unknown no_new_privs {other:?}"),
+        }
+        let is_unfiltered = is_inherited("Seccomp_filters")?;
+        match self.seccomp.as_str() {
+            "Allow-list" => ensure!(field(status, "Seccomp")? == ["2"] && !is_unfiltered, "it has no filter"),
+            "No" => ensure!(is_unfiltered, "it has a filter"),
+            other => bail!("unknown seccomp {other:?}"),
+        }
+        Ok(())
+    }
+
+    fn check_root(&self, process: Process) -> anyhow::Result<()> {
+        let root = format!("/proc/{}/root/", process.0);
+        let identity = |path: &str| fs::metadata(path).map(|directory| (directory.dev(), directory.ino()));
+        let entries: Vec<_> = fs::read_dir(&root)?.flatten().map(|entry| entry.file_name()).collect();
+        let is_machine = identity(&root)? == identity("/")?;
+        let matches = match self.root.as_str() {
+            "Machine" => is_machine,
+            "Empty" => entries.is_empty() && identity(&root)? == identity(&format!("/proc/{}/cwd/", process.0))?,
+            "Container" => !is_machine && !entries.iter().any(|name| name == "proc" || name == "usr"),
+            other => bail!("unknown root directory {other:?}"),
+        };
+        ensure!(matches, "its root directory has {entries:?}");
+        Ok(())
+    }
+}
+
+/// Checks that a process has no open file or directory, and no environment but the settings of its log.
+fn check_inheritance(process: Process) -> anyhow::Result<()> {
+    for descriptor in fs::read_dir(format!("/proc/{}/fd", process.0))? {
+        let path = descriptor?.path();
+        let (target, kind) = (fs::read_link(&path)?, fs::metadata(&path)?.file_type());
+        let is_anonymous = target.to_string_lossy().starts_with("anon_inode:");
+        ensure!(is_anonymous || !(kind.is_file() || kind.is_dir()), "it has opened {}", target.display());
+    }
+    let environment = fs::read_to_string(format!("/proc/{}/environ", process.0))?;
+    let inherited = environment.split_terminator('\0').find(|variable| !variable.starts_with("BIREME_LOG"));
+    ensure!(inherited.is_none(), "its environment has {inherited:?}");
+    Ok(())
+}
+
+/// Lists `up`, its descendants, and the processes in the cluster's cgroups.
+fn processes_of(cluster: &Cluster) -> Vec<Process> {
+    let (up, cgroup) = (Process(cluster.pid().as_raw()), format!("/bireme-{}/", cluster.instance()));
+    let descends = |process: Process| {
+        std::iter::successors(Some(process), |process| process.parent()).any(|ancestor| ancestor == up)
+    };
+    let is_member =
+        |process: &Process| descends(*process) || process.cgroups().iter().any(|path| path.contains(&cgroup));
+    Process::all().filter(is_member).collect()
+}
+
+fn compare(rows: &[Row], processes: &[Process]) -> anyhow::Result<()> {
+    for row in rows {
+        ensure!(processes.iter().any(|process| row.describes(*process)), "no process is called {}", row.name);
+    }
+    for &process in processes {
+        let row = rows.iter().find(|row| row.describes(process));
+        let row = row.with_context(|| format!("{PAGE} has no row for `{}`", process.command()))?;
+        row.check(process).with_context(|| format!("process {} differs from {row:?} in {PAGE}", process.0))?;
+    }
+    Ok(())
+}
+
+fn registry_process(cluster: &Cluster) -> Option<Process> {
+    processes_of(cluster).into_iter().find(|process| process.read("comm") == "bireme-registry\n")
+}
+
+#[test]
+fn every_process_has_the_user_and_the_privileges_that_the_security_model_lists() {
+    let images = Images::serve();
+    let [registry, http, https] = [(); 3].map(|()| unused_port());
+    let cluster = Cluster::ephemeral_with(&format!(
+        "registry: {{listen: '127.0.0.1:{registry}'}}\ningress: {{httpPort: {http}, httpsPort: {https}}}\n"
+    ));
+    let kubectl = cluster.kubectl();
+    let container = format!("{{name: app, image: '{}', ports: [{{containerPort: 80}}]}}", images.guest("http-cases"));
+    objects::create(&kubectl, &objects::pod("web", &[&container], &[]));
+    kubectl.ok(&["create", "ingress", "web", "--rule", "web/*=web:80"]);
+    let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["podtemplates"], "operations": ["*"]});
+    let plugin = json!({"artifact": images.guest("plugin-admission"), "admission": {"matchConstraints": {"resourceRules": [rule]}}});
+    assert!(crate::plugins::apply(&kubectl, "review", &plugin).starts_with("True"));
+    wait_for_field(&cluster, &kubectl, "pod/web", ".status.containerStatuses[0].ready", "true");
+
+    // A process differs from its row until it has confined itself, and short-lived ones have none.
+    let rows = documented_rows();
+    wait::until_ok(|| compare(&rows, &processes_of(&cluster)));
+}
+
+#[test]
+fn the_registry_is_restarted_after_a_crash_and_exits_with_the_agent() {
+    let port = unused_port();
+    let mut cluster = Cluster::configured(|_| format!("registry: {{listen: '127.0.0.1:{port}'}}\n"));
+    let lists_repositories = || http::get("127.0.0.1", port, "/v2/_catalog").contains("repositories");
+    let end = |process: Process| {
+        let started = process.started();
+        move || (process.started() != started || process.read("cmdline").is_empty()).then_some(())
+    };
+    assert!(lists_repositories());
+
+    let crashed = registry_process(&cluster).unwrap();
+    kill(Pid::from_raw(crashed.0), Signal::SIGKILL).unwrap();
+    wait::poll(wait::LIMIT, end(crashed)).expect("the process ends");
+    // The connection waits for the new process.
+    assert!(lists_repositories());
+
+    let has_ended = end(registry_process(&cluster).unwrap());
+    kill(Pid::from_raw(child(&cluster, "node-role").0), Signal::SIGKILL).unwrap();
+    cluster.wait_for_exit();
+    wait::poll(wait::LIMIT, has_ended).expect("the process exits with the agent");
+    cluster.restart();
+    assert!(lists_repositories());
+
+    cluster.stop();
+    cluster.configure("");
+    cluster.restart();
+    assert_eq!(registry_process(&cluster), None);
+}
