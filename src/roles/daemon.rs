@@ -49,6 +49,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     confine_server(&confinement).with_context(|| format!("cannot confine the {name} process"))?;
 
     super::process_setup::single_threaded_runtime()?.block_on(async {
+        tokio::spawn(allocator::release_free_memory(super::node::RELEASE_INTERVAL));
         let mut service = constructor(launch.settings).with_context(|| format!("cannot start the {name} server"))?;
         Ok(daemon::serve(&mut *service, launch.is_ephemeral).await?)
     })

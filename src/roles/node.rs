@@ -43,7 +43,7 @@ const REGISTRATION_WAIT: Duration = Duration::from_secs(5);
 /// The same beside a server that is ready, so that a late response only means that the machine is busy.
 const LOCAL_REGISTRATION_WAIT: Duration = Duration::from_secs(25);
 /// Interval at which free memory is returned to the system.
-const RELEASE_INTERVAL: Duration = Duration::from_secs(15);
+pub(super) const RELEASE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Context of the error of a node that was replaced.
 const PODS_REMAIN: &str = "this machine cannot be the node (`bireme down` stops any pods that it still runs)";

@@ -118,6 +118,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "api",
             "builder",
             "buildkit",
+            "daemon",
             "dns",
             "dockerfile",
             "network",

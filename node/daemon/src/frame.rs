@@ -170,8 +170,10 @@ mod tests {
     #[tokio::test]
     async fn a_large_configuration_arrives_with_its_sockets() {
         let listeners: Vec<_> = (0..300).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let named = |listener: std::net::TcpListener| (listener.local_addr().unwrap().to_string(), Arc::new(listener.into()));
-        let sent = Configuration { data: Arc::new(vec![7; 3 << 20]), sockets: listeners.into_iter().map(named).collect() };
+        let named =
+            |listener: std::net::TcpListener| (listener.local_addr().unwrap().to_string(), Arc::new(listener.into()));
+        let sent =
+            Configuration { data: Arc::new(vec![7; 3 << 20]), sockets: listeners.into_iter().map(named).collect() };
         let (agent, process) = UnixStream::pair().unwrap();
         let ((_, mut writer), (mut reader, _open)) = (agent.into_split(), process.into_split());
 
@@ -181,7 +183,10 @@ mod tests {
         assert!(frame.kind == Kind::Configuration && frame.body == *sent.data);
         assert_eq!(sockets.len(), 300);
         for (name, socket) in sockets {
-            assert_eq!(std::net::TcpListener::from(socket.try_clone().unwrap()).local_addr().unwrap().to_string(), name);
+            assert_eq!(
+                std::net::TcpListener::from(socket.try_clone().unwrap()).local_addr().unwrap().to_string(),
+                name
+            );
         }
     }
 

@@ -268,7 +268,9 @@ async fn send_requests(
     let mut deadline = None;
     loop {
         let next = match deadline {
-            Some(end) => tokio::time::timeout_at(end, requests.recv()).await.map_err(|_| DaemonError::Timeout(limit))?,
+            Some(end) => {
+                tokio::time::timeout_at(end, requests.recv()).await.map_err(|_| DaemonError::Timeout(limit))?
+            }
             None => requests.recv().await,
         };
         let Some((request, caller)) = next else { return Ok(()) };

@@ -70,7 +70,8 @@ impl Daemons {
     pub fn adopt(&self, spec: DaemonSpec) -> BoxFuture<'_, Daemon> {
         Box::pin(async move {
             let (config, records) = (self.config.clone(), Records::new(&self.config.run_dir, spec.name));
-            let context = Arc::new(Context { config, spec, records, reports: watch::Sender::default(), exited: Notify::new() });
+            let context =
+                Arc::new(Context { config, spec, records, reports: watch::Sender::default(), exited: Notify::new() });
             let supervisor = Arc::new(Supervisor {
                 context: Arc::clone(&context),
                 current: Mutex::default(),
@@ -87,7 +88,9 @@ impl Daemons {
     /// Returns the metrics of all daemons in Prometheus' text format. Those of a process that hangs are left out.
     pub fn metrics(&self) -> BoxFuture<'static, String> {
         let all: Vec<_> = self.all.lock().iter().filter_map(Weak::upgrade).collect();
-        Box::pin(async move { join_all(all.iter().map(|daemon| daemon.metrics())).await.into_iter().flatten().collect() })
+        Box::pin(
+            async move { join_all(all.iter().map(|daemon| daemon.metrics())).await.into_iter().flatten().collect() },
+        )
     }
 }
 
