@@ -7,6 +7,7 @@ mod api_server;
 mod compat;
 mod compile;
 mod default;
+mod inspector;
 mod oci;
 mod program;
 mod table;
@@ -17,6 +18,7 @@ use nix::errno::Errno;
 pub use api_server::api_server_profile;
 pub use compile::Filter;
 pub use default::default_profile;
+pub(crate) use inspector::inspector_profile;
 pub use oci::parse;
 pub use worker::{server_profile, worker_profile};
 
