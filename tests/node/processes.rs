@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 use anyhow::{Context, bail, ensure};
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;
@@ -11,16 +12,20 @@ use serde_json::json;
 use crate::support::cluster::Cluster;
 use crate::support::images::Images;
 use crate::support::kernel::{Process, child};
+use crate::support::netns::Netns;
 use crate::support::objects::{self, wait_for_field};
 use crate::support::unused_port::unused_port;
-use crate::support::{http, repository, wait};
+use crate::support::{BIREME, http, repository, wait};
 
 const PAGE: &str = "docs/security/security-model.md";
 /// The processes that may hold neither a file nor the environment of the agent.
-const NETWORK_SERVERS: [&str; 3] = ["bireme-ingress", "bireme-dns", "bireme-registry"];
+const NETWORK_SERVERS: [&str; 4] = ["bireme-ingress", "bireme-dns", "bireme-ctr-dns", "bireme-registry"];
 const CAPABILITY_SETS: [&str; 5] = ["CapInh", "CapPrm", "CapEff", "CapBnd", "CapAmb"];
 /// The lowest ID that distributions do not give to people or services.
 const FIRST_OWN_ID: u32 = 60_001;
+/// Starts a container that needs a DNS server.
+const DOCKER_CONTAINER: &str =
+    "import_box; docker network create own; docker run --detach --network own box sleep 1000";
 
 /// A row of the table.
 #[derive(Debug)]
@@ -51,6 +56,11 @@ fn documented_rows() -> Vec<Row> {
 fn field<'a>(status: &'a str, name: &str) -> anyhow::Result<Vec<&'a str>> {
     let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
     Ok(line.with_context(|| format!("no {name}"))?.split_whitespace().collect())
+}
+
+/// Returns the device and the inode of a file.
+fn identity(path: &str) -> std::io::Result<(u64, u64)> {
+    fs::metadata(path).map(|file| (file.dev(), file.ino()))
 }
 
 impl Row {
@@ -113,7 +123,6 @@ impl Row {
 
     fn check_root(&self, process: Process) -> anyhow::Result<()> {
         let root = format!("/proc/{}/root/", process.0);
-        let identity = |path: &str| fs::metadata(path).map(|directory| (directory.dev(), directory.ino()));
         let entries: Vec<_> = fs::read_dir(&root)?.flatten().map(|entry| entry.file_name()).collect();
         let is_machine = identity(&root)? == identity("/")?;
         let matches = match self.root.as_str() {
@@ -141,7 +150,7 @@ fn check_inheritance(process: Process) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Lists `up`, its descendants, and the processes in the cluster's cgroups.
+/// Lists the processes of the binary that are `up`, descend from it, or are in the cluster's cgroups.
 fn processes_of(cluster: &Cluster) -> Vec<Process> {
     let (up, cgroup) = (Process(cluster.pid().as_raw()), format!("/bireme-{}/", cluster.instance()));
     let descends = |process: Process| {
@@ -149,7 +158,8 @@ fn processes_of(cluster: &Cluster) -> Vec<Process> {
     };
     let is_member =
         |process: &Process| descends(*process) || process.cgroups().iter().any(|path| path.contains(&cgroup));
-    Process::all().filter(is_member).collect()
+    let runs_bireme = |process: &Process| identity(&format!("/proc/{}/exe", process.0)).ok() == identity(BIREME).ok();
+    Process::all().filter(runs_bireme).filter(is_member).collect()
 }
 
 fn compare(rows: &[Row], processes: &[Process]) -> anyhow::Result<()> {
@@ -170,11 +180,12 @@ fn registry_process(cluster: &Cluster) -> Option<Process> {
 
 #[test]
 fn every_process_has_the_user_and_the_privileges_that_the_security_model_lists() {
+    unshare(CloneFlags::CLONE_NEWNET).unwrap();
+    Netns::of_thread().run("ip link set lo up");
     let images = Images::serve();
-    let [registry, http, https] = [(); 3].map(|()| unused_port());
-    let cluster = Cluster::ephemeral_with(&format!(
-        "registry: {{listen: '127.0.0.1:{registry}'}}\ningress: {{httpPort: {http}, httpsPort: {https}}}\n"
-    ));
+    let mut cluster = Cluster::ephemeral_with(|folder| {
+        format!("registry: {{}}\ndocker: {{socket: {}/docker.sock}}\n", folder.display())
+    });
     let kubectl = cluster.kubectl();
     let container = format!("{{name: app, image: '{}', ports: [{{containerPort: 80}}]}}", images.guest("http-cases"));
     objects::create(&kubectl, &objects::pod("web", &[&container], &[]));
@@ -182,6 +193,7 @@ fn every_process_has_the_user_and_the_privileges_that_the_security_model_lists()
     let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["podtemplates"], "operations": ["*"]});
     let plugin = json!({"artifact": images.guest("plugin-admission"), "admission": {"matchConstraints": {"resourceRules": [rule]}}});
     assert!(crate::plugins::apply(&kubectl, "review", &plugin).starts_with("True"));
+    crate::docker::run(&mut cluster, DOCKER_CONTAINER, &[]);
     wait_for_field(&cluster, &kubectl, "pod/web", ".status.containerStatuses[0].ready", "true");
 
     // A process differs from its row until it has confined itself, and short-lived ones have none.

@@ -69,8 +69,8 @@ impl Cluster {
     }
 
     /// Starts an ephemeral cluster with a configuration file.
-    pub(crate) fn ephemeral_with(settings: &str) -> Self {
-        Self::start_prepared(StateLifetime::Ephemeral, None, |folder| write_settings(folder, settings))
+    pub(crate) fn ephemeral_with(settings: impl FnOnce(&Path) -> String) -> Self {
+        Self::start_prepared(StateLifetime::Ephemeral, None, |folder| write_settings(folder, &settings(folder)))
     }
 
     /// Replaces the configuration file for the next start.
