@@ -1,4 +1,5 @@
-//! The role of the Ingress proxy and the DNS server: confined processes that outlive the node's agent.
+//! The role of the node's confined network servers. The Ingress proxy and the DNS servers outlive the node's agent; the
+//! registry's frontend exits with it.
 
 use std::ffi::CString;
 
@@ -13,12 +14,13 @@ use super::instance::Instance;
 type Constructor = fn(serde_json::Value) -> anyhow::Result<Box<dyn Service>>;
 
 /// The daemons: name, UID and GID, and constructor. The IDs are next to that of the API server.
-const DAEMONS: [(&str, u32, Constructor); 3] = [
+const DAEMONS: [(&str, u32, Constructor); 4] = [
     (ingress::DAEMON_NAME, 60_998, ingress_proxy),
     (dns::CLUSTER_DAEMON, 60_997, |settings| {
         Ok(Box::new(dns::ClusterService::start(serde_json::from_value(settings)?)?))
     }),
     (dns::CONTAINER_DAEMON, 60_995, |_| Ok(Box::new(dns::ContainerService::default()))),
+    (super::registry::DAEMON_NAME, 60_996, super::registry::service),
 ];
 
 fn ingress_proxy(settings: serde_json::Value) -> anyhow::Result<Box<dyn Service>> {

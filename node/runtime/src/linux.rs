@@ -48,8 +48,8 @@ mod wasm_rootfs;
 pub(crate) mod worker_root;
 
 pub use apparmor::{can_load_default_profile, load_default_profile};
-pub(crate) use empty_namespace::{EmptyNamespace, enter_empty_root};
 pub(crate) use capability::{drop_sys_admin, keep_only_capabilities};
+pub(crate) use empty_namespace::{EmptyNamespace, enter_empty_root};
 pub use error::LaunchError;
 pub use exec::exec;
 pub use files::{Change, ChangeKind, ContainerFiles, FileStatus};
