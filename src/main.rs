@@ -64,9 +64,9 @@ fn run_command(command: Command, privileges: Privileges) -> anyhow::Result<ExitC
         Command::Certs(certs) => single_threaded_runtime()?.block_on(commands::certs::run(&certs, privileges)),
         Command::Wasm(wasm) => return sdk::wasm::run(&wasm, &ThisMachine(privileges)),
         Command::Plugin(plugin) => return sdk::plugin::run(&plugin, &ThisMachine(privileges)),
-        Command::Up(up) => start(roles::settings::resolve(&up, privileges)?),
-        Command::Server(server) => start(roles::settings::resolve_server(&server, privileges)?),
-        Command::Node(node) => start(roles::settings::resolve_node(&node, privileges)?),
+        Command::Up(up) => start(roles::settings::resolve(&up, privileges), up.check),
+        Command::Server(server) => start(roles::settings::resolve_server(&server, privileges), server.check),
+        Command::Node(node) => start(roles::settings::resolve_node(&node, privileges), node.check),
         Command::Members(members) => {
             run_client_command(&members.target(), privileges, async |client| cli::members::run(client, &members).await)
         }
@@ -111,9 +111,13 @@ fn run_command(command: Command, privileges: Privileges) -> anyhow::Result<ExitC
     outcome.map(success)
 }
 
-/// Runs the parts of a cluster that belong on this machine.
-fn start(settings: roles::settings::Settings) -> anyhow::Result<()> {
-    single_threaded_runtime()?.block_on(roles::up::run(settings))
+/// Runs the parts of a cluster that belong on this machine, or only checks that they can start.
+fn start(settings: anyhow::Result<roles::settings::Settings>, only_check: bool) -> anyhow::Result<()> {
+    if only_check {
+        return single_threaded_runtime()?.block_on(roles::preflight::run(&settings?));
+    }
+    let outcome = settings.and_then(|settings| single_threaded_runtime()?.block_on(roles::up::run(settings)));
+    outcome.inspect_err(roles::systemd::notify_failure)
 }
 
 /// Runs a command about volumes.

@@ -24,10 +24,11 @@ pub(crate) mod child;
 pub(crate) mod launch;
 pub(crate) mod logging;
 mod local_nodes;
-mod systemd;
+pub(crate) mod systemd;
 
 // Flags and the configuration file.
 pub(crate) mod settings;
+pub(crate) mod preflight;
 mod signatures;
 mod ulimits;
 pub(crate) mod network_settings;

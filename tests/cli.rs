@@ -2,6 +2,7 @@
 
 mod ci;
 mod ci_nodes;
+mod configuration_check;
 mod demo;
 mod doctor;
 mod kubeconfig;

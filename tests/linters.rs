@@ -63,7 +63,9 @@ fn the_scripts_of_releases_pass_the_linter() {
         "install.sh",
         "xtask/packaging/action/install.sh",
         "xtask/packaging/action/run.sh",
+        "xtask/packaging/check-service",
         "xtask/packaging/end-pods",
+        "xtask/packaging/reload-service",
     ];
     check(
         Command::new(tool("linters/bin/shellcheck"))

@@ -6,7 +6,6 @@ mod checks;
 mod facts;
 mod firewall;
 mod peers;
-mod port;
 mod report;
 mod sysctls;
 

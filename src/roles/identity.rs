@@ -44,6 +44,9 @@ const SLEEP_MAX: i64 = 86_400;
 /// Delay after a failed renewal.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_hours(1);
 
+/// Error of a node that has neither an identity nor a cluster to join.
+const NOT_JOINED: &str = "this machine has not joined a cluster: pass --join with the address of an API server, and --token with a token from `bireme token`";
+
 /// Credentials of a node: its kubeconfig, the certificate and key of its endpoint, and the authorities of the endpoint's
 /// clients: of the API server, and of users.
 #[derive(Debug, Serialize, Deserialize)]
@@ -92,15 +95,7 @@ impl Identity {
         node: &str,
         join_target: Option<&JoinTarget>,
     ) -> anyhow::Result<Self> {
-        let identity = Self::read(&data.join(FILE))?;
-        if let Some(identity) = &identity {
-            let dir = data.display();
-            let name = &identity.node;
-            anyhow::ensure!(
-                name == node,
-                "{dir} belongs to node {name}: pass --node-name {name}, or use another --data-dir"
-            );
-        }
+        let identity = Self::read_as(data, node)?;
         let identity = match (identity.filter(|identity| identity.seconds_left() > 0), join_target) {
             (Some(earlier), Some(target)) if has_foreign_token(target, &earlier.known_servers()) => {
                 return earlier.join_again(data, target).await;
@@ -116,12 +111,31 @@ impl Identity {
             // It is still valid. If no server responds now, it is renewed later.
             Some(identity) => Ok(identity.renew(data).await.unwrap_or(identity)),
             None => {
-                let join_target = join_target.context(
-                    "this machine has not joined a cluster: pass --join with the address of an API server, and --token with a token from `bireme token`",
-                )?;
+                let join_target = join_target.context(NOT_JOINED)?;
                 Self::join(data, node, join_target).await?.save(data)
             }
         }
+    }
+
+    /// Fails if [`Identity::load_or_join`] would, whatever the cluster responds.
+    pub(super) fn check(data: &Path, node: &str, join_target: Option<&JoinTarget>) -> anyhow::Result<()> {
+        match Self::read_as(data, node)? {
+            Some(identity) if identity.seconds_left() > 0 => Ok(()),
+            _ => super::join::token_of(join_target.context(NOT_JOINED)?).map(drop),
+        }
+    }
+
+    /// Reads the identity in a data directory, which must be that of this node.
+    fn read_as(data: &Path, node: &str) -> anyhow::Result<Option<Self>> {
+        let identity = Self::read(&data.join(FILE))?;
+        if let Some(Self { node: name, .. }) = &identity {
+            let dir = data.display();
+            anyhow::ensure!(
+                name == node,
+                "{dir} belongs to node {name}: pass --node-name {name}, or use another --data-dir"
+            );
+        }
+        Ok(identity)
     }
 
     /// Gets certificates with a token.

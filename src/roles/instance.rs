@@ -3,6 +3,7 @@
 //! Several clusters may run on one machine. Each has an id, which its data directory holds, and a slot of addresses
 //! that no other data directory in use has.
 
+pub(crate) mod holder;
 mod records;
 pub(super) mod start_checks;
 
@@ -90,34 +91,7 @@ impl Instance {
     pub(crate) fn open(data: &Path, privileges: Privileges) -> anyhow::Result<Self> {
         fs::create_dir_all(data).with_context(|| format!("cannot create the data directory {}", data.display()))?;
         let data = data.canonicalize().with_context(|| format!("cannot resolve {}", data.display()))?;
-        let file = data.join(FILE);
-        let known = match fs::read(&file) {
-            Ok(bytes) => {
-                let instance = Self::parse(&bytes, &file)?;
-                anyhow::ensure!(
-                    instance.version == VERSION,
-                    "the data directory {} has format {}, and this version reads {VERSION}: use the version of \
-                     bireme that created it, or another --data-dir",
-                    data.display(),
-                    instance.version,
-                );
-                instance.check_privileges(privileges, &data)?;
-                Some(instance)
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                // With a new id and slot, pods would run beside their old processes, and Services would lose their range.
-                anyhow::ensure!(
-                    !has_cluster(&data),
-                    "{} is missing, but its directory belongs to a cluster: {REMEDY}",
-                    file.display()
-                );
-                if privileges == Privileges::Root {
-                    records::check_mounted(&data)?;
-                }
-                None
-            }
-            Err(error) => return Err(error).with_context(|| format!("cannot read {}", file.display())),
-        };
+        let known = Self::read(&data, privileges)?;
         let id = known.as_ref().map_or_else(random_id, |instance| Ok(instance.id.clone()))?;
         // The lock is held until the file is written, since a claim is valid only with that file.
         let (slot, _claims) = match privileges {
@@ -138,6 +112,39 @@ impl Instance {
             instance.write()?;
         }
         Ok(instance)
+    }
+
+    /// Loads the instance from a data directory with a canonical path, and changes nothing. `None` if one can be created.
+    pub(crate) fn read(data: &Path, privileges: Privileges) -> anyhow::Result<Option<Self>> {
+        let file = data.join(FILE);
+        let known = match fs::read(&file) {
+            Ok(bytes) => {
+                let instance = Self::parse(&bytes, &file)?;
+                anyhow::ensure!(
+                    instance.version == VERSION,
+                    "the data directory {} has format {}, and this version reads {VERSION}: use the version of \
+                     bireme that created it, or another --data-dir",
+                    data.display(),
+                    instance.version,
+                );
+                instance.check_privileges(privileges, data)?;
+                Some(instance.with_data_dir(data.to_owned()))
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                // With a new id and slot, pods would run beside their old processes, and Services would lose their range.
+                anyhow::ensure!(
+                    !has_cluster(data),
+                    "{} is missing, but its directory belongs to a cluster: {REMEDY}",
+                    file.display()
+                );
+                if privileges == Privileges::Root {
+                    records::check_mounted(data)?;
+                }
+                None
+            }
+            Err(error) => return Err(error).with_context(|| format!("cannot read {}", file.display())),
+        };
+        Ok(known)
     }
 
     /// Records the slot and the disk of the data directory on this machine, for after a reboot.

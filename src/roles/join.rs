@@ -167,10 +167,7 @@ pub(crate) async fn with_any_member<T>(
     join_target: &JoinTarget,
     action: impl AsyncFn(&JoinClient) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    let token = join_target.token.as_deref().context(
-        "a token is required to join a cluster: create one with `bireme token` on a control-plane node, and pass it with --token",
-    )?;
-    let token = token.parse()?;
+    let token = token_of(join_target)?;
     let mut last_error = None;
     for address in &join_target.addresses {
         let attempt = async { action(&JoinClient::connect(address, &token).await?).await };
@@ -180,6 +177,14 @@ pub(crate) async fn with_any_member<T>(
         }
     }
     Err(last_error.unwrap_or_else(|| anyhow::anyhow!("--join requires an address")))
+}
+
+/// Returns the token that joining needs.
+pub(super) fn token_of(join_target: &JoinTarget) -> anyhow::Result<JoinToken> {
+    let token = join_target.token.as_deref().context(
+        "a token is required to join a cluster: create one with `bireme token` on a control-plane node, and pass it with --token",
+    )?;
+    token.parse()
 }
 
 /// Returns the certificates of a server. No request is sent to it.

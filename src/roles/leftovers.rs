@@ -19,7 +19,7 @@ use super::instance::{self, Instance};
 use super::janitor;
 
 /// Kernel's mark of an open file that was deleted, in `/proc/PID/fd`.
-const DELETED: &str = " (deleted)";
+pub(super) const DELETED: &str = " (deleted)";
 
 /// Remains of one cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

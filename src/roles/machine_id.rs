@@ -37,6 +37,11 @@ pub(super) fn of(instance: &Instance, settings: &Settings) -> anyhow::Result<Opt
     Ok(Some(format!("{CONTROL_PLANE}{}", instance.id)))
 }
 
+/// Fails if the data directory has a damaged key.
+pub(super) fn check(data: &Path) -> anyhow::Result<()> {
+    if data.join(KEY_FILE).exists() { join_key(data).map(drop) } else { Ok(()) }
+}
+
 /// Returns the key with which this machine joins. The first call creates it.
 pub(super) fn join_key(data: &Path) -> anyhow::Result<KeyPair> {
     let file = data.join(KEY_FILE);

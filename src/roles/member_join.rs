@@ -45,7 +45,7 @@ pub(crate) async fn join_if_needed(
     join_target: Option<&JoinTarget>,
     own: Ranges,
 ) -> anyhow::Result<Ranges> {
-    let saved = read_network_file()?;
+    let saved = read_network_file(Path::new(""))?;
     let source = server_files::prepare(join_target.is_some(), saved.is_some())?;
     let join_target = join_target.filter(|_| source == KeySource::Invitation);
     let Some(join_target) = join_target else { return Ok(saved.unwrap_or(own)) };
@@ -77,8 +77,9 @@ pub(crate) fn has_joined(data: &Path) -> bool {
     data.join("server").join(NETWORK).exists()
 }
 
-fn read_network_file() -> anyhow::Result<Option<Ranges>> {
-    let text = match fs::read(NETWORK) {
+/// Returns the ranges that a joined member has saved.
+pub(super) fn read_network_file(server_dir: &Path) -> anyhow::Result<Option<Ranges>> {
+    let text = match fs::read(server_dir.join(NETWORK)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         text => text.with_context(|| format!("cannot read {NETWORK}"))?,
     };

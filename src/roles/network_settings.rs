@@ -110,12 +110,20 @@ fn overlap(a: &IpRange, b: &IpRange) -> bool {
     a.contains(b.address) || b.contains(a.address)
 }
 
-/// Gives a new cluster the configured ranges, and checks that an existing one has them. Members that join get those of
-/// their cluster instead.
+/// Gives a new cluster the configured ranges.
 pub(crate) fn apply(settings: &Settings, instance: &mut Instance) -> anyhow::Result<()> {
-    let is_founder = settings.join_target.is_none() && !member_join::has_joined(&instance.data);
-    let Some(ranges) = settings.ranges.as_ref().filter(|_| is_founder) else { return Ok(()) };
-    if instance.server_dir().join("store").exists() {
+    ranges_of_new_cluster(settings, Some(instance))?.map_or(Ok(()), |ranges| instance.set_ranges(ranges))
+}
+
+/// Returns the configured ranges if the cluster is new, and checks that an existing one has them. Members that join get
+/// those of their cluster instead.
+pub(super) fn ranges_of_new_cluster(
+    settings: &Settings,
+    instance: Option<&Instance>,
+) -> anyhow::Result<Option<Ranges>> {
+    let is_founder = settings.join_target.is_none() && !member_join::has_joined(&settings.data_dir);
+    let Some(ranges) = settings.ranges.as_ref().filter(|_| is_founder) else { return Ok(None) };
+    if let Some(instance) = instance.filter(|instance| instance.server_dir().join("store").exists()) {
         let own = instance.ranges();
         ensure!(
             own == *ranges,
@@ -124,13 +132,13 @@ pub(crate) fn apply(settings: &Settings, instance: &mut Instance) -> anyhow::Res
             list(&own.pods),
             list(&own.services),
         );
-        return Ok(());
+        return Ok(None);
     }
     // Without root, the kernel never sees the ranges.
-    if instance.privileges.has_namespaces() {
+    if settings.privileges.has_namespaces() {
         check_unused(ranges, &machine_addresses()?)?;
     }
-    instance.set_ranges(ranges.clone())
+    Ok(Some(ranges.clone()))
 }
 
 fn list(ranges: &[Cidr]) -> String {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use anyhow::Context;
 use network::NetworkConfig;
 use runtime::config::LocalConfig;
 use runtime::protocol::Versions;
@@ -26,7 +25,8 @@ pub(crate) fn runtime_config(
         state: instance.node_dir().join("runtime"),
         run: instance.run_dir().join("runtime"),
         cgroup_root: instance.cgroup(),
-        exe: std::env::current_exe().context("cannot find the running binary")?,
+        // Not its path, at which an upgrade puts another version while this one runs.
+        exe: processes::OWN_BINARY.into(),
         ephemeral,
         registry: registry_client::ClientConfig::default(),
         signatures: registry_client::signature::SignaturePolicy::default(),

@@ -66,6 +66,9 @@ impl RegistrySettings {
             "push and anonymousPull require authentication: set htpasswd to the path of an htpasswd file",
         );
         anyhow::ensure!(self.certificate.is_some() == self.key.is_some(), "certificate and key must be set together");
+        if let (Some(certificate), Some(key)) = (&self.certificate, &self.key) {
+            tls_config(&read(certificate).context("certificate")?, &read(key).context("key")?)?;
+        }
         self.access()?;
         self.bytes()?;
         Ok(self)
@@ -99,14 +102,7 @@ impl RegistrySettings {
             _ if self.listen.ip().is_loopback() => return Ok(None),
             _ => (node.serving_certificate.clone(), node.serving_key.clone()),
         };
-        let chain = CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<Vec<_>, _>>();
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).context("key: no private key in PEM")?;
-        let mut tls = ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(chain.context("certificate: no certificate in PEM")?, key)
-            .context("certificate and key")?;
-        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Some(Arc::new(tls)))
+        tls_config(&certificate, &key).map(Some)
     }
 
     /// Starts the registry of a node.
@@ -129,6 +125,17 @@ impl RegistrySettings {
         tracing::info!(address = %registry.address(), "serving the registry");
         Ok(registry)
     }
+}
+
+fn tls_config(certificate: &str, key: &str) -> anyhow::Result<Arc<ServerConfig>> {
+    let chain = CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<Vec<_>, _>>();
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).context("key: no private key in PEM")?;
+    let mut tls = ServerConfig::builder()
+        .with_no_client_auth()
+        .with_single_cert(chain.context("certificate: no certificate in PEM")?, key)
+        .context("certificate and key")?;
+    tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Ok(Arc::new(tls))
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {

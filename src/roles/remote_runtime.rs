@@ -59,12 +59,8 @@ impl RemoteRuntimeSettings {
         Ok(self)
     }
 
-    /// Installs the CNI plugin for the runtime, and connects to it. Running pods are taken over.
-    pub(crate) async fn start(
-        &self,
-        instance: &Instance,
-        registries: ClientConfig,
-    ) -> anyhow::Result<Arc<RemoteRuntime>> {
+    /// Fails if the pods run in the built-in runtime already.
+    pub(super) fn ensure_no_own_pods(&self, instance: &Instance) -> anyhow::Result<()> {
         let own_config = runtime_config(instance, None)?;
         let pods = Layout::new(&own_config).pods();
         anyhow::ensure!(
@@ -72,8 +68,19 @@ impl RemoteRuntimeSettings {
             "pods of this cluster run in the built-in runtime: stop them with `bireme down` before switching to {}",
             self.endpoint
         );
+        Ok(())
+    }
+
+    /// Installs the CNI plugin for the runtime, and connects to it. Running pods are taken over.
+    pub(crate) async fn start(
+        &self,
+        instance: &Instance,
+        registries: ClientConfig,
+    ) -> anyhow::Result<Arc<RemoteRuntime>> {
+        self.ensure_no_own_pods(instance)?;
+        let own_config = runtime_config(instance, None)?;
         runfile::write_durably(&record(instance), self).context("cannot save which runtime has the pods")?;
-        let program = std::env::current_exe().context("cannot find the running binary")?;
+        let program = installed_binary()?;
         cni::install(&self.dirs(), &network_config(instance), &program, super::cni::ROLE)?;
         let run_dir = instance.run_dir().join("foreign");
         let config = runtime::config::LocalConfig { run: run_dir, registry: registries, ..own_config };
@@ -83,6 +90,13 @@ impl RemoteRuntimeSettings {
     fn dirs(&self) -> CniDirs {
         CniDirs { conf: self.cni_conf_dir.clone(), bin: self.cni_bin_dir.clone() }
     }
+}
+
+/// Returns the path from which this process was started, even if an upgrade has replaced the file since.
+fn installed_binary() -> anyhow::Result<PathBuf> {
+    let path = std::env::current_exe().context("cannot find the running binary")?;
+    let replaced = path.to_str().and_then(|path| path.strip_suffix(super::leftovers::DELETED)).map(PathBuf::from);
+    Ok(replaced.unwrap_or(path))
 }
 
 fn record(instance: &Instance) -> PathBuf {

@@ -91,28 +91,38 @@ pub(crate) fn has_state(server_dir: &Path) -> anyhow::Result<bool> {
     Ok(has_files(PKI)? || has_files(STORE)?)
 }
 
+fn list_keys(server_dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    match Disk::real().files(&server_dir.join(PKI)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        files => files.context("cannot list server/pki"),
+    }
+}
+
+/// Checks a server's directory without changing it, and returns the source of the keys.
+pub(super) fn key_source(server_dir: &Path, is_joining: bool, has_joined: bool) -> anyhow::Result<KeySource> {
+    let files = ServerFiles {
+        is_first_start: fs::exists(server_dir.join(FIRST_START)).context("cannot look for server/first-start")?,
+        has_keys: !list_keys(server_dir)?.is_empty(),
+        has_joined,
+        store: StorePhase::of(&Disk::real(), &server_dir.join(STORE))?,
+    };
+    files.key_source(is_joining).map_err(|refusal| anyhow::anyhow!(refusal.message()))
+}
+
 /// Checks the directory, prepares it for the start, and returns the source of the keys.
 pub(crate) fn prepare(is_joining: bool, has_joined: bool) -> anyhow::Result<KeySource> {
-    let disk = Disk::real();
-    let keys = match disk.files(Path::new(PKI)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        files => files.context("cannot list server/pki")?,
-    };
-    let files = ServerFiles {
-        is_first_start: fs::exists(FIRST_START).context("cannot look for server/first-start")?,
-        has_keys: !keys.is_empty(),
-        has_joined,
-        store: StorePhase::of(&disk, Path::new(STORE))?,
-    };
-
-    let source = files.key_source(is_joining).map_err(|refusal| anyhow::anyhow!(refusal.message()))?;
+    let (disk, here) = (Disk::real(), Path::new(""));
+    let source = key_source(here, is_joining, has_joined)?;
     match source {
         KeySource::Generated => {
             let marked = disk.open(Path::new(FIRST_START)).and_then(|_| disk.sync_dir(Path::new(".")));
             marked.context("cannot create server/first-start")?;
         }
         KeySource::Invitation => {
-            keys.iter().try_for_each(fs::remove_file).context("cannot remove the unused keys in server/pki")?;
+            list_keys(here)?
+                .iter()
+                .try_for_each(fs::remove_file)
+                .context("cannot remove the unused keys in server/pki")?;
             finish_first_start()?;
         }
         KeySource::Directory => server::pki::verify(Path::new(PKI))?,

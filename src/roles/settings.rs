@@ -222,7 +222,7 @@ const LISTEN_EVERYWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPE
 
 /// Resolves the settings of a server without a node.
 pub(crate) fn resolve_server(flags: &Server, privileges: Privileges) -> anyhow::Result<Settings> {
-    let Server { cluster_init, join, data_dir, listen, address, tls_san, kubeconfig, config, api_server } =
+    let Server { cluster_init, join, data_dir, listen, address, tls_san, kubeconfig, config, api_server, check: _ } =
         flags.clone();
     // Other machines must reach the server, unless another address is configured.
     let file = config.as_deref().map(file::read).transpose()?;
@@ -244,7 +244,7 @@ pub(crate) fn resolve_server(flags: &Server, privileges: Privileges) -> anyhow::
 
 /// Resolves the settings of a node without a server.
 pub(crate) fn resolve_node(flags: &Node, privileges: Privileges) -> anyhow::Result<Settings> {
-    let Node { join, data_dir, node_name, ephemeral, address, docker, config } = flags.clone();
+    let Node { join, data_dir, node_name, ephemeral, address, docker, config, check: _ } = flags.clone();
     // Unlike a member, a node may be ephemeral, so the check of `resolve` must not see the target.
     let join_target = join_target(&join);
     let up = Up { data_dir, address, node_name, ephemeral, docker, config, ..Up::default() };

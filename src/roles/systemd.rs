@@ -12,6 +12,8 @@ use processes::NOTIFY_SOCKET;
 
 /// Timeout of sending to a service manager whose queue is full.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Most characters of a status. systemd drops a message of more than 4096 bytes.
+const STATUS_MAX: usize = 1000;
 
 /// Reports that the start is complete, if a service manager waits for that.
 pub(super) fn notify_ready(progress: &Progress) {
@@ -19,6 +21,15 @@ pub(super) fn notify_ready(progress: &Progress) {
     if let Err(error) = send(&socket, "READY=1\n") {
         progress.print_line(&format!("cannot report readiness to systemd at {}: {error}", socket.display()));
     }
+}
+
+/// Reports why this process exits, for `systemctl status`.
+pub(crate) fn notify_failure(error: &anyhow::Error) {
+    let Some(socket) = std::env::var_os(NOTIFY_SOCKET).filter(|socket| !socket.is_empty()) else { return };
+    // A line break would begin another assignment.
+    let status: String = format!("{error:#}").replace(char::is_control, " ").chars().take(STATUS_MAX).collect();
+    // The error is printed in any case.
+    send(&socket, &format!("STATUS=error: {status}\n")).unwrap_or_default();
 }
 
 fn send(socket: &OsStr, message: &str) -> io::Result<()> {

@@ -31,12 +31,12 @@ use super::logging::{ChildLog, LogSettings};
 use super::network_settings::NetworkEncryption;
 use super::node_config::runtime_config;
 use super::private_files::{private_dir, write_private};
-use super::settings::{Parts, Settings, validate_node_name};
-use super::{ephemeral_dir, firewall, local_nodes, machine_id, node_address, oom_score};
+use super::settings::{Parts, Settings};
+use super::{ephemeral_dir, firewall, local_nodes, machine_id, node_address, oom_score, preflight};
 use signals::{Signals, StopReason};
 
 /// User and group of the server: outside the ranges that distributions and systemd use for people and services.
-const SERVER_USER: u32 = 60_999;
+pub(super) const SERVER_USER: u32 = 60_999;
 
 /// Time that a node has to stop, beyond the time that its pods have.
 const NODE_SLACK: Duration = Duration::from_secs(20);
@@ -78,17 +78,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts the children, and writes the kubeconfig.
     pub(crate) async fn start(settings: &Settings, progress: &Progress) -> anyhow::Result<Self> {
-        if settings.privileges == Privileges::Root && settings.parts != Parts::Server {
-            check_capabilities(&std::fs::read_to_string("/proc/self/status").unwrap_or_default())?;
-        }
-        if settings.parts != Parts::Server {
-            validate_node_name(&settings.node_name)?;
-        }
-        node_address::check(&settings.host.address_source)?;
-        start_checks::check_not_replacing(settings)?;
-        if settings.privileges == Privileges::Rootless {
-            rootless::check_prerequisites()?;
-        }
+        preflight::check_machine(settings)?;
 
         if settings.ephemeral {
             ephemeral_dir::create(&settings.data_dir)?;
@@ -98,7 +88,7 @@ impl Cluster {
         let mut instance = Instance::open(&settings.data_dir, settings.privileges)?;
         let lock = instance.lock()?;
         instance.wait_for_earlier()?;
-        apply_mode(&mut instance, settings.privileges)?;
+        apply_mode(&mut instance, settings).await?;
         if !settings.ephemeral {
             if settings.parts != Parts::Server {
                 start_checks::check_slot_unused(&instance)?;
@@ -412,31 +402,14 @@ impl Cluster {
 }
 
 /// Converts a cluster that has run only Wasm containers if `--rootless` is given, and refuses the way back.
-fn apply_mode(instance: &mut Instance, requested: Privileges) -> anyhow::Result<()> {
-    match (instance.privileges, requested) {
-        (Privileges::None, Privileges::Rootless) => {
-            super::janitor::clean(instance).and_then(|()| instance.make_rootless())
-        }
-        (Privileges::Rootless, Privileges::None) => {
-            anyhow::bail!(
-                "the cluster in {} is rootless: start it with `bireme up --rootless`",
-                instance.data.display()
-            )
-        }
-        _ => Ok(()),
+async fn apply_mode(instance: &mut Instance, settings: &Settings) -> anyhow::Result<()> {
+    preflight::check_mode(instance, settings)?;
+    if (instance.privileges, settings.privileges) == (Privileges::None, Privileges::Rootless) {
+        // The conversion stops all pods, which a start that is bound to fail must not do.
+        Box::pin(preflight::check(settings)).await?;
+        super::janitor::clean(instance)?;
+        instance.make_rootless()?;
     }
-}
-
-/// Capability to mount file systems and make namespaces, by its number (capabilities(7)).
-const CAP_SYS_ADMIN: u32 = 21;
-
-/// Fails if root has no more rights than in an ordinary container. `status` is that of this process (proc_pid_status(5)).
-fn check_capabilities(status: &str) -> anyhow::Result<()> {
-    let effective = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapEff:")?.trim(), 16).ok());
-    anyhow::ensure!(
-        effective.is_none_or(|effective| effective >> CAP_SYS_ADMIN & 1 == 1),
-        "cannot create containers without CAP_SYS_ADMIN: start this container with --privileged, or run Bireme as a non-root user to use only Wasm containers"
-    );
     Ok(())
 }
 
@@ -540,12 +513,4 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<()> {
         ));
     }
     stopped
-}
-
-#[test]
-fn root_of_an_ordinary_container_is_told_what_it_lacks() {
-    assert!(check_capabilities("Name:\tbireme\nCapEff:\t000001ffffffffff\n").is_ok());
-    assert!(check_capabilities("").is_ok());
-    let error = check_capabilities("CapEff:\t00000000a80425fb\n").unwrap_err();
-    assert!(error.to_string().contains("--privileged"), "{error}");
 }

@@ -68,6 +68,14 @@ impl Cluster {
         Self::start_prepared(StateLifetime::Durable, None, |folder| write_settings(folder, &settings(folder)))
     }
 
+    /// Starts a durable cluster from another path of the binary.
+    pub(crate) fn start_binary(binary: PathBuf) -> Self {
+        let mut cluster = Self::prepare(StateLifetime::Durable, None, |_| {});
+        cluster.release = binary;
+        cluster.launch();
+        cluster
+    }
+
     /// Replaces the configuration file for the next start.
     pub(crate) fn configure(&self, settings: &str) {
         write_settings(self.folder(), settings);
@@ -78,6 +86,12 @@ impl Cluster {
     }
 
     fn start_prepared(lifetime: StateLifetime, user: Option<u32>, prepare: impl FnOnce(&Path)) -> Self {
+        let mut cluster = Self::prepare(lifetime, user, prepare);
+        cluster.launch();
+        cluster
+    }
+
+    fn prepare(lifetime: StateLifetime, user: Option<u32>, prepare: impl FnOnce(&Path)) -> Self {
         assert!(nix::unistd::geteuid().is_root(), "clusters with a node need root: run the tests as root");
         let folder = tempfile::Builder::new().prefix("bireme-test-").tempdir().unwrap();
         let user = user.or_else(rootless::user);
@@ -85,7 +99,7 @@ impl Cluster {
             StateLifetime::Durable => first_release(),
             StateLifetime::Ephemeral => BIREME.into(),
         };
-        let mut cluster = Self { lifetime, user, release, folder, parent: None, instance: String::new(), quiet: false };
+        let cluster = Self { lifetime, user, release, folder, parent: None, instance: String::new(), quiet: false };
         prepare(cluster.folder());
         if let Some(user) = user {
             // Another process copies it: a test that forks meanwhile would hold the copy open for writing, so it could not run.
@@ -93,7 +107,6 @@ impl Cluster {
             let owner = format!("{user}:{user}");
             assert!(Command::new("chown").args(["-R", &owner]).arg(cluster.folder()).status().unwrap().success());
         }
-        cluster.launch();
         cluster
     }
 

@@ -1,6 +1,6 @@
 # Configuration of the Bireme cluster on this machine. All settings are described in
 # /usr/share/doc/bireme/docs/reference/configuration.md.
-# To apply a change, run `systemctl restart bireme`. Pods keep running during the restart.
+# To apply a change, run `systemctl reload bireme`, which checks this file and then restarts Bireme. Pods keep running.
 apiVersion: bireme.dev/v1alpha1
 kind: UpConfiguration
 

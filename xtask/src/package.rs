@@ -22,10 +22,12 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "usr/share/zsh/vendor-completions/_bireme"),
 ];
 /// Files of `xtask/packaging/`, where they are installed, and whether they are programs.
-const FILES: [(&str, &str, bool); 9] = [
+const FILES: [(&str, &str, bool); 11] = [
     ("bireme.service", "usr/lib/systemd/system/bireme.service", false),
     ("bireme-pods.service", "usr/lib/systemd/system/bireme-pods.service", false),
     ("end-pods", "usr/lib/bireme/end-pods", true),
+    ("check-service", "usr/lib/bireme/check-service", true),
+    ("reload-service", "usr/lib/bireme/reload-service", true),
     ("up.yaml", "etc/bireme/up.yaml", false),
     ("firewall/ufw", "etc/ufw/applications.d/bireme", false),
     ("firewall/bireme-api.xml", "usr/lib/firewalld/services/bireme-api.xml", false),

@@ -218,6 +218,9 @@ pub struct Up {
     /// Configuration file (`apiVersion: bireme.dev/v1alpha1`, `kind: UpConfiguration`); flags take precedence
     #[arg(long, value_name = "FILE", env = "BIREME_CONFIG")]
     pub config: Option<PathBuf>,
+    /// Check the flags, the configuration and the data directory, and exit without starting or changing anything
+    #[arg(long, env = "BIREME_CHECK")]
+    pub check: bool,
     /// Tokens and node ports
     #[command(flatten)]
     pub api_server: ApiServer,
@@ -251,6 +254,7 @@ impl Default for Up {
             nodes: 1,
             docker: false,
             config: None,
+            check: false,
             api_server: ApiServer::default(),
             join: Join::default(),
             rootless: Rootless::default(),
@@ -320,6 +324,9 @@ pub struct Server {
     /// Configuration file, in the same format as for `up`; flags take precedence
     #[arg(long, value_name = "FILE", env = "BIREME_CONFIG")]
     pub config: Option<PathBuf>,
+    /// Check the flags, the configuration and the data directory, and exit without starting or changing anything
+    #[arg(long, env = "BIREME_CHECK")]
+    pub check: bool,
     /// Tokens and node ports
     #[command(flatten)]
     pub api_server: ApiServer,
@@ -349,6 +356,9 @@ pub struct Node {
     /// Configuration file, in the same format as for `up`; flags take precedence
     #[arg(long, value_name = "FILE", env = "BIREME_CONFIG")]
     pub config: Option<PathBuf>,
+    /// Check the flags, the configuration and the data directory, and exit without starting or changing anything
+    #[arg(long, env = "BIREME_CHECK")]
+    pub check: bool,
 }
 
 /// Options of `members`.

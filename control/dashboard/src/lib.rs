@@ -41,6 +41,12 @@ impl Default for DashboardSettings {
 }
 
 impl DashboardSettings {
+    /// Returns the address that the page must get; `None` if any will do, or the page is turned off.
+    #[must_use]
+    pub fn configured_address(&self) -> Option<SocketAddr> {
+        self.listen.filter(|_| self.enabled)
+    }
+
     /// Listens for the browsers of a cluster; `None` if the page is turned off.
     pub async fn listen(&self, api_has_usual_port: bool) -> anyhow::Result<Option<TcpListener>> {
         if !self.enabled {

@@ -32,7 +32,7 @@ pub use bundle::{NodeBundle, kubeconfig};
 pub use key_set::KeySet;
 pub use rotation::{KeyStatus, RETIRED_SERVER_CAS, Rotation, Stage};
 pub use subject::{client_request, pem};
-pub use verify::verify;
+pub use verify::{verify, verify_shared};
 
 /// Remaining lifetime at which a certificate is renewed: a third of its lifetime, as cert-manager does.
 const RENEW_BEFORE_SECONDS: i64 = 120 * 86_400;

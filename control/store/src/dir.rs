@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use seam::disk::{Lock, TEMPORARY_EXTENSION};
+use seam::disk::{BLOCK, Lock, TEMPORARY_EXTENSION};
 use seam::keys::FileKeyError;
 use seam::{Disk, EncryptionKeys, Seam};
 
@@ -158,6 +158,27 @@ pub fn directory_format(path: &Path) -> Result<Option<DirectoryFormat>, OpenErro
     };
     let format = check_format(path, &text)?;
     Ok(Some(if format == FORMAT { DirectoryFormat::Current } else { DirectoryFormat::Older(format) }))
+}
+
+/// Checks that the keys decrypt a store directory, which may be in use. Nothing is changed.
+///
+/// # Errors
+/// [`OpenError::Locked`] if they do not.
+pub fn check_keys(path: &Path, keys: &EncryptionKeys, seam: &Seam) -> Result<(), OpenError> {
+    let (disk, file) = (seam.disk().with_keys(keys.clone(), seam.random().clone()), path.join(STATE));
+    // Opening would create a missing file, and write the header of an empty one.
+    if !disk.length(&file).is_ok_and(|length| length > BLOCK as u64) {
+        return Ok(());
+    }
+    match disk.open(&file) {
+        Err(error) if error.get_ref().is_some_and(|inner| inner.is::<FileKeyError>()) => {
+            Err(OpenError::Locked { dir: path.to_owned(), file: STATE.to_owned(), what: error.to_string() })
+        }
+        // The file is plain, and the next start encrypts it.
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(()),
+        Err(source) => Err(OpenError::System { dir: path.to_owned(), operation: "open the checkpoint", source }),
+        Ok(_) => Ok(()),
+    }
 }
 
 fn write_format(disk: &Disk, file: &Path) -> io::Result<()> {

@@ -47,7 +47,7 @@ mod simulation;
 mod testing;
 
 pub use command::{AppliedCommand, Command, CommandError, Precondition, RequestId, Write};
-pub use dir::{DirectoryFormat, directory_format};
+pub use dir::{DirectoryFormat, check_keys, directory_format};
 pub use error::{ChangeError, CloseError, OpenError, ProposeError};
 pub use integrity::StorePhase;
 pub use member_id::MemberId;

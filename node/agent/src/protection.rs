@@ -21,6 +21,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use node_client::quantity;
 use runtime_contract::LogLimits;
 use serde::{Deserialize, Serialize};
+use volumes::kubelet_dir::KubeletDirectory;
 
 use crate::images::{ImageConfig, ImageSettings};
 use crate::setting_error::{SettingError, duration, optional_duration};
@@ -148,6 +149,14 @@ impl Protection {
         let defaults = self.thresholds.iter_mut().filter(|threshold| threshold.amount == threshold::NODEFS_DEFAULT);
         defaults.for_each(|threshold| threshold.amount = threshold::NODEFS_EPHEMERAL);
         self
+    }
+
+    /// Checks that the node may use the configured directory for plugins.
+    ///
+    /// # Errors
+    /// If it belongs to a kubelet.
+    pub fn check_kubelet_directory(&self) -> std::io::Result<()> {
+        self.kubelet_directory.clone().map_or(Ok(()), |path| KubeletDirectory::new(path).check_owner())
     }
 
     /// Longest time for terminating all pods at shutdown.

@@ -92,9 +92,7 @@ impl KubeletDirectory {
         if *self.is_ready.borrow() {
             return Ok(());
         }
-        if self.join(KUBELET_STATE).exists() {
-            return Err(io::Error::other("it belongs to a kubelet: remove the setting kubeletDirectory"));
-        }
+        self.check_owner()?;
 
         OWN.iter().try_for_each(|name| create_directories(&self.join(name)))?;
         self.make_shared()?;
@@ -107,6 +105,17 @@ impl KubeletDirectory {
             }
         }
         self.is_ready.send_replace(true);
+        Ok(())
+    }
+
+    /// Checks that no kubelet uses the directory.
+    ///
+    /// # Errors
+    /// If one does.
+    pub fn check_owner(&self) -> io::Result<()> {
+        if self.join(KUBELET_STATE).exists() {
+            return Err(io::Error::other("it belongs to a kubelet: remove the setting kubeletDirectory"));
+        }
         Ok(())
     }
 

@@ -12,9 +12,10 @@ use network::firewall::BlockedTraffic;
 use network::peers::PeerReport;
 use runtime_contract::privileges::Privileges;
 
+use super::firewall;
 use super::peers::{self, PeerReportError};
 use super::sysctls::{self, SysctlState};
-use super::{firewall, port};
+use crate::roles::instance::holder;
 use crate::roles::leftovers;
 
 /// Number of measured writes; their median counts.
@@ -104,7 +105,7 @@ impl Facts {
             since_1970: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
             listen,
             port: TcpListener::bind(listen).map(drop).map_err(|error| error.to_string()),
-            is_own_port: port::is_own(data, listen.port()),
+            is_own_port: holder::owns_port(data, listen.port()),
             inotify_instances: number("/proc/sys/fs/inotify/max_user_instances"),
             open_files: nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE)
                 .ok()

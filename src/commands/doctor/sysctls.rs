@@ -1,7 +1,6 @@
 //! Kernel settings that the pod network needs, and whether a node takes care of them.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use network::sysctls::{self, Sysctl};
@@ -41,20 +40,5 @@ pub(super) fn conntrack() -> Vec<SysctlState> {
 
 /// Whether a node runs in a data directory.
 pub(super) fn has_running_node(data: &Path) -> bool {
-    data.join("node").is_dir() && lock_holder(data).is_some()
-}
-
-/// Returns the ID of the process that runs in a data directory. Trying its lock instead could make a cluster fail that
-/// starts at that moment.
-pub(super) fn lock_holder(data: &Path) -> Option<String> {
-    let file = instance::lock_file(data);
-    let (holder, metadata) = (fs::read_to_string(&file).ok()?, fs::metadata(&file).ok()?);
-    let inode = format!(":{}", metadata.ino());
-
-    // The fifth and sixth fields are the process and `MAJOR:MINOR:INODE` (proc_locks(5)).
-    let is_held = |line: &str| {
-        let mut fields = line.split_whitespace().skip(4);
-        fields.next() == Some(holder.trim()) && fields.next().is_some_and(|file| file.ends_with(&inode))
-    };
-    fs::read_to_string("/proc/locks").ok()?.lines().any(is_held).then(|| holder.trim().to_owned())
+    data.join("node").is_dir() && instance::holder::lock_holder(data).is_some()
 }

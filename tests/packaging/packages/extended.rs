@@ -126,6 +126,40 @@ state > /tmp/state
 dpkg -i /out/bireme.deb
 wait_until 'bireme get nodes | grep -q " Ready "'
 state | diff /tmp/state -
+
+# A drop-in chooses the configuration file, through a variable and with a space in its name.
+main() { systemctl show --property=MainPID --value bireme; }
+mkdir /etc/systemd/system/bireme.service.d
+cat > /etc/systemd/system/bireme.service.d/test.conf <<'END'
+[Unit]
+Description=Another configuration
+[Service]
+Environment="FILE=/tmp/%N test.yaml"
+ExecStart=
+ExecStart=/usr/bin/bireme up \
+    --config ${FILE}
+ExecStopPost=/bin/touch /tmp/stopped
+END
+{ cat /etc/bireme/up.yaml; echo 'lisen: 1'; } > '/tmp/bireme test.yaml'
+before=$(main)
+dpkg -i /out/bireme.deb 2> /tmp/errors
+grep 'unknown field .lisen' /tmp/errors
+grep 'systemctl reload bireme' /tmp/errors
+if systemctl reload bireme; then exit 1; fi
+[ "$(main)" = "$before" ]
+[ ! -e /tmp/stopped ]
+cp /etc/bireme/up.yaml '/tmp/bireme test.yaml'
+systemctl reload bireme
+[ "$(systemctl is-active bireme)" = active ]
+[ "$(main)" != "$before" ]
+echo 'lisen: 1' >> '/tmp/bireme test.yaml'
+if systemctl restart bireme; then exit 1; fi
+wait_until 'systemctl status bireme | grep "Status: .*unknown field .lisen"'
+rm -r /etc/systemd/system/bireme.service.d
+systemctl daemon-reload
+wait_until 'systemctl is-active --quiet bireme'
+state | diff /tmp/state -
+[ -z "$(find /run -name 'bireme-check*')" ]
 echo the pod runs on
 systemctl stop bireme-pods
 [ "$(systemctl is-active bireme)" != active ]

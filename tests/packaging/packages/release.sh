@@ -41,10 +41,10 @@ system=$scratch/system
 mkdir "$scratch"/{upper,work,system}
 mount -t overlay overlay -o "lowerdir=$debian,upperdir=$scratch/upper,workdir=$scratch/work" "$system"
 mkdir -p "$system/run/systemd/system" "$system/var/lib/bireme"
-# The tests of the Debian package run the same scripts with a real systemd.
+# The tests of the Debian package run the same scripts with a real systemd. The second start is that of the check.
 cat > "$system/usr/bin/systemctl" <<'END'
 #!/bin/sh
-case $1 in show) echo active ;; daemon-reload) ;; *) echo "$1" >> /calls ;; esac
+case $1 in show) echo active ;; daemon-reload | cat) ;; *) echo "$1" >> /calls ;; esac
 END
 # The packages of this system are dpkg's, so RPM cannot see the dependencies.
 change() { rpm --root "$system" --dbpath /var/lib/rpm --nodeps "$@"; }
@@ -54,7 +54,7 @@ echo "# edited" >> "$system/etc/bireme/up.yaml"
 change --reinstall ./*.rpm
 grep -q "# edited" "$system/etc/bireme/up.yaml"
 change --erase bireme
-diff <(printf '%s\n' enable start restart disable stop) "$system/calls"
+diff <(printf '%s\n' enable start start restart disable stop) "$system/calls"
 [ ! -e "$system/usr/bin/bireme" ]
 [ ! -e "$system/usr/share/doc/bireme" ]
 [ -d "$system/var/lib/bireme" ]

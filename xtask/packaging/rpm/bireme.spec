@@ -15,7 +15,10 @@ Packager: %{bireme_maintainer}
 %{?bireme_homepage:URL: %{bireme_homepage}}
 Requires: glibc >= %{bireme_glibc}
 Requires: nftables
+Requires: coreutils
+Requires: sed
 Requires(post): coreutils
+Requires(post): sed
 Recommends: ca-certificates
 
 %description

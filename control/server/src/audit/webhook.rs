@@ -74,13 +74,25 @@ pub(super) fn start(
     seam: &Seam,
     metrics: &AuditMetrics,
 ) -> io::Result<Webhook> {
-    let invalid = |why: EndpointError| {
-        io::Error::new(io::ErrorKind::InvalidInput, format!("audit webhook {}: {why}", config.url))
-    };
-    let endpoint = Endpoint::of(config).map_err(invalid)?;
+    let endpoint = config.endpoint()?;
     let (queue, events) = mpsc::channel(queue_max);
     let task = seam.spawn("audit webhook", run(endpoint, events, seam.clone(), metrics.clone()));
     Ok(Webhook { queue, task })
+}
+
+impl WebhookConfig {
+    /// Checks the certificates and the key, without connecting.
+    ///
+    /// # Errors
+    /// Those with which a server would refuse them.
+    pub fn check(&self) -> io::Result<()> {
+        self.endpoint().map(drop)
+    }
+
+    fn endpoint(&self) -> io::Result<Endpoint> {
+        Endpoint::of(self)
+            .map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, format!("audit webhook {}: {why}", self.url)))
+    }
 }
 
 impl Webhook {

@@ -8,7 +8,7 @@ use rcgen::KeyPair;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
-use super::{AUTHORITIES, PkiError, Rotation, SERVICE_ACCOUNT};
+use super::{AUTHORITIES, PkiError, Rotation, SERVICE_ACCOUNT, Stage};
 
 /// Checks that all shared keys are intact. A damaged serving certificate is removed, so that a new one is issued.
 ///
@@ -16,10 +16,7 @@ use super::{AUTHORITIES, PkiError, Rotation, SERVICE_ACCOUNT};
 /// [`PkiError::Unusable`] for the first shared file that is missing or damaged.
 pub fn verify(dir: &Path) -> Result<(), PkiError> {
     Rotation::recover(dir)?;
-    read_key(&dir.join(SERVICE_ACCOUNT))?;
-    for name in AUTHORITIES {
-        verify_pair(dir, &format!("{name}-ca"))?;
-    }
+    verify_shared(dir)?;
 
     match verify_pair(dir, "server") {
         Err(PkiError::Unusable { path, problem }) => {
@@ -28,6 +25,19 @@ pub fn verify(dir: &Path) -> Result<(), PkiError> {
         }
         result => result,
     }
+}
+
+/// Checks that all shared keys are intact, and changes nothing.
+///
+/// # Errors
+/// [`PkiError::Unusable`] for the first file that is missing or damaged.
+pub fn verify_shared(dir: &Path) -> Result<(), PkiError> {
+    // The next start replaces all files with those of the finished rotation.
+    if Rotation::read(dir)?.is_some_and(|rotation| rotation.stage == Stage::Done) {
+        return Ok(());
+    }
+    read_key(&dir.join(SERVICE_ACCOUNT))?;
+    AUTHORITIES.into_iter().try_for_each(|name| verify_pair(dir, &format!("{name}-ca")))
 }
 
 fn verify_pair(dir: &Path, stem: &str) -> Result<(), PkiError> {

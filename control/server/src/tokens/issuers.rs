@@ -205,6 +205,14 @@ impl AuthenticationConfig {
         self.check_settings().map_err(AuthenticationConfigError)
     }
 
+    /// Checks the configuration, and the CA certificates of its issuers.
+    ///
+    /// # Errors
+    /// Those with which a server would refuse it.
+    pub fn check_issuers(&self) -> Result<(), AuthenticationConfigError> {
+        Issuers::of(self).map(drop)
+    }
+
     fn check_settings(&self) -> Result<(), SettingError> {
         if !self.anonymous.enabled && !self.anonymous.conditions.is_empty() {
             return Err(SettingError::AnonymousConditions);

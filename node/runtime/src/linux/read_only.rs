@@ -5,7 +5,7 @@ use std::path::Path;
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
-use nix::sys::stat::Mode;
+use nix::sys::stat::{Mode, stat};
 
 use super::{LaunchError, mounts, sys};
 
@@ -17,7 +17,16 @@ use super::{LaunchError, mounts, sys};
 /// The file does not exist, or the caller may not mount.
 pub fn open_read_only(path: &Path) -> Result<OwnedFd, LaunchError> {
     let opened = || -> Result<OwnedFd, Errno> {
-        let mount = mounts::clone_mount(path)?;
+        // `/proc/self/exe` leads to a mount of the namespace in which the process started, and only mounts of the current
+        // one can be copied.
+        let by_name = |error| mounts::clone_mount(&path.canonicalize().map_err(|_| error)?);
+        let mount = match mounts::clone_mount(path).or_else(by_name) {
+            // A file without a name needs no protection: it cannot be written while it runs, nor started afterwards.
+            Err(_) if stat(path).is_ok_and(|file| file.st_nlink == 0) => {
+                return open(path, OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty());
+            }
+            mount => mount?,
+        };
         sys::mount_setattr(mount.as_fd(), libc::MOUNT_ATTR_RDONLY, true)?;
         // The descriptor is of the file itself, but opened with `O_PATH`; opening it again makes it readable.
         open(format!("/proc/self/fd/{}", mount.as_raw_fd()).as_str(), OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty())
