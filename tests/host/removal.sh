@@ -5,7 +5,13 @@ name=$(instance)
 eventually "$name" iptables -S
 traces() { { nft list tables; iptables -S; ip6tables -S; ip -brief link; ls /run/NetworkManager/conf.d; } | grep "$name" || true; }
 
+kubectl create ingress last --rule 'last.example/*=web:80' >/dev/null
+eventually '^web$' get --header 'Host: last.example' 10.0.2.15
+for program in bireme-ingress bireme-dns; do has . pgrep -x $program; done
+processes() { pgrep --list-full -x 'bireme.*|exe' || true; pgrep --list-full -f '^(/usr/bin/)?bireme' || true; }
+
 dpkg --remove bireme >/dev/null
+is '' processes
 is '' traces
 exits 1 pgrep -f 'serve (web|client|published)$'
 exits 0 test -e /var/lib/bireme/server
@@ -23,6 +29,7 @@ dpkg --install new.deb >/dev/null
 exits 1 systemctl is-enabled bireme
 
 dpkg --purge bireme >/dev/null
+is '' processes
 is '' traces
 is '' find /etc /var/lib /run /usr/lib /sys/fs/cgroup -maxdepth 3 -name '*bireme*' -not -name '*.sock' -not -path '*/systemd/*' -not -path '*.slice/*'
 ufw --force reset >/dev/null

@@ -1,10 +1,12 @@
 # Usage: run.sh [SCENARIO...], with the variables that `cargo xtask test-host` sets.
 #
 # Boots a fresh guest, installs the previous release, upgrades it, and runs the scenarios there. Each one leaves the cluster
-# running for the next.
+# running for the next. If the first scenario is `install`, the guest begins with the new package instead.
 set -uo pipefail
 here=$(realpath "$(dirname "$0")")
-scenarios=${*:-containers resize networks storage rootless nested firewalls resolver wireguard reboot power_cut removal}
+first=upgrade
+if [ "${1:-}" = install ]; then first=install; shift; fi
+scenarios=${*:-containers resize networks storage rootless nested firewalls resolver wireguard traffic reboot power_cut removal}
 work=$(mktemp -d)
 guest() { bash "$here/guest.sh" "$@"; }
 trap 'guest reset; rm -rf "$work"' EXIT
@@ -37,8 +39,9 @@ END
 prepare() {
     # The disk is built again when its recipe changes.
     cmp -s "$here/guest.sh" "$VM_DIR/recipe" || { guest build && cp "$here/guest.sh" "$VM_DIR/recipe"; } || return
-    old_package && cp "$PACKAGE" "$work/new.deb" && guest reset && guest up &&
-        guest copy "$here" "$here/../docker" "$work"/{old,new}.deb "$TOOLS/kubectl-1.37/kubectl" samples/fixtures/storage-http.wasm /opt/test
+    { [ $first = install ] || old_package; } && cp "$PACKAGE" "$work/new.deb" && guest reset && guest up &&
+        guest copy "$here" "$here/../docker" "$work"/*.deb "$TOOLS/kubectl-1.37/kubectl" "$TRAFFIC" \
+            samples/fixtures/storage-http.wasm /opt/test
 }
 
 reboot() { inside restarts before_reboot && guest reboot && inside restarts after_reboot; }
@@ -61,7 +64,7 @@ power_cut() {
 
 prepare || { echo "cannot prepare the guest" >&2; exit 1; }
 passed=0 failed=0
-for scenario in upgrade $scenarios; do
+for scenario in $first $scenarios; do
     start=$SECONDS
     if if declare -F "$scenario" >/dev/null; then "$scenario"; else inside "$scenario"; fi; then
         echo "$scenario: ok ($((SECONDS - start)) s)"
@@ -70,7 +73,7 @@ for scenario in upgrade $scenarios; do
         echo "$scenario: FAILED"
         guest run 'journalctl -u bireme -n 20 --no-pager; tail -n 30 /var/lib/bireme/node.log' </dev/null
         failed=$((failed + 1))
-        [ "$scenario" != upgrade ] || break
+        [ "$scenario" != $first ] || break
     fi
 done
 echo "$passed passed, $failed failed"

@@ -59,7 +59,8 @@ usage: cargo xtask <command>
                    run the tests of workloads, the network and Docker, and the tutorial, as an unprivileged user
   test-sdks        install Spin's SDKs for Python and JavaScript, and run applications built with them on two nodes
   test-host [scenario...]
-                   install the package in an emulated Debian with systemd, cgroup v2, AppArmor and firewalls, and test it there
+                   install the package in an emulated Debian with systemd, cgroup v2, AppArmor and firewalls, and test it there;
+                   with `install` as the first scenario, the previous release is neither built nor installed
   test-arm64 [scenario...]
                    build a release for arm64, and test it in an emulated machine with 16 kB pages
   docs             build the manual as a searchable site in target/manual/site, and check its links
