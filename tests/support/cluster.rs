@@ -68,11 +68,12 @@ impl Cluster {
         Self::start_prepared(StateLifetime::Durable, None, |folder| write_settings(folder, &settings(folder)))
     }
 
-    /// Starts a durable cluster from another path of the binary.
+    /// Starts a durable cluster from another path of the binary, which later commands do not use.
     pub(crate) fn start_binary(binary: PathBuf) -> Self {
         let mut cluster = Self::prepare(StateLifetime::Durable, None, |_| {});
         cluster.release = binary;
         cluster.launch();
+        cluster.release = BIREME.into();
         cluster
     }
 
