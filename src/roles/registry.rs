@@ -75,6 +75,10 @@ impl RegistrySettings {
             "push and anonymousPull require authentication: set htpasswd to the path of an htpasswd file",
         );
         anyhow::ensure!(self.certificate.is_some() == self.key.is_some(), "certificate and key must be set together");
+        if let (Some(certificate), Some(key)) = (&self.certificate, &self.key) {
+            let (certificate, key) = (read(certificate).context("certificate")?, read(key).context("key")?);
+            KeyPair { certificate, key }.server_config()?;
+        }
         self.frontend(None)?;
         self.bytes()?;
         Ok(self)

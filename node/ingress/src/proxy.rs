@@ -30,7 +30,7 @@ use crate::upstream::{IDLE_CHECK, Upstreams};
 /// Maximum number of connections and HTTP/2 streams of clients. One client's share stays below the number of ports from
 /// which Linux connects to an endpoint.
 const CONNECTIONS_MAX: usize = 32_768;
-/// Open files of the process for each connection: the client's socket, the endpoint's, and one for the node agent.
+/// Open files of the process for each connection: the client's socket, the endpoint's, and an idle one.
 const FILES_PER_CONNECTION: usize = 3;
 /// Time for which a client may leave a response unread, or a connection unused.
 const STALL_TIME: Duration = Duration::from_secs(60);

@@ -50,7 +50,7 @@ impl FrontendConfig {
 }
 
 impl KeyPair {
-    fn server_config(&self) -> anyhow::Result<Arc<ServerConfig>> {
+    pub(super) fn server_config(&self) -> anyhow::Result<Arc<ServerConfig>> {
         let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect::<Result<Vec<_>, _>>();
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).context("key: no private key in PEM")?;
         let mut tls = ServerConfig::builder()
