@@ -277,7 +277,7 @@ resolves() {
 site_is_up() {
     is looker get http://127.0.0.1:8080
     has "$service_address" resolves looker.default.svc.cluster.local.
-    has 192.0.2.99 resolves "outside$((++lookups)).example."
+    has 192.0.2.99 resolves "outside$((++lookups))-$BASHPID.example."
 }
 
 serve_while_stopped() {
