@@ -128,7 +128,7 @@ impl Row {
         let matches = match self.root.as_str() {
             "Machine" => is_machine,
             "Empty" => entries.is_empty() && identity(&root)? == identity(&format!("/proc/{}/cwd/", process.0))?,
-            "Container" => !is_machine && !entries.iter().any(|name| name == "proc" || name == "usr"),
+            "Container" => !is_machine && !entries.iter().any(|name| name == "var" || name == "run"),
             other => bail!("unknown root directory {other:?}"),
         };
         ensure!(matches, "its root directory has {entries:?}");
