@@ -77,7 +77,7 @@ pub fn confine_server(confinement: &ServerConfinement<'_>) -> Result<(), Confine
     attempt("disable new privileges", prctl::set_no_new_privs())?;
     attempt("become non-dumpable", prctl::set_dumpable(false))?;
     // The last step: the filter forbids all of the above.
-    Ok(Filter::compile(&server_profile())?.load()?)
+    Ok(Filter::compile(&server_profile())?.load_keeping_speculation()?)
 }
 
 /// Confines the API server, which must have one thread. If it was started as root, `uid` becomes its UID and GID.
