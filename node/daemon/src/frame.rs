@@ -95,13 +95,7 @@ fn invalid(message: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-/// Reads a frame. If this is cancelled, the connection must be closed.
-pub(crate) async fn read(reader: &mut OwnedReadHalf) -> io::Result<Frame> {
-    let (mut header, stream) = ([0; HEADER_LENGTH], reader.as_ref());
-    let receive = || receive_with_fds::<DESCRIPTORS_MAX>(stream.as_fd(), &mut header);
-    let (received, mut descriptors) = stream.async_io(Interest::READABLE, receive).await?;
-    reader.read_exact(&mut header[received..]).await?;
-
+fn parse_header(header: [u8; HEADER_LENGTH]) -> io::Result<(Kind, usize)> {
     let [length @ .., version, code] = header;
     if version != VERSION {
         return Err(invalid(format!("the message has version {version}; this release reads version {VERSION}")));
@@ -110,7 +104,25 @@ pub(crate) async fn read(reader: &mut OwnedReadHalf) -> io::Result<Frame> {
     let kind = kind.ok_or_else(|| invalid(format!("unknown message type {code}")))?;
     let length = u32::from_be_bytes(length) as usize;
     kind.check_length(length)?;
+    Ok((kind, length))
+}
 
+/// Returns the length of the body that follows a header.
+///
+/// # Errors
+/// If the header is invalid, or the body would exceed its limit.
+pub fn body_length(header: [u8; HEADER_LENGTH]) -> io::Result<usize> {
+    Ok(parse_header(header)?.1)
+}
+
+/// Reads a frame. If this is cancelled, the connection must be closed.
+pub(crate) async fn read(reader: &mut OwnedReadHalf) -> io::Result<Frame> {
+    let (mut header, stream) = ([0; HEADER_LENGTH], reader.as_ref());
+    let receive = || receive_with_fds::<DESCRIPTORS_MAX>(stream.as_fd(), &mut header);
+    let (received, mut descriptors) = stream.async_io(Interest::READABLE, receive).await?;
+    reader.read_exact(&mut header[received..]).await?;
+
+    let (kind, length) = parse_header(header)?;
     let mut body = vec![0; length];
     reader.read_exact(&mut body).await?;
     Ok(Frame { kind, body, descriptor: descriptors.pop() })

@@ -25,6 +25,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 pub use error::DaemonError;
+pub use frame::body_length;
 pub use launch::{DaemonConfig, DaemonSpec, Launch, ROLE};
 pub use records::{kill, kill_all};
 pub use service::{Service, ServiceError, serve};

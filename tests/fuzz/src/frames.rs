@@ -30,3 +30,14 @@ pub(crate) fn inspector(data: &[u8]) {
     send(&mut frame, &message).unwrap();
     assert_eq!(receive::<Message>(frame.as_slice()).unwrap(), message);
 }
+
+/// A frame of a daemon has a bounded length, and a valid report of the proxy survives a round trip.
+pub(crate) fn daemon(data: &[u8]) {
+    let Some((header, body)) = data.split_first_chunk() else { return };
+    let Ok(length) = daemon::body_length(*header) else { return };
+    assert!(length <= 256 << 20);
+
+    let Ok(report) = serde_json::from_slice::<ingress::ProxyReport>(body) else { return };
+    let again: ingress::ProxyReport = serde_json::from_slice(&serde_json::to_vec(&report).unwrap()).unwrap();
+    assert_eq!((again.demand, again.invalid_secrets), (report.demand, report.invalid_secrets));
+}

@@ -95,6 +95,8 @@ pub const TARGETS: &[Target] = &[
     #[cfg(feature = "node")]
     Target { name: "frame", run: frames::all },
     #[cfg(feature = "node")]
+    Target { name: "daemon-frame", run: frames::daemon },
+    #[cfg(feature = "node")]
     Target { name: "inspector-message", run: frames::inspector },
     #[cfg(feature = "node")]
     Target { name: "store-message", run: store_messages::all },
