@@ -32,7 +32,7 @@ const QUEUE_MAX: usize = 8;
 /// Maximum length of a log line. Longer ones are split.
 const LINE_MAX: u64 = 16 << 10;
 
-/// What the processes of a daemon share.
+/// The state that the processes of a daemon share.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub config: DaemonConfig,

@@ -1,7 +1,7 @@
 //! The cluster's DNS server on this node: what it knows, where it listens, and which servers it asks.
 //!
-//! The server runs in a process of its own, which outlives the agent. It listens on the node's own address among its pods. The node's table of Services leads the cluster's DNS Service
-//! there, unless that has endpoints.
+//! The server runs in a process of its own, which outlives the agent. It listens on the node's own address among its
+//! pods. The node's table of Services leads the cluster's DNS Service there, unless that has endpoints.
 
 mod names;
 mod process;

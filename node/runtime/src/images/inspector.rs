@@ -28,7 +28,7 @@ use super::source_ranges::SourceRanges;
 pub(crate) use child::child_main;
 use protocol::{Job, Request, shortened};
 pub(super) use session::Session;
-use session::Turn;
+use session::SessionEvent;
 
 /// First argument of our own executable in this role.
 pub const ROLE: &str = "wasm-inspect";
@@ -157,11 +157,11 @@ impl Inspector<'_> {
             let turn;
             (turn, session) = self.exchange(session, Session::serve).await?;
             match turn {
-                Turn::Answer(json) => {
+                SessionEvent::Answer(json) => {
                     let answer = serde_json::from_slice(&json);
                     return Ok((answer.map_err(|_| InspectorError::Protocol("it cannot be decoded"))?, session));
                 }
-                Turn::Download { url, digest } => {
+                SessionEvent::Download { url, digest } => {
                     let size = self.download(&url, &digest, downloads_deadline).await?;
                     ((), session) = self.exchange(session, move |session| session.send_download(&digest, size)).await?;
                 }

@@ -33,7 +33,7 @@ pub(in crate::images) struct Session {
 
 /// The reason why [`Session::serve`] has returned.
 #[derive(Debug)]
-pub(super) enum Turn {
+pub(super) enum SessionEvent {
     /// The inspector waits for [`Session::send_download`].
     Download { url: String, digest: Digest },
     /// The result, as JSON.
@@ -50,15 +50,15 @@ impl Session {
     }
 
     /// Serves requests for blobs, until the inspector answers or needs a download.
-    pub(super) fn serve(&mut self) -> Result<Turn, InspectorError> {
+    pub(super) fn serve(&mut self) -> Result<SessionEvent, InspectorError> {
         loop {
             match self.receive()? {
                 Message::Download { url, digest } if !self.readable.contains(&digest) => {
-                    return Ok(Turn::Download { url, digest });
+                    return Ok(SessionEvent::Download { url, digest });
                 }
                 Message::Open(digest) | Message::Download { digest, .. } => self.send_blob(&digest)?,
                 Message::Blob(digest) => self.receive_blob(&digest)?,
-                Message::Answer => return Ok(Turn::Answer(protocol::read_frame(&mut self.socket)?)),
+                Message::Answer => return Ok(SessionEvent::Answer(protocol::read_frame(&mut self.socket)?)),
                 _ => return Err(InspectorError::Protocol("files come before the application")),
             }
         }
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     /// Returns the result of serving these messages, with a store that has the blob `private`.
-    fn serve(messages: &[(Message, Option<&[u8]>)]) -> Result<Turn, String> {
+    fn serve(messages: &[(Message, Option<&[u8]>)]) -> Result<SessionEvent, String> {
         let dir = tempfile::tempdir().unwrap();
         let blobs = Arc::new(BlobStore::open(dir.path()).unwrap());
         blobs.put(b"private").unwrap();
@@ -169,10 +169,10 @@ mod tests {
         let open = || (Message::Open(digest()), None);
         assert!(serve(&[open()]).unwrap_err().contains("another image"));
         assert!(serve(&[(Message::Blob(digest()), Some(b"guess")), open()]).unwrap_err().contains("its digest"));
-        assert!(matches!(serve(&[(Message::Blob(digest()), Some(b"private")), open()]), Ok(Turn::Answer(_))));
+        assert!(matches!(serve(&[(Message::Blob(digest()), Some(b"private")), open()]), Ok(SessionEvent::Answer(_))));
 
         let download = Message::Download { url: "http://example.invalid".to_owned(), digest: digest() };
-        assert!(matches!(serve(&[(download, None)]), Ok(Turn::Download { .. })));
+        assert!(matches!(serve(&[(download, None)]), Ok(SessionEvent::Download { .. })));
     }
 
     #[test]
