@@ -71,15 +71,20 @@ pub(crate) fn run() -> anyhow::Result<()> {
             Ok(started) => started,
             Err(error) => return parent_pipe::write(&Report::<()>::from(Err(error))).map_err(Into::into),
         };
-        if let Err(error) = wait_for_registration(&running, &launch).await {
-            return parent_pipe::write(&Report::<()>::from(Err(error))).map_err(Into::into);
+        let mut parent_ended = tokio::task::spawn_blocking(parent_pipe::wait_for_end);
+        tokio::select! {
+            registered = wait_for_registration(&running, &launch) => if let Err(error) = registered {
+                return parent_pipe::write(&Report::<()>::from(Err(error))).map_err(Into::into);
+            },
+            // The server has ended too, so the registration would never come, and the next start waits for this process.
+            result = &mut parent_ended => return Ok(result??),
         }
         parent_pipe::write(&Report::Ready(()))?;
 
         tokio::spawn(allocator::release_free_memory(RELEASE_INTERVAL));
         tokio::select! {
             taken = running.name_taken() => return Err(taken).context(PODS_REMAIN),
-            result = tokio::task::spawn_blocking(parent_pipe::wait_for_end) => result??,
+            result = parent_ended => result??,
             _ = power.recv() => {
                 let containers = async {
                     if let Some(docker) = &servers.docker {
