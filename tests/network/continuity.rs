@@ -318,6 +318,29 @@ fn the_proxy_runs_only_while_it_is_needed_and_keeps_its_features_after_restarts(
     assert_eq!([PROXY, DNS].map(|name| stage.processes(name)), [[], []], "an ephemeral cluster has left processes");
 }
 
+#[test]
+fn a_connection_to_the_former_port_gets_its_last_response() {
+    let mut stage = Stage::new(Testbed::configured(""));
+    stage.deploy();
+    let address = stage.endpoint.address;
+    // A Secret that cannot exist must not hold up the first configuration of the next agent.
+    stage.kubectl().ok(&["annotate", "ingress/change-1", "nginx.ingress.kubernetes.io/auth-type=basic"]);
+    stage.kubectl().ok(&["annotate", "ingress/change-1", "nginx.ingress.kubernetes.io/auth-secret=No,such=name"]);
+    let old = stage.only(PROXY);
+
+    stage.member().stop();
+    let mut connection = connect(address, 80).unwrap();
+    web::get(&mut connection, PLAIN_HOST).unwrap();
+    stage.member().configure("ingress: {httpPort: 81}\n");
+    stage.member().start(&[]);
+    until_ok(|| web::get(&mut connect(address, 81)?, PLAIN_HOST));
+    wait_until("the former port closes", || connect(address, 80).is_err());
+
+    assert!(!web::get(&mut connection, PLAIN_HOST).unwrap(), "the connection stays open");
+    drop(connection);
+    stage.wait_for_exit(PROXY, old);
+}
+
 /// Creates a Deployment without pods that the first request for the host `idle` starts.
 fn create_idle_deployment(stage: &mut Stage) {
     let kubectl = stage.kubectl();

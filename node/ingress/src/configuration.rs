@@ -28,15 +28,14 @@ pub type SecretData = BTreeMap<String, ByteString>;
 pub struct ProxySettings {
     /// Number of threads that serve connections.
     pub workers: usize,
-    /// The port to which clients without TLS are redirected.
-    pub https_port: u16,
+    /// The ports of the node. A replaced process keeps its own, because its connections have arrived there.
+    pub ports: HttpPorts,
 }
 
 /// Everything from which the proxy builds its routing tables.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ProxyConfiguration {
-    pub(crate) ports: HttpPorts,
     pub(crate) ingresses: Vec<Arc<Value>>,
     classes: Vec<Arc<Value>>,
     gateways: Vec<Arc<Value>>,
@@ -55,7 +54,7 @@ pub struct ProxyConfiguration {
 impl std::fmt::Debug for ProxyConfiguration {
     /// Leaves out the objects, which include private keys.
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("ProxyConfiguration").field("ports", &self.ports).finish_non_exhaustive()
+        formatter.debug_struct("ProxyConfiguration").finish_non_exhaustive()
     }
 }
 
@@ -75,7 +74,6 @@ impl ProxyConfiguration {
     /// so the proxy never gets the private key of a CA, for example.
     #[must_use]
     pub fn new(
-        ports: HttpPorts,
         ingresses: Vec<Arc<Value>>,
         gateways: gateway::Objects,
         data: &BTreeMap<DataRef, Arc<SecretData>>,
@@ -88,7 +86,6 @@ impl ProxyConfiguration {
         let (secrets, config_maps) = (of_kind(DataKind::Secret), of_kind(DataKind::ConfigMap));
         let gateway::Objects { classes, gateways, routes, policies, grants, namespaces } = gateways;
         Self {
-            ports,
             ingresses,
             classes,
             gateways,
@@ -203,12 +200,7 @@ mod tests {
         let secret = |name: &str| ((DataKind::Secret, ("a".to_owned(), name.to_owned())), Arc::clone(&content));
         let data = ["ca", "file", "map", "site"].map(secret).into();
 
-        let sent = ProxyConfiguration::new(
-            HttpPorts::default(),
-            ingresses.map(Arc::new).into(),
-            gateway::Objects::default(),
-            &data,
-        );
+        let sent = ProxyConfiguration::new(ingresses.map(Arc::new).into(), gateway::Objects::default(), &data);
         let received = ProxyConfiguration::decode(&sent.encode().unwrap()).unwrap();
         let keys: Vec<Vec<&str>> =
             received.secrets.iter().map(|(_, data)| data.keys().map(String::as_str).collect()).collect();
@@ -217,7 +209,7 @@ mod tests {
 
     #[test]
     fn version_1_is_read_and_later_ones_are_refused() {
-        let text = r#"{"ports": {"http": 80, "https": 443, "offset": 0}, "ingresses": [{}], "classes": [], "gateways": [],
+        let text = r#"{"ingresses": [{}], "classes": [], "gateways": [],
             "routes": [], "policies": [], "grants": {}, "namespaces": {}, "services": [[["a", "web"], [{"metadata": {}}, []]]],
             "systemCas": [], "secrets": [[["a", "site"], {"tls.crt": "AQ=="}]], "configMaps": [], "laterField": 1}"#;
         let configuration = ProxyConfiguration::decode(&[&[1], text.as_bytes()].concat()).unwrap();

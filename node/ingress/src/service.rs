@@ -17,7 +17,9 @@ use tokio::sync::watch;
 use crate::configuration::{ProxyConfiguration, ProxyReport, ProxySettings, SecretData};
 use crate::credentials::{Fingerprint, fingerprint};
 use crate::server::Port;
-use crate::{Activity, CertificateError, Credentials, Listener, Metrics, Objects, Proxy, TrustedCas, routing_tables};
+use crate::{
+    Activity, CertificateError, Credentials, HttpPorts, Listener, Metrics, Objects, Proxy, TrustedCas, routing_tables,
+};
 
 /// The name of the daemon.
 pub const DAEMON_NAME: &str = "ingress";
@@ -29,6 +31,7 @@ pub const METRICS_PREFIX: &str = "bireme_ingress_";
 #[derive(Debug)]
 pub struct ProxyService {
     proxy: Proxy,
+    ports: HttpPorts,
     /// By the name of the socket, and whether clients use TLS.
     listeners: BTreeMap<(String, bool), (Arc<OwnedFd>, Listener)>,
     /// Parsed Secrets and ConfigMaps by their content. Keeping them also keeps the passwords that were checked.
@@ -74,7 +77,7 @@ impl ProxyService {
         // Pods have addresses that no certificate names.
         let tls = ServerVerifier::insecure().client_config().map_err(io::Error::other)?.with_no_client_auth();
         let reporter = Arc::new(Reporter::default());
-        let proxy = Proxy::start(settings.workers, settings.https_port, &tls, &reporter.activity)?;
+        let proxy = Proxy::start(settings.workers, settings.ports.https, &tls, &reporter.activity)?;
         reporter.publish();
         tokio::spawn(Arc::clone(&reporter).follow_activity(reporter.activity.changes()));
 
@@ -85,7 +88,15 @@ impl ProxyService {
             "Duration of requests, until the response is complete",
             metrics.durations.clone(),
         );
-        Ok(Self { proxy, listeners: BTreeMap::new(), credentials: BTreeMap::new(), metrics, registry, reporter })
+        Ok(Self {
+            proxy,
+            ports: settings.ports,
+            listeners: BTreeMap::new(),
+            credentials: BTreeMap::new(),
+            metrics,
+            registry,
+            reporter,
+        })
     }
 
     fn objects(&mut self, mut configuration: ProxyConfiguration) -> Objects {
@@ -106,7 +117,7 @@ impl ProxyService {
             config_maps: configuration.config_maps.into_iter().map(&mut parse).collect_btree(),
             system_cas: TrustedCas::new(configuration.system_cas.into_iter().map(|der| der.0.into()).collect()),
             gateways,
-            ports: configuration.ports,
+            ports: self.ports,
         }
     }
 

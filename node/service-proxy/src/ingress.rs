@@ -95,7 +95,7 @@ fn daemon_spec(settings: &IngressSettings, numbers: HttpPorts) -> DaemonSpec {
     let workers = std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX);
     DaemonSpec {
         name: ingress::DAEMON_NAME,
-        settings: serde_json::json!(ProxySettings { workers, https_port: numbers.https }),
+        settings: serde_json::json!(ProxySettings { workers, ports: numbers }),
         metrics_prefix: ingress::METRICS_PREFIX,
         drain_timeout: Duration::from_secs(settings.drain_timeout_seconds.into()),
     }
@@ -279,7 +279,7 @@ impl IngressServer {
     async fn configure(&mut self, objects: Objects, sockets: Sockets) -> Result<(), ProxyError> {
         let Objects { ingresses, gateways, services, secrets } = objects;
         let system_cas = self.system_cas(&gateways.policies);
-        let mut configuration = ProxyConfiguration::new(self.numbers, ingresses.clone(), gateways, &secrets.data);
+        let mut configuration = ProxyConfiguration::new(ingresses.clone(), gateways, &secrets.data);
         (configuration.services, configuration.system_cas) = (services.into_iter().collect(), system_cas);
         configure(&self.proxy, &configuration, sockets).await?;
 
