@@ -17,7 +17,7 @@ refused 'unauthorized' docker login "$REGISTRY" --username tester --password wro
 docker tag box "$REGISTRY/team/box:1"
 refused . docker push "$REGISTRY/team/box:1"
 docker login "$REGISTRY" --username tester --password-stdin <<<"$PASSWORD"
-has 'digest: sha256:' docker push "$REGISTRY/team/box:1"
+has 'digest: sha256:[0-9a-f]{64} size: [1-9][0-9]{2}$' docker push "$REGISTRY/team/box:1"
 
 docker save --output box.tar box
 docker rmi box "$REGISTRY/team/box:1"

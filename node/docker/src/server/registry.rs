@@ -224,7 +224,9 @@ async fn push_one(engine: &Engine, name: &str, credentials: Option<&Credentials>
 
     let (tag, digest) =
         (reference.tag().unwrap_or_default(), pushed.digest().map(ToString::to_string).unwrap_or_default());
-    let size = engine.image(name).await?.size();
+    // Clients build the manifest's descriptor from the digest and this size.
+    let manifest = pushed.digest().and_then(|digest| std::fs::metadata(store.blobs().path(digest)).ok());
+    let size = manifest.map_or(0, |manifest| manifest.len());
     engine.publish_image("push", familiar(name), familiar(name));
     report.send(json!({"status": "Pushed", "id": row, "progressDetail": {}})).await;
     report.send(json!({"status": format!("{tag}: digest: {digest} size: {size}")})).await;
