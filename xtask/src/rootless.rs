@@ -30,6 +30,7 @@ const SKIPPED: &[&str] = &[
     "autoscaling::",
     "containers_run_with_their_options",
     "containers_survive_a_kill",
+    "the_dns_process_outlives",
     "a_network_is_a_link",
     "tcp_admits_only",
     "file_systems_are_mounted",
