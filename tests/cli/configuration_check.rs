@@ -111,6 +111,7 @@ fn an_invalid_configuration_is_found_and_stops_no_pod() {
         ("registry: {htpasswd: missing}", "registry: cannot read"),
         (&format!("registry: {{listen: '{taken}'}}"), "is in use, and not by the cluster"),
         (&format!("dashboard: {{listen: '{listen}'}}"), "is also that of --listen"),
+        ("registry: {}\ningress: {httpPort: 5000}", "is also that of ingress: httpPort"),
         ("docker: {socket: taken}", "is in use by process"),
         ("cri: {listen: key}", "is not a socket"),
         ("kubeconfig: missing/file", "missing does not exist"),

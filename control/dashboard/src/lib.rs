@@ -47,15 +47,20 @@ impl DashboardSettings {
         self.listen.filter(|_| self.enabled)
     }
 
+    /// Returns the address that the page takes if it is free, although none is configured.
+    #[must_use]
+    pub fn default_address(&self, api_has_usual_port: bool) -> Option<SocketAddr> {
+        (self.enabled && self.listen.is_none() && api_has_usual_port).then_some(USUAL)
+    }
+
     /// Listens for the browsers of a cluster; `None` if the page is turned off.
     pub async fn listen(&self, api_has_usual_port: bool) -> anyhow::Result<Option<TcpListener>> {
         if !self.enabled {
             return Ok(None);
         }
         // Nobody has asked for the usual port, so another program that has it must not keep the cluster from starting.
-        if self.listen.is_none()
-            && api_has_usual_port
-            && let Ok(listener) = TcpListener::bind(USUAL).await
+        if let Some(address) = self.default_address(api_has_usual_port)
+            && let Ok(listener) = TcpListener::bind(address).await
         {
             return Ok(Some(listener));
         }

@@ -27,13 +27,22 @@ pub(crate) fn lock_holder(data: &Path) -> Option<String> {
 /// Whether the process that runs in a data directory, or a descendant of it, listens on a port.
 pub(crate) fn owns_port(data: &Path, port: u16) -> bool {
     let Some(holder) = lock_holder(data) else { return false };
+    listens_on(port, &|process| process.file_name().is_some_and(|pid| descends_from(&pid.to_string_lossy(), &holder)))
+}
+
+/// Whether the Ingress proxy of any cluster listens on a port.
+pub(crate) fn proxy_has_port(port: u16) -> bool {
+    let name = format!("bireme-{}\n", ingress::DAEMON_NAME);
+    listens_on(port, &|process| fs::read_to_string(process.join("comm")).is_ok_and(|found| found == name))
+}
+
+/// Whether one of the processes that are selected by their directory in `/proc` listens on a port.
+fn listens_on(port: u16, is_selected: &dyn Fn(&Path) -> bool) -> bool {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default());
     let sockets: Vec<PathBuf> = tables.iter().flat_map(|table| listeners(table, port)).collect();
 
-    let is_of_cluster =
-        |process: &PathBuf| process.file_name().is_some_and(|pid| descends_from(&pid.to_string_lossy(), &holder));
-    let descriptors =
-        entries(Path::new("/proc")).filter(is_of_cluster).flat_map(|process| entries(&process.join("fd")));
+    let processes = entries(Path::new("/proc")).filter(|process| is_selected(process));
+    let descriptors = processes.flat_map(|process| entries(&process.join("fd")));
     descriptors.filter_map(|link| fs::read_link(link).ok()).any(|target| sockets.contains(&target))
 }
 

@@ -1,7 +1,8 @@
 //! Checks that a start can open the configured sockets, once the cluster that runs in its data directory has closed its own.
 
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
+use std::num::NonZeroU16;
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -12,6 +13,7 @@ use runtime_contract::privileges::Privileges;
 use tokio::net::TcpSocket;
 
 use super::paths;
+use crate::roles::addresses::LISTEN;
 use crate::roles::docker::DockerSettings;
 use crate::roles::instance::holder;
 use crate::roles::settings::{Parts, Settings};
@@ -27,7 +29,7 @@ pub(super) fn check(settings: &Settings, data: &Path) -> anyhow::Result<()> {
         ("registry: listen", settings.registry.as_ref().map(|registry| registry.listen).filter(|_| node_uses_host)),
         ("docker: tcp: listen", docker.and_then(DockerSettings::tcp_address).filter(|_| node_uses_host)),
     ];
-    let mut earlier: Vec<(&str, SocketAddr)> = Vec::new();
+    let mut earlier = optional_listeners(settings, has_server, node_uses_host);
     for (key, address) in addresses.into_iter().filter_map(|(key, address)| Some((key, address?))) {
         if let Some((other, _)) = earlier.iter().find(|(_, other)| overlap(address, *other)) {
             bail!("{key}: port {} is also that of {other}: choose another port", address.port());
@@ -41,6 +43,21 @@ pub(super) fn check(settings: &Settings, data: &Path) -> anyhow::Result<()> {
     ensure!(cri.is_none() || cri != docker, "cri: listen and docker: socket are the same: choose another path");
     cri.map_or(Ok(()), |path| check_path(path, data)).context("cri: listen")?;
     docker.map_or(Ok(()), |path| check_path(path, data)).context("docker: socket")
+}
+
+/// Returns the listeners without which a start goes on if another program has their port. The cluster itself must not have it.
+fn optional_listeners(settings: &Settings, has_server: bool, node_uses_host: bool) -> Vec<(&'static str, SocketAddr)> {
+    let ingress = |port: Option<NonZeroU16>| {
+        let port = port.filter(|_| node_uses_host && settings.ingress.enabled)?;
+        Some(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port.get())))
+    };
+    let dashboard = settings.dashboard.default_address(settings.listen.port() == LISTEN.port()).filter(|_| has_server);
+    let listeners = [
+        ("the dashboard", dashboard),
+        ("ingress: httpPort", ingress(settings.ingress.http_port)),
+        ("ingress: httpsPort", ingress(settings.ingress.https_port)),
+    ];
+    listeners.into_iter().filter_map(|(key, address)| Some((key, address?))).collect()
 }
 
 /// Whether only one of two addresses can have a listener. One on `[::]` also accepts IPv4.
@@ -58,6 +75,11 @@ fn check_address(address: SocketAddr, data: &Path) -> anyhow::Result<()> {
     };
     match bind() {
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            ensure!(
+                !holder::proxy_has_port(address.port()),
+                "{address} is in use by an Ingress proxy, which keeps its ports during a restart: choose another port, or \
+                 first restart with other ports in the section ingress",
+            );
             ensure!(
                 holder::owns_port(data, address.port()),
                 "{address} is in use, and not by the cluster in {}: stop the program that listens there, or choose another port",
