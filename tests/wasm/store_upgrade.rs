@@ -95,7 +95,9 @@ impl Counters {
 #[test]
 fn rollouts_keep_their_data_and_its_loss_must_be_accepted() {
     let mut counters = Counters::start();
-    let label = if first_release().as_os_str() == BIREME { "revision" } else { ARGO_LABEL };
+    // Only before 0.2.0 did each revision of a Rollout get a store of its own.
+    let version = Command::new(first_release()).arg("--version").output().unwrap().stdout;
+    let label = if version.starts_with(b"bireme 0.1.") { ARGO_LABEL } else { "revision" };
     let old = ["web-5d4f8b7c9", "cart-5d4f8b7c9", "cart-6c7b9d8f4"].map(|name| counters.run_revision(name, label));
     assert_eq!([0, 1, 2, 2].map(|pod| counters.client.increment(&old[pod])), ["1", "1", "1", "2"]);
 
