@@ -12,7 +12,7 @@ use processes::NOTIFY_SOCKET;
 
 /// Timeout of sending to a service manager whose queue is full.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// Most characters of a status. systemd drops a message of more than 4096 bytes.
+/// Maximum number of characters of a status. systemd drops a message of more than 4096 bytes.
 const STATUS_MAX: usize = 1000;
 
 /// Reports that the start is complete, if a service manager waits for that.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 /// State `TCP_LISTEN` in the tables of `/proc/net`.
 const LISTENING: &str = "0A";
-/// Most generations between the process and a descendant that serves a socket.
+/// Maximum number of generations between the process and a descendant that serves a socket.
 const GENERATIONS_MAX: usize = 4;
 
 /// Returns the ID of the process that runs in a data directory. Trying its lock instead could make a cluster fail that
