@@ -21,6 +21,9 @@ pub enum BodyError {
     /// It exceeds a limit.
     #[error("the body exceeds {} MiB or the container's memory limit: raise the limit, or stream it with wasi:http", MAX_BODY >> 20)]
     TooLarge,
+    /// It would fit into the memory limit without other requests.
+    #[error("the container's memory is in use by other requests")]
+    OutOfMemory,
     /// It was not received completely.
     #[error("cannot read the body: {0}")]
     Read(#[from] wasmtime_wasi_http::Error),
@@ -52,8 +55,11 @@ impl BodyBuffer {
     }
 
     pub(crate) fn push(&mut self, bytes: &[u8]) -> Result<(), BodyError> {
-        if bytes.len() > MAX_BODY - self.bytes.len() || !self.budget.reserve(bytes.len()) {
+        if bytes.len() > MAX_BODY.min(self.budget.limit) - self.bytes.len() {
             return Err(BodyError::TooLarge);
+        }
+        if !self.budget.reserve(bytes.len()) {
+            return Err(BodyError::OutOfMemory);
         }
         self.bytes.extend_from_slice(bytes);
         Ok(())
@@ -105,7 +111,8 @@ mod tests {
         let mut buffer = BodyBuffer { bytes: Vec::new(), budget: Arc::clone(&budget) };
         buffer.push(b"123456").unwrap();
         let response = buffer.freeze();
-        assert!(matches!(buffer.push(b"12345"), Err(BodyError::TooLarge)));
+        assert!(matches!(buffer.push(b"12345"), Err(BodyError::OutOfMemory)));
+        assert!(matches!(buffer.push(b"12345678901"), Err(BodyError::TooLarge)));
 
         drop(response);
         buffer.push(b"12345").unwrap();

@@ -1,26 +1,35 @@
-//! Memory limit for linear memories, GC heaps and tables.
+//! The memory limit of a container, which its instances share like the processes of a Linux container.
 //!
-//! The engine grows a GC heap like a linear memory. Tables count because a component may consist of thousands of
-//! modules with tables of their own.
+//! There are two ways to use it. A command or a plugin reserves every byte of its memories and tables, and is refused
+//! what is not free. The instances of a server run under a [`MemoryAccount`] instead: they are charged for the pages that
+//! they touch, and wait for what is not free. [`ledger`] has the rules.
+
+mod account;
+mod ledger;
+mod limiter;
+mod usage;
 
 use std::fmt;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use wasmtime::{ResourceLimiter, Result};
+use parking_lot::Mutex;
 
-/// Maximum number of elements of any table, as in browsers. It also applies to a container without a memory limit.
-pub const MAX_TABLE_ELEMENTS: usize = 10_000_000;
+pub use account::{MemoryAccount, MemoryError};
+use ledger::Ledger;
+pub use ledger::Priority;
+pub use limiter::{MAX_TABLE_ELEMENTS, StoreLimiter};
+use usage::ResidentSet;
 
-/// Bytes of a table element, which is a pointer.
-const ELEMENT_BYTES: usize = size_of::<usize>();
+/// Memory that a process uses without a guest and that its resident set does not show, such as pages copied from the zygote.
+const PROCESS_OVERHEAD: usize = 4 << 20;
 
-/// Memory of all instances of a worker, which share one limit like the processes of a native container.
+/// Memory of all instances of a container.
 pub struct MemoryBudget {
     pub(crate) limit: usize,
-    used: AtomicUsize,
-    /// Peak memory of the largest instance so far, in bytes.
-    largest_instance: AtomicUsize,
+    ledger: Mutex<Ledger>,
+    /// `None` without a limit, and if the process belongs to several containers.
+    resident_set: Option<ResidentSet>,
     reclaim: OnceLock<ReclaimFn>,
     /// Current and total number of instances.
     instances: AtomicU64,
@@ -30,20 +39,41 @@ pub struct MemoryBudget {
 /// Drops something that uses memory, if possible; returns whether it did.
 type ReclaimFn = Box<dyn Fn() -> bool + Send + Sync>;
 
+/// Memory that is charged to a budget until this is dropped.
+#[derive(Debug)]
+pub struct MemoryCharge {
+    budget: Arc<MemoryBudget>,
+    bytes: usize,
+}
+
 impl fmt::Debug for MemoryBudget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MemoryBudget").field("limit", &self.limit).field("used", &self.used).finish_non_exhaustive()
+        f.debug_struct("MemoryBudget").field("limit", &self.limit).finish_non_exhaustive()
     }
 }
 
 impl MemoryBudget {
-    /// Creates a budget of `limit` bytes, or an unlimited one.
+    /// Creates a budget of `limit` bytes, or an unlimited one, for guests that share their process with others.
     pub fn new(limit: Option<u64>) -> Arc<Self> {
-        let limit = limit.map_or(usize::MAX, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        let limit = to_bytes(limit);
+        Self::with_ledger(limit, Ledger::for_shared_process(limit), None)
+    }
+
+    /// Creates the budget of a container that has this process to itself. All memory of the process counts, and the
+    /// budget stays below the limit at which the kernel would kill it.
+    pub fn for_process(limit: Option<u64>) -> Arc<Self> {
+        let Some(resident_set) = limit.and_then(|_| ResidentSet::start()) else { return Self::new(limit) };
+
+        let limit = to_bytes(limit);
+        let capacity = limit - PROCESS_OVERHEAD.min(limit / 8) - limit / 32;
+        Self::with_ledger(limit, Ledger::for_own_process(capacity), Some(resident_set))
+    }
+
+    fn with_ledger(limit: usize, ledger: Ledger, resident_set: Option<ResidentSet>) -> Arc<Self> {
         Arc::new(Self {
             limit,
-            used: AtomicUsize::new(0),
-            largest_instance: AtomicUsize::new(0),
+            ledger: Mutex::new(ledger),
+            resident_set,
             reclaim: OnceLock::new(),
             instances: AtomicU64::new(0),
             instances_created: AtomicU64::new(0),
@@ -54,122 +84,71 @@ impl MemoryBudget {
         self.reclaim.get_or_init(|| reclaim);
     }
 
-    /// Returns the bytes in use.
+    /// Returns the bytes that instances have reserved or touched.
     pub fn used(&self) -> u64 {
-        self.used.load(Ordering::Relaxed) as u64
+        self.ledger.lock().used_by_instances() as u64
     }
 
     /// Returns the current and the total number of instances.
-    pub(crate) fn instances(&self) -> (u64, u64) {
+    pub fn instances(&self) -> (u64, u64) {
         (self.instances.load(Ordering::Relaxed), self.instances_created.load(Ordering::Relaxed))
     }
 
-    /// Whether this many instances fit into the limit, if each is as large as the largest so far.
+    /// Whether this many new instances could run at the same moment.
     pub fn has_room_for(&self, instances: usize) -> bool {
-        self.largest_instance.load(Ordering::Relaxed).saturating_mul(instances) <= self.limit
+        self.ledger.lock().has_room_for(instances)
+    }
+
+    /// Charges memory that is in use already, even if that exceeds the limit.
+    pub fn charge(self: &Arc<Self>, bytes: usize) -> MemoryCharge {
+        self.ledger.lock().add_overhead(bytes);
+        MemoryCharge { budget: Arc::clone(self), bytes }
     }
 
     pub(crate) fn reserve(&self, bytes: usize) -> bool {
-        while !self.try_reserve(bytes) {
-            if bytes > self.limit || !self.reclaim.get().is_some_and(|reclaim| reclaim()) {
+        let try_reserve = |ledger: &mut Ledger| ledger.reserve(bytes, self.limit);
+        if try_reserve(&mut self.ledger.lock()) {
+            return true;
+        }
+
+        loop {
+            let mut ledger = self.ledger.lock();
+            self.measure(&mut ledger);
+            if try_reserve(&mut ledger) {
+                return true;
+            }
+            drop(ledger);
+            if bytes > self.limit || !self.reclaim() {
                 return false;
             }
         }
-        true
-    }
-
-    fn try_reserve(&self, bytes: usize) -> bool {
-        let add = |used: usize| used.checked_add(bytes).filter(|total| *total <= self.limit);
-        self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 
     pub(crate) fn release(&self, bytes: usize) {
-        self.used.fetch_sub(bytes, Ordering::Relaxed);
-    }
-}
-
-/// Limits one store to a [`MemoryBudget`]; releases its memory when dropped.
-#[derive(Debug)]
-pub struct StoreLimiter {
-    pub(crate) budget: Arc<MemoryBudget>,
-    reserved: usize,
-    /// Maximum of `reserved`.
-    limit: usize,
-    refused: bool,
-}
-
-impl StoreLimiter {
-    pub(crate) fn new(budget: &Arc<MemoryBudget>) -> Self {
-        budget.instances.fetch_add(1, Ordering::Relaxed);
-        budget.instances_created.fetch_add(1, Ordering::Relaxed);
-        Self { budget: Arc::clone(budget), reserved: 0, limit: usize::MAX, refused: false }
-    }
-
-    /// Limits this store to `bytes`, whatever the budget has left.
-    pub(crate) fn limited_to(mut self, bytes: Option<usize>) -> Self {
-        self.limit = bytes.unwrap_or(usize::MAX);
-        self
-    }
-
-    /// Whether a request for memory exceeded the limit.
-    pub fn refused(&self) -> bool {
-        self.refused
-    }
-
-    fn grow(&mut self, bytes: usize) -> bool {
-        let granted = self.reserved.saturating_add(bytes) <= self.limit && self.budget.reserve(bytes);
-        if granted {
-            self.reserved += bytes;
-            self.budget.largest_instance.fetch_max(self.reserved, Ordering::Relaxed);
+        if bytes > 0 {
+            self.ledger.lock().release(bytes);
         }
-        self.refused |= !granted;
-        granted
+    }
+
+    /// Replaces the ledger's estimate of the resident set.
+    fn measure(&self, ledger: &mut Ledger) {
+        if let Some(bytes) = self.resident_set.as_ref().and_then(ResidentSet::growth) {
+            ledger.set_resident(bytes);
+        }
+    }
+
+    /// Frees something that is not needed. The ledger must be unlocked, because that can close an account.
+    fn reclaim(&self) -> bool {
+        self.reclaim.get().is_some_and(|reclaim| reclaim())
     }
 }
 
-impl Drop for StoreLimiter {
+impl Drop for MemoryCharge {
     fn drop(&mut self) {
-        self.budget.release(self.reserved);
-        self.budget.instances.fetch_sub(1, Ordering::Relaxed);
+        self.budget.ledger.lock().remove_overhead(self.bytes);
     }
 }
 
-impl ResourceLimiter for StoreLimiter {
-    fn memory_growing(&mut self, current: usize, desired: usize, maximum: Option<usize>) -> Result<bool> {
-        // A guest that reaches its own maximum has not exceeded the limit.
-        Ok(maximum.is_none_or(|maximum| desired <= maximum) && self.grow(desired.saturating_sub(current)))
-    }
-
-    fn table_growing(&mut self, current: usize, desired: usize, maximum: Option<usize>) -> Result<bool> {
-        let possible = desired <= MAX_TABLE_ELEMENTS && maximum.is_none_or(|maximum| desired <= maximum);
-        Ok(possible && self.grow(desired.saturating_sub(current) * ELEMENT_BYTES))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn memories_and_tables_share_one_budget() {
-        let budget = MemoryBudget::new(Some(1 << 20));
-        let mut limiter = StoreLimiter::new(&budget);
-        let mut grow_table = |elements| limiter.table_growing(0, elements, None).unwrap();
-        assert!(grow_table(65_536) && grow_table(65_536), "two tables of 512 KiB use up the budget");
-        assert!(!grow_table(1));
-        assert!(!limiter.memory_growing(0, 1, None).unwrap() && limiter.refused());
-        drop(limiter);
-        let mut limiter = StoreLimiter::new(&budget);
-        assert_eq!(budget.instances(), (1, 2));
-        assert!(limiter.memory_growing(0, 1 << 20, None).unwrap(), "a dropped limiter releases its memory");
-        assert!(!limiter.table_growing(0, 1, None).unwrap());
-    }
-
-    #[test]
-    fn requests_beyond_fixed_limits_leave_the_budget_unchanged() {
-        let mut limiter = StoreLimiter::new(&MemoryBudget::new(Some(1 << 20)));
-        assert!(!limiter.memory_growing(0, 2, Some(1)).unwrap());
-        assert!(!limiter.table_growing(0, MAX_TABLE_ELEMENTS + 1, None).unwrap());
-        assert!(!limiter.refused() && limiter.reserved == 0);
-    }
+fn to_bytes(limit: Option<u64>) -> usize {
+    limit.map_or(usize::MAX, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
 }

@@ -64,9 +64,6 @@ pub trait ApplicationRouter: Send + Sync {
 
     /// Sends a request whose destination is the application.
     fn send(self: Arc<Self>, request: http::Request<WasiBody>) -> Box<dyn Future<Output = SendResult> + Send>;
-
-    /// Makes room in the engine's pool for another instance. Idle instances of any component can be in the way.
-    fn make_room(&self, instances: u64);
 }
 
 /// Reads the CAs of this machine, before the process loses its files.

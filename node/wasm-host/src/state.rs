@@ -16,7 +16,7 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 use crate::ComponentGrants;
 use crate::environment::Environment;
 use crate::interfaces::{self, AccessLog, HostContext};
-use crate::memory_budget::{MemoryBudget, StoreLimiter};
+use crate::memory_budget::{MemoryAccount, MemoryBudget, StoreLimiter};
 use crate::metrics::Counters;
 use crate::outgoing::{ApplicationRouter, Egress, ExchangeError, OutgoingHttp, RemoteNetwork};
 use crate::output::Output;
@@ -132,7 +132,7 @@ pub struct StoreFactory {
 impl StoreFactory {
     /// Creates the factory of a guest that has a process of its own.
     pub fn new(spec: &WorkerSpec, output: &Output) -> Result<Self, WorkerExit> {
-        Self::with_network(spec, output, None, MemoryBudget::new(spec.memory_limit))
+        Self::with_network(spec, output, None, MemoryBudget::for_process(spec.memory_limit))
     }
 
     /// `network` is that of the server, which connects for its plugins.
@@ -225,26 +225,25 @@ impl StoreFactory {
 
     /// Creates a store for an instance of a component. Fails if one of its directories cannot be opened.
     pub fn component_store(&self, engine: &Engine) -> wasmtime::Result<Store<ComponentState>> {
-        let mut store = self.request_store(engine);
+        let mut store = self.request_store_with(engine, |_| {});
         store.data_mut().open_directories()?;
         Ok(store)
     }
 
-    /// Creates a store for an instance that serves requests. Its directories are opened when it asks for them.
-    pub fn request_store(&self, engine: &Engine) -> Store<ComponentState> {
-        self.request_store_with(engine, |_| {})
+    /// Creates a store whose memory is charged to an account. It must only be used in [`MemoryAccount::run`].
+    pub fn request_store(&self, engine: &Engine, account: &Arc<MemoryAccount>) -> Store<ComponentState> {
+        let mut store = self.request_store_with(engine, |_| {});
+        store.data_mut().limiter.charge_to(account);
+        store.limiter_async(|state| &mut state.limiter);
+        store
     }
 
-    /// Creates such a store with a context that is changed first.
+    /// Creates a store with a context that is changed first. Its directories are opened when it asks for them.
     pub fn request_store_with(
         &self,
         engine: &Engine,
         change: impl FnOnce(&mut WasiCtxBuilder),
     ) -> Store<ComponentState> {
-        if let Some(spin) = &self.outgoing.spin {
-            spin.make_room(self.budget.instances().0);
-        }
-
         let mut table = ResourceTable::new();
         table.set_max_capacity(MAX_RESOURCES);
         let redirected = RedirectedPeers::default();

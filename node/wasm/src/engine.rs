@@ -11,14 +11,14 @@ use wasmtime::{
 
 use crate::cache::stable_hash;
 
-/// Concurrent requests of one HTTP component. Each uses a slot of the pool; further ones wait.
-pub const MAX_CONCURRENT_REQUESTS: u32 = 64;
+/// Concurrent requests whose instances fit into a pool. Further ones run without it.
+pub const POOLED_REQUESTS: u32 = 64;
 
 /// Concurrent calls of exports in a worker (three kinds of probes, and a hook), in addition to its requests.
 pub const MAX_CALLS: u32 = 4;
 
 /// Instances in the pool.
-const POOL_INSTANCES: u32 = MAX_CONCURRENT_REQUESTS + MAX_CALLS;
+const POOL_INSTANCES: u32 = POOLED_REQUESTS + MAX_CALLS;
 
 /// Memories, and tables, of an ordinary component: those of the guest and its adapters.
 const PARTS_PER_INSTANCE: u32 = 4;
@@ -46,13 +46,16 @@ const TABLE_KEEP_RESIDENT: usize = 64 * 1024;
 /// Size of a page of linear memory.
 const WASM_PAGE_SIZE: u64 = 64 * 1024;
 
-/// A slot of a resident pool keeps at most the initial memory divided by this. The memory limit bounds the sum of the
-/// initial memories, so the same fraction of the limit bounds what all slots keep.
+/// A slot of a resident pool keeps at most the initial memory divided by this, and all slots together the same fraction
+/// of the memory limit.
 const RESIDENT_DIVISOR: u64 = 4;
 
 /// Maximum number of bytes that a slot of a resident pool keeps. They are restored after every request, even if only an
 /// earlier one has written them.
 const RESIDENT_MAX: usize = 4 << 20;
+
+/// Slots that a resident pool has however low the memory limit is.
+const MIN_RESIDENT_SLOTS: usize = 2;
 
 /// Stacks of a resident pool for each instance of an asynchronous component. One part has a single task per request.
 const ASYNC_STACKS_PER_INSTANCE: u32 = 8;
@@ -131,20 +134,35 @@ pub fn resident_config(component: &Component, compiler: Compiler) -> Option<Conf
     let mut pool = pool();
     if has_async_exports(component) {
         // Several memories mean several parts, which can have any number of blocked calls to each other.
-        if required.num_memories > 1 || capacity < MAX_CONCURRENT_REQUESTS as usize {
+        if required.num_memories > 1 || capacity < POOLED_REQUESTS as usize {
             return None;
         }
         // The component otherwise runs without a pool, and its limits must not depend on the load.
         pool.total_stacks(POOL_INSTANCES * ASYNC_STACKS_PER_INSTANCE).table_elements(MAX_TABLE_ELEMENTS);
     }
 
-    let memory = required.max_initial_memory_size.unwrap_or_default().saturating_mul(WASM_PAGE_SIZE);
-    let resident = usize::try_from(memory / RESIDENT_DIVISOR).map_or(RESIDENT_MAX, |bytes| bytes.min(RESIDENT_MAX));
-    pool.pagemap_scan(Enabled::Yes).linear_memory_keep_resident(resident);
+    pool.pagemap_scan(Enabled::Yes).linear_memory_keep_resident(resident_bytes(&required));
 
     let mut config = config_for(EngineKind::PerRequest, compiler, Abi::of(component.engine()));
     config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool));
     Some(config)
+}
+
+/// Returns the bytes of each memory that a slot of a resident pool keeps at most.
+fn resident_bytes(required: &ResourcesRequired) -> usize {
+    let memory = required.max_initial_memory_size.unwrap_or_default().saturating_mul(WASM_PAGE_SIZE);
+    usize::try_from(memory / RESIDENT_DIVISOR).map_or(RESIDENT_MAX, |bytes| bytes.min(RESIDENT_MAX))
+}
+
+/// Returns the number of instances that the resident pool of a component may hold.
+pub(crate) fn resident_slots(component: &Component, memory_limit: Option<u64>) -> usize {
+    let slots = |required: ResourcesRequired| {
+        let kept =
+            memory_limit.map_or(usize::MAX, |limit| usize::try_from(limit / RESIDENT_DIVISOR).unwrap_or(usize::MAX));
+        let by_memory = (kept / resident_bytes(&required).max(1)).max(MIN_RESIDENT_SLOTS);
+        Some(capacity_for(&required)?.min(by_memory))
+    };
+    component.resources_required().and_then(slots).unwrap_or(POOLED_REQUESTS as usize)
 }
 
 /// Returns the pool of an HTTP worker. It reserves address space, not memory.
@@ -163,7 +181,7 @@ fn pool() -> PoolingAllocationConfig {
         .total_gc_heaps(POOL_INSTANCES)
         .table_elements(POOL_TABLE_ELEMENTS)
         .table_keep_resident(TABLE_KEEP_RESIDENT)
-        .max_unused_warm_slots(MAX_CONCURRENT_REQUESTS);
+        .max_unused_warm_slots(POOLED_REQUESTS);
     pool
 }
 

@@ -66,6 +66,17 @@ pub fn clear_capabilities() -> nix::Result<()> {
     Errno::result(unsafe { libc::syscall(libc::SYS_capset, header.as_mut_ptr(), sets.as_ptr()) }).map(drop)
 }
 
+/// Sets `TCP_NOTSENT_LOWAT`, so that a socket takes no more data while this many bytes are unsent.
+pub(crate) fn limit_unsent_bytes(socket: &impl AsRawFd, bytes: libc::c_int) -> nix::Result<()> {
+    const SIZE: libc::socklen_t = libc::c_int::BITS / 8;
+    let value = (&raw const bytes).cast();
+    // SAFETY: the kernel reads an `int`, which outlives the call.
+    Errno::result(unsafe {
+        libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, value, SIZE)
+    })
+    .map(drop)
+}
+
 /// Registers a link with the tokio runtime.
 pub(crate) fn register_link(link: Arc<Link>) -> std::io::Result<AsyncFd<Arc<Link>>> {
     // SAFETY: the link owns its descriptor for as long as it lives, and has no other.

@@ -10,7 +10,9 @@ mod call_channel;
 mod cancellation;
 mod code;
 mod command;
+mod concurrency;
 mod connection_limit;
+mod extra_engines;
 mod files;
 mod filter;
 mod guest;
@@ -20,11 +22,12 @@ mod lame_duck;
 pub mod link;
 mod listen;
 mod preloaded_engines;
+mod probe;
 mod process;
 mod request;
+mod request_queue;
 mod request_threads;
 mod request_timeout;
-mod resident_pool;
 mod response_body;
 mod serve;
 pub mod shared;
@@ -40,13 +43,14 @@ use std::sync::Arc;
 
 use futures::future::LocalBoxFuture;
 use wasm_host::output::Sink;
-use wasm_types::{WorkerExit, WorkerSpec, shortened};
+use wasm_types::{EntryPoint, WorkerExit, WorkerSpec, shortened};
 use wasmtime::component::ResourceTableError;
 
+pub use concurrency::{DEFAULT_CONCURRENCY, max_mappings};
+pub use extra_engines::open_page_map;
 pub use listen::bind_listeners;
 pub use preloaded_engines::PreloadedEngines;
 pub(crate) use process::WorkerProcess;
-pub use resident_pool::open_page_map;
 pub use spin_app::SpinProgram;
 pub(crate) use ticker::GuestScheduler;
 
@@ -61,6 +65,9 @@ use tasks::GuestTasks;
 /// File descriptors of a worker: the resources of its one component, its connections, and its own. For a module's files
 /// it is the only limit.
 const MAX_DESCRIPTORS: u64 = 16_384;
+
+/// Further file descriptors for each request of a configured concurrency: its connection, and that of a waiting one.
+const DESCRIPTORS_PER_REQUEST: u64 = 2;
 
 /// The compiled code that a worker runs, from [`crate::Cache`].
 #[derive(Debug)]
@@ -90,7 +97,11 @@ pub fn run(
     link: Option<Arc<Link>>,
     on_ready: Box<dyn FnOnce() + '_>,
 ) -> WorkerExit {
-    let process = match WorkerProcess::start(&preloaded.unpooled.engines(), Sink::Own, MAX_DESCRIPTORS) {
+    if spec.entry != EntryPoint::Command || matches!(code, Program::Spin(_)) {
+        process::disable_huge_pages();
+    }
+    let for_requests = spec.concurrency.map_or(0, |requests| u64::from(requests.get()) * DESCRIPTORS_PER_REQUEST);
+    let process = match WorkerProcess::start(&preloaded.unpooled.engines(), Sink::Own, MAX_DESCRIPTORS + for_requests) {
         Ok(process) => process,
         Err(exit) => return exit,
     };

@@ -62,6 +62,8 @@ pub(super) fn confine(
     // Signal handlers stay: the engine, which was created in the zygote, turns SIGFPE, SIGILL and SIGSEGV of a guest
     // into traps.
     attempt("unblock signals", SigSet::empty().thread_set_mask())?;
+    // The new root does not show this setting.
+    wasm::max_mappings();
     match confinement.privileges {
         Privileges::Root | Privileges::Rootless => {
             attempt("change the root", worker_root::enter(&confinement.bind_mounts, confinement.namespaces))?;

@@ -11,12 +11,13 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
 use std::os::fd::OwnedFd;
+use std::pin::pin;
 use std::sync::Arc;
 
 use backends::default_store::{Server, admin};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
-use wasm_host::memory_budget::StoreLimiter;
+use wasm_host::memory_budget::{MemoryAccount, Priority, StoreLimiter};
 use wasm_host::{ComponentState, ModuleState, StoreFactory};
 use wasm_types::{CODE_TRAP, Preopen};
 use wasmtime::component::types::{ComponentFunc, ComponentItem};
@@ -198,7 +199,11 @@ impl CallHandler {
             return CallAnswer::new(CODE_NOT_FOUND, "the command names no export".to_owned());
         };
         let result = match &self.program {
-            LinkedProgram::Component(pre) => self.call_component(pre, name, arguments).await,
+            LinkedProgram::Component(pre) => {
+                let account = MemoryAccount::open(&self.stores.budget, Priority::Probe);
+                let result = account.run(pin!(self.call_component(pre, &account, name, arguments))).await;
+                result.unwrap_or_else(|error| Err(CallAnswer::new(CallAnswer::FAILED, error.to_string())))
+            }
             LinkedProgram::Module(pre) => self.call_module(pre, name, arguments).await,
         };
         result.unwrap_or_else(|error_answer| error_answer)
@@ -216,13 +221,14 @@ impl CallHandler {
     async fn call_component(
         &self,
         pre: &component::InstancePre<ComponentState>,
+        account: &Arc<MemoryAccount>,
         name: &str,
         text_arguments: &[String],
     ) -> Result<CallAnswer, CallAnswer> {
         let (function, ty, index) = component_function(pre.component(), name)?;
         let arguments =
             values::component_arguments(&ty, text_arguments).map_err(|reason| not_callable(&function, &reason))?;
-        let mut store = self.stores.component_store(pre.engine()).map_err(|error| self.call_error(&error))?;
+        let mut store = self.stores.request_store(pre.engine(), account);
         let instance = pre.instantiate_async(&mut store).await;
         let instance = instance.map_err(|error| cannot_instantiate(&store.data().limiter, &error))?;
         let missing = || not_callable(&function, "the instance does not export it");

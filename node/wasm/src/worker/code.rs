@@ -7,10 +7,10 @@ use wasm_host::{Abi, ComponentState, ModuleState};
 use wasm_types::WorkerExit;
 use wasmtime::component;
 
+use super::extra_engines::ExtraEngines;
 use super::preloaded_engines::PreloadedEngines;
-use super::resident_pool::ResidentPool;
 use super::ticker::GuestScheduler;
-use crate::engine::{MAX_CONCURRENT_REQUESTS, pool_capacity};
+use crate::engine::pool_capacity;
 use crate::inspect::PREVIEW0;
 use crate::sys;
 
@@ -27,10 +27,10 @@ pub(super) enum LinkedProgram {
 #[derive(Clone)]
 pub(super) struct LinkedServer {
     pub(super) component: component::InstancePre<ComponentState>,
-    /// Maximum number of instances.
-    pub(super) capacity: usize,
+    /// Maximum number of instances in the component's engine; `None` if that has no pool.
+    pub(super) pool_capacity: Option<usize>,
     /// `None` in a shared worker.
-    pub(super) resident_pool: Option<Arc<ResidentPool>>,
+    pub(super) extra_engines: Option<Arc<ExtraEngines>>,
 }
 
 /// Compiled code of a guest.
@@ -61,6 +61,7 @@ impl CompiledCode {
         self,
         preloaded: &PreloadedEngines,
         scheduler: &GuestScheduler,
+        memory_limit: Option<u64>,
     ) -> Result<LinkedServer, WorkerExit> {
         let code = self.file.try_clone().map_err(|error| WorkerExit::not_started("open the compiled code", error))?;
         let pooled = |abi| pooled_server(preloaded, abi, &code, scheduler);
@@ -76,14 +77,15 @@ impl CompiledCode {
         };
 
         let component = server.component.component().clone();
-        server.resident_pool = Some(ResidentPool::new(code, preloaded.compiler, component, scheduler.clone()));
+        server.extra_engines =
+            Some(ExtraEngines::new(code, preloaded.compiler, component, scheduler.clone(), memory_limit));
         Ok(server)
     }
 
     /// Returns the linked component of a server whose instances are always allocated on demand.
     pub(super) fn unpooled_server(self, preloaded: &PreloadedEngines) -> Result<LinkedServer, WorkerExit> {
         let component = self.component(preloaded)?;
-        Ok(LinkedServer { component, capacity: MAX_CONCURRENT_REQUESTS as usize, resident_pool: None })
+        Ok(LinkedServer { component, pool_capacity: None, extra_engines: None })
     }
 
     /// Returns the linked module.
@@ -113,7 +115,7 @@ fn pooled_server(
     let component = wasm_host::interfaces::link(linker, &component).ok()?;
 
     scheduler.add_engine(linker.engine());
-    Some(LinkedServer { component, capacity, resident_pool: None })
+    Some(LinkedServer { component, pool_capacity: Some(capacity), extra_engines: None })
 }
 
 /// Links a module. Preview 0 is rare, so it is added only for modules that import it.

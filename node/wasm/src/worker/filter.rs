@@ -113,6 +113,10 @@ impl HttpServer for FilterServer {
         self.0.stores()
     }
 
+    fn max_connections(&self) -> usize {
+        self.0.max_connections()
+    }
+
     fn drain_timeout(&self) -> Duration {
         self.0.drain_timeout()
     }

@@ -56,3 +56,11 @@ fn limit_descriptors(limit: u64) -> nix::Result<()> {
     let limit = hard.min(limit);
     setrlimit(Resource::RLIMIT_NOFILE, limit, limit)
 }
+
+/// Turns transparent huge pages off for a process with many short-lived instances. Each would otherwise clear 2 MiB for
+/// the first byte that it touches, and be charged for one page.
+pub(super) fn disable_huge_pages() {
+    if let Err(errno) = nix::sys::prctl::set_thp_disable(true) {
+        tracing::warn!(%errno, "cannot disable transparent huge pages; instances may use more memory");
+    }
+}

@@ -1,16 +1,20 @@
 //! Handling of one HTTP request.
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{HeaderValue, RETRY_AFTER};
 use http::uri::PathAndQuery;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
+use wasm_host::memory_budget::{MemoryAccount, MemoryError, Priority};
 use wasm_host::metrics::{Counters, RequestOutcome};
 use wasm_host::outgoing::TraceContext;
 use wasm_host::output::Output;
@@ -18,7 +22,8 @@ use wasmtime_wasi_http::p2::bindings::http::types::ErrorCode;
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 
 use super::host_header::ensure_host;
-use super::instance_pool::{ConnectionId, Instance, InstancePool};
+use super::instance_pool::{Checkout, ConnectionId, Instance, InstancePool, MEMORY_REFUSED};
+use super::request_queue::{RequestPermit, RequestQueue, StartGate};
 use super::request_threads::RequestExecutor;
 use super::request_timeout::{Deadline, RequestTimeout, WatchedBody};
 use super::response_body::ResponseState;
@@ -27,11 +32,14 @@ use super::tasks::GuestTasks;
 /// Body of a request from a client, or from another component of a Spin application.
 pub(super) type Incoming = wasmtime_wasi_http::WasiBody;
 
-/// Most requests that wait. Further ones are refused at once, so that clients try another pod.
-const MAX_WAITING: usize = 256;
+/// Minimum time between two log messages about refused requests.
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `Retry-After` value of a refused request, in seconds.
 const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
+
+/// Text of a response to a request for which other requests have left no memory.
+pub(super) const OUT_OF_MEMORY: &str = "the container's memory is in use";
 
 /// Body of a response from the guest or the worker.
 pub(super) type ResponseBody = HyperOutgoingBody;
@@ -43,6 +51,10 @@ pub(super) type RequestBody = WatchedBody<Incoming>;
 pub(super) struct RequestHandler {
     pub(super) instances: Arc<InstancePool>,
     pub(super) queue: RequestQueue,
+    pub(super) gate: StartGate,
+    pub(super) max_connections: usize,
+    /// Time of the last log message about a refused request.
+    pub(super) refusal_logged_at: Mutex<Option<Instant>>,
     /// Whether the component imports the next handler.
     pub(super) is_filter: bool,
     /// Host of requests that name none.
@@ -53,59 +65,6 @@ pub(super) struct RequestHandler {
     pub(super) output: Output,
     pub(super) executor: RequestExecutor,
     pub(super) tasks: GuestTasks,
-}
-
-/// Limits concurrent and waiting requests.
-pub(super) struct RequestQueue {
-    running: Arc<Semaphore>,
-    /// Permits for waiting and running requests together.
-    admitted: Arc<Semaphore>,
-    limit: usize,
-    /// Permits that all guests of a shared worker use.
-    shared: Option<Arc<Semaphore>>,
-}
-
-/// Permit to run a request, until it is dropped.
-struct RequestPermit {
-    _running: OwnedSemaphorePermit,
-    _admitted: OwnedSemaphorePermit,
-    _shared: Option<OwnedSemaphorePermit>,
-}
-
-impl RequestQueue {
-    pub(super) fn new(limit: usize, shared: Option<Arc<Semaphore>>) -> Self {
-        let running = Arc::new(Semaphore::new(limit));
-        let admitted = Arc::new(Semaphore::new(limit + MAX_WAITING));
-        Self { running, admitted, limit, shared }
-    }
-
-    /// Waits for a permit until the deadline; `None` at the deadline, or at once if too many requests wait.
-    async fn acquire(&self, deadline: Instant) -> Option<RequestPermit> {
-        let admitted = Arc::clone(&self.admitted).try_acquire_owned().ok()?;
-        let running = acquire_until(&self.running, deadline).await?;
-        let shared = match &self.shared {
-            Some(shared) => Some(acquire_until(shared, deadline).await?),
-            None => None,
-        };
-        Some(RequestPermit { _running: running, _admitted: admitted, _shared: shared })
-    }
-
-    /// Waits until no request runs.
-    pub(super) async fn wait_until_empty(&self) {
-        drop(self.running.acquire_many(u32::try_from(self.limit).unwrap_or(u32::MAX)).await);
-    }
-
-    fn running(&self) -> usize {
-        self.limit.saturating_sub(self.running.available_permits())
-    }
-}
-
-/// Waits for a permit until the deadline. Most requests get one at once, and need no timer.
-async fn acquire_until(semaphore: &Arc<Semaphore>, deadline: Instant) -> Option<OwnedSemaphorePermit> {
-    match Arc::clone(semaphore).try_acquire_owned() {
-        Ok(permit) => Some(permit),
-        Err(_) => timeout_at(deadline, Arc::clone(semaphore).acquire_owned()).await.ok()?.ok(),
-    }
 }
 
 /// Response of a guest, or its error code.
@@ -125,6 +84,8 @@ enum GuestOutcome {
     Late,
     /// It was stopped because the client disconnected.
     Abandoned,
+    /// It was stopped because other requests need its memory.
+    Evicted,
 }
 
 /// Method and path of a request, for messages on standard error.
@@ -143,6 +104,7 @@ impl fmt::Display for RequestLine {
 /// Request for the guest.
 struct GuestRequest {
     connection: ConnectionId,
+    checkout: Checkout,
     request: Request<RequestBody>,
     description: RequestLine,
     response: Arc<ResponseState>,
@@ -170,8 +132,8 @@ impl Drop for ResponseWait<'_> {
 }
 
 impl RequestHandler {
-    /// Handles a request. The client gets a response whatever the guest does: 500 after a trap, 503 if too many
-    /// requests wait, 504 at the deadline. The deadline includes the response's last byte and work after it; a response
+    /// Handles a request. The client gets a response whatever the guest does: 500 after a trap, 503 if the
+    /// server is overloaded, 504 at the deadline. The deadline includes the response's last byte and work after it; a response
     /// that has begun by then is aborted.
     ///
     /// An invalid request gets 400 without a guest, so it does not count as one of the guest's.
@@ -197,23 +159,26 @@ impl RequestHandler {
         let deadline = Deadline::start(self.timeout);
         let description =
             RequestLine { method: request.method().clone(), target: request.uri().path_and_query().cloned() };
-        let Some(permit) = self.queue.acquire(deadline.at()).await else {
-            self.output.write_message(&format!("{description}: all {} instances are busy", self.queue.limit));
-            let mut response = error_response(StatusCode::SERVICE_UNAVAILABLE, "all instances are busy");
-            response.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_SECONDS);
-            return (RequestOutcome::Refused, response);
+        let priority = request.extensions().get().copied().unwrap_or(Priority::Normal);
+        let Some((permit, start)) = self.queue.acquire(&self.gate, priority, deadline.at()).await else {
+            return self.refused(&description);
         };
+        deadline.record_progress();
+
+        let checkout = self.instances.check_out(connection, self.queue.running(), priority);
+        let account = Arc::clone(&checkout.account);
         let (sender, guest_response) = oneshot::channel();
         let response_state = Arc::new(ResponseState::default());
         let guest_request = GuestRequest {
             connection,
+            checkout,
             request: request.map(|body| deadline.watch(body)),
             description: description.clone(),
             response: Arc::clone(&response_state),
         };
         // Boxed, because each of the wrappers below would copy this large future.
         let running = Box::pin(Arc::clone(&self).run_guest(guest_request, sender, permit, Arc::clone(&deadline)));
-        let task = self.executor.spawn(&self.tasks, self.instances.is_resident(), running);
+        let task = self.executor.spawn(&self.tasks, self.instances.is_resident(), start, running);
 
         let mut wait =
             ResponseWait { task: Some(task), handler: &self, description: &description, response: &response_state };
@@ -222,7 +187,7 @@ impl RequestHandler {
             received = guest_response => received,
             () = deadline.expired() => {
                 wait.task.take().iter().for_each(JoinHandle::abort);
-                return self.timed_out(&description);
+                return self.timed_out(&description, &account);
             }
         };
         let task = wait.task.take();
@@ -240,7 +205,7 @@ impl RequestHandler {
                 self.output.write_message(&format!("{description}: the guest responded with {code:?}"));
                 guest_failed()
             }
-            Err(_) => self.missing_response(task, &description).await,
+            Err(_) => self.missing_response(task, &description, &account).await,
         }
     }
 
@@ -252,19 +217,14 @@ impl RequestHandler {
         permit: RequestPermit,
         deadline: Arc<Deadline>,
     ) -> GuestOutcome {
-        let GuestRequest { connection, request, description, response: response_state } = guest_request;
-        // Outlives the call, so that a response can be aborted before its streams close.
-        let mut instance = None;
+        let GuestRequest { connection, checkout, request, description, response: response_state } = guest_request;
+        // The instance outlives the call, so that a response can be aborted before its streams close.
+        let Checkout { account, mut instance } = checkout;
+        let call =
+            async { account.run(pin!(self.call_guest(&mut instance, &account, connection, request, sender))).await };
         let outcome = tokio::select! {
             biased;
-            outcome = self.call_guest(&mut instance, connection, request, sender) => match outcome {
-                Ok(()) => GuestOutcome::Returned,
-                Err(error) => {
-                    self.counters().record_error(&error);
-                    self.output.write_message(&format!("{description}: {error:?}"));
-                    GuestOutcome::Failed
-                }
-            },
+            result = call => self.outcome(result, &description),
             () = deadline.expired() => GuestOutcome::Late,
             () = response_state.client_left(), if !self.finishes_requests => GuestOutcome::Abandoned,
         };
@@ -281,6 +241,9 @@ impl RequestHandler {
         }
 
         if let Some(mut instance) = instance {
+            if instance.store.data_mut().limiter.take_refused() {
+                self.output.write_message(&format!("{description}: {MEMORY_REFUSED}"));
+            }
             if outcome == GuestOutcome::Returned {
                 self.instances.release(instance);
             } else if instance.has_unfinished_body() {
@@ -291,15 +254,35 @@ impl RequestHandler {
         outcome
     }
 
-    /// Calls the guest in an instance that is stored in `slot`.
+    /// Returns the outcome of a call that has ended, and logs a failure.
+    fn outcome(&self, result: Result<wasmtime::Result<()>, MemoryError>, description: &RequestLine) -> GuestOutcome {
+        match result {
+            Ok(Ok(())) => GuestOutcome::Returned,
+            Ok(Err(error)) => {
+                self.counters().record_error(&error);
+                self.output.write_message(&format!("{description}: {error:?}"));
+                GuestOutcome::Failed
+            }
+            Err(error) => {
+                self.output.write_message(&format!("{description}: {error}"));
+                if error == MemoryError::Evicted { GuestOutcome::Evicted } else { GuestOutcome::Failed }
+            }
+        }
+    }
+
+    /// Calls the guest in the instance that is in `slot`, or else in a new one that is stored there.
     async fn call_guest(
         &self,
         slot: &mut Option<Instance>,
+        account: &Arc<MemoryAccount>,
         connection: ConnectionId,
         mut request: Request<RequestBody>,
         sender: oneshot::Sender<GuestResponse>,
     ) -> wasmtime::Result<()> {
-        let instance = slot.insert(self.instances.acquire(connection, self.queue.running()).await?);
+        let instance = match slot {
+            Some(instance) => instance,
+            None => slot.insert(self.instances.instantiate(connection, account).await?),
+        };
         let outgoing = &mut instance.store.data_mut().outgoing;
         outgoing.set_trace(TraceContext::extract(request.headers()));
         outgoing.next = request.extensions_mut().remove();
@@ -311,10 +294,12 @@ impl RequestHandler {
         &self,
         task: Option<JoinHandle<Option<GuestOutcome>>>,
         description: &RequestLine,
+        account: &MemoryAccount,
     ) -> ClientResponse {
-        let Some(task) = task else { return self.timed_out(description) };
+        let Some(task) = task else { return self.timed_out(description, account) };
         match task.await {
-            Ok(Some(GuestOutcome::Late)) => return self.timed_out(description),
+            Ok(Some(GuestOutcome::Late)) => return self.timed_out(description, account),
+            Ok(Some(GuestOutcome::Evicted)) => return (RequestOutcome::Refused, overloaded(OUT_OF_MEMORY)),
             Ok(Some(GuestOutcome::Failed | GuestOutcome::Abandoned) | None) => {}
             Ok(Some(GuestOutcome::Returned)) => {
                 self.output.write_message(&format!("{description}: the guest ended without a response"));
@@ -330,8 +315,27 @@ impl RequestHandler {
             .write_message(&format!("{description}: the connection closed, so the instance was stopped; {remedy}"));
     }
 
-    fn timed_out(&self, description: &RequestLine) -> ClientResponse {
+    /// The queue is full, or the request has waited in it until its deadline.
+    fn refused(&self, description: &RequestLine) -> ClientResponse {
+        let mut logged_at = self.refusal_logged_at.lock();
+        if logged_at.is_none_or(|at| at.elapsed() >= REFUSAL_LOG_INTERVAL) {
+            *logged_at = Some(Instant::now());
+            let (running, limit) = (self.instances.stores.budget.instances().0, self.queue.limit());
+            self.output.write_message(&format!(
+                "{description}: all instances are busy ({running} of at most {limit}), so requests get status 503; add replicas, or raise the concurrency or the container's limits"
+            ));
+        }
+        (RequestOutcome::Refused, overloaded("all instances are busy"))
+    }
+
+    fn timed_out(&self, description: &RequestLine, account: &MemoryAccount) -> ClientResponse {
         let limit = self.timeout.duration();
+        if account.is_waiting() {
+            let remedy = "raise resources.limits.memory or add replicas";
+            self.output.write_message(&format!("{description}: no memory became free within {limit:?}; {remedy}"));
+            return (RequestOutcome::Refused, overloaded(OUT_OF_MEMORY));
+        }
+
         self.output.write_message(&format!("{description}: no response within {limit:?}; the instance was stopped"));
         (RequestOutcome::Late, error_response(StatusCode::GATEWAY_TIMEOUT, "the guest did not respond in time"))
     }
@@ -340,6 +344,13 @@ impl RequestHandler {
 /// Response for a failed guest.
 fn guest_failed() -> ClientResponse {
     (RequestOutcome::Failed, error_response(StatusCode::INTERNAL_SERVER_ERROR, "the guest failed"))
+}
+
+/// Creates the response to a request that may succeed later or on another pod.
+pub(super) fn overloaded(reason: &'static str) -> Response<ResponseBody> {
+    let mut response = error_response(StatusCode::SERVICE_UNAVAILABLE, reason);
+    response.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_SECONDS);
+    response
 }
 
 /// Creates a response of the worker.

@@ -9,7 +9,7 @@ use std::io;
 use std::num::NonZeroUsize;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use wasm_host::memory_budget::MemoryBudget;
 use wasm_types::{Reuse, WorkerSpec};
 
 use super::process::new_runtime;
+use super::request_queue::StartPermit;
 use super::tasks::GuestTasks;
 use super::ticker::{GuestScheduler, to_nanos};
 
@@ -53,7 +54,13 @@ impl RequestExecutor {
 
     /// Spawns the guest of a request, whose instance may come from a resident pool. Its task returns `None` if the
     /// container ends first.
-    pub(super) fn spawn<F>(&self, tasks: &GuestTasks, is_resident: bool, guest: F) -> JoinHandle<Option<F::Output>>
+    pub(super) fn spawn<F>(
+        &self,
+        tasks: &GuestTasks,
+        is_resident: bool,
+        start: Option<StartPermit>,
+        guest: F,
+    ) -> JoinHandle<Option<F::Output>>
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
@@ -63,7 +70,23 @@ impl RequestExecutor {
         let runtime = thread.runtime.clone();
 
         let mut timer = RequestTimer { average_cpu_time: Arc::clone(&self.average_cpu_time), cpu_time: Duration::ZERO };
-        let running = async move { thread.scheduler.run_timed(pin!(guest), move |turn| timer.add_turn(turn)).await };
+        let running = async move {
+            let is_computing = AtomicBool::new(false);
+            let guest = pin!(guest);
+            let timed = thread.scheduler.run_timed(guest, |turn, is_preempted| {
+                timer.add_turn(turn);
+                is_computing.store(is_preempted, Ordering::Relaxed);
+            });
+            let release = async {
+                let Some(start) = start else { return std::future::pending().await };
+                start.release_when_waiting(|| is_computing.load(Ordering::Relaxed)).await
+            };
+            tokio::select! {
+                biased;
+                output = timed => output,
+                never = release => match never {},
+            }
+        };
         tasks.spawn_on(running, &runtime)
     }
 }
@@ -124,8 +147,8 @@ impl RequestThreads {
     fn choose_other(&self) -> Option<Arc<RequestThread>> {
         let mut others = self.others.lock();
         let running = self.main.requests() + others.threads().map(RequestThread::requests).sum::<usize>();
-        // Requests that fit into the memory limit one after another must not fail because they run at once.
-        if running == 0 || !self.budget.has_room_for(running + others.limit) {
+        // Without memory for a turn on each thread, their instances would only wait for each other.
+        if running == 0 || !self.budget.has_room_for(others.limit.min(running) + 1) {
             return None;
         }
 

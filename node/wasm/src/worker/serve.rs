@@ -13,32 +13,36 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use wasm_host::StoreFactory;
+use wasm_host::memory_budget::Priority;
 use wasm_host::output::Output;
 use wasm_types::{WorkerExit, WorkerSpec};
 
 use super::call::ExportCalls;
 use super::code::{CompiledCode, LinkedProgram, LinkedServer, start_error};
+use super::concurrency::{InstanceRoom, ServerLimits, memories};
 use super::connection_limit::{ConnectionLimit, ConnectionPermit};
 use super::filter::{FilterServer, is_filter};
 use super::guest::{GuestContext, SharedResources, StopSource, store_factory};
 use super::host_header::own_host;
-use super::instance_pool::{ConnectionGuard, InstancePool};
+use super::instance_pool::{ConnectionGuard, InstanceLimits, InstancePool};
 use super::lame_duck::LameDuck;
 use super::listen::bind_listeners;
 use super::preloaded_engines::PreloadedEngines;
-use super::request::{Incoming, RequestHandler, RequestQueue, ResponseBody};
+use super::probe::is_probe;
+use super::request::{Incoming, RequestHandler, ResponseBody};
+use super::request_queue::{RequestQueue, StartGate};
 use super::request_threads::{RequestExecutor, RequestThreads, thread_limit};
 use super::request_timeout::RequestTimeout;
 use super::subscriptions::{self, MessageSettings, Subscriber};
 use super::tasks::GuestTasks;
 use super::worlds::ServerPre;
+use crate::engine::POOLED_REQUESTS;
 
-/// Most open connections. For a further one, an idle connection is closed, or else it waits. Keeps idle clients from
-/// using up file descriptors.
-const MAX_CONNECTIONS: usize = 1024;
+/// Memory of a connection in the kernel, without its buffers.
+const SOCKET_BYTES: usize = 6 << 10;
 
 /// Concurrent streams of an HTTP/2 connection.
 const MAX_STREAMS: u32 = 128;
@@ -62,6 +66,9 @@ pub(super) trait HttpServer: Send + Sync + 'static {
 
     /// Returns the stores that have the container's span exporter and access log.
     fn stores(&self) -> &StoreFactory;
+
+    /// Returns the maximum number of open connections.
+    fn max_connections(&self) -> usize;
 
     /// Returns how long requests in flight can take after the stop signal.
     fn drain_timeout(&self) -> Duration;
@@ -95,6 +102,10 @@ impl HttpServer for RequestHandler {
 
     fn stores(&self) -> &StoreFactory {
         &self.instances.stores
+    }
+
+    fn max_connections(&self) -> usize {
+        self.max_connections
     }
 
     fn drain_timeout(&self) -> Duration {
@@ -169,7 +180,7 @@ pub(super) async fn serve_until_stopped(
     let lame_duck = Arc::new(lame_duck);
     let (close, closing) = watch::channel(());
     let (stop, stopping) = watch::channel(());
-    let connection_limit = ConnectionLimit::new(MAX_CONNECTIONS);
+    let connection_limit = ConnectionLimit::new(handler.max_connections());
     let mut accepting = JoinSet::new();
     for listener in listeners {
         let shutdown = Shutdown { lame_duck: Arc::clone(&lame_duck), closing: closing.clone() };
@@ -200,33 +211,38 @@ fn prepare(
     shared: Option<&SharedResources>,
 ) -> Result<(RequestHandler, Option<Subscriber>), WorkerExit> {
     let stores = Arc::new(store_factory(spec, &output, shared)?);
-    let (linked, idle_limit) = match shared {
-        None => (code.server(preloaded, &export_calls.scheduler)?, usize::MAX),
+    let linked = match shared {
+        None => code.server(preloaded, &export_calls.scheduler, spec.memory_limit)?,
         // The pool is too small for many guests.
-        Some(_) => (code.unpooled_server(preloaded)?, SHARED_WORKER_IDLE_MAX),
+        Some(_) => code.unpooled_server(preloaded)?,
     };
-    let capacity = linked.capacity;
+    let memories = memories(linked.component.component());
+    let limits =
+        ServerLimits::new(spec, InstanceRoom { memories, instances_per_request: 1, is_shared: shared.is_some() })?;
 
-    // Messages get up to half of the instances.
+    // Messages get up to half of the pool.
+    let capacity = linked.pool_capacity.unwrap_or(POOLED_REQUESTS as usize);
     let mut messages = MessageSettings::new(spec, &output, &export_calls.scheduler, &export_calls.tasks, shared);
     messages.concurrency = messages.concurrency.min(capacity.div_ceil(2));
-    let for_requests = (capacity - messages.concurrency).max(1);
+    let for_messages = messages.concurrency;
     let subscriber = subscriptions::subscriber(&linked.component, &stores, messages)?;
-    let capacity = if subscriber.is_some() { for_requests } else { capacity };
+    let for_requests = if subscriber.is_some() { capacity - for_messages } else { capacity };
 
-    let queue = RequestQueue::new(request_limit(spec, capacity), shared.map(|shared| Arc::clone(&shared.requests)));
+    let shared_permits = shared.map(|shared| (Arc::clone(&shared.requests), memories));
+    let queue = RequestQueue::new(limits.running, limits.admitted, shared_permits);
     let other_threads = if shared.is_some() { 0 } else { thread_limit(spec) };
-    let threads = RequestThreads::new(other_threads, &export_calls.scheduler, &stores.budget);
-    let factory = HandlerFactory { spec, port, output, export_calls: &export_calls, threads };
-    let handler = factory.handler(linked.clone(), Arc::clone(&stores), queue, idle_limit.min(capacity))?;
+    let factory = HandlerFactory {
+        spec,
+        port,
+        output,
+        export_calls: &export_calls,
+        threads: RequestThreads::new(other_threads, &export_calls.scheduler, &stores.budget),
+        pool_slots: Arc::new(Semaphore::new(for_requests)),
+        max_connections: limits.connections,
+    };
+    let handler = factory.handler(linked.clone(), Arc::clone(&stores), queue)?;
     export_calls.serve(LinkedProgram::Component(linked.component), stores);
     Ok((handler, subscriber))
-}
-
-/// Returns the maximum number of concurrent requests of clients.
-pub(super) fn request_limit(spec: &WorkerSpec, capacity: usize) -> usize {
-    let concurrency = spec.concurrency.and_then(|concurrency| usize::try_from(concurrency.get()).ok());
-    concurrency.map_or(capacity, |concurrency| concurrency.min(capacity))
 }
 
 /// Creates the request handlers of a container.
@@ -236,6 +252,9 @@ pub(super) struct HandlerFactory<'a> {
     pub(super) output: Output,
     pub(super) export_calls: &'a ExportCalls,
     pub(super) threads: Arc<RequestThreads>,
+    /// Slots of the engine's pool that requests may use.
+    pub(super) pool_slots: Arc<Semaphore>,
+    pub(super) max_connections: usize,
 }
 
 impl HandlerFactory<'_> {
@@ -244,14 +263,23 @@ impl HandlerFactory<'_> {
         linked: LinkedServer,
         stores: Arc<StoreFactory>,
         queue: RequestQueue,
-        idle_limit: usize,
     ) -> Result<RequestHandler, WorkerExit> {
-        let Self { spec, port, output, export_calls, threads } = self;
+        let Self { spec, port, output, export_calls, threads, pool_slots, max_connections } = self;
         let is_filter = is_filter(&linked.component);
         let component = ServerPre::new(linked.component).map_err(start_error("find wasi:http/incoming-handler"))?;
+
+        let limits = InstanceLimits {
+            pool_slots: linked.pool_capacity.map(|_| Arc::clone(pool_slots)),
+            total: queue.limit().max(POOLED_REQUESTS as usize),
+            idle: if linked.extra_engines.is_some() { POOLED_REQUESTS as usize } else { SHARED_WORKER_IDLE_MAX },
+        };
+        let instances = InstancePool::new(component, linked.extra_engines, stores, spec.reuse, limits);
         Ok(RequestHandler {
-            instances: InstancePool::new(component, linked.resident_pool, stores, spec.reuse, idle_limit),
+            gate: StartGate::new(instances.fast_slots()),
+            instances,
             queue,
+            max_connections: *max_connections,
+            refusal_logged_at: parking_lot::Mutex::default(),
             is_filter,
             own_host: own_host(&spec.addresses, *port),
             timeout: RequestTimeout::new(spec.request_timeout),
@@ -305,11 +333,15 @@ async fn serve_connection<S: HttpServer>(
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
     S::configure(&mut builder);
+    let _socket = handler.stores().budget.charge(SOCKET_BYTES);
     let state = Arc::new(handler.open_connection(client));
     let service = service_fn(|mut request: Request<hyper::body::Incoming>| {
-        permit.mark_active();
+        permit.mark_used();
         let version = request.version();
         lame_duck.record_request(request.headers());
+        if is_probe(request.headers()) {
+            request.extensions_mut().insert(Priority::Probe);
+        }
         let span = handler.stores().tracer().start_server_span(&mut request);
         let request = request.map(|body| body.map_err(wasmtime_wasi_http::Error::from).boxed_unsync());
         let (handler, state, lame_duck) = (Arc::clone(&handler), Arc::clone(&state), Arc::clone(&lame_duck));
@@ -322,17 +354,25 @@ async fn serve_connection<S: HttpServer>(
 
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
     let closable = async {
-        drop(closing.changed().await);
+        let is_evicted = tokio::select! {
+            _ = closing.changed() => false,
+            () = permit.evicted() => true,
+        };
         S::wait_until_closable(&state).await;
+        is_evicted
     };
-    let serving = async {
-        tokio::select! {
-            () = closable => connection.as_mut().graceful_shutdown(),
-            result = &mut connection => return result,
+    let result = tokio::select! {
+        is_evicted = closable => {
+            // A graceful shutdown would wait for the rest of a request's head.
+            if is_evicted && !permit.is_used() {
+                return;
+            }
+            connection.as_mut().graceful_shutdown();
+            connection.await
         }
-        connection.await
+        result = &mut connection => result,
     };
-    if let Some(Err(error)) = permit.unless_evicted(pin!(serving)).await {
+    if let Err(error) = result {
         tracing::debug!(error, "HTTP connection failed");
     }
 }

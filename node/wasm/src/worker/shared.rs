@@ -34,19 +34,17 @@ pub use wasm_primitives::{StdioChannel, StdioPacket};
 use super::call::{ExportCalls, too_many_calls};
 use super::call_channel::{CallChannel, ReceivedMessage};
 use super::code::{CompiledCode, LinkedProgram};
+use super::concurrency::SHARED_INSTANCES;
 use super::guest::{self, DesiredState, GuestContext, SharedResources, StopSource};
 use super::link::{FromWorker, Link, ToWorker};
 use super::preloaded_engines::PreloadedEngines;
-use super::process::WorkerProcess;
+use super::process::{WorkerProcess, disable_huge_pages};
 use super::tasks::GuestTasks;
 use super::ticker::{CpuTime, GuestScheduler};
 use crate::sys;
 
 /// Most guests of one process. Each uses four to eight memory mappings, and a process has 65,530 of them.
 pub const MAX_GUESTS: usize = 4_000;
-
-/// Concurrent requests of all guests. Further ones wait.
-const MAX_REQUESTS: usize = 512;
 
 /// File descriptors of the process: sockets and directories of its guests, and connections.
 const MAX_DESCRIPTORS: u64 = 65_536;
@@ -65,6 +63,7 @@ const IDLE_BEFORE_RELEASE: Duration = Duration::from_secs(1);
 /// # Errors
 /// The process cannot be set up.
 pub fn run(preloaded: &'static PreloadedEngines, link: Link, stdio: StdioChannel) -> Result<(), WorkerExit> {
+    disable_huge_pages();
     let process = WorkerProcess::start(&preloaded.unpooled.engines(), Sink::Shared(stdio), MAX_DESCRIPTORS)?;
     process.runtime.block_on(async {
         let link =
@@ -74,7 +73,7 @@ pub fn run(preloaded: &'static PreloadedEngines, link: Link, stdio: StdioChannel
             link: Arc::new(link),
             output: process.output.clone(),
             scheduler: process.ticker.scheduler(),
-            requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
+            requests: Arc::new(Semaphore::new(SHARED_INSTANCES)),
             sockets: Arc::default(),
             programs: BTreeMap::new(),
             guests: BTreeMap::new(),

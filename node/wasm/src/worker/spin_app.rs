@@ -25,16 +25,21 @@ use settings::Settings;
 use super::PreloadedEngines;
 use super::code::{CompiledCode, LinkedProgram, LinkedServer};
 use super::command::run_linked;
+use super::concurrency::{InstanceRoom, ServerLimits, memories};
 use super::guest::{DesiredState, GuestContext, StopSource};
 use super::lame_duck::LameDuck;
 use super::listen::bind_listeners;
-use super::request::RequestQueue;
+use super::request_queue::RequestQueue;
 use super::request_threads::{RequestThreads, thread_limit};
-use super::serve::{HandlerFactory, request_limit, serve_until_stopped};
+use super::serve::{HandlerFactory, serve_until_stopped};
 use super::subscriptions::{MessageSettings, Subscriber, cron_trigger, redis_trigger};
+use crate::engine::POOLED_REQUESTS;
 
 /// Maximum number of requests within the application that one request of a client can be nested in.
 const MAX_DEPTH: usize = 6;
+
+/// Nested requests of all depths for each request of a client, by [`limit_at_depth`].
+const NESTED_PER_REQUEST: usize = 2;
 
 /// A Spin application that is ready to run.
 #[derive(Debug)]
@@ -82,7 +87,7 @@ pub(super) async fn serve(
         let command = settings.application.commands.first().map(|id| application.component(id)).transpose()?;
         let command = command.map(|component| (application.stores(component, 0), component.linked.component.clone()));
         let reserved = for_messages + usize::from(command.is_some());
-        let server = application.server(application.capacity.saturating_sub(reserved).max(1))?;
+        let server = application.server(application.capacity.saturating_sub(reserved))?;
 
         // Probes and `exec` reach the first component.
         let first = application.components.first().ok_or_else(|| missing("a component"))?;
@@ -143,16 +148,16 @@ impl<'a> LinkedApplication<'a> {
         let mut container = StoreFactory::new(&settings.spec, &context.output)?;
         container.instance_memory = settings.instance_memory;
         let link = Arc::clone(&server);
-        container.on_memory_shortage(move || requests::server(&link).is_some_and(|server| server.drop_idle()));
+        container.on_memory_shortage(move || requests::server(&link).is_some_and(|server| server.free_memory()));
 
         let retained = settings.application.sources();
         let sources = program.application.sources().into_iter().zip(program.code);
         let mut binaries = BTreeMap::new();
-        let mut capacity = usize::MAX;
+        let mut capacity = POOLED_REQUESTS as usize;
         for (source, file) in sources.filter(|(source, _)| retained.contains(source)) {
             let code = CompiledCode { file, program: Arc::default() };
-            let linked = code.server(preloaded, &context.export_calls.scheduler)?;
-            capacity = capacity.min(linked.capacity);
+            let linked = code.server(preloaded, &context.export_calls.scheduler, settings.spec.memory_limit)?;
+            capacity = capacity.min(linked.pool_capacity.unwrap_or(usize::MAX));
             binaries.insert(source, linked);
         }
 
@@ -204,22 +209,33 @@ impl<'a> LinkedApplication<'a> {
         Ok((subscribers.chain(schedules).collect::<Result<_, _>>()?, messages.concurrency))
     }
 
-    /// Creates the HTTP server, whose requests use at most `capacity` instances.
-    fn server(&self, capacity: usize) -> Result<Arc<SpinServer>, WorkerExit> {
+    /// Creates the HTTP server, whose requests use at most this many slots of the engine's pool.
+    fn server(&self, pool_slots: usize) -> Result<Arc<SpinServer>, WorkerExit> {
         let Settings { spec, application, port, .. } = self.settings;
         let GuestContext { output, export_calls, tasks, .. } = self.context;
         let is_nested = self.components.iter().any(|component| component.grants.hosts.allows_internal_requests());
-        let limits = if is_nested { split_by_depth(capacity) } else { vec![capacity] };
-
         let served: Vec<_> = self.components.iter().filter(|it| application.serves_http(&it.grants.id)).collect();
-        let threads = RequestThreads::new(thread_limit(spec), &export_calls.scheduler, &self.container.budget);
-        let factory = HandlerFactory { spec, port: *port, output: output.clone(), export_calls, threads };
-        let levels = limits.into_iter().enumerate().map(|(depth, limit)| {
-            let limit = if depth == 0 { request_limit(spec, limit) } else { limit };
-            let permits = Arc::new(Semaphore::new(limit));
+        let room = InstanceRoom {
+            memories: served.iter().map(|it| memories(it.linked.component.component())).max().unwrap_or(1),
+            instances_per_request: if is_nested { 1 + NESTED_PER_REQUEST } else { 1 },
+            is_shared: false,
+        };
+        let limits = ServerLimits::new(spec, room)?;
+
+        let factory = HandlerFactory {
+            spec,
+            port: *port,
+            output: output.clone(),
+            export_calls,
+            threads: RequestThreads::new(thread_limit(spec), &export_calls.scheduler, &self.container.budget),
+            pool_slots: Arc::new(Semaphore::new(pool_slots)),
+            max_connections: limits.connections,
+        };
+        let levels = (0..=if is_nested { MAX_DEPTH } else { 0 }).map(|depth| {
+            let running = limit_at_depth(limits.running, depth);
+            let queue = RequestQueue::new(running, limits.admitted, None);
             let handlers = served.iter().map(|component| {
-                let queue = RequestQueue::new(limit, Some(Arc::clone(&permits)));
-                factory.handler(component.linked.clone(), self.stores(component, depth), queue, limit).map(Arc::new)
+                factory.handler(component.linked.clone(), self.stores(component, depth), queue.clone()).map(Arc::new)
             });
             handlers.collect::<Result<Vec<_>, _>>()
         });
@@ -230,7 +246,7 @@ impl<'a> LinkedApplication<'a> {
             self.settings,
             ids,
             levels,
-            self.capacity,
+            limits.connections,
             self.container.clone(),
             tasks.clone(),
         )?);
@@ -261,17 +277,16 @@ fn configure(
     Ok(LinkedComponent { linked: linked.clone(), stores: container.for_spin_component(&spec, &grants)?, grants })
 }
 
-/// Divides the pool among the depths of nested requests, with half of what is left for each.
+/// Returns the maximum number of requests at one depth: as many nested ones as those of clients, and half of that for each
+/// further depth. A low concurrency does not limit nested requests, of which one client's request can send many.
 ///
-/// A request waits only for an instance of its own depth, and holds it while it waits for deeper ones. So requests never
+/// A request waits only for a permit of its own depth, and holds it while it waits for deeper ones. So requests never
 /// wait for each other in a cycle.
-fn split_by_depth(mut capacity: usize) -> Vec<usize> {
-    let mut limits = Vec::new();
-    while capacity > 0 && limits.len() <= MAX_DEPTH {
-        limits.push(capacity.div_ceil(2));
-        capacity /= 2;
+fn limit_at_depth(concurrency: usize, depth: usize) -> usize {
+    match depth.checked_sub(1) {
+        None => concurrency,
+        Some(halvings) => (concurrency.max(POOLED_REQUESTS as usize) >> halvings).max(1),
     }
-    limits
 }
 
 #[cfg(test)]
@@ -279,9 +294,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_depth_has_its_own_part_of_the_pool() {
-        assert_eq!(split_by_depth(64), [32, 16, 8, 4, 2, 1, 1]);
-        assert_eq!(split_by_depth(5), [3, 1, 1]);
-        assert_eq!(split_by_depth(1000).len(), MAX_DEPTH + 1);
+    fn each_depth_has_its_own_permits() {
+        let limits = |concurrency| (0..=MAX_DEPTH).map(|depth| limit_at_depth(concurrency, depth)).collect::<Vec<_>>();
+        assert_eq!(limits(1200), [1200, 1200, 600, 300, 150, 75, 37]);
+        assert_eq!(limits(1), [1, 64, 32, 16, 8, 4, 2]);
     }
 }

@@ -5,6 +5,7 @@ mod dispatcher;
 mod queue;
 mod subscriber;
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,11 +21,11 @@ use wasm_types::{WorkerExit, WorkerSpec};
 use wasmtime::component::InstancePre;
 
 use super::code::{CompiledCode, LinkedProgram, start_error};
+use super::concurrency::{InstanceRoom, ServerLimits, memories};
 use super::guest::{GuestContext, SharedResources, store_factory};
 use super::preloaded_engines::PreloadedEngines;
 use super::tasks::GuestTasks;
 use super::ticker::GuestScheduler;
-use crate::engine::MAX_CONCURRENT_REQUESTS;
 use cron::CronSource;
 use dispatcher::Dispatcher;
 use subscriber::Source;
@@ -60,8 +61,7 @@ impl MessageSettings {
         tasks: &GuestTasks,
         shared: Option<&SharedResources>,
     ) -> Self {
-        let concurrency =
-            spec.concurrency.map_or(DEFAULT_CONCURRENCY, |limit| limit.get().min(MAX_CONCURRENT_REQUESTS));
+        let concurrency = spec.concurrency.map_or(DEFAULT_CONCURRENCY, NonZeroU32::get);
         Self {
             concurrency: concurrency as usize,
             timeout: spec.request_timeout.unwrap_or(WorkerSpec::DEFAULT_REQUEST_TIMEOUT),
@@ -85,6 +85,9 @@ pub(super) async fn run(
     let prepare = || {
         let stores = Arc::new(store_factory(&spec, &output, shared.as_ref())?);
         let linked = code.component(preloaded)?;
+        let memories = memories(linked.component());
+        ServerLimits::new(&spec, InstanceRoom { memories, instances_per_request: 1, is_shared: shared.is_some() })?;
+
         let settings = MessageSettings::new(&spec, &output, &export_calls.scheduler, &tasks, shared.as_ref());
         let subscriber = subscriber(&linked, &stores, settings)?.ok_or_else(no_handler)?;
         export_calls.serve(LinkedProgram::Component(linked), Arc::clone(&stores));

@@ -195,14 +195,14 @@ impl GuestScheduler {
     /// Runs a guest. The ticker runs during its turns, and after a turn longer than a tick others go first. All turns
     /// of a scheduler are on one thread and never nested.
     pub(crate) async fn run<F: Future>(self, work: F) -> F::Output {
-        self.run_timed(pin!(work), |_| {}).await
+        self.run_timed(pin!(work), |_, _| {}).await
     }
 
-    /// Like [`GuestScheduler::run`], and reports the length of each turn.
+    /// Like [`GuestScheduler::run`], and reports the length of each turn and whether a tick has ended it.
     pub(super) async fn run_timed<F: Future>(
         &self,
         mut work: Pin<&mut F>,
-        mut on_turn: impl FnMut(Duration),
+        mut on_turn: impl FnMut(Duration, bool),
     ) -> F::Output {
         let mut permit = None;
         // Only a new guest may do this, because it shows that no other one keeps the thread.
@@ -212,10 +212,11 @@ impl GuestScheduler {
                 let turn = self.turn();
                 let before = self.shared.ticks.load(Ordering::Relaxed);
                 let poll = work.as_mut().poll(context);
-                on_turn(turn.started_at.elapsed());
+                let is_preempted = self.shared.ticks.load(Ordering::Relaxed) != before;
+                on_turn(turn.started_at.elapsed(), is_preempted);
                 match poll {
                     Poll::Ready(output) => Poll::Ready(Some(output)),
-                    Poll::Pending if self.shared.ticks.load(Ordering::Relaxed) != before => Poll::Ready(None),
+                    Poll::Pending if is_preempted => Poll::Ready(None),
                     Poll::Pending => {
                         // A guest that waits blocks no other.
                         permit = None;

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use wasm::engine::MAX_CONCURRENT_REQUESTS;
+use wasm::engine::POOLED_REQUESTS;
 use wasm::{ExitReason, WorkerExit};
 use wasmparser::{Parser, Payload};
 
@@ -80,7 +80,7 @@ pub(crate) fn check_concurrent_requests(port: u16) {
         assert_eq!(String::from_utf8_lossy(&status), "HTTP/1.1 200");
         stream
     };
-    drop((0..MAX_CONCURRENT_REQUESTS).map(start_request).collect::<Vec<_>>());
+    drop((0..POOLED_REQUESTS).map(start_request).collect::<Vec<_>>());
 }
 
 /// Checks that a spinning request does not block the next one.

@@ -91,7 +91,7 @@ pub(crate) fn idle_instances_are_dropped_for_new_connections() {
     // More connections than the pool has instances, with one instance kept for each.
     let server = serve_serially(|spec| spec.reuse = Reuse::PerConnection);
     let mut clients: Vec<Client> =
-        (0..wasm::engine::MAX_CONCURRENT_REQUESTS + 8).map(|_| Client::connect(server.port)).collect();
+        (0..wasm::engine::POOLED_REQUESTS + 8).map(|_| Client::connect(server.port)).collect();
     for client in &mut clients {
         assert_eq!(client.count(), "1");
     }

@@ -173,13 +173,13 @@ fn conditional() -> Vec<Conditional> {
     let int = |value: i32| u64::from(value.cast_unsigned());
     // Threads of this process, but no new processes.
     let thread = int(libc::CLONE_VM | libc::CLONE_THREAD | libc::CLONE_SIGHAND);
-    // The names of threads and memory, for debuggers.
-    let names = [libc::PR_SET_NAME, libc::PR_GET_NAME, libc::PR_SET_VMA].map(int);
+    // The names of threads and memory, for debuggers, and the size of pages.
+    let options = [libc::PR_SET_NAME, libc::PR_GET_NAME, libc::PR_SET_VMA, libc::PR_SET_THP_DISABLE].map(int);
     // Terminal checks, the number of readable bytes, and non-blocking mode.
     let requests = [libc::TCGETS, libc::TIOCGWINSZ, libc::FIONREAD, libc::FIONBIO, libc::FIOCLEX];
     vec![
         ("clone", 0, Compare::Masked(thread), vec![thread]),
-        ("prctl", 0, INT, names.to_vec()),
+        ("prctl", 0, INT, options.to_vec()),
         ("ioctl", 1, INT, requests.into_iter().chain([PAGEMAP_SCAN]).collect()),
         // Only limits of this process.
         ("prlimit64", 0, INT, vec![0]),

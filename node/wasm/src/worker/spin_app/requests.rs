@@ -64,10 +64,4 @@ impl ApplicationRouter for ComponentRequests {
     fn send(self: Arc<Self>, request: Request<WasiBody>) -> Box<dyn Future<Output = SendResult> + Send> {
         Box::new(self.send_internally(request))
     }
-
-    fn make_room(&self, instances: u64) {
-        if let Some(server) = server(&self.server).filter(|server| instances >= server.capacity as u64) {
-            server.drop_idle();
-        }
-    }
 }

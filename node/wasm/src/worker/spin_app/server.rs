@@ -11,6 +11,7 @@ use http::{Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full};
 use spin::{HttpTarget, InternalTarget, RouteMatch, Router, StaticResponse};
 use wasm_host::StoreFactory;
+use wasm_host::memory_budget::Priority;
 use wasm_types::{WorkerExit, WorkerSpec};
 use wasmtime_wasi_http::Error;
 
@@ -39,8 +40,7 @@ pub(super) struct SpinServer {
     ids: Vec<String>,
     /// For each depth of nested requests, a handler for each of `ids`.
     levels: Vec<Vec<Arc<RequestHandler>>>,
-    /// Number of instances that fit into the engine's pool.
-    pub(super) capacity: usize,
+    max_connections: usize,
     info: Response<Bytes>,
     own_host: HeaderValue,
     timeout: Duration,
@@ -70,6 +70,10 @@ impl HttpServer for SpinServer {
 
     fn stores(&self) -> &StoreFactory {
         &self.container
+    }
+
+    fn max_connections(&self) -> usize {
+        self.max_connections
     }
 
     fn drain_timeout(&self) -> Duration {
@@ -108,7 +112,7 @@ impl SpinServer {
         settings: &Settings,
         ids: Vec<String>,
         levels: Vec<Vec<Arc<RequestHandler>>>,
-        capacity: usize,
+        max_connections: usize,
         container: StoreFactory,
         tasks: GuestTasks,
     ) -> Result<Self, WorkerExit> {
@@ -137,12 +141,13 @@ impl SpinServer {
 
         let own_host = own_host(&settings.spec.addresses, settings.port);
         let timeout = settings.spec.request_timeout.unwrap_or(WorkerSpec::DEFAULT_REQUEST_TIMEOUT);
-        Ok(Self { router, targets, ids, levels, capacity, info, own_host, timeout, container, tasks })
+        Ok(Self { router, targets, ids, levels, max_connections, info, own_host, timeout, container, tasks })
     }
 
-    /// Drops an idle instance of any component, and returns whether there was one.
-    pub(super) fn drop_idle(&self) -> bool {
-        self.levels.iter().flatten().any(|handler| handler.instances.drop_oldest())
+    /// Drops an idle instance of any component, or else trims the heap. Returns whether it did either.
+    pub(super) fn free_memory(&self) -> bool {
+        let pools = || self.levels.iter().flatten().map(|handler| &handler.instances);
+        pools().any(|pool| pool.drop_oldest()) || pools().next().is_some_and(|pool| pool.trim_heap())
     }
 
     /// Handles a component's request for `host`, which is one of the application's own.
@@ -155,6 +160,7 @@ impl SpinServer {
         if depth >= self.levels.len() {
             return Err(Error::LoopDetected);
         }
+        request.extensions_mut().insert(Priority::Nested);
         let Some(InternalTarget::Component(id)) = InternalTarget::of(host) else {
             self.set_own_host(&mut request);
             return Ok(self.route(None, depth, request).await);

@@ -1,5 +1,6 @@
 //! Distribution of received messages to instances.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wasm_host::interfaces::messaging::HandlerPre;
+use wasm_host::memory_budget::{MemoryAccount, Priority};
 use wasm_host::{ComponentState, StoreFactory};
 use wasm_types::shortened;
 use wasmtime::Engine;
@@ -16,6 +18,7 @@ use wasmtime::component::InstancePre;
 
 use super::MessageSettings;
 use super::queue::{MAX_WAITING_BYTES, MessageQueue};
+use crate::worker::instance_pool::MEMORY_REFUSED;
 use crate::worker::trap_message;
 
 /// Minimum time between two log lines about dropped messages.
@@ -108,9 +111,17 @@ impl MessageHandler {
         };
 
         let subject = message.subject.clone();
+        let account = MemoryAccount::open(&self.stores.budget, Priority::Normal);
         let call = async {
-            let mut store = self.stores.component_store(&self.engine)?;
-            self.component.handle(&mut store, message).await
+            let handling = pin!(async {
+                let mut store = self.stores.request_store(&self.engine, &account);
+                let result = self.component.handle(&mut store, message).await;
+                if store.data().is_memory_refused() {
+                    settings.output.write_message(&format!("message on {subject}: {MEMORY_REFUSED}"));
+                }
+                result
+            });
+            account.run(handling).await?
         };
         let failure = match timeout(settings.timeout, settings.scheduler.clone().run(Box::pin(call))).await {
             Ok(Ok(Ok(()))) => return,

@@ -1,0 +1,515 @@
+//! The rules by which the instances of a server share a memory limit. This module has no side effects but waking tasks.
+//!
+//! An instance is charged for the pages that it has touched. Nothing can stop it from touching more of its memory, so it
+//! gets a *turn* on the CPU only while all of the rest would fit too. That rest is its *exposure*. Only running instances
+//! hold it, so one instance's worth for each thread is enough for a thousand that wait.
+//!
+//! The instance that ran last can always finish, unless it grows. Instances that grow can block each other; the largest
+//! then gets a head start, and if that is not enough, one of them is evicted.
+
+use std::collections::BTreeMap;
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+/// Kernel memory of an instance: page tables and mappings.
+const INSTANCE_OVERHEAD: usize = 24 << 10;
+
+/// Maximum charge of an instance beyond its memories and tables, for its stack and the host's data. The bound matters
+/// because page faults overestimate a heap that is freed and used again.
+const HOST_MEMORY_MAX: usize = 256 << 10;
+
+/// Time without progress after which blocked instances are taken to wait for each other.
+const STALL_TIME: Duration = Duration::from_secs(2);
+
+/// Time after its last growth for which the largest instance keeps its head start.
+const HEAD_START_TIME: Duration = Duration::from_secs(1);
+
+/// Multiple of its memory that other growing instances leave free for the largest.
+const HEAD_START_FACTOR: usize = 8;
+
+/// Wait after which a probe runs without its full exposure. Probes touch little, and failing one restarts the container.
+const PROBE_PATIENCE: Duration = Duration::from_millis(100);
+
+/// Maximum age of the measured resident set at the start of a turn.
+const MEASUREMENT_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The place of an instance among those that wait for memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Priority {
+    /// A probe or hook, which goes first.
+    Probe,
+    /// A request of a running instance, which holds its memory until this one has ended.
+    Nested,
+    /// Any other request or message. It starts only while the running ones keep some room.
+    Normal,
+}
+
+/// Bytes that an instance adds to its memories and tables.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Growth {
+    /// A new linear memory, most of which is usually never touched.
+    Initial(usize),
+    /// Anything else, which is usually touched soon.
+    Later(usize),
+}
+
+impl Growth {
+    pub(super) fn bytes(self) -> usize {
+        match self {
+            Self::Initial(bytes) | Self::Later(bytes) => bytes,
+        }
+    }
+}
+
+/// Identifier of an account. Older accounts have lower ones.
+pub(super) type AccountId = u64;
+
+/// The reason why an instance cannot go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MemoryError {
+    /// It does not fit into the limit by itself.
+    #[error("the instance exceeded the memory limit and was stopped; raise resources.limits.memory")]
+    Exceeded,
+    /// It might have fitted at another time.
+    #[error(
+        "the container's memory is in use by other requests, so the instance was stopped; raise resources.limits.memory or add replicas"
+    )]
+    Evicted,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// It has not had a turn.
+    New,
+    Running,
+    /// It is kept for reuse.
+    Idle,
+}
+
+/// The memory of one instance.
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    priority: Priority,
+    phase: Phase,
+    /// Bytes of its memories and tables, and the part of them that was there from the start.
+    size: usize,
+    initial: usize,
+    touched: usize,
+    /// Bytes that it has grown by and not touched yet.
+    untouched_growth: usize,
+    /// Growth that it waits for.
+    wanted: Option<Growth>,
+    /// Whether that growth was granted, until the instance has seen it.
+    answer: Option<bool>,
+    /// Bytes that its current turn holds.
+    turn: usize,
+    waiting_since: Option<Instant>,
+}
+
+impl Entry {
+    fn grown(mut self, growth: Growth) -> Self {
+        self.size = self.size.saturating_add(growth.bytes());
+        match growth {
+            Growth::Initial(bytes) => self.initial = self.initial.saturating_add(bytes),
+            Growth::Later(bytes) => self.untouched_growth = self.untouched_growth.saturating_add(bytes),
+        }
+        self.wanted = None;
+        self
+    }
+
+    /// Returns the entry as it will be in its next turn.
+    fn with_wanted(self) -> Self {
+        self.wanted.map_or(self, |growth| self.grown(growth))
+    }
+
+    /// Returns its place in the queue: probes, then instances that hold memory, then new ones.
+    fn rank(&self) -> u8 {
+        match (self.priority, self.phase) {
+            (Priority::Probe, _) => 0,
+            (Priority::Normal, Phase::New) => 2,
+            _ => 1,
+        }
+    }
+
+    fn charge(&self) -> usize {
+        self.touched + INSTANCE_OVERHEAD
+    }
+}
+
+/// The largest of the instances that are growing.
+#[derive(Clone, Copy, Debug)]
+struct HeadStart {
+    id: AccountId,
+    touched: usize,
+    until: Instant,
+}
+
+/// The memory of all instances of a container.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    capacity: usize,
+    /// Upper bound of the process's resident set, if the container has the process to itself.
+    resident: Option<usize>,
+    next_measurement: Option<Instant>,
+    entries: BTreeMap<AccountId, Entry>,
+    next_id: AccountId,
+    waiting: BTreeMap<(u8, AccountId), Waker>,
+    /// Sums over the entries: bytes that are touched, held by turns and charged to blocked instances, and running instances.
+    touched: usize,
+    turns: usize,
+    blocked: usize,
+    running: usize,
+    /// Bytes that are reserved without an account.
+    reserved: usize,
+    /// Bytes of the kernel's memory.
+    overhead: usize,
+    /// Largest initial memory of an instance so far.
+    largest_initial: usize,
+    head_start: Option<HeadStart>,
+    last_progress: Option<Instant>,
+}
+
+impl Ledger {
+    pub(super) fn for_shared_process(capacity: usize) -> Self {
+        Self { capacity, ..Self::default() }
+    }
+
+    pub(super) fn for_own_process(capacity: usize) -> Self {
+        Self { capacity, resident: Some(0), ..Self::default() }
+    }
+
+    pub(super) fn set_resident(&mut self, bytes: usize) {
+        self.resident = Some(bytes);
+    }
+
+    /// Whether the resident set should be measured now. It also grows outside of turns, for example by buffers of connections.
+    pub(super) fn is_measurement_due(&mut self, now: Instant) -> bool {
+        let is_due = self.resident.is_some() && self.next_measurement.is_none_or(|at| now >= at);
+        if is_due {
+            self.next_measurement = Some(now + MEASUREMENT_INTERVAL);
+        }
+        is_due
+    }
+
+    pub(super) fn used_by_instances(&self) -> usize {
+        self.touched + self.reserved
+    }
+
+    fn used(&self) -> usize {
+        self.overhead + self.resident.map_or(self.used_by_instances(), |resident| resident.max(self.reserved))
+    }
+
+    fn free(&self) -> usize {
+        self.capacity.saturating_sub(self.used().saturating_add(self.turns))
+    }
+
+    pub(super) fn has_room_for(&self, instances: usize) -> bool {
+        let needed = self.initial_exposure().saturating_mul(instances);
+        self.blocked == 0 && needed <= self.capacity.saturating_sub(self.used())
+    }
+
+    pub(super) fn add_overhead(&mut self, bytes: usize) {
+        self.overhead += bytes;
+    }
+
+    pub(super) fn remove_overhead(&mut self, bytes: usize) {
+        self.overhead -= bytes;
+    }
+
+    /// Reserves bytes that belong to no account, if all usage then stays within `limit`.
+    pub(super) fn reserve(&mut self, bytes: usize, limit: usize) -> bool {
+        let used = if self.entries.is_empty() { self.reserved } else { self.used() };
+        let fits = used.checked_add(bytes).is_some_and(|total| total <= limit);
+        self.reserved += if fits { bytes } else { 0 };
+        fits
+    }
+
+    pub(super) fn release(&mut self, bytes: usize) {
+        self.reserved -= bytes;
+    }
+
+    pub(super) fn open(&mut self, priority: Priority) -> AccountId {
+        self.next_id += 1;
+        let entry = Entry {
+            priority,
+            phase: Phase::New,
+            size: 0,
+            initial: 0,
+            touched: 0,
+            untouched_growth: 0,
+            wanted: None,
+            answer: None,
+            turn: 0,
+            waiting_since: None,
+        };
+        self.entries.insert(self.next_id, entry);
+        self.next_id
+    }
+
+    pub(super) fn close(&mut self, id: AccountId) {
+        if let Some(entry) = self.entries.remove(&id) {
+            self.unlist(id, &entry);
+            self.touched -= entry.touched;
+            self.turns -= entry.turn;
+            self.running -= usize::from(entry.phase == Phase::Running);
+            self.overhead -= if entry.phase == Phase::New { 0 } else { INSTANCE_OVERHEAD };
+        }
+    }
+
+    /// Records that an instance has finished its work.
+    pub(super) fn finish(&mut self, id: AccountId, now: Instant) {
+        let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.phase == Phase::Running) else { return };
+        entry.phase = Phase::Idle;
+        self.running -= 1;
+        if entry.priority != Priority::Probe {
+            self.last_progress = Some(now);
+        }
+    }
+
+    /// Gives an idle instance the priority of its next request.
+    pub(super) fn set_priority(&mut self, id: AccountId, priority: Priority) {
+        if let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.waiting_since.is_none()) {
+            entry.priority = priority;
+        }
+    }
+
+    /// Whether an instance waits for memory.
+    pub(super) fn is_waiting(&self, id: AccountId) -> bool {
+        self.entries.get(&id).is_some_and(|entry| entry.waiting_since.is_some())
+    }
+
+    /// Whether an instance has to wait for others, however much memory is free.
+    pub(super) fn is_queued(&self, id: AccountId) -> bool {
+        self.entries.get(&id).is_some_and(|entry| self.is_behind_others(id, entry))
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Begins a turn, with the growth that the instance waits for, if both fit.
+    pub(super) fn try_turn(&mut self, id: AccountId, now: Instant) -> bool {
+        self.claim_head_start(id, now);
+        let Some(entry) = self.entries.get(&id) else { return true };
+        let fits = self.may_go(id, entry, now);
+        if fits {
+            self.begin_turn(id, now);
+        }
+        fits
+    }
+
+    /// Decides about an instance whose turn does not fit, although nothing can be reclaimed. Returns whether its turn has
+    /// begun anyway; otherwise it waits until `waker` is woken, or some time has passed.
+    pub(super) fn wait(&mut self, id: AccountId, waker: &Waker, now: Instant) -> Result<bool, MemoryError> {
+        let Some(entry) = self.entries.get(&id).copied() else { return Ok(true) };
+        let is_alone = self.running == usize::from(entry.phase == Phase::Running);
+        if is_alone && !self.is_behind_others(id, &entry) {
+            return self.run_alone(id, &entry, now).map(|()| true);
+        }
+        if self.victim(id, now) == Some(id) {
+            return Err(MemoryError::Evicted);
+        }
+
+        if entry.waiting_since.is_none() {
+            self.blocked += if entry.phase == Phase::New { 0 } else { entry.charge() };
+            self.entries.insert(id, Entry { waiting_since: Some(now), ..entry });
+        }
+        self.waiting.insert((entry.rank(), id), waker.clone());
+        Ok(false)
+    }
+
+    /// Begins the turn of the only instance, because there is nothing to wait for. Only its growth has to fit.
+    fn run_alone(&mut self, id: AccountId, entry: &Entry, now: Instant) -> Result<(), MemoryError> {
+        let is_growing = matches!(entry.wanted, Some(Growth::Later(_)));
+        if is_growing && entry.with_wanted().untouched_growth > self.free() {
+            if self.used().saturating_sub(entry.charge()) > self.capacity / 8 {
+                return Err(MemoryError::Evicted);
+            }
+            self.entries.insert(id, Entry { wanted: None, answer: Some(false), ..*entry });
+        }
+        self.begin_turn(id, now);
+        Ok(())
+    }
+
+    fn begin_turn(&mut self, id: AccountId, now: Instant) {
+        let Some(before) = self.entries.get(&id).copied() else { return };
+        self.unlist(id, &before);
+        self.running += usize::from(before.phase != Phase::Running);
+        self.overhead += if before.phase == Phase::New { INSTANCE_OVERHEAD } else { 0 };
+
+        let answer = before.wanted.map_or(before.answer, |_| Some(true));
+        let entry = Entry { phase: Phase::Running, waiting_since: None, answer, ..before.with_wanted() };
+        self.hold_exposure(id, entry, now);
+    }
+
+    /// Stores an entry whose turn has begun or grown.
+    fn hold_exposure(&mut self, id: AccountId, mut entry: Entry, now: Instant) {
+        self.turns -= entry.turn;
+        // The sum cannot overflow, because no more than the capacity is ever held.
+        entry.turn = self.exposure(&entry).min(self.capacity - self.turns);
+        self.turns += entry.turn;
+        self.largest_initial = self.largest_initial.max(entry.initial);
+        self.entries.insert(id, entry);
+
+        if self.head_start.is_some_and(|first| first.id == id && first.until > now) {
+            self.last_progress = Some(now);
+        }
+    }
+
+    /// Ends a turn in which the thread had page faults for `faulted` bytes.
+    pub(super) fn end_turn(&mut self, id: AccountId, faulted: usize) -> Result<(), MemoryError> {
+        self.resident = self.resident.map(|resident| resident.saturating_add(faulted));
+        let Some(entry) = self.entries.get_mut(&id) else { return Ok(()) };
+        let touched = entry.touched.saturating_add(faulted).min(entry.size.saturating_add(HOST_MEMORY_MAX));
+
+        self.touched += touched - entry.touched;
+        self.turns -= std::mem::take(&mut entry.turn);
+        entry.touched = touched;
+        entry.untouched_growth = entry.untouched_growth.saturating_sub(faulted);
+        if touched.min(entry.size) > self.capacity { Err(MemoryError::Exceeded) } else { Ok(()) }
+    }
+
+    /// Grows an instance during its turn, and returns whether that is allowed. With `None`, the instance has to end its
+    /// turn, and gets [the answer](Ledger::take_answer) in the next.
+    pub(super) fn grow(&mut self, id: AccountId, growth: Growth, now: Instant) -> Option<bool> {
+        let entry = self.entries.get_mut(&id)?;
+        let grown = entry.grown(growth);
+        let is_possible = match (self.resident, growth) {
+            // No cgroup would stop an instance that touches more than it may.
+            (None, _) => grown.size <= self.capacity,
+            (Some(_), Growth::Initial(_)) => true,
+            (Some(_), Growth::Later(_)) => {
+                grown.touched.min(entry.size).saturating_add(grown.untouched_growth) <= self.capacity
+            }
+        };
+        if !is_possible {
+            return Some(false);
+        }
+
+        entry.wanted = Some(growth);
+        let entry = *entry;
+        self.claim_head_start(id, now);
+        if self.need(id, &entry, now) > self.free().saturating_add(entry.turn) {
+            return None;
+        }
+        self.hold_exposure(id, grown, now);
+        Some(true)
+    }
+
+    /// Returns whether the growth that an instance has waited for is granted.
+    pub(super) fn take_answer(&mut self, id: AccountId) -> Option<bool> {
+        self.entries.get_mut(&id).map_or(Some(false), |entry| entry.answer.take())
+    }
+
+    /// Wakes the first waiting instance that can go on. The end of its turn wakes the next.
+    pub(super) fn wake_next(&self, now: Instant) {
+        let running = self.waiting.iter().take_while(|((rank, _), _)| *rank < 2);
+        let first_new = self.waiting.range((2, 0)..).take(1);
+        let can_go = |id: &AccountId| {
+            let is_alone = |entry: &Entry| self.running == usize::from(entry.phase == Phase::Running);
+            self.entries.get(id).is_some_and(|entry| is_alone(entry) || self.may_go(*id, entry, now))
+        };
+        if let Some((_, waker)) = running.chain(first_new).find(|((_, id), _)| can_go(id)) {
+            waker.wake_by_ref();
+        }
+    }
+
+    fn unlist(&mut self, id: AccountId, entry: &Entry) {
+        if entry.waiting_since.is_some() {
+            self.waiting.remove(&(entry.rank(), id));
+            self.blocked -= if entry.phase == Phase::New { 0 } else { entry.charge() };
+        }
+    }
+
+    fn may_go(&self, id: AccountId, entry: &Entry, now: Instant) -> bool {
+        !self.is_behind_others(id, entry) && self.need(id, entry, now) <= self.free()
+    }
+
+    /// Whether a new instance has to let others go first: older new ones, or blocked ones that hold much memory.
+    fn is_behind_others(&self, id: AccountId, entry: &Entry) -> bool {
+        entry.rank() == 2 && (self.blocked > self.capacity / 8 || self.waiting.range((2, 0)..(2, id)).next().is_some())
+    }
+
+    /// Returns the bytes that must be free for an instance's next turn.
+    fn need(&self, id: AccountId, entry: &Entry, now: Instant) -> usize {
+        let exposure = match entry.phase {
+            Phase::New => self.initial_exposure().saturating_add(INSTANCE_OVERHEAD),
+            Phase::Running | Phase::Idle => self.exposure(&entry.with_wanted()),
+        };
+
+        match (entry.priority, entry.phase) {
+            (Priority::Probe, _) if entry.turn > 0 || has_waited(entry, PROBE_PATIENCE, now) => {
+                exposure.min(entry.with_wanted().untouched_growth.saturating_add(self.capacity / 32))
+            }
+            // Leaves room for what the running instances will touch later, and for probes.
+            (Priority::Normal, Phase::New) => exposure.saturating_add(self.capacity.saturating_sub(exposure) / 8),
+            _ => exposure.saturating_add(self.left_for_head_start(id, entry, now)),
+        }
+    }
+
+    /// Returns the bytes that an instance could touch in one turn.
+    fn exposure(&self, entry: &Entry) -> usize {
+        let untouched = entry.size.min(self.capacity).saturating_sub(entry.touched);
+        // An instance that is larger than the limit could never run beside another. Its cgroup bounds the risk.
+        if entry.size > self.capacity {
+            return untouched.min(entry.untouched_growth.saturating_add(self.capacity / 4));
+        }
+        untouched
+    }
+
+    fn initial_exposure(&self) -> usize {
+        if self.largest_initial > self.capacity { self.capacity / 4 } else { self.largest_initial }
+    }
+
+    /// Whether an instance wants to grow, and is large enough to block others.
+    fn is_contender(&self, entry: &Entry) -> bool {
+        matches!(entry.wanted, Some(Growth::Later(_))) && entry.touched > self.capacity / 64
+    }
+
+    /// Returns the head start, if a running instance other than this one has it.
+    fn other_head_start(&self, id: AccountId, now: Instant) -> Option<HeadStart> {
+        let is_running = |id| self.entries.get(&id).is_some_and(|entry| entry.phase == Phase::Running);
+        self.head_start.filter(|first| first.id != id && first.until > now && is_running(first.id))
+    }
+
+    fn claim_head_start(&mut self, id: AccountId, now: Instant) {
+        let Some(entry) = self.entries.get(&id).filter(|entry| self.is_contender(entry)) else { return };
+        if self.other_head_start(id, now).is_none_or(|first| first.touched < entry.touched) {
+            self.head_start = Some(HeadStart { id, touched: entry.touched, until: now + HEAD_START_TIME });
+        }
+    }
+
+    fn left_for_head_start(&self, id: AccountId, entry: &Entry, now: Instant) -> usize {
+        let first = self.is_contender(entry).then(|| self.other_head_start(id, now)).flatten();
+        first.map_or(0, |first| first.touched.saturating_mul(HEAD_START_FACTOR).min(self.capacity / 2))
+    }
+
+    /// Returns the instance to evict, if `asking` has been blocked for long, and the memory of blocked instances is
+    /// what others lack.
+    fn victim(&self, asking: AccountId, now: Instant) -> Option<AccountId> {
+        let is_blocked = |entry: &Entry| entry.phase != Phase::New && entry.priority != Priority::Probe;
+        let asking = self.entries.get(&asking).filter(|entry| is_blocked(entry))?;
+        let is_stalled = self.last_progress.is_none_or(|at| now >= at + STALL_TIME);
+        if !is_stalled || !has_waited(asking, STALL_TIME, now) || self.waiting.len() < 2 {
+            return None;
+        }
+
+        let waiting = || self.waiting.keys().filter_map(|(_, id)| Some((*id, self.entries.get(id)?)));
+        let blocked = || waiting().filter(|(_, entry)| is_blocked(entry));
+        let smallest_need = blocked().map(|(id, entry)| self.need(id, entry, now)).min()?;
+        if self.free().saturating_add(self.blocked) < smallest_need {
+            return None;
+        }
+
+        let largest = blocked().find(|(_, entry)| entry.charge() > self.blocked / 2);
+        let youngest = || blocked().rfind(|(_, entry)| has_waited(entry, STALL_TIME, now));
+        largest.or_else(youngest).map(|(id, _)| id)
+    }
+}
+
+fn has_waited(entry: &Entry, time: Duration, now: Instant) -> bool {
+    entry.waiting_since.is_some_and(|since| now >= since + time)
+}
+
+#[cfg(test)]
+mod tests;
