@@ -15,7 +15,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::{Mutex, Semaphore, oneshot};
 use wasm::Abi;
 use wasmtime::component::{Accessor, Component, InstancePre, Linker, ResourceTable};
 use wasmtime::{Engine, Error, Result, Store};
@@ -29,6 +29,9 @@ use wasmtime_wasi_http::{RequestOptions, WasiBody, WasiHttpCtx, WasiHttpCtxView,
 /// Packages that the linker implements.
 const LINKED: [&str; 7] =
     ["wasi:cli/", "wasi:clocks/", "wasi:filesystem/", "wasi:http/", "wasi:io/", "wasi:random/", "wasi:sockets/"];
+
+/// Instances for single requests that exist at a time. Further requests wait, because they would fail in a full pool.
+static INSTANCE_SLOTS: Semaphore = Semaphore::const_new(64);
 
 /// Lifetime of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,7 +164,10 @@ impl Connection {
         let guest = tokio::spawn(async move {
             match shared_instance {
                 Some(instance) => instance.lock().await.handle(request, sender).await,
-                None => Instance::new(&component).await?.handle(request, sender).await,
+                None => {
+                    let _slot = INSTANCE_SLOTS.acquire().await?;
+                    Instance::new(&component).await?.handle(request, sender).await
+                }
             }
         });
         match receiver.await {
