@@ -2,7 +2,7 @@
 bireme=$(realpath "$1")
 . "$(dirname "$0")/../docker/prelude.sh"
 cd "$(mktemp -d)"
-trap 'kill $(jobs -p); wait; rm -rf "$PWD"' EXIT
+trap 'kill $(jobs -p) 2> /dev/null || true; wait; rm -rf "$PWD"' EXIT
 
 isolated() { exec unshare --net --mount sh -c 'ip link set lo up && exec "$@"' sh "$@"; }
 start_bireme() {
