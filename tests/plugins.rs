@@ -4,6 +4,7 @@ mod admission;
 mod cases;
 mod cloud;
 mod controller;
+mod filter_callers;
 mod filters;
 mod policies;
 mod scheduler;

@@ -17,6 +17,7 @@ pub mod eviction;
 pub mod facts;
 pub mod field;
 pub mod field_error;
+pub mod filter_key;
 pub mod flow;
 pub mod gateway;
 pub mod header;

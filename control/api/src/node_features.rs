@@ -9,6 +9,8 @@ use crate::record::Record;
 pub const API_RELAY: &str = "BiremeAPIRelay";
 /// The node reads the condition [`crate::load_balancer::ANNOUNCED`].
 pub const ANNOUNCED_CONDITION: &str = "BiremeAnnouncedCondition";
+/// The node's Ingress proxy authenticates to HTTP filters with the [`crate::filter_key`].
+pub const FILTER_AUTHENTICATION: &str = "BiremeFilterAuthentication";
 /// The node resizes init containers that are not sidecars.
 pub const INIT_CONTAINER_RESIZE: &str = "InPlacePodVerticalScalingInitContainers";
 /// Features of Kubernetes that nodes declare, sorted. Other schedulers and autoscalers read them.

@@ -5,7 +5,7 @@ mod credentials;
 pub(crate) mod endpoints;
 mod extension_authentication;
 mod flow_control;
-mod object;
+pub(crate) mod object;
 pub(crate) mod api_services;
 mod plugins;
 mod pod_network;

@@ -60,6 +60,7 @@ pub mod invitation;
 pub mod full_backup;
 pub mod membership;
 mod policy_objects;
+mod filter_key;
 // Resources.
 mod resource;
 mod options;

@@ -283,6 +283,7 @@ fn path(url: &NonResource) -> Option<&'static str> {
         NonResource::PluginLog(_) => "/bireme/plugins",
         NonResource::ClusterInfo => route::CLUSTER_INFO_PATH,
         NonResource::PolicyObjects => api::policy_objects::PATH,
+        NonResource::FilterKey => api::filter_key::PATH,
         NonResource::Members(MembersEndpoint::Invitation) => route::INVITATION_PATH,
         NonResource::Members(_) => route::MEMBERS_PATH,
         NonResource::Unknown => return None,

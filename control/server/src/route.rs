@@ -137,6 +137,8 @@ pub(crate) enum NonResource {
     ClusterInfo,
     /// `/bireme/network-policies`: see [`crate::policy_objects`].
     PolicyObjects,
+    /// `/bireme/filter-key`: see [`crate::filter_key`].
+    FilterKey,
     /// `/bireme/backup`: all objects in the format of [`store::backup`].
     Backup,
     /// `/bireme/backup/full`: see [`crate::full_backup`].
@@ -235,6 +237,7 @@ pub(crate) fn route(
         ["bireme", "plugins", name, "log"] => non_resource(NonResource::PluginLog((*name).to_owned())),
         ["bireme", "cluster"] => non_resource(NonResource::ClusterInfo),
         ["bireme", "network-policies"] => non_resource(NonResource::PolicyObjects),
+        ["bireme", "filter-key"] => non_resource(NonResource::FilterKey),
         ["bireme", "members"] => non_resource(NonResource::Members(MembersEndpoint::All)),
         ["bireme", "members", id] => {
             non_resource(id.parse().map_or(NonResource::Unknown, |id| NonResource::Members(MembersEndpoint::One(id))))

@@ -25,6 +25,7 @@ mod custom_resources;
 mod documents;
 mod extreme_objects;
 mod fields;
+mod filter_key;
 mod flow_control;
 mod golden;
 mod http;

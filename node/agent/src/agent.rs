@@ -266,6 +266,7 @@ async fn start_context(
     let (storage, devices, node_state) = open_storage(config, seam, runtime, &cluster, &events)?;
     let context = Context {
         apparmor_default,
+        filter_key: node_client::filter_key::LastFilterKey::default(),
         handlers: HandlerCache::default(),
         allocations: AllocationManager::new(config.dir.join("pods"), &facts.allocatable),
         facts,

@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::Pod;
 use network::pod_networking::PodNetworking;
 use node_client::cluster::{Cluster, ClusterError, Token};
 use node_client::events::EventRecorder;
+use node_client::filter_key::LastFilterKey;
 use node_client::pod;
 use parking_lot::Mutex;
 use runtime_contract::Runtime;
@@ -72,6 +73,7 @@ pub(crate) struct Context {
     /// Handlers of RuntimeClasses that pods of this node have used.
     pub handlers: HandlerCache,
     pub apparmor_default: AppArmorDefault,
+    pub filter_key: LastFilterKey,
 }
 
 impl Context {

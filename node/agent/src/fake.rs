@@ -92,7 +92,7 @@ pub(crate) fn image(reference: &str) -> Image {
         kind,
         size: 10,
         user: None,
-        imports: Vec::new(),
+        imports: reference.ends_with("-filter").then(|| "wasi:http/handler@0.3.0".to_owned()).into_iter().collect(),
         exports: Vec::new(),
         uses_stores: false,
     }

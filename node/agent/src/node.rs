@@ -191,7 +191,7 @@ fn declared_features(root: bool) -> Vec<String> {
     let relay = root.then_some(api::node_features::API_RELAY);
     relay
         .into_iter()
-        .chain([api::node_features::ANNOUNCED_CONDITION])
+        .chain([api::node_features::ANNOUNCED_CONDITION, api::node_features::FILTER_AUTHENTICATION])
         .chain(api::node_features::KUBERNETES)
         .map(str::to_owned)
         .collect()

@@ -6,6 +6,7 @@ mod container;
 mod credentials;
 mod default_store;
 mod external_volumes;
+mod filter_callers;
 mod hooks;
 mod image;
 mod imports;

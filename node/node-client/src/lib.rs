@@ -21,6 +21,7 @@ pub mod cluster;
 pub mod raw_object;
 pub mod api_watch;
 pub mod events;
+pub mod filter_key;
 pub mod required_file;
 
 pub mod test_support;

@@ -13,6 +13,17 @@ use super::{Credentials, Image, PullProgress, Result, RuntimeError, SandboxKind}
 /// Reason of [`RuntimeError::Image`] if a container uses an image that is to be removed.
 pub const IMAGE_IN_USE: &str = "ImageInUse";
 
+/// Start of the import through which an HTTP filter calls the next handler.
+const NEXT_HANDLER: &str = "wasi:http/handler@0.3.";
+
+impl Image {
+    /// Whether it imports the next handler, as an HTTP filter does.
+    #[must_use]
+    pub fn imports_next_handler(&self) -> bool {
+        self.imports.iter().any(|name| name.starts_with(NEXT_HANDLER))
+    }
+}
+
 /// The bytes of an archive of images.
 pub type ArchiveStream = BoxStream<'static, io::Result<Bytes>>;
 

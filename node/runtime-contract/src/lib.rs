@@ -61,8 +61,8 @@ pub use streams::{Duplex, Session, StreamOptions, TerminalSize};
 pub use usage::{ContainerUsage, DeviceIo, DiskUsage, IoCounts, PodUsage, Usage};
 pub use wasm_types::default_store;
 pub use wasm_types::{
-    AccessKind, BackendSettings, GrantSource, Grants, HttpRequestMetrics, LATENCY_BOUNDS, Reuse, ReuseError, Secret,
-    ServiceEndpoints, ServiceNames, WasmMetrics,
+    AccessKind, BackendSettings, FilterCallers, GrantSource, Grants, HttpRequestMetrics, LATENCY_BOUNDS, Reuse,
+    ReuseError, Secret, ServiceEndpoints, ServiceNames, WasmMetrics,
 };
 pub use wasm_types::{AccessRecord, AccessReport};
 
@@ -271,6 +271,9 @@ pub struct WasmConfig {
     /// Names of Services for outgoing HTTP, on a node without root.
     #[serde(default)]
     pub services: Option<ServiceNames>,
+    /// The callers that the component accepts if it is an HTTP filter; any if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter_callers: Option<FilterCallers>,
 }
 
 /// State of a container. Times are nanoseconds since 1970.

@@ -68,6 +68,9 @@ pub struct SandboxRecord {
     /// Whether its shim applies all [`runtime_contract::ContainerOptions`]. Shims of earlier releases ignore the paths.
     #[serde(default)]
     pub protects_paths: bool,
+    /// Whether its workers apply [`runtime_contract::FilterCallers`]. Those of earlier releases ignore them.
+    #[serde(default)]
+    pub checks_filter_callers: bool,
 }
 
 impl SandboxRecord {

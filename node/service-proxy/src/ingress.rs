@@ -1,5 +1,6 @@
 //! Serves Ingresses and Gateways: watches them and what they refer to, and configures the proxy's process.
 
+mod filter_key;
 mod ports;
 mod reports;
 mod secrets;
@@ -22,6 +23,7 @@ use serde_json::Value;
 use std_ext::{CollectBTree, error_chain};
 
 use crate::context::Context;
+use crate::ingress::filter_key::{FilterKeyWatch, KeyState};
 use crate::ingress::ports::Ports;
 use crate::ingress::reports::InvalidSecrets;
 use crate::ingress::secrets::{Secrets, Snapshot};
@@ -40,8 +42,8 @@ const RETRY: Duration = Duration::from_secs(5);
 /// Most threads of the proxy.
 const WORKERS_MAX: usize = 64;
 
-/// Maximum time for which a Secret that was not read yet holds up changes of routes and endpoints. The first configuration
-/// of an agent waits without a limit, because it would take the certificates from running sites.
+/// Maximum time for which a Secret or the key of filters that was not read yet holds up changes of routes and endpoints. The
+/// first configuration of an agent waits without a limit, because it would take them from running sites.
 const SECRET_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Starts the tasks that serve Ingresses.
@@ -67,6 +69,7 @@ pub(crate) fn start(
         let demand = reports::follow_demand(Arc::clone(&context), proxy.reports(), activity.clone());
         let server = IngressServer {
             secrets: Secrets::new(client.clone(), context.seam.clone(), caches.clone()),
+            filter_key: FilterKeyWatch::new(client.clone(), context.seam.clone(), caches.clone()),
             context,
             client,
             ports,
@@ -131,6 +134,7 @@ struct Objects {
     gateways: api::gateway::Objects,
     services: Services,
     secrets: Snapshot,
+    filter_key: KeyState,
 }
 
 /// Keeps the proxy as the objects of the API want it.
@@ -139,6 +143,7 @@ struct IngressServer {
     client: Client,
     caches: ObjectCaches,
     secrets: Secrets,
+    filter_key: FilterKeyWatch,
     ports: Ports,
     numbers: HttpPorts,
     /// Watches of the Gateway API, once the cluster has it.
@@ -235,14 +240,16 @@ impl IngressServer {
         let (ingresses, gateways) = self.caches.served_ingresses().zip(self.caches.gateways())?;
         self.object_count = ingresses.len() + gateways.routes.len() + gateways.policies.len();
         self.secrets.watch(&wanted_secrets(&ingresses, &gateways));
+        let filter_key = self.filter_key.follow(&ingresses, &gateways.routes);
         let services = self.services(&ingresses, &gateways)?;
-        Some(Objects { ingresses, gateways, services, secrets: self.secrets.snapshot() })
+        Some(Objects { ingresses, gateways, services, secrets: self.secrets.snapshot(), filter_key })
     }
 
     /// Returns how much longer the next configuration waits for Secrets, if it does.
-    fn secret_wait(&mut self, secrets: &Snapshot) -> Option<Duration> {
+    fn secret_wait(&mut self, objects: &Objects) -> Option<Duration> {
         let now = self.context.seam.moment();
-        self.incomplete_since = (!secrets.is_complete).then(|| self.incomplete_since.unwrap_or(now));
+        let is_complete = objects.secrets.is_complete && objects.filter_key != KeyState::Pending;
+        self.incomplete_since = (!is_complete).then(|| self.incomplete_since.unwrap_or(now));
         let waited = now.since(self.incomplete_since?);
         if self.versions.is_empty() {
             return Some(RETRY);
@@ -253,7 +260,7 @@ impl IngressServer {
     /// Brings the proxy up to date. Returns the time after which that must be tried again.
     async fn update(&mut self) -> Option<Duration> {
         let objects = self.objects()?;
-        if let Some(wait) = self.secret_wait(&objects.secrets) {
+        if let Some(wait) = self.secret_wait(&objects) {
             return Some(wait);
         }
         let versions = versions(&objects);
@@ -277,10 +284,11 @@ impl IngressServer {
     }
 
     async fn configure(&mut self, objects: Objects, sockets: Sockets) -> Result<(), ProxyError> {
-        let Objects { ingresses, gateways, services, secrets } = objects;
+        let Objects { ingresses, gateways, services, secrets, filter_key } = objects;
         let system_cas = self.system_cas(&gateways.policies);
         let mut configuration = ProxyConfiguration::new(ingresses.clone(), gateways, &secrets.data);
         (configuration.services, configuration.system_cas) = (services.into_iter().collect(), system_cas);
+        configuration.filter_key = filter_key.key().map(|key| key.seed);
         configure(&self.proxy, &configuration, sockets).await?;
 
         self.invalid_secrets = reports::invalid_secrets(&self.proxy.reports().borrow(), &secrets.data);
@@ -348,5 +356,6 @@ fn versions(objects: &Objects) -> Vec<String> {
         [service.metadata.resource_version.clone().unwrap_or_default()].into_iter().chain(slices)
     });
     let namespaces = gateways.namespaces.iter().map(|(name, labels)| format!("{name}{labels}"));
-    routing.chain(services).chain(namespaces).chain([objects.secrets.version.to_string()]).collect()
+    let filter_key = format!("{:?}", objects.filter_key.key().map(|key| key.public_key));
+    routing.chain(services).chain(namespaces).chain([objects.secrets.version.to_string(), filter_key]).collect()
 }

@@ -32,6 +32,7 @@ pub(crate) fn check_url(
     // A role for all URLs, as monitoring tools ask for, must not give away the Secrets and keys of the cluster.
     let reason = match url {
         NonResource::FullBackup => "only cluster administrators may back up the keys of the cluster",
+        NonResource::FilterKey => "only nodes and cluster administrators may read the key of HTTP filters",
         NonResource::Backup | NonResource::Members(MembersEndpoint::Invitation) if !is_named(attributes, view) => {
             "this URL returns credentials, so a role for all URLs does not cover it; list it in nonResourceURLs"
         }
@@ -54,12 +55,12 @@ fn is_admin(authorizer: &dyn Authorizer, requester: &Requester, view: &View) -> 
     authorizer.allows(&all, view)
 }
 
-/// Nodes read the description of the cluster and the objects of network policies, and machines with a token for members
-/// their invitation.
+/// Nodes read the description of the cluster, the objects of network policies and the key of HTTP filters, and machines
+/// with a token for members their invitation.
 fn is_needed_by_machine(requester: &Requester, url: &NonResource) -> bool {
     match url {
         NonResource::ClusterInfo => requester.in_group(AUTHENTICATED),
-        NonResource::PolicyObjects => requester.node().is_some(),
+        NonResource::PolicyObjects | NonResource::FilterKey => requester.node().is_some(),
         NonResource::Members(MembersEndpoint::Invitation) => requester.in_group(JOINING_MEMBERS),
         _ => false,
     }

@@ -102,16 +102,16 @@ async fn each_identity_reaches_what_the_documentation_says() {
 #[tokio::test]
 async fn a_role_for_all_urls_does_not_cover_those_that_return_credentials() {
     let cluster = Cluster::start().await;
-    let paths = ["/metrics", "/bireme/backup", "/bireme/invitation", "/bireme/backup/full"];
+    let paths = ["/metrics", "/bireme/backup", "/bireme/invitation", "/bireme/backup/full", "/bireme/filter-key"];
     let everything = json!({"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]});
     let urls = |url: &str| json!({"nonResourceURLs": [url], "verbs": ["get"]});
 
     for (name, rules, expected) in [
-        ("monitor", vec![urls("*")], [true, false, false, false]),
-        ("crawler", vec![urls("/*")], [true, false, false, false]),
-        ("backup", vec![urls("/bireme/backup")], [false, true, false, false]),
-        ("prefix", vec![urls("/bireme/*")], [false, true, true, false]),
-        ("root", vec![urls("*"), everything], [true; 4]),
+        ("monitor", vec![urls("*")], [true, false, false, false, false]),
+        ("crawler", vec![urls("/*")], [true, false, false, false, false]),
+        ("backup", vec![urls("/bireme/backup")], [false, true, false, false, false]),
+        ("prefix", vec![urls("/bireme/*")], [false, true, true, false, false]),
+        ("root", vec![urls("*"), everything], [true; 5]),
     ] {
         let role = json!({"metadata": {"name": name}, "rules": rules});
         let binding = json!({"metadata": {"name": name}, "subjects": [{"kind": "User", "name": name}],

@@ -19,6 +19,7 @@ use crate::node_properties::Capacity;
 use crate::spec::NodeFacts;
 
 mod admission;
+mod filters;
 mod outdated_sandbox;
 mod reboot;
 mod resize;
@@ -109,6 +110,7 @@ impl Node {
             allocations: AllocationManager::new(dir.path().join("pods"), &CAPACITY),
             handlers: crate::steps::runtime_class::HandlerCache::default(),
             apparmor_default: crate::apparmor_default::AppArmorDefault::fixed(false),
+            filter_key: node_client::filter_key::LastFilterKey::default(),
         });
         let pods = Arc::new(Pods::new(context).await.unwrap());
         Self { seam, runtime, cluster, pods, dir }

@@ -123,6 +123,7 @@ fn self_contained_config<'a>(
         lame_duck: false,
         dependencies: Vec::new(),
         services: None,
+        filter_callers: None,
     })
 }
 

@@ -267,8 +267,10 @@ impl StepRunner {
         config.devices.files = block_devices;
         self.add_devices(container, &mut config).await?;
         self.find_seccomp_profile(&mut config.security.seccomp);
-        config.wasm.dependencies = self.imported_images(&container.name).await?;
+        let dependencies = self.imported_images(&container.name).await?;
+        config.wasm.dependencies = dependencies.iter().map(|image| image.id.clone()).collect();
         if is_wasm {
+            config.wasm.filter_callers = Box::pin(self.filter_callers(image, &dependencies)).await?;
             Box::pin(self.connect_backends(container, image, &mut config.wasm)).await?;
         } else {
             let applied = context.apparmor_default.apply(&context.seam, &mut config.security).await;

@@ -2,14 +2,16 @@
 //!
 //! They are volumes so that pull secrets, pull policies, admission and garbage collection treat them as other images.
 
+use runtime_contract::Image;
+
 use super::{StepFailure, StepRunner, step_failure};
 
 /// Names of such volumes, separated by commas: `wasm.bireme.dev/imports.<container>`.
 const IMPORTS: &str = "wasm.bireme.dev/imports.";
 
 impl StepRunner {
-    /// Returns the IDs of the images with which a container's component is composed, in the annotation's order.
-    pub(super) async fn imported_images(&self, container: &str) -> Result<Vec<String>, StepFailure> {
+    /// Returns the images with which a container's component is composed, in the annotation's order.
+    pub(super) async fn imported_images(&self, container: &str) -> Result<Vec<Image>, StepFailure> {
         let key = format!("{IMPORTS}{container}");
         let Some(names) = self.pod.metadata.annotations.as_ref().and_then(|annotations| annotations.get(&key)) else {
             return Ok(Vec::new());
@@ -23,7 +25,7 @@ impl StepRunner {
                 return Err(step_failure("CreateContainerConfigError", message));
             };
             // The volume's own pull policy was applied when it was created.
-            images.push(self.ensure_image(None, reference, "IfNotPresent", None).await?.id);
+            images.push(self.ensure_image(None, reference, "IfNotPresent", None).await?);
         }
         Ok(images)
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api::filter_key::FilterKey;
 use api::storage::Volume;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{ConfigMap, Event, Node, Pod, PodStatus, Secret, ServiceAccount};
@@ -40,6 +41,10 @@ pub struct FakeCluster {
     pub node: Mutex<Node>,
     /// Whether requests for the Node fail.
     pub hides_node: Mutex<bool>,
+    /// The key of HTTP filters.
+    pub filter_key: Mutex<Option<FilterKey>>,
+    /// Whether requests for that key fail.
+    pub hides_filter_key: Mutex<bool>,
 }
 
 #[async_trait]
@@ -122,6 +127,12 @@ impl Cluster for FakeCluster {
     }
     async fn runtime_handler(&self, _: &str) -> Result<Option<String>, ClusterError> {
         Ok(None)
+    }
+    async fn filter_key(&self) -> Result<Option<FilterKey>, ClusterError> {
+        if *self.hides_filter_key.lock() {
+            return Err(ClusterError::Gone { attempt: "get the key".to_owned() });
+        }
+        Ok(*self.filter_key.lock())
     }
     async fn node(&self, _: &str) -> Result<Node, ClusterError> {
         if *self.hides_node.lock() {

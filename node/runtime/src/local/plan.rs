@@ -281,7 +281,8 @@ fn http_port(input: &PlanInput<'_>) -> Result<u16> {
 fn wasm(input: &PlanInput<'_>, form: wasm::BinaryFormat, entry: wasm::EntryPoint) -> Result<WasmPlan> {
     let imports = input.image.image.imports.clone();
     let exports = input.image.image.exports.clone();
-    let missing = wasm::missing_imports(&wasm::Artifact { form, imports, exports, entry });
+    let artifact = wasm::Artifact { form, imports, exports, entry };
+    let missing = wasm::missing_imports(&artifact);
     if !missing.is_empty() {
         let names: Vec<String> = missing.iter().map(ToString::to_string).collect();
         return refuse(format!(
@@ -300,6 +301,8 @@ fn wasm(input: &PlanInput<'_>, form: wasm::BinaryFormat, entry: wasm::EntryPoint
         ));
     }
     let mut config = Box::new(input.config.wasm.clone());
+    // Another part of a composition can be the next handler.
+    config.filter_callers.take_if(|_| !artifact.is_filter());
     // A Spin application has its own variable and default.
     if entry == wasm::EntryPoint::Http && !matches!(input.image.content, ImageContent::Spin { .. }) {
         config.port = Some(http_port(input)?);

@@ -74,8 +74,17 @@ async fn create(inner: &Arc<Inner>, config: SandboxConfig, shared: bool) -> Resu
     let ids =
         if config.user_namespace && chosen_ids.is_none() { Some(inner.state().reserve_range(&id)?) } else { None };
     let (protocol, engine) = (inner.protocol.newest, inner.images.engine().to_owned());
-    let record =
-        SandboxRecord { config, created_at: now(), worker_uid, ids, shared, protocol, engine, protects_paths: true };
+    let record = SandboxRecord {
+        config,
+        created_at: now(),
+        worker_uid,
+        ids,
+        shared,
+        protocol,
+        engine,
+        protects_paths: true,
+        checks_filter_callers: true,
+    };
     match start_sandbox(inner, &record).await {
         Ok(shim) => {
             let dense = record.config.dense;

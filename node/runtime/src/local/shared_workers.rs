@@ -21,6 +21,7 @@ use super::state::{ContainerRecord, State};
 use super::{Inner, run_blocking, sandboxes, system_error};
 use crate::pod_cgroups::update_limits;
 use crate::protocol::{Reply, Request, SharedContainerUsage, SharedPlan};
+use crate::shim::SandboxRecord;
 
 /// Interval of the checks whether a worker is idle. A worker that is idle in two checks in a row is removed.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -38,11 +39,16 @@ const CPU_LIMIT_PAUSE: Duration = Duration::from_millis(100);
 const MAX_CPU_LIMIT_MILLI: u64 = 1_000_000;
 
 /// Assigns a container of a dense pod to a shared worker of its namespace.
-pub(super) async fn assign_worker(inner: &Arc<Inner>, pod: &SandboxConfig, id: &ContainerId) -> Result<SharedPlan> {
-    let existing = assign_existing_worker(inner, &pod.namespace, id);
+pub(super) async fn assign_worker(
+    inner: &Arc<Inner>,
+    pod: &SandboxConfig,
+    id: &ContainerId,
+    is_filter: bool,
+) -> Result<SharedPlan> {
+    let existing = assign_existing_worker(inner, &pod.namespace, id, is_filter);
     let worker = match existing {
         Some(worker) => worker,
-        None => assign_new_worker(inner, &pod.namespace, id).await?,
+        None => assign_new_worker(inner, &pod.namespace, id, is_filter).await?,
     };
     Ok(SharedPlan {
         worker,
@@ -52,21 +58,32 @@ pub(super) async fn assign_worker(inner: &Arc<Inner>, pod: &SandboxConfig, id: &
     })
 }
 
-/// A worker with the engine of another release gets no further containers, and is removed after its last one.
-fn assign_existing_worker(inner: &Inner, namespace: &str, id: &ContainerId) -> Option<SandboxId> {
-    inner.state().assign_worker(namespace, inner.images.engine(), id, MAX_GUESTS)
+/// A worker with the engine of another release gets no further containers, and is removed after its last one. One
+/// that would accept any caller gets no HTTP filters.
+fn assign_existing_worker(inner: &Inner, namespace: &str, id: &ContainerId, is_filter: bool) -> Option<SandboxId> {
+    let is_suitable = |worker: &SandboxRecord| {
+        worker.config.namespace == namespace
+            && worker.engine == inner.images.engine()
+            && (worker.checks_filter_callers || !is_filter)
+    };
+    inner.state().assign_worker(is_suitable, id, MAX_GUESTS)
 }
 
-async fn assign_new_worker(inner: &Arc<Inner>, namespace: &str, id: &ContainerId) -> Result<SandboxId> {
+async fn assign_new_worker(
+    inner: &Arc<Inner>,
+    namespace: &str,
+    id: &ContainerId,
+    is_filter: bool,
+) -> Result<SandboxId> {
     // Only one of several concurrent calls creates a worker; the others then use it.
     let _lock = inner.worker_creation.lock().await;
-    if let Some(worker) = assign_existing_worker(inner, namespace, id) {
+    if let Some(worker) = assign_existing_worker(inner, namespace, id, is_filter) {
         return Ok(worker);
     }
     let worker = unused_worker_id(&inner.state(), namespace);
     sandboxes::run_shared(inner, worker_config(inner, worker.clone(), namespace)).await?;
     supervise(inner, &worker);
-    let assigned = assign_existing_worker(inner, namespace, id);
+    let assigned = assign_existing_worker(inner, namespace, id, is_filter);
     assigned.ok_or_else(|| system_error("assign a container to a new shared worker", io::ErrorKind::NotFound.into()))
 }
 

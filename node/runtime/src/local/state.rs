@@ -243,18 +243,17 @@ impl State {
         self.sandboxes.get(self.sandbox_of.get(id)?)?.containers.get(id).map(Box::as_ref)
     }
 
-    /// Assigns a container to a shared worker of its namespace that has this engine, and fewer than `max` containers.
+    /// Assigns a container to a suitable shared worker that has fewer than `max` containers.
     pub(super) fn assign_worker(
         &mut self,
-        namespace: &str,
-        engine: &str,
+        is_suitable: impl Fn(&SandboxRecord) -> bool,
         container: &ContainerId,
         max: usize,
     ) -> Option<SandboxId> {
         let sandboxes = &self.sandboxes;
         let is_usable = |id: &SandboxId| {
             let entry = sandboxes.get(id).filter(|entry| entry.ready && !entry.stopping);
-            entry.is_some_and(|entry| entry.record.config.namespace == namespace && entry.record.engine == engine)
+            entry.is_some_and(|entry| is_suitable(&entry.record))
         };
         let (worker, containers) =
             self.worker_containers.iter_mut().find(|(id, containers)| containers.len() < max && is_usable(id))?;

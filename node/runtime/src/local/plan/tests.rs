@@ -241,6 +241,25 @@ fn unsupported_options_of_dense_pods_are_refused() {
 }
 
 #[test]
+fn only_the_worker_of_a_filter_gets_its_callers() {
+    let callers =
+        runtime_contract::FilterCallers { public_key: [7; 32], namespace: "a".to_owned(), accepts_version_1: false };
+    let mut config = container(&[], &[]);
+    config.wasm.filter_callers = Some(callers.clone());
+
+    for (import, expected) in [("wasi:http/handler@0.3.0", Some(callers)), ("wasi:http/client@0.3.0", None)] {
+        let image = image(SandboxKind::Wasm, &[import], ProcessConfig::default());
+        assert_eq!(image.image.imports_next_handler(), expected.is_some());
+
+        // The plan reaches the shim, and the next agent, as JSON.
+        let text = serde_json::to_string(&check(&config, &image).unwrap()).unwrap();
+        let plan: StartPlan = serde_json::from_str(&text).unwrap();
+        let PlannedSandbox::Wasm(wasm) = &plan.sandbox else { panic!("a Wasm plan") };
+        assert_eq!(crate::wasm_worker::worker_spec(&plan, wasm, &[], Vec::new()).filter_callers, expected);
+    }
+}
+
+#[test]
 fn signal_names_and_numbers_are_parsed() {
     let valid = [("SIGQUIT", 3), ("quit", 3), ("9", 9), ("SIGRTMIN", 34), ("RTMIN+30", 64)];
     for (name, number) in valid {
