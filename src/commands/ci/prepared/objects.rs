@@ -39,12 +39,13 @@ const OF_ONE_CLUSTER: [&str; 9] = [
     "volumeattachments",
 ];
 /// Namespaces and names of further such objects. An empty namespace stands for all.
-const NAMED_OF_ONE_CLUSTER: [(&str, &str); 7] = [
+const NAMED_OF_ONE_CLUSTER: [(&str, &str); 8] = [
     ("", "kube-root-ca.crt"),
     ("default", "kubernetes"),
     ("kube-public", "cluster-info"),
     ("kube-system", "extension-apiserver-authentication"),
     ("kube-system", "kube-dns"),
+    (api::filter_key::NAMESPACE, api::filter_key::NAME),
     (lineage::NAMESPACE, lineage::NAME),
     (api::pod_cidr::NAMESPACE, api::pod_cidr::NAME),
 ];
