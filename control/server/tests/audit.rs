@@ -121,6 +121,22 @@ async fn requests_are_recorded_as_the_policy_says() {
     assert_eq!(events[9]["responseObject"]["status"].get("token"), None, "a token must not get into the log");
 }
 
+#[tokio::test]
+async fn keys_of_the_cluster_are_never_recorded() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("audit.log");
+    let policy = b"{apiVersion: audit.k8s.io/v1, kind: Policy, omitStages: [RequestReceived], rules: [{level: RequestResponse}]}";
+    let audit = AuditConfig { policy: Policy::parse(policy).unwrap(), ..config(Some(&path), None) };
+    let cluster = Cluster::with_audit(audit).await;
+    for url in [api::filter_key::PATH, server::invitation::PATH] {
+        assert_eq!(cluster.admin.get(url).await.0, 200);
+    }
+    cluster.stop().await;
+
+    let summaries: Vec<String> = events(&std::fs::read_to_string(&path).unwrap()).iter().map(summary).collect();
+    assert_eq!(summaries, ["RequestResponse ResponseComplete get / 200 - -"; 2]);
+}
+
 /// A webhook that keeps what it receives. Its first response is an error.
 async fn webhook() -> (String, Arc<Mutex<Vec<Value>>>) {
     let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -129,7 +129,7 @@ impl Record {
         let is_error = code.is_client_error() || code.is_server_error();
         state.response_max = match level {
             _ if is_error => ERROR_MAX,
-            Level::RequestResponse if !is_long_running => RESPONSE_MAX,
+            Level::RequestResponse if !is_long_running && !self.may_return_keys() => RESPONSE_MAX,
             // The response may be a Status with details.
             Level::Metadata | Level::Request if self.info.verb == "delete" => ERROR_MAX,
             _ => 0,
@@ -145,6 +145,11 @@ impl Record {
         }
         drop(state);
         reply.map(|body| Body::new(RecordedBody { body, record: self }))
+    }
+
+    /// Whether the URL is one of Bireme's own, several of which return keys of the cluster.
+    fn may_return_keys(&self) -> bool {
+        self.info.path.split('/').find(|segment| !segment.is_empty()) == Some("bireme")
     }
 
     fn is_long_running(&self) -> bool {
