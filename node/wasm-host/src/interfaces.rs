@@ -7,6 +7,7 @@ mod access_log;
 mod config;
 mod context;
 mod logging;
+mod otel;
 mod secrets;
 pub mod spin_http;
 pub mod unimplemented;
@@ -91,7 +92,7 @@ pub fn is_prelinked(import: &str) -> bool {
 
 /// Whether this interface is implemented for containers.
 pub fn is_implemented(import: &str) -> bool {
-    is_prelinked(import) || on_demand().any(|interface| interface.provides(import))
+    is_prelinked(import) || otel::provides(import) || on_demand().any(|interface| interface.provides(import))
 }
 
 /// Adds the interfaces that every linker has.
@@ -125,12 +126,14 @@ pub fn can_link(engine: &Engine, imports: &[String]) -> bool {
 pub fn link(base: &Linker<ComponentState>, component: &Component) -> wasmtime::Result<InstancePre<ComponentState>> {
     let component_type = component.component_type();
     let imports: Vec<&str> = component_type.imports(base.engine()).map(|(name, _)| name).collect();
-    if needed_by(&imports).next().is_none() && !imports.iter().copied().any(unimplemented::is_stubbed) {
+    let has_dynamic_types = imports.iter().any(|name| otel::provides(name) || unimplemented::is_stubbed(name));
+    if needed_by(&imports).next().is_none() && !has_dynamic_types {
         return base.instantiate_pre(component);
     }
 
     let mut linker = base.clone();
     add_to_linker(&mut linker, &imports)?;
+    unimplemented::link_imports(&mut linker, &component_type, &otel::provides, otel::link_function)?;
     unimplemented::stub_imports(&mut linker, &component_type, unimplemented::is_stubbed)?;
     linker.instantiate_pre(component)
 }

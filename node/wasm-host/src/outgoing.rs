@@ -33,7 +33,7 @@ pub use failure::lookup_error;
 pub use next_handler::{NextCall, NextHandler};
 pub(crate) use target::{Target, without_brackets};
 pub use trace::TraceContext;
-pub(crate) use trace::{TRACEPARENT, TRACESTATE};
+pub(crate) use trace::{TRACEPARENT, TRACESTATE, TraceHeaders};
 
 /// A network in which another process makes the connections.
 pub trait RemoteNetwork: Send + Sync {
@@ -96,7 +96,7 @@ impl Egress {
 pub struct OutgoingHttp {
     shared: Arc<Shared>,
     /// Trace context of the incoming request.
-    trace: TraceContext,
+    pub(crate) trace: TraceContext,
     /// Set for a component of a Spin application.
     pub(crate) spin: Option<Arc<dyn ApplicationRouter>>,
     /// Lives as long as the instance, from its first request on.

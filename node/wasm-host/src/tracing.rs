@@ -1,10 +1,11 @@
-//! OpenTelemetry spans for a container's incoming and outgoing HTTP requests.
+//! OpenTelemetry for a container: spans of its incoming and outgoing HTTP requests, and what its guest reports itself.
 //!
 //! Starting a span rewrites the request's `traceparent` header to name that span. The guest and its outgoing requests
 //! take their parent from that header, so nothing else has to be passed along.
 
 mod attributes;
 mod exporter;
+pub(crate) mod guest;
 mod otlp;
 mod settings;
 mod span_context;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use futures::future::join_all;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -23,8 +25,9 @@ use wasmtime_wasi_http::Error;
 use crate::outgoing::{HttpClient, TRACEPARENT, TRACESTATE, Target};
 use crate::output::Output;
 use exporter::Exporter;
-use otlp::{KeyValue, Span};
+use otlp::{KeyValue, Record, Span};
 use settings::Settings;
+pub(crate) use settings::Signal;
 use span_context::SpanContext;
 
 /// `error.type` of a request whose client stopped waiting for the response.
@@ -33,9 +36,9 @@ const CANCELLED: &str = "cancelled";
 /// `error.type` of a response whose body ended with an error.
 const ABORTED: &str = "aborted";
 
-/// Creates the spans of one container. It does nothing if tracing is off.
+/// Creates the spans of one container, and has the exporter of each [`Signal`] that is turned on.
 #[derive(Clone)]
-pub struct Tracer(Option<Arc<Exporter>>);
+pub struct Tracer([Option<Arc<Exporter>>; Signal::ALL.len()]);
 
 /// The span of a request; empty if the request is not recorded.
 pub struct RequestSpan(Option<Box<OpenSpan>>);
@@ -49,14 +52,23 @@ struct OpenSpan {
 }
 
 impl Tracer {
-    /// Reads the container's `OTEL_` variables. An invalid one turns tracing off, and does not stop the container.
+    /// Reads the container's `OTEL_` variables. An invalid one turns its signals off, and does not stop the container.
     pub(crate) fn new(spec: &WorkerSpec, output: &Output, client: &Arc<HttpClient>) -> Self {
         let service = Some(spec.backends.workload.as_str()).filter(|name| !name.is_empty());
-        let settings = Settings::from_env(&spec.env, service.unwrap_or("unknown_service")).unwrap_or_else(|error| {
-            output.write_message(&format!("OpenTelemetry spans are not exported: {error}"));
-            None
-        });
-        Self(settings.map(|settings| Arc::new(Exporter::new(settings, Arc::clone(client), output.clone()))))
+        Self(Signal::ALL.map(|signal| {
+            match Settings::from_env(&spec.env, service.unwrap_or("unknown_service"), signal) {
+                Ok(settings) => Some(Arc::new(Exporter::new(settings?, Arc::clone(client), output.clone()))),
+                Err(error) => {
+                    output.write_message(&format!("OpenTelemetry {} are not exported: {error}", signal.items()));
+                    None
+                }
+            }
+        }))
+    }
+
+    /// Whether a signal has a collector.
+    pub(crate) fn exports(&self, signal: Signal) -> bool {
+        self.exporter(signal).is_some()
     }
 
     /// Starts the span of an incoming request.
@@ -69,12 +81,14 @@ impl Tracer {
         self.start(request, otlp::SPAN_KIND_CLIENT, |request| attributes::of_client_request(request, target))
     }
 
-    /// Exports the spans that have ended, and waits a limited time for that.
+    /// Exports everything that waits, and waits a limited time for that.
     pub(crate) async fn flush(&self) {
-        if let Some(exporter) = &self.0 {
-            // Boxed, so that containers without tracing have no room for it in their task.
-            Box::pin(exporter.flush()).await;
-        }
+        let flushes: Vec<_> = self.0.iter().flatten().map(|exporter| exporter.flush()).collect();
+        join_all(flushes).await;
+    }
+
+    fn exporter(&self, signal: Signal) -> Option<&Arc<Exporter>> {
+        self.0[signal as usize].as_ref()
     }
 
     fn start<B>(
@@ -83,7 +97,7 @@ impl Tracer {
         kind: i32,
         attributes: impl FnOnce(&Request<B>) -> Vec<KeyValue>,
     ) -> RequestSpan {
-        let Some(exporter) = &self.0 else { return RequestSpan(None) };
+        let Some(exporter) = self.exporter(Signal::Traces) else { return RequestSpan(None) };
 
         let headers = request.headers_mut();
         let parent = headers.get(TRACEPARENT).and_then(SpanContext::parse);
@@ -165,7 +179,7 @@ impl Drop for OpenSpan {
             span.attributes.push(KeyValue::string("error.type", error));
             span.status = Some(otlp::Status { code: otlp::STATUS_CODE_ERROR });
         }
-        self.exporter.enqueue(span);
+        self.exporter.enqueue(Record::of_host_span(&span));
     }
 }
 

@@ -1,6 +1,7 @@
-//! Exports spans in batches over OTLP. Its task exists only while spans wait, so an idle container sleeps.
+//! Exports one signal in batches over OTLP. Its task exists only while records wait, so an idle container sleeps.
 
 use std::collections::VecDeque;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -9,22 +10,27 @@ use http::header::{CONTENT_TYPE, TE};
 use http::{HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use parking_lot::{Mutex, MutexGuard};
-use prost::Message;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
 
-use super::otlp::{ExportTraceServiceRequest, KeyValue, Span};
+use super::otlp::{self, Record};
 use super::settings::{Protocol, Settings};
 use super::throttling::requested_pause;
 use crate::outgoing::HttpClient;
 use crate::output::Output;
 
-/// Maximum number of spans that wait. Further ones are dropped.
-const MAX_QUEUED_SPANS: usize = 2048;
+/// Maximum number of records that wait. Further ones are dropped.
+const MAX_QUEUED_RECORDS: usize = 2048;
 
-/// Maximum number of spans in one export.
+/// Maximum size of the records that wait, in bytes.
+const MAX_QUEUED_BYTES: usize = 4 << 20;
+
+/// Maximum number of records in one export.
 const MAX_BATCH_SIZE: usize = 512;
+
+/// Maximum size of the records in one export, and so of one record, in bytes. Collectors accept 4 MiB by default.
+pub(super) const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// Minimum pauses before the retries of an export that failed temporarily.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(4)];
@@ -41,12 +47,14 @@ const RETRYABLE_GRPC_CODES: [&str; 6] = ["1", "4", "10", "11", "14", "15"];
 /// gRPC status code after which OTLP allows a retry only if the collector names a pause.
 const RESOURCE_EXHAUSTED: &str = "8";
 
-/// Span exporter of one container.
+/// Exporter of one signal of a container.
 pub(super) struct Exporter {
     pub(super) settings: Settings,
+    /// The container's encoded `Resource`.
+    pub(super) resource: Vec<u8>,
     client: Arc<HttpClient>,
     output: Output,
-    queue: Mutex<SpanQueue>,
+    queue: Mutex<Queue>,
     batch_is_full: Arc<Notify>,
     /// Interrupts an export that is still waiting when the container has stopped.
     stopped: Notify,
@@ -55,13 +63,46 @@ pub(super) struct Exporter {
 }
 
 #[derive(Default)]
-struct SpanQueue {
-    spans: VecDeque<Span>,
+struct Queue {
+    records: VecDeque<Record>,
+    /// Total size of the records.
+    bytes: usize,
     has_task: bool,
     /// End of the pause that the collector has asked for. It also applies to later batches.
     paused_until: Option<Instant>,
-    /// Whether the log says that spans were lost, and no export has emptied the queue since.
+    /// Whether the log says that records were lost, and no export has emptied the queue since.
     is_loss_reported: bool,
+    /// Whether the log says that data of the guest is ignored.
+    is_rejection_reported: bool,
+}
+
+impl Queue {
+    fn has_full_batch(&self) -> bool {
+        self.records.len() >= MAX_BATCH_SIZE || self.bytes >= MAX_BATCH_BYTES
+    }
+
+    /// Adds a record if there is room, and returns whether there was.
+    fn push(&mut self, record: Record) -> bool {
+        let has_room = self.records.len() < MAX_QUEUED_RECORDS && self.bytes + record.size() <= MAX_QUEUED_BYTES;
+        if has_room {
+            self.bytes += record.size();
+            self.records.push_back(record);
+        }
+        has_room
+    }
+
+    /// Removes the oldest records that fit into a batch.
+    fn take_batch(&mut self) -> Vec<Record> {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while batch.len() < MAX_BATCH_SIZE
+            && let Some(record) = self.records.pop_front_if(|record| bytes + record.size() <= MAX_BATCH_BYTES)
+        {
+            bytes += record.size();
+            batch.push(record);
+        }
+        self.bytes -= bytes;
+        batch
+    }
 }
 
 /// A failed export.
@@ -104,6 +145,7 @@ impl Exporter {
     pub(super) fn new(settings: Settings, client: Arc<HttpClient>, output: Output) -> Self {
         let exporting = tokio::sync::Mutex::default();
         Self {
+            resource: otlp::encode_resource(&settings.resource),
             settings,
             client,
             output,
@@ -114,19 +156,23 @@ impl Exporter {
         }
     }
 
-    /// Adds a span that has ended to the next batch.
-    pub(super) fn enqueue(self: &Arc<Self>, span: Span) {
+    /// Adds a record to the next batch.
+    pub(super) fn enqueue(self: &Arc<Self>, record: Record) {
+        if record.size() > MAX_BATCH_BYTES {
+            return self.report_rejection(&format_args!("one of them exceeds {} MiB", MAX_BATCH_BYTES >> 20));
+        }
+
         let mut queue = self.queue();
-        if queue.spans.len() >= MAX_QUEUED_SPANS {
+        let had_full_batch = queue.has_full_batch();
+        if !queue.push(record) {
             drop(queue);
             return self.report_loss("the queue is full");
         }
 
-        queue.spans.push_back(span);
-        if queue.spans.len() == MAX_BATCH_SIZE {
+        if queue.has_full_batch() && !had_full_batch {
             self.batch_is_full.notify_one();
         }
-        // Spans are also dropped while the runtime shuts down.
+        // Spans also end while the runtime shuts down.
         if let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| !queue.has_task) {
             queue.has_task = true;
             drop(queue);
@@ -134,7 +180,7 @@ impl Exporter {
         }
     }
 
-    /// Exports all spans that wait, without retries.
+    /// Exports all records that wait, without retries.
     pub(super) async fn flush(&self) {
         let flushing = async { while self.export_batch(&[]).await {} };
         if timeout(FLUSH_TIMEOUT, flushing).await.is_err() {
@@ -162,18 +208,18 @@ impl Exporter {
                 }
 
                 let mut queue = exporter.queue();
-                if queue.spans.is_empty() {
-                    (queue.has_task, queue.spans) = (false, VecDeque::new());
+                if queue.records.is_empty() {
+                    (queue.has_task, queue.records) = (false, VecDeque::new());
                     return;
                 }
-                if queue.spans.len() >= MAX_BATCH_SIZE {
+                if queue.has_full_batch() {
                     batch_is_full.notify_one();
                 }
             }
         }
     }
 
-    /// Exports the oldest spans, and returns whether there were any.
+    /// Exports the oldest records, and returns whether there were any.
     async fn export_batch(&self, retry_delays: &[Duration]) -> bool {
         let _exporting = self.exporting.lock().await;
         let Some(message) = self.take_batch() else { return false };
@@ -189,25 +235,21 @@ impl Exporter {
         match result {
             Ok(()) => {
                 let mut queue = self.queue();
-                queue.is_loss_reported &= !queue.spans.is_empty();
+                queue.is_loss_reported &= !queue.records.is_empty();
             }
             Err(error) => self.report_loss(&error.to_string()),
         }
         true
     }
 
-    /// Removes the oldest spans from the queue, and returns the body of a request with them.
+    /// Removes the oldest records from the queue, and returns the body of a request with them.
     fn take_batch(&self) -> Option<Bytes> {
-        let mut queue = self.queue();
-        let count = queue.spans.len().min(MAX_BATCH_SIZE);
-        let spans: Vec<Span> = queue.spans.drain(..count).collect();
-        drop(queue);
-        if spans.is_empty() {
+        let records = self.queue().take_batch();
+        if records.is_empty() {
             return None;
         }
 
-        let resource = self.settings.resource.iter().map(|(key, value)| KeyValue::string(key, value)).collect();
-        let message = ExportTraceServiceRequest::new(resource, spans).encode_to_vec();
+        let message = otlp::encode_request(&self.resource, records);
         Some(Bytes::from(match self.settings.protocol {
             Protocol::HttpProtobuf => message,
             // A flag for no compression, and the length.
@@ -272,16 +314,36 @@ impl Exporter {
         request
     }
 
-    /// Logs the first loss of spans since the exporter last worked.
+    /// Logs the first loss of records since the exporter last worked.
     fn report_loss(&self, reason: &str) {
         if !std::mem::replace(&mut self.queue().is_loss_reported, true) {
-            let collector = &self.settings.target;
+            let (items, collector) = (self.settings.signal.items(), &self.settings.target);
             self.output
-                .write_message(&format!("cannot export OpenTelemetry spans to {collector}, dropping them: {reason}"));
+                .write_message(&format!("cannot export OpenTelemetry {items} to {collector}, dropping them: {reason}"));
         }
     }
 
-    fn queue(&self) -> MutexGuard<'_, SpanQueue> {
+    /// Logs the first time that data of the guest cannot be used.
+    pub(super) fn report_rejection(&self, reason: &dyn Display) {
+        if !std::mem::replace(&mut self.queue().is_rejection_reported, true) {
+            let items = self.settings.signal.items();
+            self.output.write_message(&format!("ignoring some OpenTelemetry {items} of the component: {reason}"));
+        }
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock()
+    }
+}
+
+#[test]
+fn queues_and_batches_are_limited_in_number_and_bytes() {
+    for (size, batches) in [(1, [MAX_BATCH_SIZE; 4]), (MAX_BATCH_BYTES / 2, [2; 4]), (MAX_BATCH_BYTES, [1; 4])] {
+        let (mut queue, items) = (Queue::default(), Bytes::from(vec![0; size]));
+        while queue.push(Record { resource: Bytes::new(), scope: Bytes::new(), items: items.clone() }) {}
+
+        assert!(queue.has_full_batch());
+        assert_eq!(batches.map(|_| queue.take_batch().len()), batches);
+        assert_eq!((queue.records.len(), queue.bytes), (0, 0));
     }
 }

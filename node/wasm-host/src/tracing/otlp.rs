@@ -1,6 +1,13 @@
-//! The messages of the OpenTelemetry protocol that are needed to export spans, with only the fields that are set.
+//! The messages of the OpenTelemetry protocol: export requests, and the host's spans with only the fields that are set.
+//!
+//! The requests of all signals have the same structure and field numbers: a list of resources, each with a list of
+//! instrumentation scopes, each with a list of items.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint};
 
 pub(super) const SPAN_KIND_SERVER: i32 = 2;
 pub(super) const SPAN_KIND_CLIENT: i32 = 3;
@@ -9,32 +16,29 @@ pub(super) const STATUS_CODE_ERROR: i32 = 2;
 /// Maximum length of an attribute's value in bytes. Clients and guests choose most of them.
 pub(super) const MAX_VALUE_LENGTH: usize = 512;
 
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct ExportTraceServiceRequest {
-    #[prost(message, repeated, tag = "1")]
-    resource_spans: Vec<ResourceSpans>,
-}
+/// Field of a message such as `ResourceSpans` or `ScopeSpans` that has the resource or scope.
+pub(super) const ORIGIN: u32 = 1;
 
-#[derive(Clone, PartialEq, Message)]
-struct ResourceSpans {
-    #[prost(message, optional, tag = "1")]
-    resource: Option<Resource>,
-    #[prost(message, repeated, tag = "2")]
-    scope_spans: Vec<ScopeSpans>,
+/// Field of such a message that has the scopes or items.
+pub(super) const MEMBERS: u32 = 2;
+
+/// Field of such a message that has the URL of the schema.
+pub(super) const SCHEMA_URL: u32 = 3;
+
+/// A span, a log record or the metrics of a scope, in encoded form.
+pub(super) struct Record {
+    /// [`ORIGIN`] and [`SCHEMA_URL`] of the resource; empty for the container itself.
+    pub(super) resource: Bytes,
+    /// [`ORIGIN`] and [`SCHEMA_URL`] of the scope.
+    pub(super) scope: Bytes,
+    /// [`MEMBERS`] of the scope.
+    pub(super) items: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct Resource {
     #[prost(message, repeated, tag = "1")]
     attributes: Vec<KeyValue>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct ScopeSpans {
-    #[prost(message, optional, tag = "1")]
-    scope: Option<InstrumentationScope>,
-    #[prost(message, repeated, tag = "2")]
-    spans: Vec<Span>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -92,13 +96,55 @@ struct AnyValue {
     int_value: Option<i64>,
 }
 
-impl ExportTraceServiceRequest {
-    /// `attributes` describe the container.
-    pub(super) fn new(attributes: Vec<KeyValue>, spans: Vec<Span>) -> Self {
+impl Record {
+    pub(super) fn of_host_span(span: &Span) -> Self {
         let scope = InstrumentationScope { name: "bireme".to_owned(), version: env!("CARGO_PKG_VERSION").to_owned() };
-        let scope_spans = vec![ScopeSpans { scope: Some(scope), spans }];
-        Self { resource_spans: vec![ResourceSpans { resource: Some(Resource { attributes }), scope_spans }] }
+        let (scope, items) = (field(ORIGIN, &scope.encode_to_vec()), field(MEMBERS, &span.encode_to_vec()));
+        Self { resource: Bytes::new(), scope: scope.into(), items: items.into() }
     }
+
+    /// Returns its size in bytes.
+    pub(super) fn size(&self) -> usize {
+        self.resource.len() + self.scope.len() + self.items.len()
+    }
+}
+
+/// Encodes the `Resource` with these attributes.
+pub(super) fn encode_resource(attributes: &BTreeMap<String, String>) -> Vec<u8> {
+    Resource { attributes: attributes.iter().map(|(key, value)| KeyValue::string(key, value)).collect() }
+        .encode_to_vec()
+}
+
+/// Encodes an export request. `container` is the container's encoded `Resource`.
+pub(super) fn encode_request(container: &[u8], mut records: Vec<Record>) -> Vec<u8> {
+    records.sort_by(|a, b| (&a.resource, &a.scope).cmp(&(&b.resource, &b.scope)));
+
+    let mut request = Vec::new();
+    for of_resource in records.chunk_by(|a, b| a.resource == b.resource) {
+        let resource = &of_resource[0].resource;
+        let mut message = if resource.is_empty() { field(ORIGIN, container) } else { resource.to_vec() };
+        for of_scope in of_resource.chunk_by(|a, b| a.scope == b.scope) {
+            let mut scope = of_scope[0].scope.to_vec();
+            for record in of_scope {
+                scope.extend_from_slice(&record.items);
+            }
+            message.append(&mut field(MEMBERS, &scope));
+        }
+        request.append(&mut field(1, &message));
+    }
+    request
+}
+
+/// Encodes what precedes the content of a field that is a string or a message.
+pub(super) fn field_header(tag: u32, length: usize) -> Vec<u8> {
+    let mut header = Vec::new();
+    encode_key(tag, WireType::LengthDelimited, &mut header);
+    encode_varint(length as u64, &mut header);
+    header
+}
+
+fn field(tag: u32, content: &[u8]) -> Vec<u8> {
+    [&field_header(tag, content.len()), content].concat()
 }
 
 impl KeyValue {

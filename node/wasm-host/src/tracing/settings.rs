@@ -10,23 +10,35 @@ use super::span_context::Sampler;
 use crate::outgoing::Target;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-const DEFAULT_DELAY: Duration = Duration::from_secs(5);
+const DEFAULT_SPAN_DELAY: Duration = Duration::from_secs(5);
 
-const HTTP_PATH: &str = "/v1/traces";
-const GRPC_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
+/// Maximum time that logs, by default, and metrics wait for their batch. The guest chooses the interval of metrics.
+const DEFAULT_DELAY: Duration = Duration::from_secs(1);
 
-/// Settings of a container's span exporter.
+const DEFAULT_SAMPLER: Sampler = Sampler { is_parent_based: true, ratio: 1.0 };
+
+/// A kind of telemetry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Signal {
+    Traces,
+    Logs,
+    Metrics,
+}
+
+/// Settings of a container's exporter for one signal.
 #[derive(Debug)]
 pub(super) struct Settings {
+    pub(super) signal: Signal,
     pub(super) url: Uri,
     pub(super) target: Target,
     pub(super) protocol: Protocol,
     pub(super) headers: HeaderMap,
     /// Maximum duration of one export.
     pub(super) timeout: Duration,
-    /// Maximum time that a span waits for its batch to fill.
+    /// Maximum time that a record waits for its batch to fill.
     pub(super) delay: Duration,
     pub(super) resource: BTreeMap<String, String>,
+    /// Applies only to the host's spans.
     pub(super) sampler: Sampler,
 }
 
@@ -52,18 +64,55 @@ struct Variable<'a> {
     value: &'a str,
 }
 
-/// Environment of a container.
+/// Environment of a container, as the exporter of a signal reads it.
 #[derive(Clone, Copy)]
-struct Environment<'a>(&'a [(String, String)]);
+struct Environment<'a>(&'a [(String, String)], Signal);
+
+impl Signal {
+    pub(super) const ALL: [Self; 3] = [Self::Traces, Self::Logs, Self::Metrics];
+
+    /// Returns what log lines call its data.
+    pub(super) fn items(self) -> &'static str {
+        match self {
+            Self::Traces => "spans",
+            Self::Logs => "logs",
+            Self::Metrics => "metrics",
+        }
+    }
+
+    /// Returns its part of the names of variables.
+    fn in_variables(self) -> &'static str {
+        match self {
+            Self::Traces => "TRACES",
+            Self::Logs => "LOGS",
+            Self::Metrics => "METRICS",
+        }
+    }
+
+    fn path(self, protocol: Protocol) -> &'static str {
+        match (protocol, self) {
+            (Protocol::HttpProtobuf, Self::Traces) => "/v1/traces",
+            (Protocol::HttpProtobuf, Self::Logs) => "/v1/logs",
+            (Protocol::HttpProtobuf, Self::Metrics) => "/v1/metrics",
+            (Protocol::Grpc, Self::Traces) => "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
+            (Protocol::Grpc, Self::Logs) => "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
+            (Protocol::Grpc, Self::Metrics) => "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export",
+        }
+    }
+}
 
 impl Settings {
-    /// Returns `None` if tracing is off. `service` is the default of `service.name`.
-    pub(super) fn from_env(env: &[(String, String)], service: &str) -> Result<Option<Self>, InvalidVariable> {
-        let env = Environment(env);
+    /// Returns `None` if the signal is off. `service` is the default of `service.name`.
+    pub(super) fn from_env(
+        env: &[(String, String)],
+        service: &str,
+        signal: Signal,
+    ) -> Result<Option<Self>, InvalidVariable> {
+        let env = Environment(env, signal);
         let Some(endpoint) = env.exporter_option("ENDPOINT") else { return Ok(None) };
         let uses_otlp = |list: Variable<'_>| list.value.split(',').any(|name| name.trim().eq_ignore_ascii_case("otlp"));
         if env.get("OTEL_SDK_DISABLED").is_some_and(Variable::is_true)
-            || !env.get("OTEL_TRACES_EXPORTER").is_none_or(uses_otlp)
+            || !env.get(&format!("OTEL_{}_EXPORTER", signal.in_variables())).is_none_or(uses_otlp)
         {
             return Ok(None);
         }
@@ -74,7 +123,8 @@ impl Settings {
             Some(other) => return Err(other.invalid("`http/protobuf` or `grpc`")),
         };
         let is_insecure = env.exporter_option("INSECURE").is_some_and(Variable::is_true);
-        let url = export_url(endpoint, protocol, is_insecure).and_then(|url| Some((Target::of(&url).ok()?, url)));
+        let url =
+            export_url(endpoint, signal, protocol, is_insecure).and_then(|url| Some((Target::of(&url).ok()?, url)));
         let (target, url) = url.ok_or_else(|| endpoint.invalid("an http:// or https:// URL without a user"))?;
 
         let attributes = env.get("OTEL_RESOURCE_ATTRIBUTES").map(Variable::pairs).transpose()?;
@@ -82,28 +132,36 @@ impl Settings {
         resource.extend(attributes.unwrap_or_default());
         resource.extend(env.get("OTEL_SERVICE_NAME").map(|name| ("service.name".to_owned(), name.value.to_owned())));
 
+        let delay = |name, default| env.get(name).map_or(Ok(default), Variable::milliseconds);
+        let (delay, sampler) = match signal {
+            Signal::Traces => (delay("OTEL_BSP_SCHEDULE_DELAY", DEFAULT_SPAN_DELAY)?, sampler(env)?),
+            Signal::Logs => (delay("OTEL_BLRP_SCHEDULE_DELAY", DEFAULT_DELAY)?, DEFAULT_SAMPLER),
+            Signal::Metrics => (DEFAULT_DELAY, DEFAULT_SAMPLER),
+        };
+
         Ok(Some(Self {
+            signal,
             url,
             target,
             protocol,
             headers: env.exporter_option("HEADERS").map(Variable::headers).transpose()?.unwrap_or_default(),
             timeout: env.exporter_option("TIMEOUT").map_or(Ok(DEFAULT_TIMEOUT), Variable::milliseconds)?,
-            delay: env.get("OTEL_BSP_SCHEDULE_DELAY").map_or(Ok(DEFAULT_DELAY), Variable::milliseconds)?,
+            delay,
             resource,
-            sampler: sampler(env)?,
+            sampler,
         }))
     }
 }
 
-/// Returns the URL to which spans are sent.
-fn export_url(endpoint: Variable<'_>, protocol: Protocol, is_insecure: bool) -> Option<Uri> {
-    let (base, is_for_traces) = (endpoint.value.trim_end_matches('/'), endpoint.name.contains("_TRACES_"));
+/// Returns the URL to which a signal is sent.
+fn export_url(endpoint: Variable<'_>, signal: Signal, protocol: Protocol, is_insecure: bool) -> Option<Uri> {
+    let (base, path) = (endpoint.value.trim_end_matches('/'), signal.path(protocol));
     let url = match protocol {
-        Protocol::HttpProtobuf if is_for_traces => endpoint.value.to_owned(),
-        Protocol::HttpProtobuf => format!("{base}{HTTP_PATH}"),
+        Protocol::HttpProtobuf if endpoint.name.contains(signal.in_variables()) => endpoint.value.to_owned(),
+        Protocol::HttpProtobuf => format!("{base}{path}"),
         Protocol::Grpc => {
             let (scheme, rest) = base.split_once("://").unwrap_or((if is_insecure { "http" } else { "https" }, base));
-            format!("{scheme}://{}{GRPC_PATH}", rest.split('/').next()?)
+            format!("{scheme}://{}{path}", rest.split('/').next()?)
         }
     };
 
@@ -113,7 +171,7 @@ fn export_url(endpoint: Variable<'_>, protocol: Protocol, is_insecure: bool) -> 
 
 fn sampler(env: Environment<'_>) -> Result<Sampler, InvalidVariable> {
     let Some(variable) = env.get("OTEL_TRACES_SAMPLER") else {
-        return Ok(Sampler { is_parent_based: true, ratio: 1.0 });
+        return Ok(DEFAULT_SAMPLER);
     };
     let name = variable.value.to_ascii_lowercase();
     let root = name.strip_prefix("parentbased_");
@@ -138,10 +196,10 @@ impl<'a> Environment<'a> {
         Some(Variable { name, value: value.trim() }).filter(|variable| !variable.value.is_empty())
     }
 
-    /// Returns an option of the OTLP exporter: the one for traces, or else the one for all signals.
+    /// Returns an option of the OTLP exporter: the one for the signal, or else the one for all signals.
     fn exporter_option(self, option: &str) -> Option<Variable<'a>> {
-        let for_traces = self.get(&format!("OTEL_EXPORTER_OTLP_TRACES_{option}"));
-        for_traces.or_else(|| self.get(&format!("OTEL_EXPORTER_OTLP_{option}")))
+        let for_signal = self.get(&format!("OTEL_EXPORTER_OTLP_{}_{option}", self.1.in_variables()));
+        for_signal.or_else(|| self.get(&format!("OTEL_EXPORTER_OTLP_{option}")))
     }
 }
 
@@ -187,12 +245,33 @@ mod tests {
     use super::*;
 
     const ENDPOINT: &str = "EXPORTER_OTLP_ENDPOINT=http://collector:4318/base/";
+    const GRPC_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
+
+    fn parse(variables: &[&str]) -> Result<Option<Settings>, InvalidVariable> {
+        parse_for(Signal::Traces, variables)
+    }
 
     /// Parses variables that are written as `NAME=value` without the prefix `OTEL_`.
-    fn parse(variables: &[&str]) -> Result<Option<Settings>, InvalidVariable> {
+    fn parse_for(signal: Signal, variables: &[&str]) -> Result<Option<Settings>, InvalidVariable> {
         let pairs = variables.iter().map(|variable| variable.split_once('=').unwrap());
         let env: Vec<_> = pairs.map(|(name, value)| (format!("OTEL_{name}"), value.to_owned())).collect();
-        Settings::from_env(&env, "shop")
+        Settings::from_env(&env, "shop", signal)
+    }
+
+    #[test]
+    fn each_signal_has_its_own_variables() {
+        let paths = |variables: &[&str]| {
+            let settings = Signal::ALL.map(|signal| parse_for(signal, variables).ok().flatten());
+            settings.map(|settings| settings.map(|settings| settings.url.path().to_owned()).unwrap_or_default())
+        };
+        let [traces, logs, metrics] = ["/base/v1/traces", "/base/v1/logs", "/base/v1/metrics"];
+
+        assert_eq!(paths(&[ENDPOINT]), [traces, logs, metrics]);
+        assert_eq!(paths(&["EXPORTER_OTLP_LOGS_ENDPOINT=http://a/in"]), ["", "/in", ""]);
+        assert_eq!(paths(&[ENDPOINT, "METRICS_EXPORTER=none"]), [traces, logs, ""]);
+        assert_eq!(paths(&[ENDPOINT, "TRACES_SAMPLER=xray"]), ["", logs, metrics]);
+        assert_eq!(paths(&[ENDPOINT, "BLRP_SCHEDULE_DELAY=soon"]), [traces, "", metrics]);
+        assert_eq!(paths(&[ENDPOINT, "EXPORTER_OTLP_TRACES_PROTOCOL=grpc"]), [GRPC_PATH, logs, metrics]);
     }
 
     #[test]

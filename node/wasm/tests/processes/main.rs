@@ -18,6 +18,7 @@ mod extended;
 mod http;
 mod instance_reuse;
 mod messaging;
+mod otel;
 mod overhead;
 mod parallel;
 mod postgres;
@@ -95,6 +96,15 @@ fn host_trials() -> Vec<Trial> {
         spans::spans_are_exported_in_batches_over_http,
         spans::nothing_is_exported_during_the_pause_that_a_collector_asks_for,
         spans::spans_are_flushed_at_shutdown_over_grpc,
+        otel::spans_arrive_with_all_their_fields,
+        otel::logs_arrive_with_the_containers_resource_over_grpc,
+        otel::metrics_of_every_kind_arrive,
+        otel::a_guests_span_is_between_the_server_span_and_the_client_span,
+        otel::without_tracing_the_outer_span_is_the_callers,
+        otel::a_guest_does_not_notice_a_dead_collector,
+        otel::other_versions_are_exported_too,
+        otel::unknown_functions_do_nothing_if_their_result_allows_it,
+        shared::each_guest_has_its_own_collector,
         storage::each_interface_works_with_a_grant_only,
         storage::server_keeps_state_between_requests,
         storage::mistyped_label_does_not_open_an_empty_store,

@@ -16,6 +16,7 @@ use wasm::{ExitReason, FromWorker, Link, PreloadedEngines, Preopen, WorkerExit, 
 use crate::http::{post, upstream_server};
 use crate::messaging::server::{Kind, Server};
 use crate::messaging::{CLIENT, Client, HANDLER, with_broker};
+use crate::otel::{Collector, items, logging_command};
 use crate::support::{TestEnv, exe, reserve_port, spec};
 
 /// First argument of this executable in the shared worker's role.
@@ -242,6 +243,16 @@ pub(crate) fn each_guest_has_its_own_cas() {
         assert_eq!(worker.post(port, &call).1, expected);
     }
     worker.wait_for_output(3, "cannot read CA certificates from /ca/missing");
+}
+
+pub(crate) fn each_guest_has_its_own_collector() {
+    let mut worker = SharedWorker::spawn();
+    let (command, collectors) = (logging_command(&worker.env), [Collector::start(), Collector::start()]);
+    for (guest, env) in [(1, collectors[0].env(&[])), (2, Vec::new()), (3, collectors[1].env(&[]))] {
+        worker.start(guest, &command, WorkerSpec { env, ..spec(&command) }, Vec::new());
+        assert_eq!(worker.wait_exit(guest).code, 0);
+    }
+    assert_eq!(collectors.map(|collector| items(&collector.exports().logs).len()), [1, 1]);
 }
 
 pub(crate) fn killing_a_guest_closes_its_connections() {

@@ -15,8 +15,8 @@ use hyper_util::server::conn::auto;
 use crate::http::{post_with_headers, serve, upstream_server};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const TRACE_ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
-const PARENT_ID: &str = "00f067aa0ba902b7";
+pub(crate) const TRACE_ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+pub(crate) const PARENT_ID: &str = "00f067aa0ba902b7";
 
 /// The fields of an `ExportTraceServiceRequest` that the tests read.
 #[derive(prost::Message)]
@@ -52,7 +52,7 @@ struct Span {
 }
 
 /// Starts a server that responds to every export with a status and a header; returns its port and the requests.
-fn collector(status: u16, header: (&'static str, u16)) -> (u16, Receiver<(Parts, Bytes)>) {
+pub(crate) fn collector(status: u16, header: (&'static str, u16)) -> (u16, Receiver<(Parts, Bytes)>) {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let port = listener.local_addr().unwrap().port();

@@ -15,11 +15,17 @@ const MEMBERS: &str = r#"
     (export "infallible" (func (result string)))
     (export "no-message" (func (result (result u32 (error u32)))))"#;
 
-/// Runs a command that calls `function`, with the result at address 0, and fails unless `condition` holds afterwards.
-fn call(function: &str, condition: &str) -> WorkerExit {
+fn call(function: &str, bytes: &[(u32, usize)]) -> WorkerExit {
+    call_in("wasi:nn/first@0.1.0", "", function, bytes)
+}
+
+/// Runs a command that calls `function` of an interface with further members. The result is at address 0. The command
+/// fails unless the memory then has these bytes.
+pub(crate) fn call_in(interface: &str, members: &str, function: &str, bytes: &[(u32, usize)]) -> WorkerExit {
+    let condition = has_bytes(bytes);
     let text = format!(
         r#"(component
-          (import "wasi:nn/first@0.1.0" (instance $first {MEMBERS}))
+          (import "{interface}" (instance $first {MEMBERS} {members}))
           (alias export $first "session" (type $session))
           (import "wasi:nn/second@0.1.0" (instance
             (alias outer 1 $session (type $outer)) (export "session" (type $used (eq $outer)))
@@ -56,19 +62,19 @@ fn has_bytes(bytes: &[(u32, usize)]) -> String {
 
 pub(crate) fn calls_return_an_error_that_names_the_function() {
     // An error, and the length of its string.
-    let exit = call("plain", &has_bytes(&[(0, 1), (8, message("plain").len())]));
+    let exit = call("plain", &[(0, 1), (8, message("plain").len())]);
     assert_eq!(exit.code, 0, "{exit:?}");
 
     for function in ["[static]session.open", "later"] {
         // An error, its case `other`, and the length of its string.
-        let exit = call(function, &has_bytes(&[(0, 1), (4, 1), (12, message(function).len())]));
+        let exit = call(function, &[(0, 1), (4, 1), (12, message(function).len())]);
         assert_eq!(exit.code, 0, "{function}: {exit:?}");
     }
 }
 
 pub(crate) fn calls_trap_if_no_error_can_hold_the_message() {
     for function in ["infallible", "no-message"] {
-        let exit = call(function, &has_bytes(&[]));
+        let exit = call(function, &[]);
         assert_eq!(exit.reason, ExitReason::WasmTrap, "{exit:?}");
         assert!(exit.message.starts_with(&message(function)), "{exit:?}");
     }
