@@ -12,7 +12,7 @@ use wasmparser::{ComponentImport, ComponentTypeRef, Parser, Payload};
 
 use crate::componentize::ModuleOutline;
 pub(crate) use host::NEXT_HANDLER;
-pub use host::{MissingImport, missing_imports, unimplemented_imports};
+pub use host::{MissingImport, missing_imports, unimplemented_imports, unprovided_imports};
 pub(crate) use host::{is_host_interface, is_wasi};
 pub(crate) use preview1::PREVIEW0;
 use type_only::TypeIndex;
@@ -56,7 +56,7 @@ impl Artifact {
     /// Whether it uses WASI 0.3, whose support in the engine is experimental.
     #[must_use]
     pub fn is_experimental(&self) -> bool {
-        self.imports.iter().chain(&self.exports).any(|name| name.starts_with("wasi:") && name.contains("@0.3."))
+        self.imports.iter().chain(&self.exports).any(|name| host::is_of_wasi_0_3(name))
     }
 }
 

@@ -42,7 +42,7 @@ pub use compose::{ComposeError, MAX_DEPENDENCIES, Part, compose};
 pub use engine::{Compiler, EngineKind};
 pub use inspect::{
     Artifact, InspectError, MissingImport, Unsupported, inspect, leading_imports, missing_imports,
-    unimplemented_imports,
+    unimplemented_imports, unprovided_imports,
 };
 pub use sys::{clear_capabilities, drop_bounding_set};
 pub use tmp::{TMP, needs_tmp};

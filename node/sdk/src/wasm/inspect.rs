@@ -24,7 +24,7 @@ pub(super) fn run(options: &Inspect) -> anyhow::Result<ExitCode> {
 }
 
 fn json(artifact: &wasm::Artifact, bytes: &[u8]) -> anyhow::Result<String> {
-    let unknown: Vec<String> = wasm::missing_imports(artifact).iter().map(ToString::to_string).collect();
+    let unknown = wasm::unprovided_imports(artifact);
     let report = json!({
         "form": artifact.form, "entry": artifact.entry, "digest": Digest::of(bytes).to_string(), "size": bytes.len(),
         "imports": artifact.imports, "unknownImports": unknown, "exports": artifact.exports,
@@ -61,7 +61,7 @@ fn text(artifact: &wasm::Artifact, bytes: &[u8]) -> String {
     let experimental = if artifact.is_experimental() { " (WASI 0.3, experimental)" } else { "" };
     // Plugins run in servers, not on nodes.
     let is_plugin = wasm::plugins::world_of(artifact).is_ok();
-    let unknown = if is_plugin { Vec::new() } else { wasm::missing_imports(artifact) };
+    let unknown = if is_plugin { Vec::new() } else { wasm::unprovided_imports(artifact) };
     let unimplemented = wasm::unimplemented_imports(artifact);
     let mut out = format!(
         "form:    {form}\nruns as: {entry}{experimental}\nsize:    {} bytes\ndigest:  {}\n",
@@ -74,7 +74,7 @@ fn text(artifact: &wasm::Artifact, bytes: &[u8]) -> String {
         for name in names {
             let note = match name {
                 _ if title != "imports" => "",
-                _ if unknown.iter().any(|import| import.name == *name) => "   (not provided by Bireme)",
+                _ if unknown.contains(name) => "   (not provided by Bireme)",
                 _ if unimplemented.contains(name) => "   (not implemented: calls fail)",
                 _ => "",
             };

@@ -6,6 +6,7 @@
 use std::fmt;
 
 use wasm_host::interfaces;
+use wasm_host::interfaces::unimplemented::{belongs_to_application, is_stubbed};
 use wasm_types::BinaryFormat;
 
 use super::{Artifact, preview1};
@@ -81,30 +82,49 @@ impl fmt::Display for MissingImport {
 /// Returns the imports that no worker can satisfy, in the artifact's order.
 #[must_use]
 pub fn missing_imports(artifact: &Artifact) -> Vec<MissingImport> {
-    let known = |name: &str| match artifact.form {
-        BinaryFormat::Module => preview1::is_linked(name),
-        // The adapter of a converted module provides these.
-        BinaryFormat::Component if name.starts_with(preview1::PREVIEW1) => preview1::is_linked(name),
-        BinaryFormat::Component => {
-            is_wasi(name)
-                || is_renamed_import(name)
-                || interfaces::is_implemented(name)
-                || interfaces::unimplemented::is_stubbed(name)
-        }
-    };
-    artifact.imports.iter().filter(|name| !known(name)).map(|name| MissingImport { name: name.clone() }).collect()
+    let missing = artifact.imports.iter().filter(|name| !is_linked(artifact.form, name));
+    missing.map(|name| MissingImport { name: name.clone() }).collect()
 }
 
-/// Returns the imports that link but whose functions only return errors, in the artifact's order.
+/// Returns the imports that only composition can provide, in the artifact's order: the missing ones, and an
+/// application's own ones that would link with functions that fail.
+#[must_use]
+pub fn unprovided_imports(artifact: &Artifact) -> Vec<String> {
+    artifact
+        .imports
+        .iter()
+        .filter(|name| !is_linked(artifact.form, name) || belongs_to_application(name))
+        .cloned()
+        .collect()
+}
+
+/// Returns the imports of other hosts' interfaces whose functions only return errors, in the artifact's order.
 #[must_use]
 pub fn unimplemented_imports(artifact: &Artifact) -> Vec<String> {
     let is_component = artifact.form == BinaryFormat::Component;
     artifact
         .imports
         .iter()
-        .filter(|name| is_component && interfaces::unimplemented::is_stubbed(name) && !is_renamed_import(name))
+        .filter(|name| is_component && is_stubbed(name) && !is_renamed_import(name) && !belongs_to_application(name))
         .cloned()
         .collect()
+}
+
+fn is_linked(form: BinaryFormat, name: &str) -> bool {
+    match form {
+        BinaryFormat::Module => preview1::is_linked(name),
+        // The adapter of a converted module provides these.
+        BinaryFormat::Component if name.starts_with(preview1::PREVIEW1) => preview1::is_linked(name),
+        BinaryFormat::Component => {
+            is_wasi(name) || is_renamed_import(name) || interfaces::is_implemented(name) || is_stubbed(name)
+        }
+    }
+}
+
+/// Whether an interface belongs to WASI 0.3 or a candidate for it. Proposals such as `wasi:otel` have their own versions.
+pub(super) fn is_of_wasi_0_3(name: &str) -> bool {
+    let Some((package, rest)) = name.split_once('/') else { return false };
+    rest.contains("@0.3.") && INTERFACES_0_3.iter().any(|(candidate, _)| *candidate == package)
 }
 
 /// Whether plugins have this interface, as containers do.

@@ -61,6 +61,24 @@ fn unknown_interfaces_are_missing() {
 }
 
 #[test]
+fn only_the_packages_of_wasi_itself_make_a_component_experimental() {
+    let is_experimental = |name: &str| parse(&format!(r#"(component (import "{name}" (instance)))"#)).is_experimental();
+    assert!(is_experimental("wasi:http/types@0.3.0") && is_experimental("wasi:cli/stdout@0.3.0-rc-2026-03-15"));
+    assert!(!is_experimental("wasi:otel/tracing@0.3.0") && !is_experimental("wasi:http/types@0.2.3"));
+}
+
+#[test]
+fn interfaces_of_an_application_are_not_unimplemented() {
+    let artifact = parse(
+        r#"(component (import "wasmcloud:shop/cart" (instance)) (import "wasmcloud:bus/lattice@1.0.0" (instance))
+            (import "wasi:otel/tracing@0.3.0" (instance)) (import "example:shop/cart" (instance)))"#,
+    );
+    assert_eq!(unimplemented_imports(&artifact), ["wasmcloud:bus/lattice@1.0.0"]);
+    assert_eq!(unprovided_imports(&artifact), ["wasmcloud:shop/cart", "example:shop/cart"]);
+    assert_eq!(missing_imports(&artifact), [MissingImport { name: "example:shop/cart".to_owned() }]);
+}
+
+#[test]
 fn other_formats_are_rejected_with_a_remedy() {
     check_rejected(b"", "0 bytes and no WebAssembly header");
     check_rejected(b"\0asm\x01", "5 bytes and no WebAssembly header");

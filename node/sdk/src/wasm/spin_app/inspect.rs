@@ -82,7 +82,7 @@ impl SpinApp {
                 databases: &component.databases,
                 ai_models: &component.ai_models,
                 imports: &binary.artifact.imports,
-                unknown_imports: wasm::missing_imports(&binary.artifact).iter().map(ToString::to_string).collect(),
+                unknown_imports: wasm::unprovided_imports(&binary.artifact),
                 unimplemented_imports: wasm::unimplemented_imports(&binary.artifact),
                 exports: &binary.artifact.exports,
             })
