@@ -117,6 +117,7 @@ fn the_executor_configures_the_pods() {
         (json!({"spinImage": "spin"}), "/containers/0/args/4", "app"),
         (json!({"caCertSecret": "ca"}), "/volumes/0/secret/secretName", "ca"),
         (json!({"otel": {"exporter_otlp_endpoint": "url"}}), "/containers/0/env/1/name", "OTEL_EXPORTER_OTLP_ENDPOINT"),
+        (json!({"otel": {"exporter_otlp_logs_endpoint": "url"}}), "/containers/0/env/1/value", "url"),
     ] {
         add(&mut view, GROUP, EXECUTORS, json!({"spec": {"createDeployment": true, "deploymentConfig": config}}));
         assert_eq!(json::text(&written(&view, "deployments")["spec"]["template"]["spec"], pointer), expected);

@@ -148,10 +148,6 @@ fn environment(spec: &Value, config: &Value) -> Result<Vec<Value>, AppError> {
         }
     }
     for (name, endpoint) in json::entries(config, "/otel").filter(|(_, endpoint)| !json::is_empty(endpoint)) {
-        if !matches!(name, "exporter_otlp_endpoint" | "exporter_otlp_traces_endpoint") && config["spinImage"].is_null()
-        {
-            return Err(AppError::Unsupported(format!("deploymentConfig.otel.{name} of the executor")));
-        }
         set(&format!("OTEL_{}", name.to_uppercase()), endpoint.clone());
     }
     Ok(variables)
