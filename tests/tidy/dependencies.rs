@@ -156,6 +156,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "fuzz",
         &[
+            "backends",
             "daemon",
             "docker",
             "dockerfile",

@@ -19,13 +19,14 @@ const COVERAGE: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-l
 /// Limits for an input: its length in bytes, the time in seconds, and the memory in megabytes.
 const LIMITS: [&str; 3] = ["-max_len=8192", "-timeout=10", "-rss_limit_mb=2048"];
 /// Targets that need the node's crates.
-const NODE_TARGETS: [&str; 10] = [
+const NODE_TARGETS: [&str; 11] = [
     "request-target",
     "frame",
     "daemon-frame",
     "inspector-message",
     "store-message",
     "sql-script",
+    "mysql",
     "log-entries",
     "log-output",
     "docker-body",

@@ -22,6 +22,7 @@ use crate::Network;
 use crate::pool::{Lease, SessionPool, State};
 use crate::sql::{MAX_RESULT, STATEMENT_TIMEOUT};
 use session::Session;
+pub use session::replay;
 
 /// Reason why a statement failed.
 #[derive(Debug, thiserror::Error)]

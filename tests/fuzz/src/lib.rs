@@ -25,6 +25,8 @@ mod layers;
 mod logs;
 mod managed_fields;
 mod manifests;
+#[cfg(feature = "node")]
+mod mysql_responses;
 mod names;
 mod patches;
 mod pem;
@@ -102,6 +104,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "store-message", run: store_messages::all },
     #[cfg(feature = "node")]
     Target { name: "sql-script", run: store_messages::script },
+    #[cfg(feature = "node")]
+    Target { name: "mysql", run: mysql_responses::session },
     #[cfg(feature = "node")]
     Target { name: "log-entries", run: logs::entries },
     #[cfg(feature = "node")]

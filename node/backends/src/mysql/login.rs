@@ -51,7 +51,16 @@ pub(super) struct Challenge {
 
 /// Connects and logs in.
 pub(super) async fn connect(network: &dyn Network, address: &Address) -> Result<(Wire, Challenge), Error> {
-    let mut wire = Wire::new(Box::new(network.connect(&address.url.host, address.url.port).await?));
+    let wire = Wire::new(Box::new(network.connect(&address.url.host, address.url.port).await?));
+    log_in(wire, address, tls_config(network, address)).await
+}
+
+/// Logs in on a new connection. `tls` is awaited only if the address requires TLS.
+pub(super) async fn log_in(
+    mut wire: Wire,
+    address: &Address,
+    tls: impl Future<Output = io::Result<Arc<rustls::ClientConfig>>>,
+) -> Result<(Wire, Challenge), Error> {
     let packet = wire.receive().await?;
     let greeting: HandshakePacket<'_> = decode(&packet, ())?;
 
@@ -63,7 +72,7 @@ pub(super) async fn connect(network: &dyn Network, address: &Address) -> Result<
             return Err(io::Error::other("it does not offer TLS, which the address requires").into());
         }
         wire.send(&encode(&SslRequest::new(capabilities, ANNOUNCED_PACKET_SIZE, UTF8MB4))).await?;
-        wire = wire.with_tls(&address.url.host, tls_config(network, address).await?).await?;
+        wire = wire.with_tls(&address.url.host, tls.await?).await?;
     }
 
     // The server switches to the user's method if this is the wrong one.

@@ -1,8 +1,11 @@
 //! Statements on one session.
 
+use std::future::ready;
+use std::io::{self, Cursor};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures::FutureExt;
 use mysql_common::constants::{Command, StatusFlags};
 use mysql_common::io::ParseBuf;
 use mysql_common::packets::{
@@ -97,7 +100,7 @@ impl Session {
     async fn run_unprepared(&mut self, sql: &str) -> Result<Rows, Error> {
         match self.command(Command::COM_QUERY, sql).await?.first() {
             Some(&OK) => Ok(Rows::default()),
-            _ => Err(std::io::Error::other("statements that cannot be prepared must not return rows").into()),
+            _ => Err(io::Error::other("statements that cannot be prepared must not return rows").into()),
         }
     }
 
@@ -162,7 +165,34 @@ impl Session {
     }
 }
 
+/// Logs in, runs a statement and resets the session, with `responses` in place of a server. This is for fuzzing.
+///
+/// # Errors
+/// The responses are invalid or incomplete, or report an error.
+pub fn replay(address: &Address, responses: Vec<u8>) -> Result<Rows, Error> {
+    let exchange = async {
+        let wire = Wire::new(Box::new(tokio::io::join(Cursor::new(responses), tokio::io::sink())));
+        let (wire, challenge) = login::log_in(wire, address, ready(Err(io::ErrorKind::Unsupported.into()))).await?;
+        let mut session = Session { wire, challenge, address: address.clone() };
+        let rows = session.query("", &[]).await?;
+        session.challenge.log_in_again(&mut session.wire, address).await?;
+        Ok(rows)
+    };
+    // Nothing waits for I/O.
+    exchange.now_or_never().unwrap_or(Err(Error::Timeout))
+}
+
 fn add_size(total: &mut usize, bytes: usize) -> Result<(), Error> {
     *total += bytes;
     if *total > MAX_RESULT { Err(Error::ResultTooLarge) } else { Ok(()) }
+}
+
+#[test]
+fn the_seeds_of_the_fuzz_target_are_whole_sessions() {
+    let address = Address::parse("mysql://user:secret@server/shop").unwrap();
+    let seeds = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fuzz/seeds/mysql");
+    for (name, rows) in [("rows", 2), ("rsa-login", 0), ("procedure", 1), ("unprepared", 0)] {
+        let result = replay(&address, std::fs::read(seeds.join(name)).unwrap());
+        assert_eq!(result.unwrap_or_else(|error| panic!("{name}: {error}")).rows.len(), rows, "{name}");
+    }
 }

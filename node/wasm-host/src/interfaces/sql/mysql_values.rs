@@ -107,3 +107,19 @@ fn integer(data_type: DbDataType, number: i128) -> Option<DbValue> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Servers use these types for long results of expressions. Spin cannot convert them.
+    #[test]
+    fn long_results_are_strings_unless_they_are_binary() {
+        for kind in [ColumnType::MYSQL_TYPE_MEDIUM_BLOB, ColumnType::MYSQL_TYPE_LONG_BLOB] {
+            let text = mysql::Column::new(kind);
+            let columns = [text.clone(), text.with_flags(ColumnFlags::BINARY_FLAG)].into();
+            let result = row_set(Rows { columns, rows: vec![vec!["a".into(), "a".into()]], size: 0 }).unwrap();
+            assert!(matches!(result.rows[0][..], [DbValue::Str(_), DbValue::Binary(_)]));
+        }
+    }
+}
