@@ -7,6 +7,7 @@ mod container_network;
 mod exchange;
 mod failure;
 pub(crate) mod next_handler;
+mod proxy;
 pub(crate) mod relative_url;
 mod target;
 mod trace;
@@ -83,7 +84,7 @@ pub(crate) struct Egress {
 }
 
 impl Egress {
-    /// `spec` is that of the container: its environment and directories select the CAs and the span exporter.
+    /// `spec` is that of the container: its environment and directories select the CAs, proxies and span exporter.
     pub(crate) fn new(spec: &WorkerSpec, output: &Output, remote: Option<Arc<dyn RemoteNetwork>>) -> Self {
         let network = Arc::new(ContainerNetwork::new(spec, output, remote));
         let client = Arc::new(HttpClient::new(Arc::clone(&network)));

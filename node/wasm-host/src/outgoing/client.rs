@@ -21,9 +21,10 @@ use tokio::time::timeout;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
 
 use super::body::{ReplayBody, TimeoutBody};
-use super::connector::{Connector, UsedFlag};
+use super::connector::{Connector, UsedFlag, needs_tunnel};
 use super::container_network::ContainerNetwork;
 use super::failure::{Failure, Retry};
+use super::proxy::Proxy;
 use super::target::Target;
 
 /// Default connect timeout: longer than any working network takes.
@@ -91,11 +92,19 @@ impl HttpClient {
             head.headers.remove(HOST);
         }
 
+        let proxy = self.network.proxies.select(&head.uri, target).map_err(|error| {
+            self.network.report_once("proxy", &error.to_string());
+            Error::ConfigurationError
+        })?;
+        if let Some(proxy) = proxy.as_ref().filter(|_| !needs_tunnel(target, is_h2c)) {
+            proxy.prepare(&mut head, target)?;
+        }
+
         let body = ReplayBody::new(body);
         let mut last_error = Error::ConnectionTerminated;
         for _ in 0..MAX_ATTEMPTS {
             let Some(copy) = body.replay() else { break };
-            let pool = self.pool(target, is_h2c);
+            let pool = self.pool(target, is_h2c, proxy.as_ref());
             let failure = match pool.send(Request::from_parts(head.clone(), copy), options).await {
                 Ok(response) => {
                     let limit = options.between_bytes_timeout.unwrap_or(RESPONSE_TIMEOUT);
@@ -121,13 +130,19 @@ impl HttpClient {
         Err(last_error)
     }
 
-    /// Returns the pool for a server. A new one displaces the least recently used.
-    fn pool(&self, target: &Target, is_h2c: bool) -> Arc<ServerPool> {
+    /// Returns the pool for a server. A new one displaces the least recently used. A server always has the same proxy.
+    fn pool(&self, target: &Target, is_h2c: bool, proxy: Option<&Proxy>) -> Arc<ServerPool> {
         let mut pools = self.pools();
         let position = pools.iter().position(|pool| pool.target == *target && pool.is_h2c == is_h2c);
         let pool = position.and_then(|position| pools.remove(position)).unwrap_or_else(|| {
             let (network, permits) = (Arc::clone(&self.network), Arc::clone(&self.permits));
-            Arc::new(ServerPool::new(Connector { target: target.clone(), is_h2c, network, permits }))
+            Arc::new(ServerPool::new(Connector {
+                target: target.clone(),
+                is_h2c,
+                proxy: proxy.cloned(),
+                network,
+                permits,
+            }))
         });
 
         pools.push_front(Arc::clone(&pool));

@@ -1,4 +1,4 @@
-//! Connections for hyper's client: plain or TLS, in the container's network.
+//! Connections for hyper's client: plain or TLS, direct or through a proxy, in the container's network.
 
 use std::io::{self, IoSlice};
 use std::os::fd::AsRawFd;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use backends::Network;
 use futures::future::BoxFuture;
 use http::Uri;
+use http_util::connection::Stream;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
@@ -18,6 +19,7 @@ use nix::errno::Errno;
 use nix::sys::socket::{MsgFlags, recv, setsockopt, sockopt};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
+use std_ext::error_chain;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -28,6 +30,7 @@ use wasmtime_wasi_http::Error;
 
 use super::container_network::ContainerNetwork;
 use super::failure::{ConnectError, tls_error_code};
+use super::proxy::Proxy;
 use super::target::{Target, without_brackets};
 
 /// Maximum duration of a connection attempt, whatever timeout the guest sets. An attempt goes on in the background if
@@ -50,6 +53,7 @@ pub(super) struct Connector {
     pub(super) target: Target,
     /// Whether plain connections use HTTP/2.
     pub(super) is_h2c: bool,
+    pub(super) proxy: Option<Proxy>,
     pub(super) network: Arc<ContainerNetwork>,
     /// Permits for the connections of the container.
     pub(super) permits: Arc<Semaphore>,
@@ -73,54 +77,104 @@ impl tower_service::Service<Uri> for Connector {
     }
 }
 
+/// Whether a proxy has to pass the bytes of a connection through. It forwards only plain HTTP/1.1 requests itself.
+pub(super) fn needs_tunnel(target: &Target, is_h2c: bool) -> bool {
+    target.tls || is_h2c
+}
+
 impl Connector {
     async fn connect(&self) -> Result<HttpConnection, ConnectError> {
         let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| ConnectError::Limit)?;
         let tls =
             if self.target.tls { Some(self.network.tls().await.map_err(ConnectError::TrustStore)?) } else { None };
-        let socket =
-            Socket(self.network.connect(&self.target.host, self.target.port).await.map_err(ConnectError::Tcp)?);
 
-        let (stream, negotiated_http2): (Box<dyn Stream>, bool) = match tls {
-            Some(config) => {
-                let stream = self.handshake(&config, socket).await?;
-                let (socket, session) = stream.get_ref();
-                let is_http2 = session.alpn_protocol() == Some(ALPN_HTTP2);
-                if is_http2 {
-                    socket.detect_lost_peer();
-                }
-                (Box::new(stream), is_http2)
-            }
-            None => {
-                if self.is_h2c {
-                    socket.detect_lost_peer();
-                }
-                (Box::new(socket), false)
-            }
+        let (stream, negotiated_http2) = match &self.proxy {
+            None => self.connect_directly(tls.as_deref()).await?,
+            Some(proxy) => Box::pin(self.connect_through(proxy, tls.as_deref())).await?,
         };
         Ok(HttpConnection {
             stream: TokioIo::new(stream),
             negotiated_http2,
+            is_forwarded: self.proxy.is_some() && !needs_tunnel(&self.target, self.is_h2c),
             used: UsedFlag::default(),
             _permit: permit,
         })
     }
 
-    async fn handshake(&self, config: &ClientConfig, socket: Socket) -> Result<TlsStream<Socket>, ConnectError> {
-        let name = ServerName::try_from(without_brackets(&self.target.host).to_owned());
-        let name = name.map_err(|_| ConnectError::ServerName)?;
-        let mut config = config.clone();
-        config.alpn_protocols = vec![ALPN_HTTP2.to_vec(), ALPN_HTTP1.to_vec()];
+    /// Returns a stream to the server, and whether TLS has negotiated HTTP/2.
+    async fn connect_directly(&self, tls: Option<&ClientConfig>) -> Result<(Stream, bool), ConnectError> {
+        let socket = self.open_socket(&self.target).await?;
+        let Some(config) = tls else {
+            if self.is_h2c {
+                socket.detect_lost_peer();
+            }
+            return Ok((Box::new(socket), false));
+        };
 
-        let result = TlsConnector::from(Arc::new(config)).connect(name, socket).await;
-        result.inspect_err(|error| self.report_certificate_error(error)).map_err(ConnectError::Tls)
+        let (stream, is_http2) = self.handshake(config, &self.target, &[ALPN_HTTP2, ALPN_HTTP1], socket).await?;
+        if is_http2 {
+            stream.get_ref().0.detect_lost_peer();
+        }
+        Ok((Box::new(stream), is_http2))
     }
 
-    fn report_certificate_error(&self, error: &io::Error) {
+    /// Returns the same through a proxy.
+    async fn connect_through(&self, proxy: &Proxy, tls: Option<&ClientConfig>) -> Result<(Stream, bool), ConnectError> {
+        let target = &self.target;
+        let notice = format!("outgoing HTTP uses {proxy} of HTTP_PROXY or HTTPS_PROXY; list exceptions in NO_PROXY");
+        self.network.report_once(&proxy.to_string(), &notice);
+
+        let stream = self.connect_to_proxy(proxy).await.inspect_err(|error| {
+            let message = format!("cannot reach {target} through {proxy}: {}", error_chain(error));
+            self.network.report_once(&format!("{target} through {proxy}"), &message);
+        })?;
+        let Some(config) = tls else { return Ok((stream, false)) };
+        let (stream, is_http2) = self.handshake(config, target, &[ALPN_HTTP2, ALPN_HTTP1], stream).await?;
+        Ok((Box::new(stream), is_http2))
+    }
+
+    /// Connects to a proxy, and opens a tunnel if the target needs one.
+    async fn connect_to_proxy(&self, proxy: &Proxy) -> Result<Stream, ConnectError> {
+        let mut stream: Stream = Box::new(self.open_socket(&proxy.address).await?);
+        if proxy.address.tls {
+            let config = self.network.tls().await.map_err(ConnectError::TrustStore)?;
+            stream = Box::new(self.handshake(&config, &proxy.address, &[ALPN_HTTP1], stream).await?.0);
+        }
+        if needs_tunnel(&self.target, self.is_h2c) {
+            stream = proxy.tunnel(stream, &self.target).await.map_err(ConnectError::Tunnel)?;
+        }
+        Ok(stream)
+    }
+
+    async fn open_socket(&self, server: &Target) -> Result<Socket, ConnectError> {
+        self.network.connect(&server.host, server.port).await.map(Socket).map_err(ConnectError::Tcp)
+    }
+
+    /// Starts TLS, and returns whether the server has chosen HTTP/2.
+    async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        config: &ClientConfig,
+        server: &Target,
+        protocols: &[&[u8]],
+        stream: S,
+    ) -> Result<(TlsStream<S>, bool), ConnectError> {
+        let name = ServerName::try_from(without_brackets(&server.host).to_owned());
+        let name = name.map_err(|_| ConnectError::ServerName)?;
+        let mut config = config.clone();
+        config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
+
+        let result = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
+        let stream =
+            result.inspect_err(|error| self.report_certificate_error(server, error)).map_err(ConnectError::Tls)?;
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(ALPN_HTTP2);
+        Ok((stream, is_http2))
+    }
+
+    fn report_certificate_error(&self, server: &Target, error: &io::Error) {
         if matches!(tls_error_code(error), Some(Error::TlsCertificateError)) {
             let remedy = "if a private CA signed it, mount the CA's certificate and name it in SSL_CERT_FILE";
-            let message = format!("the TLS certificate of {} is not trusted ({error}): {remedy}", self.target);
-            self.network.report_once(&self.target.to_string(), &message);
+            let message = format!("the TLS certificate of {server} is not trusted ({error}): {remedy}");
+            self.network.report_once(&server.to_string(), &message);
         }
     }
 }
@@ -129,21 +183,19 @@ impl Connector {
 #[derive(Clone, Debug, Default)]
 pub(super) struct UsedFlag(pub(super) Arc<AtomicBool>);
 
-/// Plain or TLS stream.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
 /// An open connection to a server.
 pub(super) struct HttpConnection {
-    stream: TokioIo<Box<dyn Stream>>,
+    stream: TokioIo<Stream>,
     negotiated_http2: bool,
+    /// Whether the peer is a proxy, which needs whole URLs.
+    is_forwarded: bool,
     used: UsedFlag,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Connection for HttpConnection {
     fn connected(&self) -> Connected {
-        let connected = Connected::new().extra(self.used.clone());
+        let connected = Connected::new().proxy(self.is_forwarded).extra(self.used.clone());
         if self.negotiated_http2 { connected.negotiated_h2() } else { connected }
     }
 }

@@ -15,11 +15,12 @@ use wasm_types::{ServiceNames, WorkerSpec};
 
 use super::RemoteNetwork;
 use super::failure::lookup_error;
+use super::proxy::Proxies;
 use super::target::without_brackets;
 use super::trust_store::TrustStore;
 use crate::output::Output;
 
-/// Maximum number of messages about TLS in a container's log.
+/// Maximum number of messages about TLS and proxies in a container's log.
 const MAX_REPORTS: usize = 32;
 
 /// The routes and CAs of one container.
@@ -28,6 +29,8 @@ pub(crate) struct ContainerNetwork {
     pub(super) remote: Option<Arc<dyn RemoteNetwork>>,
     pub(super) services: Option<ServiceNames>,
     pub(super) output: Output,
+    /// Only for HTTP requests.
+    pub(super) proxies: Proxies,
     trust_store: TrustStore,
     /// Holds the TLS sessions, so containers do not share it.
     tls: OnceCell<Arc<ClientConfig>>,
@@ -35,12 +38,13 @@ pub(crate) struct ContainerNetwork {
 }
 
 impl ContainerNetwork {
-    /// `spec` has the container's environment and directories, which select its CAs.
+    /// `spec` has the container's environment and directories, which select its CAs and proxies.
     pub(crate) fn new(spec: &WorkerSpec, output: &Output, remote: Option<Arc<dyn RemoteNetwork>>) -> Self {
         Self {
             remote,
             services: spec.services.clone(),
             output: output.clone(),
+            proxies: Proxies::new(&spec.env),
             trust_store: TrustStore::new(&spec.env, &spec.preopens),
             tls: OnceCell::new(),
             reported: Mutex::default(),

@@ -5,6 +5,8 @@ use std::io;
 
 use wasmtime_wasi_http::Error;
 
+use super::proxy::TunnelError;
+
 /// A hostname that cannot be resolved.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -28,6 +30,8 @@ pub(super) enum ConnectError {
     Tcp(#[source] io::Error),
     #[error("the TLS handshake failed")]
     Tls(#[source] io::Error),
+    #[error("no tunnel was opened")]
+    Tunnel(#[source] TunnelError),
 }
 
 /// Reason why a request has no response.
@@ -95,6 +99,7 @@ fn connect_error_code(error: &ConnectError) -> Error {
         ConnectError::Limit => Error::ConnectionLimitReached,
         ConnectError::TrustStore(_) => Error::ConfigurationError,
         ConnectError::ServerName => Error::HttpRequestUriInvalid,
+        ConnectError::Tunnel(_) => Error::DestinationUnavailable,
         ConnectError::Tcp(cause) => tcp_error_code(cause),
         ConnectError::Tls(cause) => tls_error_code(cause).unwrap_or(Error::TlsProtocolError),
     }

@@ -7,6 +7,7 @@ use std::sync::mpsc;
 
 use bytes::Bytes;
 use http_body_util::{Collected, Full};
+use http_util::connection::{Body, Handler, Stream, serve_http1};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;
@@ -19,7 +20,13 @@ use crate::outgoing::body::InstanceBody;
 use crate::output::{Output, Sink};
 
 fn client(preopens: Vec<Preopen>) -> HttpClient {
-    let spec = WorkerSpec { preopens, ..WorkerSpec::without_grants(BinaryFormat::Component, EntryPoint::Http, "test") };
+    client_with_proxy(preopens, "")
+}
+
+fn client_with_proxy(preopens: Vec<Preopen>, proxy: &str) -> HttpClient {
+    let env = ["HTTP_PROXY", "HTTPS_PROXY"].map(|name| (name.to_owned(), proxy.to_owned())).into();
+    let spec =
+        WorkerSpec { preopens, env, ..WorkerSpec::without_grants(BinaryFormat::Component, EntryPoint::Http, "test") };
     HttpClient::new(Arc::new(ContainerNetwork::new(&spec, &Output::start(Sink::Own).unwrap(), None)))
 }
 
@@ -55,6 +62,64 @@ async fn echo_server(tls: Option<TlsAcceptor>) -> SocketAddr {
                     None => builder.serve_connection(TokioIo::new(stream), service).await,
                 }
             });
+        }
+    });
+    address
+}
+
+/// A certificate for 127.0.0.1 and `shop.example`, and a volume that has it as a bundle.
+struct Certificate {
+    certified: rcgen::CertifiedKey<rcgen::KeyPair>,
+    volume: tempfile::TempDir,
+}
+
+impl Certificate {
+    fn new() -> Self {
+        let certified = rcgen::generate_simple_self_signed(["127.0.0.1", "shop.example"].map(str::to_owned)).unwrap();
+        let volume = tempfile::tempdir().unwrap();
+        std::fs::write(volume.path().join("ca-certificates.crt"), certified.cert.pem()).unwrap();
+        Self { certified, volume }
+    }
+
+    fn mounts(&self) -> Vec<Preopen> {
+        vec![Preopen { host: self.volume.path().to_owned(), guest: "/etc/ssl/certs".to_owned(), read_only: true }]
+    }
+
+    fn acceptor(&self, protocol: &str) -> TlsAcceptor {
+        let key = self.certified.signing_key.serialize_der().try_into().unwrap();
+        let config = rustls::ServerConfig::builder_with_provider(Arc::new(crypto::provider()));
+        let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let mut config = config.with_single_cert(vec![self.certified.cert.der().clone()], key).unwrap();
+        config.alpn_protocols = vec![protocol.into()];
+        Arc::new(config).into()
+    }
+}
+
+/// Starts a proxy for the user `me` with the password `p@ss`, and returns its address. All its tunnels lead to `server`. It
+/// responds to other requests itself, with their URL and host in the header `seen`.
+async fn proxy_server(server: SocketAddr, tls: Option<TlsAcceptor>) -> SocketAddr {
+    let respond = move |request: Request<Incoming>| async move {
+        let response = Response::builder().header("seen", format!("{} {:?}", request.uri(), request.headers()[HOST]));
+        let is_known = request.headers().get("proxy-authorization").is_some_and(|value| value == "Basic bWU6cEBzcw==");
+        if is_known && request.method() == "CONNECT" {
+            assert!(request.uri().to_string().contains(".example:"), "{}", request.uri());
+            tokio::spawn(async move {
+                let mut client = TokioIo::new(hyper::upgrade::on(request).await.unwrap());
+                tokio::io::copy_bidirectional(&mut client, &mut tokio::net::TcpStream::connect(server).await?).await
+            });
+        }
+        response.status(if is_known { 200 } else { 407 }).body(Body::default()).unwrap()
+    };
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let stream: Stream = match &tls {
+                Some(tls) => Box::new(tls.accept(stream).await.unwrap()),
+                None => Box::new(stream),
+            };
+            tokio::spawn(serve_http1(&hyper::server::conn::http1::Builder::new(), stream, Handler::new(respond)));
         }
     });
     address
@@ -129,19 +194,11 @@ async fn grpc_uses_http2_with_trailers() {
 
 #[tokio::test]
 async fn tls_negotiates_the_version_and_trusts_a_mounted_bundle() {
-    let certified = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let volume = tempfile::tempdir().unwrap();
-    std::fs::write(volume.path().join("ca-certificates.crt"), certified.cert.pem()).unwrap();
-    let mount = Preopen { host: volume.path().to_owned(), guest: "/etc/ssl/certs".to_owned(), read_only: true };
-    let (trusting, other) = (client(vec![mount]), client(Vec::new()));
+    let certificate = Certificate::new();
+    let (trusting, other) = (client(certificate.mounts()), client(Vec::new()));
 
     for (protocol, expected) in [("h2", "HTTP/2.0, host: false"), ("http/1.1", "HTTP/1.1, host: true")] {
-        let key = certified.signing_key.serialize_der().try_into().unwrap();
-        let config = rustls::ServerConfig::builder_with_provider(Arc::new(crypto::provider()));
-        let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-        let mut config = config.with_single_cert(vec![certified.cert.der().clone()], key).unwrap();
-        config.alpn_protocols = vec![protocol.into()];
-        let url = format!("https://{}/", echo_server(Some(Arc::new(config).into())).await);
+        let url = format!("https://{}/", echo_server(Some(certificate.acceptor(protocol))).await);
 
         for _ in 0..2 {
             let (headers, _) = send(&trusting, request("POST", &url, "")).await.unwrap();
@@ -202,5 +259,38 @@ async fn large_bodies_are_not_kept_for_a_retry() {
         let body = ReplayBody::new(Full::new(Bytes::from(vec![0; size])).map_err(Error::from).boxed_unsync());
         assert_eq!(body.replay().unwrap().collect().await.unwrap().to_bytes().len(), size);
         assert_eq!(body.replay().is_some(), is_kept);
+    }
+}
+
+#[tokio::test]
+async fn a_proxy_gets_the_url_of_the_target_and_tunnels_grpc() {
+    let proxy = proxy_server(echo_server(None).await, None).await;
+    let client = client_with_proxy(Vec::new(), &format!("me:p%40ss@{proxy}"));
+    for (url, content_type, expected) in [
+        ("http://shop.example:81/a?b", "", r#"http://shop.example:81/a?b "shop.example:81""#),
+        ("http://other.example@shop.example/", "", r#"http://shop.example/ "shop.example""#),
+        ("http://shop.example/", "application/grpc", "connection 1, HTTP/2.0, host: false"),
+    ] {
+        assert_eq!(send(&client, request("POST", url, content_type)).await.unwrap().0["seen"], expected);
+    }
+}
+
+#[tokio::test]
+async fn tls_goes_through_a_tunnel_and_verifies_the_target() {
+    let certificate = Certificate::new();
+    for (scheme, tls) in [("http", None), ("https", Some(certificate.acceptor("http/1.1")))] {
+        let proxy = proxy_server(echo_server(Some(certificate.acceptor("h2"))).await, tls).await;
+        let client = client_with_proxy(certificate.mounts(), &format!("{scheme}://me:p%40ss@{proxy}"));
+        for _ in 0..2 {
+            let (headers, body) = send(&client, request("POST", "https://shop.example/", "")).await.unwrap();
+            assert_eq!(headers["seen"], "connection 1, HTTP/2.0, host: false");
+            assert_eq!(body.to_bytes(), "ping");
+        }
+        let result = send(&client, request("POST", "https://other.example/", "")).await;
+        assert!(matches!(result, Err(Error::TlsCertificateError)), "{result:?}");
+
+        let anonymous = client_with_proxy(certificate.mounts(), &format!("{scheme}://{proxy}"));
+        let result = send(&anonymous, request("POST", "https://shop.example/", "")).await;
+        assert!(matches!(result, Err(Error::DestinationUnavailable)), "{result:?}");
     }
 }
