@@ -159,6 +159,7 @@ fn memory_limits_hold_for_linux_and_wasm_containers() {
     wait_for_field(cluster, &kubectl, "pod/hungry", &ended("linux", "exitCode"), "137");
     // Growing the memory fails in the guest, which reports it by this exit code.
     wait_for_field(cluster, &kubectl, "pod/hungry", &ended("wasm", "exitCode"), "7");
+    wait_for_field(cluster, &kubectl, "pod/hungry", &ended("wasm", "reason"), "OOMKilled");
 }
 
 #[test]

@@ -42,6 +42,8 @@ pub enum ExitReason {
     Error,
     /// The guest trapped.
     WasmTrap,
+    /// The guest failed after its memory limit had denied it memory.
+    OutOfMemory,
     /// The guest was not started.
     StartError,
     /// It was stopped by SIGTERM.
@@ -56,6 +58,7 @@ impl ExitReason {
             Self::Completed => "Completed",
             Self::Error | Self::Terminated => "Error",
             Self::WasmTrap => "WasmTrap",
+            Self::OutOfMemory => "OOMKilled",
             Self::StartError => "StartError",
         }
     }

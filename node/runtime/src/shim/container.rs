@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use runtime_contract::logs::Stream;
 use runtime_contract::{ContainerId, Exit, LinuxUser, runfile};
 use std_ext::error_chain;
-use wasm::{CallAnswer, WasmMetrics, WorkerExit};
+use wasm::{CallAnswer, ExitReason, WasmMetrics, WorkerExit};
 
 use super::output::OutputFanout;
 use super::stderr_log::log_message;
@@ -75,6 +75,7 @@ impl ContainerInfo {
         };
         if let Some(worker_exit) = worker_exit {
             exit.code = worker_exit.code;
+            exit.oom_killed |= worker_exit.reason == ExitReason::OutOfMemory;
             worker_exit.reason.as_str().clone_into(&mut exit.reason);
             if exit.message.is_empty() {
                 exit.message = worker_exit.message;

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use wasm_host::memory_budget::StoreLimiter;
+use wasm_host::output::Output;
 use wasm_host::{ComponentState, StoreFactory};
-use wasm_types::{WorkerExit, WorkerSpec};
+use wasm_types::{ExitReason, WorkerExit, WorkerSpec};
 use wasmtime::component::InstancePre;
 use wasmtime_wasi::I32Exit;
 
@@ -54,11 +55,12 @@ pub(super) async fn run_linked(
         Ok((store, instance))
     };
     let exit = run_until_stopped(stop, on_ready, starting, async |(mut store, instance)| {
-        match instance.run(&mut store).await {
+        let exit = match instance.run(&mut store).await {
             Ok(Ok(())) => WorkerExit::exited(0),
             Ok(Err(())) => WorkerExit::exited(1),
             Err(error) => exit_for_error(&error),
-        }
+        };
+        with_memory_reason(exit, &store.data().limiter)
     })
     .await;
 
@@ -88,10 +90,11 @@ pub(super) async fn run_module(
         Ok((store, entry))
     };
     run_until_stopped(stop, on_ready, starting, async |(mut store, entry)| {
-        match entry.call_async(&mut store, ()).await {
+        let exit = match entry.call_async(&mut store, ()).await {
             Ok(()) => WorkerExit::exited(0),
             Err(error) => exit_for_error(&error),
-        }
+        };
+        with_memory_reason(exit, &store.data().limiter)
     })
     .await
 }
@@ -140,6 +143,23 @@ fn exit_for_error(error: &wasmtime::Error) -> WorkerExit {
     match error.downcast_ref::<I32Exit>() {
         Some(I32Exit(code)) => WorkerExit::exited(*code),
         None => WorkerExit::trapped(trap_message(error)),
+    }
+}
+
+/// Blames the memory limit if a guest fails after it was denied memory. Each language fails in its own way then: Go
+/// exits with code 2, and Rust traps.
+fn with_memory_reason(exit: WorkerExit, limiter: &StoreLimiter) -> WorkerExit {
+    if exit.code != 0 && limiter.refused() { WorkerExit { reason: ExitReason::OutOfMemory, ..exit } } else { exit }
+}
+
+/// Logs that a component's `wasi:cli/run` is not called, if it has one besides the `handler` for which it runs.
+pub(super) fn report_unused_command(linked: &InstancePre<ComponentState>, handler: &str, output: &Output) {
+    let component = linked.component().component_type();
+    if component.exports(linked.engine()).any(|(name, _)| name.starts_with("wasi:cli/run@")) {
+        output.write_message(&format!(
+            "the component exports {handler}, so its wasi:cli/run is not called; to run it as a command, build it \
+             without the handler"
+        ));
     }
 }
 

@@ -121,7 +121,7 @@ pub(crate) fn gc_heap_counts_against_the_memory_limit() {
     assert_eq!(garbage.code, 0, "garbage is collected: {garbage:?}");
 
     let kept = run(&allocating("(local.get $list)"), limit);
-    assert_eq!(kept.reason, ExitReason::WasmTrap, "{kept:?}");
+    assert_eq!(kept.reason, ExitReason::OutOfMemory, "{kept:?}");
     assert!(kept.message.contains("GC heap out of memory"), "{kept:?}");
 }
 
