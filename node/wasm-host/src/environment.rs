@@ -3,6 +3,8 @@
 //! A pod has seven variables for each Service of its namespace, and most requests need neither these nor a file. These
 //! functions replace those of WASI in the linker, so that an instance pays only for what it asks for.
 
+use std::path::Path;
+
 use wasm_types::{Preopen, WorkerSpec};
 use wasmtime::StoreContextMut;
 use wasmtime::component::Linker;
@@ -10,6 +12,9 @@ use wasmtime_wasi::filesystem::WasiFilesystemView;
 use wasmtime_wasi::{FsPerms, WasiCtxBuilder, p2, p3};
 
 use crate::ComponentState;
+
+/// Directory below which a container's tokens are mounted.
+const TOKENS: &str = "/var/run/secrets";
 
 /// The variables and directories that all instances of a guest share.
 #[derive(Clone, Debug)]
@@ -23,7 +28,10 @@ pub(crate) struct Environment {
 impl Environment {
     pub(crate) fn new(spec: &WorkerSpec) -> Self {
         let working_directory = spec.env.iter().find(|(name, _)| name == "PWD").map(|(_, value)| value.clone());
-        Self { variables: spec.env.clone(), preopens: spec.preopens.clone(), working_directory }
+        // Without `PWD`, Go starts in the first directory, which should not be one that its author never asked for.
+        let mut preopens = spec.preopens.clone();
+        preopens.sort_by_key(|preopen| Path::new(&preopen.guest).starts_with(TOKENS));
+        Self { variables: spec.env.clone(), preopens, working_directory }
     }
 
     /// Opens the directories and adds them to a context.
