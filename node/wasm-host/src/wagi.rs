@@ -55,6 +55,7 @@ fn variables(head: &Parts, length: usize) -> BTreeMap<String, String> {
     let client =
         header("spin-client-addr").parse::<SocketAddr>().map(|address| address.ip().to_string()).unwrap_or_default();
     let path = header("spin-path-info");
+    let default_port = if url.scheme_str() == Some("https") { 443 } else { 80 };
 
     let mut variables = BTreeMap::new();
     for (name, value) in spin_http::pairs(&head.headers) {
@@ -80,7 +81,7 @@ fn variables(head: &Parts, length: usize) -> BTreeMap<String, String> {
         ("REQUEST_METHOD", head.method.as_str()),
         ("SCRIPT_NAME", header("spin-matched-route").trim_end_matches("/...")),
         ("SERVER_NAME", url.host().unwrap_or_default()),
-        ("SERVER_PORT", &url.port_u16().unwrap_or(80).to_string()),
+        ("SERVER_PORT", &url.port_u16().unwrap_or(default_port).to_string()),
         ("SERVER_PROTOCOL", &format!("{:?}", head.version)),
         ("SERVER_SOFTWARE", "WAGI/1"),
         ("X_BASE_PATH", header("spin-base-path")),

@@ -19,6 +19,7 @@ mod instance_pool;
 mod lame_duck;
 pub mod link;
 mod listen;
+mod normalize;
 mod preloaded_engines;
 mod process;
 mod request;
@@ -33,6 +34,7 @@ mod store_server;
 mod subscriptions;
 mod tasks;
 mod ticker;
+mod websocket;
 mod worlds;
 
 use std::fs::File;

@@ -22,6 +22,7 @@ use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 use wasmtime_wasi_http::{Error, WasiHttpView, p2 as http2, p3 as http3};
 
 use super::buffered_server::{BufferedServer, BufferedServerPre};
+use super::normalize::client_scheme;
 use super::request::{GuestResponse, RequestBody};
 
 /// Linked component that runs to its end.
@@ -118,7 +119,8 @@ impl Server {
     ) -> wasmtime::Result<()> {
         match self {
             Self::Preview2(proxy) => {
-                let scheme = http2::bindings::http::types::Scheme::Http;
+                use http2::bindings::http::types::Scheme::{Http, Https};
+                let scheme = if client_scheme(request.headers()) == Scheme::HTTPS { Https } else { Http };
                 let request = store.data_mut().http().new_incoming_request(scheme, request)?;
                 let response_outparam = store.data_mut().http().new_response_outparam(sender)?;
                 proxy.wasi_http_incoming_handler().call_handle(store, request, response_outparam).await
@@ -126,7 +128,7 @@ impl Server {
             Self::Preview3(service) => {
                 // The result of receiving the request's body does not matter here.
                 let (request, _received) =
-                    http3::Request::from_http(store.data_mut().http().hooks, with_authority(request)?);
+                    http3::Request::from_http(store.data_mut().http().hooks, with_absolute_uri(request)?);
                 let handling = async |store: &wasmtime::component::Accessor<ComponentState>| {
                     let response = service.handle(store, request).await?;
                     let response = response.map_err(|code| format_err!("the guest responded with {code:?}"))?;
@@ -154,16 +156,18 @@ impl Server {
     }
 }
 
-/// Adds the host to the URI, which HTTP/1.1 has in a header.
-fn with_authority(request: Request<RequestBody>) -> wasmtime::Result<Request<RequestBody>> {
+/// Adds the host to the URI, which HTTP/1.1 has in a header, and the scheme that the client used.
+fn with_absolute_uri<B>(request: Request<B>) -> wasmtime::Result<Request<B>> {
     let (mut parts, body) = request.into_parts();
-    if parts.uri.authority().is_none() {
-        let host = parts.headers.get(HOST).ok_or_else(|| format_err!("the request names no host"))?;
-        let mut uri = http::uri::Parts::default();
-        uri.scheme = Some(Scheme::HTTP);
-        uri.authority = Some(Authority::try_from(host.as_bytes())?);
-        uri.path_and_query =
-            Some(parts.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/")));
+    let scheme = client_scheme(&parts.headers);
+    if parts.uri.authority().is_none() || scheme == Scheme::HTTPS {
+        let mut uri = parts.uri.into_parts();
+        if uri.authority.is_none() {
+            let host = parts.headers.get(HOST).ok_or_else(|| format_err!("the request names no host"))?;
+            uri.authority = Some(Authority::try_from(host.as_bytes())?);
+        }
+        uri.scheme = Some(scheme);
+        uri.path_and_query.get_or_insert_with(|| PathAndQuery::from_static("/"));
         parts.uri = Uri::from_parts(uri)?;
     }
     Ok(Request::from_parts(parts, body))
@@ -183,4 +187,22 @@ fn track_body(
         body.boxed_unsync()
     });
     (response, dropped)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_uri_has_the_host_and_the_clients_scheme() {
+        for (uri, forwarded, expected) in [
+            ("/a?b", "http", "http://host/a?b"),
+            ("/a?b", "https", "https://host/a?b"),
+            ("http://other/a", "https", "https://other/a"),
+            ("https://other/a", "", "https://other/a"),
+        ] {
+            let request = Request::get(uri).header(HOST, "host").header("x-forwarded-proto", forwarded);
+            assert_eq!(with_absolute_uri(request.body(()).unwrap()).unwrap().uri(), expected);
+        }
+    }
 }
