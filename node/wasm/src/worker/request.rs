@@ -19,10 +19,12 @@ use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 
 use super::host_header::ensure_host;
 use super::instance_pool::{ConnectionId, Instance, InstancePool};
+use super::normalize::join_cookies;
 use super::request_threads::RequestExecutor;
 use super::request_timeout::{Deadline, RequestTimeout, WatchedBody};
 use super::response_body::ResponseState;
 use super::tasks::GuestTasks;
+use super::websocket::WebSocketRefusal;
 
 /// Body of a request from a client, or from another component of a Spin application.
 pub(super) type Incoming = wasmtime_wasi_http::WasiBody;
@@ -47,6 +49,7 @@ pub(super) struct RequestHandler {
     pub(super) is_filter: bool,
     /// Host of requests that name none.
     pub(super) own_host: HeaderValue,
+    pub(super) websockets: WebSocketRefusal,
     pub(super) timeout: RequestTimeout,
     /// Whether a guest goes on after its client has disconnected.
     pub(super) finishes_requests: bool,
@@ -174,7 +177,7 @@ impl RequestHandler {
     /// requests wait, 504 at the deadline. The deadline includes the response's last byte and work after it; a response
     /// that has begun by then is aborted.
     ///
-    /// An invalid request gets 400 without a guest, so it does not count as one of the guest's.
+    /// An invalid request gets 400 and a WebSocket handshake 501 without a guest, so they do not count as the guest's.
     pub(super) async fn handle(
         self: Arc<Self>,
         connection: ConnectionId,
@@ -183,6 +186,12 @@ impl RequestHandler {
         if let Err(reason) = ensure_host(&mut request, &self.own_host) {
             return error_response(StatusCode::BAD_REQUEST, reason);
         }
+        if !self.is_filter
+            && let Some(refusal) = self.websockets.respond(&request, &self.output)
+        {
+            return refusal;
+        }
+        join_cookies(&mut request);
         let pending = self.counters().start_request();
         let (outcome, response) = Arc::clone(&self).respond(connection, request).await;
         pending.finish(outcome);

@@ -21,6 +21,7 @@ use wasm_types::{WorkerExit, WorkerSpec};
 
 use super::call::ExportCalls;
 use super::code::{CompiledCode, LinkedProgram, LinkedServer, start_error};
+use super::command::report_unused_command;
 use super::connection_limit::{ConnectionLimit, ConnectionPermit};
 use super::filter::{FilterServer, is_filter};
 use super::guest::{GuestContext, SharedResources, StopSource, store_factory};
@@ -34,6 +35,7 @@ use super::request_threads::{RequestExecutor, RequestThreads, thread_limit};
 use super::request_timeout::RequestTimeout;
 use super::subscriptions::{self, MessageSettings, Subscriber};
 use super::tasks::GuestTasks;
+use super::websocket::WebSocketRefusal;
 use super::worlds::ServerPre;
 
 /// Most open connections. For a further one, an idle connection is closed, or else it waits. Keeps idle clients from
@@ -205,6 +207,7 @@ fn prepare(
         // The pool is too small for many guests.
         Some(_) => (code.unpooled_server(preloaded)?, SHARED_WORKER_IDLE_MAX),
     };
+    report_unused_command(&linked.component, "an HTTP handler", &output);
     let capacity = linked.capacity;
 
     // Messages get up to half of the instances.
@@ -254,6 +257,7 @@ impl HandlerFactory<'_> {
             queue,
             is_filter,
             own_host: own_host(&spec.addresses, *port),
+            websockets: WebSocketRefusal::default(),
             timeout: RequestTimeout::new(spec.request_timeout),
             finishes_requests: spec.finish_requests.unwrap_or_default(),
             output: output.clone(),

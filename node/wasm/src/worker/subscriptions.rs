@@ -20,6 +20,7 @@ use wasm_types::{WorkerExit, WorkerSpec};
 use wasmtime::component::InstancePre;
 
 use super::code::{CompiledCode, LinkedProgram, start_error};
+use super::command::report_unused_command;
 use super::guest::{GuestContext, SharedResources, store_factory};
 use super::preloaded_engines::PreloadedEngines;
 use super::tasks::GuestTasks;
@@ -85,6 +86,7 @@ pub(super) async fn run(
     let prepare = || {
         let stores = Arc::new(store_factory(&spec, &output, shared.as_ref())?);
         let linked = code.component(preloaded)?;
+        report_unused_command(&linked, "a message handler", &output);
         let settings = MessageSettings::new(&spec, &output, &export_calls.scheduler, &tasks, shared.as_ref());
         let subscriber = subscriber(&linked, &stores, settings)?.ok_or_else(no_handler)?;
         export_calls.serve(LinkedProgram::Component(linked), Arc::clone(&stores));

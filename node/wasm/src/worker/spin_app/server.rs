@@ -17,6 +17,7 @@ use wasmtime_wasi_http::Error;
 use super::Settings;
 use crate::worker::host_header::{ensure_host, own_host};
 use crate::worker::instance_pool::ConnectionGuard;
+use crate::worker::normalize::client_scheme;
 use crate::worker::request::{Incoming, RequestHandler, ResponseBody, error_response};
 use crate::worker::serve::HttpServer;
 use crate::worker::tasks::GuestTasks;
@@ -230,7 +231,8 @@ fn catch_all_route(path: &str) -> RouteMatch<'_> {
 }
 
 fn full_url<B>(request: &Request<B>) -> String {
-    format!("http://{}{}", authority(request), request.uri().path_and_query().map_or("/", PathAndQuery::as_str))
+    let path = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
+    format!("{}://{}{path}", client_scheme(request.headers()), authority(request))
 }
 
 /// Returns the host and port that a request is for.
