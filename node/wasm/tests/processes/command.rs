@@ -57,6 +57,25 @@ pub(crate) fn guest_accesses_only_its_directories() {
     assert!(result.exit.message.contains("gone"), "{}", result.exit.message);
 }
 
+pub(crate) fn the_first_directory_is_not_that_of_the_token() {
+    // Exits with the length of the name of the directory in which Go starts.
+    let text = r#"(module
+        (import "wasi_snapshot_preview1" "fd_prestat_get" (func $prestat (param i32 i32) (result i32)))
+        (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
+        (memory (export "memory") 1)
+        (func (export "_start") (drop (call $prestat (i32.const 3) (i32.const 0))) (call $exit (i32.load (i32.const 4)))))"#;
+    let env = TestEnv::new();
+    let path = env.artifact(text);
+    let guest = path.to_str().unwrap();
+    let token = "/var/run/secrets/kubernetes.io/serviceaccount";
+    for (directories, first) in [(&[token, "/tmp"][..], "/tmp"), (&["/volume", token, "/tmp"], "/volume")] {
+        let preopen =
+            |name: &&str| Preopen { host: env.dir.path().to_owned(), guest: (*name).to_owned(), read_only: true };
+        let spec = WorkerSpec { preopens: directories.iter().map(preopen).collect(), ..spec(guest) };
+        assert_eq!(usize::try_from(run(&env, guest, &spec).exit.code), Ok(first.len()), "{directories:?}");
+    }
+}
+
 pub(crate) fn sockets_need_permission() {
     let env = TestEnv::new();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -115,7 +134,10 @@ pub(crate) fn memory_limit_applies() {
     let mut spec = spec("grow.wasm");
     assert_eq!(run(&env, "grow.wasm", &spec).exit.code, 0);
     spec.memory_limit = Some(32 << 20);
-    assert_eq!(run(&env, "grow.wasm", &spec).exit.code, 7, "growing fails in the guest");
+    let exit = run(&env, "grow.wasm", &spec).exit;
+    assert_eq!((exit.code, exit.reason.as_str()), (7, "OOMKilled"), "growing fails in the guest");
+    let coping = r#"(module (memory 1) (func (export "_start") (drop (memory.grow (i32.const 1024)))))"#;
+    assert_eq!(crate::features::run(coping, spec.memory_limit).reason, ExitReason::Completed);
     spec.memory_limit = Some(1);
     let result = run(&env, "grow.wasm", &spec);
     assert_eq!(result.exit.reason, ExitReason::StartError);

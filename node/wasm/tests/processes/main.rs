@@ -24,6 +24,7 @@ mod postgres;
 mod postgres_server;
 mod preview3;
 mod release_candidates;
+mod requests;
 mod services;
 mod shared;
 mod spans;
@@ -54,8 +55,10 @@ fn main() -> ExitCode {
         _ => {}
     }
     let measurements = trials![overhead::of_host_interfaces].into_iter().map(|trial| trial.with_ignored_flag(true));
-    let trials =
-        [busy_trials(), compiler_trials(), worker_trials(), host_trials()].into_iter().flatten().chain(measurements);
+    let trials = [busy_trials(), request_trials(), compiler_trials(), worker_trials(), host_trials()]
+        .into_iter()
+        .flatten()
+        .chain(measurements);
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
 }
 
@@ -69,6 +72,16 @@ fn busy_trials() -> Vec<Trial> {
         parallel::very_slow_requests_use_all_allowed_cpus_and_time_out,
         parallel::requests_of_a_busy_server_are_handled_alike_on_other_threads,
         parallel::limits_and_reuse_keep_requests_on_one_thread,
+    ]
+}
+
+fn request_trials() -> Vec<Trial> {
+    trials![
+        requests::websocket_handshakes_are_refused_without_the_guest,
+        requests::a_guest_gets_joined_cookies_and_the_clients_scheme,
+        requests::the_scheme_of_wasi_0_2_is_the_clients,
+        requests::the_target_needs_a_grant_and_the_proxy_does_not,
+        requests::a_server_logs_that_its_command_is_not_called,
     ]
 }
 
@@ -124,6 +137,7 @@ fn worker_trials() -> Vec<Trial> {
     trials![
         command::component_gets_arguments_and_environment,
         command::guest_accesses_only_its_directories,
+        command::the_first_directory_is_not_that_of_the_token,
         command::sockets_need_permission,
         command::configuration_and_secrets_are_available,
         command::module_prints_and_exits,
