@@ -23,6 +23,8 @@ for name in storage-cli storage-http sql-http sql-async spin-services \
     (cd .. && ${BIREME:-${CARGO_TARGET_DIR:-target}/debug/bireme} wasm build "samples/fixtures/$name" --output "samples/fixtures/$name.wasm")
 done
 
+(cd .. && ${BIREME:-${CARGO_TARGET_DIR:-target}/debug/bireme} wasm build samples/websocket)
+
 # Guests in C for WASI 0.3, whose WIT comes from the crate wasmtime-wasi-http in cargo's registry.
 for name in background-work relative-url; do
     project=$(mktemp -d)
@@ -67,4 +69,4 @@ for text in fixtures/*.wat; do
     "$tools" parse "$text" -o "${text%.wat}.wasm"
     "$tools" validate "${text%.wat}.wasm"
 done
-ls -l hello/frontend/*.wasm fixtures/*.wasm
+ls -l hello/frontend/*.wasm websocket/*.wasm fixtures/*.wasm

@@ -21,3 +21,4 @@ mod store_upgrade;
 pub(crate) mod templates;
 mod triggers;
 mod wasi;
+mod websockets;

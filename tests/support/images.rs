@@ -100,7 +100,12 @@ pub(crate) fn write_busybox(file: &Path, name: &str) {
 
 /// Builds an artifact of a guest. Its config lists no imports; only nodes find out that this is wrong.
 pub(crate) fn guest(blobs: &BlobStore, name: &str) -> Digest {
-    let wasm = std::fs::read(repository(&format!("samples/fixtures/{name}.wasm"))).unwrap();
+    wasm_file(blobs, &format!("samples/fixtures/{name}.wasm"))
+}
+
+/// Builds such an artifact of any Wasm file of the repository.
+pub(crate) fn wasm_file(blobs: &BlobStore, path: &str) -> Digest {
+    let wasm = std::fs::read(repository(path)).unwrap();
     // Byte 6 of the header is the layer: 1 for a component, 0 for a module.
     let component = (wasm[6] == 1).then(WasmComponent::default);
     wasm_artifact(blobs, &wasm, component).unwrap()
