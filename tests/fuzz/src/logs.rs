@@ -32,7 +32,7 @@ pub(crate) fn entries(data: &[u8]) {
 pub(crate) fn output(data: &[u8]) {
     let Some((&length, mut remaining)) = data.split_first() else { return };
     let folder = Path::new(if Path::new("/dev/shm").is_dir() { "/dev/shm" } else { "/tmp" });
-    let path = folder.join(format!("bireme-fuzz-{}", std::process::id()));
+    let path = folder.join(format!("bireme-fuzz-{}-{:?}", std::process::id(), std::thread::current().id()));
     let mut log = Log::open(&path, LIMITS).unwrap();
     let mut written = [Vec::new(), Vec::new()];
     for stream in Stream::ALL.into_iter().cycle() {
