@@ -21,6 +21,7 @@ mod instance_pool;
 mod lame_duck;
 pub mod link;
 mod listen;
+mod normalize;
 mod preloaded_engines;
 mod probe;
 mod process;
@@ -36,6 +37,7 @@ mod store_server;
 mod subscriptions;
 mod tasks;
 mod ticker;
+mod websocket;
 mod worlds;
 
 use std::fs::File;

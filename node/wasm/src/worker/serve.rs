@@ -22,6 +22,7 @@ use wasm_types::{WorkerExit, WorkerSpec};
 
 use super::call::ExportCalls;
 use super::code::{CompiledCode, LinkedProgram, LinkedServer, start_error};
+use super::command::report_unused_command;
 use super::concurrency::{InstanceRoom, ServerLimits, memories};
 use super::connection_limit::{ConnectionLimit, ConnectionPermit};
 use super::filter::{FilterServer, is_filter};
@@ -38,6 +39,7 @@ use super::request_threads::{RequestExecutor, RequestThreads, thread_limit};
 use super::request_timeout::RequestTimeout;
 use super::subscriptions::{self, MessageSettings, Subscriber};
 use super::tasks::GuestTasks;
+use super::websocket::WebSocketRefusal;
 use super::worlds::ServerPre;
 use crate::engine::POOLED_REQUESTS;
 
@@ -219,6 +221,7 @@ fn prepare(
     let memories = memories(linked.component.component());
     let limits =
         ServerLimits::new(spec, InstanceRoom { memories, instances_per_request: 1, is_shared: shared.is_some() })?;
+    report_unused_command(&linked.component, "an HTTP handler", &output);
 
     // Messages get up to half of the pool.
     let capacity = linked.pool_capacity.unwrap_or(POOLED_REQUESTS as usize);
@@ -282,6 +285,7 @@ impl HandlerFactory<'_> {
             refusal_logged_at: parking_lot::Mutex::default(),
             is_filter,
             own_host: own_host(&spec.addresses, *port),
+            websockets: WebSocketRefusal::default(),
             timeout: RequestTimeout::new(spec.request_timeout),
             finishes_requests: spec.finish_requests.unwrap_or_default(),
             output: output.clone(),

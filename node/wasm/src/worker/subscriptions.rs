@@ -21,6 +21,7 @@ use wasm_types::{WorkerExit, WorkerSpec};
 use wasmtime::component::InstancePre;
 
 use super::code::{CompiledCode, LinkedProgram, start_error};
+use super::command::report_unused_command;
 use super::concurrency::{InstanceRoom, ServerLimits, memories};
 use super::guest::{GuestContext, SharedResources, store_factory};
 use super::preloaded_engines::PreloadedEngines;
@@ -88,6 +89,7 @@ pub(super) async fn run(
         let memories = memories(linked.component());
         ServerLimits::new(&spec, InstanceRoom { memories, instances_per_request: 1, is_shared: shared.is_some() })?;
 
+        report_unused_command(&linked, "a message handler", &output);
         let settings = MessageSettings::new(&spec, &output, &export_calls.scheduler, &tasks, shared.as_ref());
         let subscriber = subscriber(&linked, &stores, settings)?.ok_or_else(no_handler)?;
         export_calls.serve(LinkedProgram::Component(linked), Arc::clone(&stores));
