@@ -164,6 +164,8 @@ impl Application {
     /// # Errors
     /// It is invalid, or needs something that is not supported.
     pub fn new(locked: &LockedApp) -> Result<Self> {
+        locked.check_composed()?;
+
         let text = |key: &str| locked.metadata.get(key).and_then(Value::as_str).filter(|text| !text.is_empty());
         let variables = locked.variables.iter().map(|(name, variable)| (name.clone(), variable.default.clone()));
         let mut application = Self {
@@ -247,7 +249,7 @@ impl Application {
             return Err(Error::unsupported("an application without components".to_owned(), "add a component"));
         }
         if self.components.len() > MAX_COMPONENTS {
-            return Err(Error::Invalid(format!("the application has more than {MAX_COMPONENTS} components: split it")));
+            return Err(Error::too_many_components());
         }
 
         let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';

@@ -83,6 +83,10 @@ impl Error {
         Self::Unsupported { feature, remedy }
     }
 
+    pub(crate) fn too_many_components() -> Self {
+        Self::Invalid(format!("the application has more than {} components: split it", crate::MAX_COMPONENTS))
+    }
+
     pub(crate) fn json(part: impl Into<String>) -> impl FnOnce(serde_json::Error) -> Self {
         |source| Self::Json { part: part.into(), source }
     }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::{Error, Result};
+use crate::dependency::{MIDDLEWARE, middleware_name};
+use crate::{Composition, Dependency, Error, Inheritance, Result};
 
 /// Latest version of the format.
 const LATEST_VERSION: u64 = 1;
@@ -14,7 +15,7 @@ const LATEST_VERSION: u64 = 1;
 pub(crate) const SERVICE_CHAINING: &str = "local_service_chaining";
 
 /// Host requirements that are met. Middleware needs nothing from the host once it is composed into its component.
-const MET_REQUIREMENTS: [&str; 2] = [SERVICE_CHAINING, "middleware"];
+const MET_REQUIREMENTS: [&str; 2] = [SERVICE_CHAINING, MIDDLEWARE];
 
 /// The item of `must_understand` for the host requirements of components.
 pub(crate) const COMPONENT_REQUIREMENTS: &str = "component_host_requirements";
@@ -78,6 +79,21 @@ pub(crate) struct LockedComponent {
     pub(crate) host_requirements: Map<String, Value>,
 }
 
+/// A dependency or a middleware that is not composed into its component.
+#[derive(Deserialize)]
+struct LockedDependency {
+    source: DependencySource,
+    export: Option<String>,
+    #[serde(default)]
+    inherit: Inheritance,
+}
+
+#[derive(Deserialize)]
+struct DependencySource {
+    /// `None` if the binary is only on the machine that pushed the application, as Spin leaves it for middleware.
+    digest: Option<String>,
+}
+
 /// The grants of a component.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -134,18 +150,62 @@ impl LockedApp {
         if let Some((name, _)) = required.find(|(name, _)| !MET_REQUIREMENTS.contains(&name.as_str())) {
             return Err(Error::unsupported(format!("the host requirement {name:?}"), NEWER_SPIN));
         }
+        Ok(())
+    }
 
-        let of_triggers = self.triggers.iter().flat_map(|trigger| trigger.trigger_dependencies.keys());
+    /// Replaces the binary of each component that has dependencies or middleware. `compose` gets the ID of the component,
+    /// the digest of its binary and those of the others, and returns the digest of the result.
+    ///
+    /// # Errors
+    /// A dependency is invalid or has no digest, or `compose` fails.
+    pub fn compose<E: From<Error>>(
+        &mut self,
+        mut compose: impl FnMut(&str, &str, Composition<String>) -> std::result::Result<String, E>,
+    ) -> std::result::Result<(), E> {
+        for component in &mut self.components {
+            let composition = component.take_composition()?;
+            if !composition.is_empty() {
+                component.source.digest = compose(&component.id, &component.source.digest, composition)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no dependency is left, without which its component would run.
+    pub(crate) fn check_composed(&self) -> Result<()> {
+        let of_triggers = self.triggers.iter().flat_map(|trigger| &trigger.trigger_dependencies);
         let of_components = self
             .components
             .iter()
-            .flat_map(|component| component.dependencies.keys().chain(component.trigger_dependencies.keys()));
-        match of_components.chain(of_triggers).next() {
-            Some(name) => Err(Error::unsupported(
-                format!("the uncomposed dependency {name:?}"),
-                "push the application again without --compose=false",
-            )),
-            None => Ok(()),
-        }
+            .flat_map(|component| component.dependencies.iter().chain(&component.trigger_dependencies));
+        let mut left = of_components.chain(of_triggers).filter(|(_, it)| !it.as_array().is_some_and(Vec::is_empty));
+        left.next().map_or(Ok(()), |(name, _)| Err(uncomposed(name)))
     }
+}
+
+impl LockedComponent {
+    fn take_composition(&mut self) -> Result<Composition<String>> {
+        let middleware = self.trigger_dependencies.remove(MIDDLEWARE).map(serde_json::from_value::<Vec<Value>>);
+        let middleware = middleware.transpose().map_err(Error::json(format!("the middleware of {:?}", self.id)))?;
+        let middleware =
+            middleware.into_iter().flatten().enumerate().map(|(index, entry)| (middleware_name(index), entry));
+        Ok(Composition {
+            dependencies: std::mem::take(&mut self.dependencies).into_iter().map(dependency).collect::<Result<_>>()?,
+            middleware: middleware.map(dependency).collect::<Result<_>>()?,
+        })
+    }
+}
+
+fn dependency((name, entry): (String, Value)) -> Result<Dependency<String>> {
+    let LockedDependency { source, export, inherit } =
+        serde_json::from_value(entry).map_err(Error::json(format!("the dependency {name:?}")))?;
+    let source = source.digest.ok_or_else(|| uncomposed(&name))?;
+    Ok(Dependency { name, source, export, inherits: inherit })
+}
+
+fn uncomposed(name: &str) -> Error {
+    Error::unsupported(
+        format!("the uncomposed dependency {name:?}"),
+        "push the application again without --compose=false",
+    )
 }

@@ -1,5 +1,6 @@
 //! `spin.toml`, in versions 1 and 2.
 
+mod dependencies;
 mod files;
 mod version1;
 
@@ -101,6 +102,9 @@ pub struct ManifestComponent {
     dependencies: BTreeMap<String, Value>,
     #[serde(default)]
     dependencies_inherit_configuration: bool,
+    /// The middleware of its trigger.
+    #[serde(skip)]
+    middleware: Vec<Value>,
     #[serde(rename = "description")]
     _description: Option<IgnoredAny>,
     #[serde(rename = "targets")]
@@ -187,6 +191,7 @@ impl Manifest {
             return Err(Error::Invalid(format!("the variable {name:?} must either be required or have a default")));
         }
         manifest.normalize_triggers()?;
+        manifest.move_middleware()?;
         Ok(manifest)
     }
 
@@ -196,12 +201,6 @@ impl Manifest {
             for (index, trigger) in triggers.iter_mut().enumerate() {
                 if trigger.id.is_empty() {
                     trigger.id = format!("{trigger_type}-trigger{}", index + 1);
-                }
-                if trigger.config.contains_key("dependencies") {
-                    return Err(Error::unsupported(
-                        format!("the middleware in `dependencies` of the trigger {:?}", trigger.id),
-                        "push the application with `spin registry push`, which composes it, and run that artifact",
-                    ));
                 }
 
                 let Some(inline) = trigger.config.get_mut("component").filter(|it| it.is_object()) else { continue };
@@ -260,40 +259,6 @@ impl Manifest {
         }
         metadata
     }
-
-    /// Returns the dependencies of a component: the import or package that each satisfies, and its binary.
-    ///
-    /// # Errors
-    /// A dependency needs something that is not supported.
-    pub fn dependencies(&self, component: &ManifestComponent) -> Result<Vec<(String, Source)>> {
-        const USE_SPIN: &str = "push the application with `spin registry push`, and run that artifact";
-        let dependencies = component.dependencies.iter().map(|(name, dependency)| {
-            let unsupported =
-                |what: &str, remedy| Error::unsupported(format!("the dependency {name:?} {what}"), remedy);
-            let text = |key: &str| dependency[key].as_str();
-            if text("export").is_some() {
-                return Err(unsupported("with `export`", USE_SPIN));
-            }
-            // A composed dependency can do whatever its component can.
-            let inherits = component.dependencies_inherit_configuration || dependency["inherit_configuration"] == true;
-            if !inherits && component.has_configuration() {
-                return Err(unsupported(
-                    "without access to its component's configuration",
-                    "set dependencies_inherit_configuration = true, or push the application with `spin registry push`",
-                ));
-            }
-
-            let sibling = text("component").and_then(|id| self.components.get(id));
-            let source = match (text("path"), text("url").zip(text("digest")), sibling) {
-                (Some(path), ..) => Source::Path(path.to_owned()),
-                (_, Some((url, digest)), _) => Source::Url { url: url.to_owned(), digest: digest.to_owned() },
-                (.., Some(sibling)) => sibling.source.clone(),
-                (None, None, None) => return Err(unsupported("from a package registry", USE_SPIN)),
-            };
-            Ok((name.clone(), source))
-        });
-        dependencies.collect()
-    }
 }
 
 impl ManifestComponent {
@@ -317,13 +282,6 @@ impl ManifestComponent {
             host_requirements: requirement.into_iter().collect_btree(),
             ..LockedComponent::default()
         }
-    }
-
-    /// Whether it has any grant, variable or file.
-    fn has_configuration(&self) -> bool {
-        let locked = self.lock("");
-        let has_settings = !locked.env.is_empty() || !locked.config.is_empty();
-        locked.metadata != ComponentMetadata::default() || has_settings || !self.files.is_empty()
     }
 }
 
@@ -402,17 +360,5 @@ mod tests {
             let error = std_ext::error_chain(&Manifest::parse(&format!("{HEADER}trigger = {{}}\n{line}")).unwrap_err());
             assert!(error.contains("is invalid at line") && error.len() < 400, "{error}");
         }
-    }
-
-    #[test]
-    fn a_dependency_gets_no_grants_that_it_does_not_inherit() {
-        let dependencies = |settings: &str| {
-            let component = "trigger = {}\n[component.a]\nsource = 'a.wasm'\ndependencies.'x:y' = { path = 'y.wasm' }";
-            let manifest = Manifest::parse(&format!("{HEADER}{component}\n{settings}")).unwrap();
-            manifest.dependencies(&manifest.components["a"])
-        };
-        assert_eq!(dependencies("").unwrap(), [("x:y".to_owned(), Source::Path("y.wasm".to_owned()))]);
-        assert!(dependencies("key_value_stores = ['default']").is_err());
-        assert!(dependencies("key_value_stores = ['default']\ndependencies_inherit_configuration = true").is_ok());
     }
 }

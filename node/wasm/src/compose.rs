@@ -1,10 +1,14 @@
 //! Composition: one component out of several, in which exports of some satisfy imports of others.
 
+mod denial;
+mod isolated;
+
 use std_ext::error_chain;
 use wac_graph::types::{Package, are_semver_compatible};
 use wac_graph::{CompositionGraph, EncodeOptions, NodeId, PackageId};
 
 use crate::inspect::inspect;
+pub use isolated::compose_isolated;
 
 /// Maximum number of dependencies in a composition.
 pub const MAX_DEPENDENCIES: usize = 16;
@@ -57,12 +61,35 @@ pub enum ComposeError {
         /// The cause.
         cause: Cause,
     },
+    /// Middleware, or the component behind it, lacks the interface that connects them.
+    #[error("{name} does not {direction} wasi:http/handler@0.3.0, which middleware needs: build it for WASI 0.3")]
+    NoHandler {
+        /// Name of the part.
+        name: String,
+        /// `import` or `export`.
+        direction: &'static str,
+    },
+    /// The imports that a dependency does not inherit cannot be denied.
+    #[error("cannot isolate {name} from the capabilities of its component: {}", error_chain(&**cause))]
+    Isolate {
+        /// Name of the dependency.
+        name: String,
+        /// The cause.
+        cause: Cause,
+    },
     /// The parts contradict each other, for example in the types of their remaining imports.
     #[error("cannot compose the components: {0}")]
     Encode(Cause),
 }
 
+impl ComposeError {
+    fn unused(graph: &CompositionGraph, dependency: &Instance<'_>) -> Self {
+        Self::Unused { name: dependency.part.name.to_owned(), exports: export_names(graph, dependency).join(", ") }
+    }
+}
+
 /// An instance of a part.
+#[derive(Clone, Copy)]
 struct Instance<'a> {
     part: Part<'a>,
     package: PackageId,
@@ -82,33 +109,39 @@ pub fn compose(root: Part<'_>, dependencies: &[Part<'_>]) -> Result<Vec<u8>, Com
     }
 
     let mut graph = CompositionGraph::new();
-    let parts = std::iter::once(root).chain(dependencies.iter().copied()).enumerate();
-    let instances = parts.map(|(number, part)| instantiate(&mut graph, number, part)).collect::<Result<Vec<_>, _>>()?;
+    let parts = std::iter::once(root).chain(dependencies.iter().copied());
+    let instances = parts.map(|part| instantiate(&mut graph, part)).collect::<Result<Vec<_>, _>>()?;
 
     let mut used = Vec::new();
     for (at, importer) in instances.iter().enumerate() {
         if at > 0 && !used.contains(&importer.node) {
-            let exports = export_names(&graph, importer).join(", ");
-            return Err(ComposeError::Unused { name: importer.part.name.to_owned(), exports });
+            return Err(ComposeError::unused(&graph, importer));
         }
         used.extend(connect(&mut graph, importer, &instances[at + 1..])?);
     }
 
-    for name in export_names(&graph, &instances[0]) {
-        let export = graph.alias_instance_export(instances[0].node, &name).map_err(|error| encode_error(&error))?;
-        graph.export(export, &name).map_err(|error| encode_error(&error))?;
+    let exports = export_names(&graph, &instances[0]);
+    encode(graph, &instances[0], &exports)
+}
+
+/// Returns the composition, with these exports of one instance.
+fn encode(mut graph: CompositionGraph, instance: &Instance<'_>, exports: &[String]) -> Result<Vec<u8>, ComposeError> {
+    for name in exports {
+        let export = graph.alias_instance_export(instance.node, name).map_err(|error| encode_error(&error))?;
+        graph.export(export, name).map_err(|error| encode_error(&error))?;
     }
     // The compiler validates the result, in its confined process.
     graph.encode(EncodeOptions { validate: false, ..EncodeOptions::default() }).map_err(|error| encode_error(&error))
 }
 
-fn instantiate<'a>(graph: &mut CompositionGraph, number: usize, part: Part<'a>) -> Result<Instance<'a>, ComposeError> {
+fn instantiate<'a>(graph: &mut CompositionGraph, part: Part<'a>) -> Result<Instance<'a>, ComposeError> {
     let invalid = |cause: Cause| ComposeError::Invalid { name: part.name.to_owned(), cause };
     inspect(part.bytes).map_err(|error| invalid(error.into()))?;
     if crate::is_module(part.bytes) {
         return Err(invalid("it is a core module, not a component".into()));
     }
 
+    let number = graph.packages().count();
     let package = Package::from_bytes(&format!("bireme:part{number}"), None, part.bytes, graph.types_mut());
     let package = package.map_err(|error| invalid(format!("{error:#}").into()))?;
     let package = graph.register_package(package).map_err(|error| invalid(error.into()))?;
@@ -121,36 +154,47 @@ fn connect(
     importer: &Instance<'_>,
     exporters: &[Instance<'_>],
 ) -> Result<Vec<NodeId>, ComposeError> {
-    let imports: Vec<String> = graph.types()[graph[importer.package].ty()].imports.keys().cloned().collect();
     let mut used = Vec::new();
-    for import in imports {
+    for import in import_names(graph, importer) {
         let found = exporters.iter().find_map(|exporter| Some((exporter, find_export(graph, exporter, &import)?)));
         let Some((exporter, export)) = found else { continue };
 
-        let mismatch = |error: &dyn std::error::Error| ComposeError::Mismatch {
-            interface: import.clone(),
-            exporter: exporter.part.name.to_owned(),
-            importer: importer.part.name.to_owned(),
-            cause: error_chain(error).into(),
-        };
-        let export = graph.alias_instance_export(exporter.node, &export).map_err(|error| mismatch(&error))?;
-        graph.set_instantiation_argument(importer.node, &import, export).map_err(|error| mismatch(&error))?;
+        satisfy(graph, importer, &import, exporter, &export)?;
         used.push(exporter.node);
     }
     Ok(used)
 }
 
+fn satisfy(
+    graph: &mut CompositionGraph,
+    importer: &Instance<'_>,
+    import: &str,
+    exporter: &Instance<'_>,
+    export: &str,
+) -> Result<(), ComposeError> {
+    let mismatch = |error: &dyn std::error::Error| ComposeError::Mismatch {
+        interface: import.to_owned(),
+        exporter: exporter.part.name.to_owned(),
+        importer: importer.part.name.to_owned(),
+        cause: error_chain(error).into(),
+    };
+    let export = graph.alias_instance_export(exporter.node, export).map_err(|error| mismatch(&error))?;
+    graph.set_instantiation_argument(importer.node, import, export).map_err(|error| mismatch(&error))
+}
+
 /// Returns the name of the export that may satisfy an import.
 fn find_export(graph: &CompositionGraph, exporter: &Instance<'_>, import: &str) -> Option<String> {
-    let is_named =
-        |name: &str| import.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '@']));
-    if !exporter.part.provides.is_none_or(is_named) {
+    if !exporter.part.provides.is_none_or(|name| spin::names_import(name, import)) {
         return None;
     }
 
     let exports = &graph.types()[graph[exporter.package].ty()].exports;
     let compatible = || exports.keys().find(|export| are_semver_compatible(export, import));
     exports.get_key_value(import).map(|(name, _)| name).or_else(compatible).cloned()
+}
+
+fn import_names(graph: &CompositionGraph, instance: &Instance<'_>) -> Vec<String> {
+    graph.types()[graph[instance.package].ty()].imports.keys().cloned().collect()
 }
 
 fn export_names(graph: &CompositionGraph, instance: &Instance<'_>) -> Vec<String> {
@@ -168,10 +212,10 @@ mod tests {
 
     use super::*;
 
-    const NEXT: &str = "example:math/next@1.0.0";
+    pub(super) const NEXT: &str = "example:math/next@1.0.0";
 
     /// Returns a component that exports `get`: ten times the result of its import, if it has one, plus `digit`.
-    fn component(import: Option<&str>, export: &str, digit: u32) -> Vec<u8> {
+    pub(super) fn component(import: Option<&str>, export: &str, digit: u32) -> Vec<u8> {
         let (outer, inner, call, argument) = match import {
             None => (String::new(), "", "i32.const 0", ""),
             Some(name) => (
@@ -197,15 +241,18 @@ mod tests {
     fn check(parts: &[Vec<u8>]) -> Result<u32, String> {
         let names = ["a", "b", "c"];
         let parts: Vec<_> = parts.iter().zip(names).map(|(bytes, name)| Part { name, bytes, provides: None }).collect();
-        let composed = compose(parts[0], &parts[1..]).map_err(|error| error.to_string())?;
+        Ok(get(&compose(parts[0], &parts[1..]).map_err(|error| error.to_string())?, NEXT))
+    }
 
+    /// Calls `get` in an exported interface.
+    pub(super) fn get(composed: &[u8], interface: &str) -> u32 {
         let engine = Engine::default();
         let mut store = Store::new(&engine, ());
         let instance =
             Linker::new(&engine).instantiate(&mut store, &Component::new(&engine, composed).unwrap()).unwrap();
-        let interface = instance.get_export_index(&mut store, None, NEXT);
+        let interface = instance.get_export_index(&mut store, None, interface);
         let get = instance.get_export_index(&mut store, interface.as_ref(), "get").unwrap();
-        Ok(instance.get_typed_func::<(), (u32,)>(&mut store, get).unwrap().call(&mut store, ()).unwrap().0)
+        instance.get_typed_func::<(), (u32,)>(&mut store, get).unwrap().call(&mut store, ()).unwrap().0
     }
 
     #[test]

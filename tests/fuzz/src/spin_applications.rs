@@ -6,6 +6,9 @@ use spin::{Application, CronSchedule, LockedApp, OutboundHosts, Router, Variable
 /// A node reads the application of a manifest from its artifact as it was written.
 pub(crate) fn manifest(data: &[u8]) {
     let Some(manifest) = std::str::from_utf8(data).ok().and_then(|text| Manifest::parse(text).ok()) else { return };
+    for component in manifest.components.values() {
+        drop(manifest.composition(component));
+    }
     let locked = manifest.lock();
     let Ok(application) = Application::new(&locked) else { return };
 
@@ -15,7 +18,9 @@ pub(crate) fn manifest(data: &[u8]) {
 }
 
 pub(crate) fn locked(data: &[u8]) {
-    if let Ok(application) = LockedApp::parse(data).and_then(|locked| Application::new(&locked)) {
+    let Ok(mut locked) = LockedApp::parse(data) else { return };
+    let composed = locked.compose(|_, source, _| Ok::<_, spin::Error>(source.to_owned()));
+    if let Ok(application) = composed.and_then(|()| Application::new(&locked)) {
         check(&application);
     }
 }

@@ -10,6 +10,8 @@ use spin::{Application, FileSink, FileSources, LockedApp};
 use std_ext::CollectBTree;
 use wasm::{BinaryFormat, EntryPoint};
 
+use super::spin_package::{LoadError, composed};
+
 /// The blobs of an application: a store, or those that the agent gives to the inspector.
 pub trait Blobs: std::fmt::Debug {
     /// Opens a blob.
@@ -72,7 +74,7 @@ pub enum SpinError {
     NoHandler(String, String),
     /// The binary of a component or of one of its dependencies is not available.
     #[error("cannot load the component {0}")]
-    Load(String, #[source] super::spin_package::LoadError),
+    Load(String, #[source] LoadError),
     /// A component and its dependencies are too large together.
     #[error(
         "the component and its dependencies have more than {0} bytes together: make them smaller, or raise \
@@ -128,15 +130,18 @@ pub(super) fn read_locked<'a>(
 }
 
 impl SpinArtifact {
-    /// Reads an application, and inspects its components. Blocks.
+    /// Reads an application, composes the components that have dependencies, and inspects them all. `max_size` limits the
+    /// bytes of one component and its dependencies together. Blocks.
     ///
     /// # Errors
     /// The application is invalid or not supported.
-    pub fn read(manifest: &Manifest, blobs: &dyn Blobs) -> Result<Self, SpinError> {
-        let (layer, locked) = read_locked(manifest, blobs)?;
+    pub fn read(manifest: &Manifest, blobs: &dyn Blobs, max_size: u64) -> Result<Self, SpinError> {
+        let (layer, mut locked) = read_locked(manifest, blobs)?;
+        let components = compose_components(&mut locked, manifest, blobs, max_size)?;
         let application = Application::new(&locked)?;
 
-        let binaries = application.sources().into_iter().map(|source| inspect(&application, source, manifest, blobs));
+        let binaries =
+            application.sources().into_iter().map(|source| inspect(&application, source, &components, blobs));
         let binaries = binaries.collect::<Result<_, _>>()?;
 
         // An application reaches only the blobs of its own manifest.
@@ -175,19 +180,41 @@ impl SpinArtifact {
     }
 }
 
+/// Stores the compositions of an artifact that was pushed without them. Returns their digests and those of its Wasm layers.
+fn compose_components(
+    locked: &mut LockedApp,
+    manifest: &Manifest,
+    blobs: &dyn Blobs,
+    max_size: u64,
+) -> Result<Vec<Digest>, SpinError> {
+    let layers = manifest.layers.iter().filter(|layer| layer.media_type == WASM_LAYER).map(|layer| &layer.digest);
+    let load = |source: &String| {
+        let layer = layers.clone().find(|digest| digest.as_str() == source);
+        Ok(blobs.read(layer.ok_or_else(|| SpinError::MissingLayer(format!("the binary {source:?}")))?)?)
+    };
+
+    let mut digests: Vec<Digest> = layers.clone().cloned().collect();
+    locked.compose(|id, source, composition| {
+        let binary = composed(&source.to_owned(), composition, &load, max_size);
+        let digest = blobs.put(&binary.map_err(|cause| SpinError::Load(id.to_owned(), cause))?)?;
+        digests.push(digest.clone());
+        Ok::<_, SpinError>(digest.to_string())
+    })?;
+    Ok(digests)
+}
+
 fn inspect(
     application: &Application,
     source: &str,
-    manifest: &Manifest,
+    components: &[Digest],
     blobs: &dyn Blobs,
 ) -> Result<SpinBinary, SpinError> {
     let mut ids = application.components.iter().filter(|it| it.source == source).map(|it| it.id.clone());
     let id = ids.clone().next().unwrap_or_default();
-    let layer = manifest.layers.iter().find(|layer| layer.media_type == WASM_LAYER && layer.digest.as_str() == source);
-    let layer = layer.ok_or_else(|| SpinError::MissingLayer(format!("the component {id:?}")))?;
+    let digest = components.iter().find(|digest| digest.as_str() == source).cloned();
+    let mut digest = digest.ok_or_else(|| SpinError::MissingLayer(format!("the component {id:?}")))?;
 
     let invalid = |error| SpinError::Component(id.clone(), error);
-    let mut digest = layer.digest.clone();
     let mut bytes = blobs.read(&digest)?;
     let mut artifact = wasm::inspect(&bytes).map_err(invalid)?;
     if artifact.form == BinaryFormat::Module {
@@ -210,5 +237,64 @@ fn check_http_triggers(application: &Application, id: String, artifact: &wasm::A
         Some(trigger) if trigger.wagi.is_some() => Err(SpinError::NoCommand(id)),
         Some(_) if artifact.exports.is_empty() => Err(SpinError::NoHandler(id, "no interface".to_owned())),
         Some(_) => Err(SpinError::NoHandler(id, artifact.exports.join(", "))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::images::spin_package::SpinPackage;
+
+    const SECRETS: &str = "wasmcloud:secrets/store@2.1.0";
+
+    /// Returns a component that imports two interfaces, and exports the second one under another name.
+    fn component(import: &str, export: &str) -> Vec<u8> {
+        let text = format!(
+            r#"(component (import "{import}" (instance (export "get" (func))))
+            (import "wasi:cli/exit@0.2.0" (instance $any (export "get" (func)))) (export "{export}" (instance $any)))"#
+        );
+        wat::parse_str(text).unwrap()
+    }
+
+    /// Reads an artifact in the layout of `spin registry push --compose=false`, and returns the imports of its component.
+    fn imports(max_size: u64, change: impl FnOnce(&mut Value, &BlobStore)) -> Result<Vec<String>, String> {
+        let dir = tempfile::tempdir().unwrap();
+        let blobs = BlobStore::open(dir.path()).unwrap();
+        let mut package = SpinPackage::new(&blobs);
+        let mut source = |bytes: Vec<u8>| json!({"content_type": "application/wasm", "digest": package.add(WASM_LAYER, &bytes).unwrap()});
+        let mut component = json!({
+            "id": "a", "source": source(component("x:y/z", "wasi:http/handler@0.3.0")),
+            "dependencies": {"x:y/z": {"source": source(component(SECRETS, "x:y/z")), "export": null}},
+        });
+        change(&mut component, &blobs);
+
+        let trigger = json!({"id": "a", "trigger_type": "http", "trigger_config": {"component": "a", "route": "/"}});
+        let locked = json!({"spin_lock_version": 1, "triggers": [trigger], "components": [component]});
+        package.add(APPLICATION_LAYER, locked.to_string().as_bytes()).unwrap();
+        let artifact = SpinArtifact::read(&package.finish(b"{}").unwrap(), &blobs, max_size);
+        artifact.map(|artifact| artifact.interfaces().imports).map_err(|error| std_ext::error_chain(&error))
+    }
+
+    #[test]
+    fn uncomposed_dependencies_are_composed_with_what_they_inherit() {
+        let inheriting = |inherit| imports(u64::MAX, |it, _| it["dependencies"]["x:y/z"]["inherit"] = inherit).unwrap();
+        assert_eq!(imports(u64::MAX, |_, _| {}).unwrap(), ["wasi:cli/exit@0.2.0"]);
+        assert_eq!(inheriting(json!({"Some": ["variables"]})), ["wasi:cli/exit@0.2.0"]);
+        assert_eq!(inheriting(json!("All")), ["wasi:cli/exit@0.2.0", SECRETS]);
+    }
+
+    #[test]
+    fn dependencies_must_be_layers_of_the_artifact_and_fit_the_limit() {
+        let foreign = imports(u64::MAX, |it, blobs| {
+            it["dependencies"]["x:y/z"]["source"]["digest"] = json!(blobs.put(&component("a:b/c", "x:y/z")).unwrap());
+        });
+        assert!(foreign.unwrap_err().contains("has no layer for the binary"));
+
+        let local =
+            json!({"middleware": [{"source": {"content_type": "application/wasm", "source": "file:///a.wasm"}}]});
+        assert!(imports(u64::MAX, |it, _| it["trigger_dependencies"] = local).unwrap_err().contains("--compose=false"));
+        assert!(imports(100, |_, _| {}).unwrap_err().contains("more than 100 bytes together"));
     }
 }

@@ -5,9 +5,9 @@ use std::io;
 
 use registry_client::Digest;
 use registry_client::manifest::{Descriptor, Manifest, media};
+use spin::Composition;
 use spin::artifact::WASM_LAYER;
-use spin::manifest::{ManifestComponent, Source};
-use wasm::Part;
+use spin::manifest::Source;
 
 use super::spin_artifact::{Blobs, SpinError};
 
@@ -33,8 +33,8 @@ impl<'a> SpinPackage<'a> {
         Self { blobs, layers: Vec::new() }
     }
 
-    /// Stores each component, with its dependencies composed into it. Returns their digests by ID. `max_size` limits the
-    /// bytes of one component and its dependencies together.
+    /// Stores each component, composed with its dependencies and middleware. Returns their digests by ID. `max_size`
+    /// limits the bytes of one component and its dependencies together.
     ///
     /// # Errors
     /// The application is not supported, or a binary cannot be loaded.
@@ -49,7 +49,8 @@ impl<'a> SpinPackage<'a> {
 
         let mut digests = BTreeMap::new();
         for (id, component) in &manifest.components {
-            let binary = composed(manifest, component, load, max_size);
+            let composition = manifest.composition(component).map_err(LoadError::from);
+            let binary = composition.and_then(|composition| composed(&component.source, composition, load, max_size));
             let binary = binary.map_err(|cause| SpinError::Load(id.clone(), cause))?;
             digests.insert(id.clone(), self.add(WASM_LAYER, &binary)?.to_string());
         }
@@ -90,32 +91,41 @@ impl<'a> SpinPackage<'a> {
     }
 }
 
-fn composed(
-    manifest: &spin::manifest::Manifest,
-    component: &ManifestComponent,
-    load: Loader<'_>,
+/// Loads a component, and composes it with its dependencies and middleware if it has any.
+pub(super) fn composed<S>(
+    component: &S,
+    composition: Composition<S>,
+    load: &dyn Fn(&S) -> Result<Vec<u8>, LoadError>,
     max_size: u64,
 ) -> Result<Vec<u8>, LoadError> {
-    let dependencies = manifest.dependencies(component)?;
-    if dependencies.len() > wasm::MAX_DEPENDENCIES {
+    if composition.len() > wasm::MAX_DEPENDENCIES {
         return Err(wasm::ComposeError::TooMany.into());
     }
-    let root = load(&component.source)?;
-    if dependencies.is_empty() {
-        return Ok(root);
+    let component = load(component)?;
+    if composition.is_empty() {
+        return Ok(component);
     }
 
-    let mut binaries = vec![root];
-    for (_, source) in &dependencies {
-        binaries.push(load(source)?);
-        check_composed_size(&binaries, max_size)?;
-    }
+    let mut size = component.len() as u64;
+    let binaries = composition.try_map(|source| {
+        let bytes = load(&source)?;
+        size += bytes.len() as u64;
+        if size > max_size { Err(LoadError::from(SpinError::PartsTooLarge(max_size))) } else { Ok(bytes) }
+    })?;
+    Ok(wasm::compose_isolated(&into_component(component)?, &binaries.try_map(into_component)?)?)
+}
 
-    let parts = dependencies.iter().zip(&binaries[1..]).map(|((name, _), bytes)| {
-        let without_version = name.split('@').next();
-        Part { name, bytes, provides: without_version }
-    });
-    Ok(wasm::compose(Part { name: "the component", bytes: &binaries[0], provides: None }, &parts.collect::<Vec<_>>())?)
+/// Converts a module, which compilers for `wasip1` produce, to a component. A component is returned unchanged.
+///
+/// # Errors
+/// The binary is invalid or not supported.
+pub fn into_component(mut bytes: Vec<u8>) -> Result<Vec<u8>, LoadError> {
+    // The mark makes the inspection refuse a module that cannot be converted safely.
+    if wasm::inspect(&bytes)?.form == wasm::BinaryFormat::Module {
+        wasm::mark_as_component(&mut bytes);
+        wasm::inspect(&bytes)?;
+    }
+    Ok(wasm::componentize(bytes)?)
 }
 
 /// Checks that parts together do not exceed the maximum size of the composed component, which contains them all.

@@ -56,7 +56,7 @@ impl SpinApp {
     /// Reads an application from the blobs in `dir`. The result has the binary of one of its components.
     pub(super) fn open(manifest: &Manifest, dir: &Path) -> anyhow::Result<Artifact> {
         let blobs = BlobStore::open(&dir.join("blobs")).with_context(|| format!("cannot use {}", dir.display()))?;
-        let app = Self { artifact: SpinArtifact::read(manifest, &blobs)?, blobs };
+        let app = Self { artifact: SpinArtifact::read(manifest, &blobs, u64::MAX)?, blobs };
         let first = app.binary(app.artifact.binaries.first().context("the application has no component")?)?;
         Ok(Artifact { spin: Some(Box::new(app)), ..first })
     }

@@ -13,6 +13,7 @@ mod cache;
 mod calls;
 mod command;
 mod compile;
+mod dependencies;
 mod features;
 mod extended;
 mod http;
@@ -95,6 +96,10 @@ fn host_trials() -> Vec<Trial> {
         spans::spans_are_exported_in_batches_over_http,
         spans::nothing_is_exported_during_the_pause_that_a_collector_asks_for,
         spans::spans_are_flushed_at_shutdown_over_grpc,
+        dependencies::only_the_parent_has_environment_files_and_sockets,
+        dependencies::only_the_parent_has_stores_and_databases,
+        dependencies::only_the_parent_sends_requests_also_behind_middleware,
+        dependencies::no_import_of_any_guest_reaches_the_host,
         storage::each_interface_works_with_a_grant_only,
         storage::server_keeps_state_between_requests,
         storage::mistyped_label_does_not_open_an_empty_store,

@@ -41,7 +41,7 @@ fn run(agent: &Agent) -> Result<(), LoadError> {
         Job::Inspect(digest) => Ok(agent.answer(&wasm::inspect(&agent.read(&digest)?)?)?),
         Job::Compose(parts) => Ok(agent.answer(&compose(agent, &parts, limits.input)?)?),
         Job::SpinArtifact(manifest) => {
-            let artifact = SpinArtifact::read(&manifest, agent)?;
+            let artifact = SpinArtifact::read(&manifest, agent, limits.input)?;
             agent.answer_with_application(&artifact)?;
             artifact.write_files(agent, &mut &*agent)?;
             Ok(agent.answer(&())?)

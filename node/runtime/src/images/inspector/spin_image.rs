@@ -25,7 +25,7 @@ pub(super) fn read(agent: &Agent, max_size: u64) -> Result<(SpinArtifact, FileSo
     let (locked, sources) = package_in_place(&manifest, &|path| Some(Path::new("/").join(path)), &binaries)?;
     package.add(APPLICATION_LAYER, &locked)?;
 
-    let mut artifact = SpinArtifact::read(&package.finish(b"{}")?, agent)?;
+    let mut artifact = SpinArtifact::read(&package.finish(b"{}")?, agent, max_size)?;
     if Path::new(RUNTIME_CONFIG).exists() {
         artifact.application.runtime_config = Some(read_text(RUNTIME_CONFIG)?);
     }

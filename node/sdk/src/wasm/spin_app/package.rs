@@ -8,7 +8,7 @@ use registry_client::download::download;
 use registry_client::manifest::Manifest;
 use registry_client::{BlobStore, Digest};
 use runtime::images::spin_artifact::{SpinArtifact, SpinError};
-use runtime::images::spin_package::SpinPackage;
+use runtime::images::spin_package::{SpinPackage, into_component};
 use spin::manifest::Source;
 
 /// Maximum size of a downloaded component in bytes.
@@ -28,14 +28,14 @@ pub(in crate::wasm) fn package(file: &Path, blobs: &BlobStore) -> anyhow::Result
     let manifest = package.finish(&config)?;
 
     // What a node would refuse is not pushed.
-    SpinArtifact::read(&manifest, blobs)?;
+    SpinArtifact::read(&manifest, blobs, u64::MAX)?;
     let digest = blobs.put(&serde_json::to_vec(&manifest)?)?;
     Ok((manifest, digest))
 }
 
-/// Reads a binary. Compilers for `wasip1` produce modules, which are converted to components.
+/// Reads a binary as a component.
 fn load(source: &Source, dir: &Path, blobs: &BlobStore) -> anyhow::Result<Vec<u8>> {
-    let mut bytes = match source {
+    let bytes = match source {
         Source::Path(path) => {
             let path = dir.join(path);
             std::fs::read(&path).with_context(|| format!("cannot read {}: run `bireme wasm build`", path.display()))?
@@ -46,13 +46,7 @@ fn load(source: &Source, dir: &Path, blobs: &BlobStore) -> anyhow::Result<Vec<u8
         }
         Source::Package { package } => return Err(SpinError::PackageSource(package.clone()).into()),
     };
-
-    // The mark makes the inspection refuse a module that cannot be converted safely.
-    if wasm::inspect(&bytes)?.form == wasm::BinaryFormat::Module {
-        wasm::mark_as_component(&mut bytes);
-        wasm::inspect(&bytes)?;
-    }
-    Ok(wasm::componentize(bytes)?)
+    into_component(bytes).map_err(anyhow::Error::from_boxed)
 }
 
 fn cached_download(url: &str, digest: &Digest, blobs: &BlobStore) -> anyhow::Result<Vec<u8>> {
@@ -69,6 +63,39 @@ fn cached_download(url: &str, digest: &Digest, blobs: &BlobStore) -> anyhow::Res
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn dependencies_and_middleware_are_composed_and_isolated() {
+        const HANDLER: &str = "wasi:http/handler@0.3.0";
+        const MANIFEST: &str = r#"
+            spin_manifest_version = 2
+            application.name = "shop"
+            [[trigger.http]]
+            route = "/..."
+            component = "cart"
+            dependencies.middleware = [{ path = "auth.wasm", inherit_configuration = ["environment"] }]
+            [component.cart]
+            source = "cart.wasm"
+            allowed_outbound_hosts = ["https://payments.example.org"]
+            dependencies."shop:prices/tax" = { path = "prices.wasm" }
+        "#;
+        let dir = tempfile::tempdir().unwrap();
+        let write = |name: &str, imports: &[&str], export: &str| {
+            let imports: Vec<_> =
+                imports.iter().map(|it| format!(r#"(import "{it}" (instance (export "get" (func))))"#)).collect();
+            let text = format!(r#"(component {} (export "{export}" (instance 0)))"#, imports.concat());
+            std::fs::write(dir.path().join(name), wat::parse_str(text).unwrap()).unwrap();
+        };
+        write("cart.wasm", &["wasi:http/client@0.3.0", "shop:prices/tax"], HANDLER);
+        write("prices.wasm", &["wasi:filesystem/preopens@0.3.0"], "shop:prices/tax");
+        write("auth.wasm", &[HANDLER, "wasi:cli/environment@0.3.0", "spin:variables/variables@3.0.0"], HANDLER);
+        std::fs::write(dir.path().join("spin.toml"), MANIFEST).unwrap();
+
+        let blobs = BlobStore::open(&dir.path().join("blobs")).unwrap();
+        let (manifest, _) = package(&dir.path().join("spin.toml"), &blobs).unwrap();
+        let imports = SpinArtifact::read(&manifest, &blobs, u64::MAX).unwrap().interfaces().imports;
+        assert_eq!(imports, ["wasi:cli/environment@0.3.0", "wasi:http/client@0.3.0"]);
+    }
 
     #[test]
     fn an_unsupported_binary_is_refused_for_its_own_reason() {
