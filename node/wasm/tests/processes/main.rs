@@ -13,6 +13,7 @@ mod cache;
 mod calls;
 mod command;
 mod compile;
+mod dependencies;
 mod features;
 mod extended;
 mod http;
@@ -118,6 +119,10 @@ fn host_trials() -> Vec<Trial> {
         otel::other_versions_are_exported_too,
         otel::unknown_functions_do_nothing_if_their_result_allows_it,
         shared::each_guest_has_its_own_collector,
+        dependencies::only_the_parent_has_environment_files_and_sockets,
+        dependencies::only_the_parent_has_stores_and_databases,
+        dependencies::only_the_parent_sends_requests_also_behind_middleware,
+        dependencies::no_import_of_any_guest_reaches_the_host,
         storage::each_interface_works_with_a_grant_only,
         storage::server_keeps_state_between_requests,
         storage::mistyped_label_does_not_open_an_empty_store,
