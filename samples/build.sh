@@ -25,6 +25,13 @@ done
 
 (cd .. && ${BIREME:-${CARGO_TARGET_DIR:-target}/debug/bireme} wasm build samples/websocket)
 
+# A guest in C with the world of the HTTP template.
+project=$(mktemp -d)
+"${BIREME:-${CARGO_TARGET_DIR:-../target}/debug/bireme}" wasm new --language c --kind http "$project/app"
+cp fixtures/memory-cases/main.c "$project/app"
+"${BIREME:-${CARGO_TARGET_DIR:-../target}/debug/bireme}" wasm build "$project/app" --output fixtures/memory-cases.wasm
+rm -r "$project"
+
 # Guests in C for WASI 0.3, whose WIT comes from the crate wasmtime-wasi-http in cargo's registry.
 for name in background-work relative-url; do
     project=$(mktemp -d)

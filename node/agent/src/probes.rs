@@ -14,11 +14,11 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{Container as Spec, Probe};
+use k8s_openapi::api::core::v1::{Container as Spec, Pod, Probe};
 use node_client::events::EventType;
 use node_client::pod;
 use node_client::time::from_nanoseconds;
-use runtime_contract::Container;
+use runtime_contract::{Container, SandboxKind};
 
 use self::consecutive_results::ConsecutiveResults;
 pub(crate) use self::handler::Handler;
@@ -98,6 +98,11 @@ impl ProbeResult {
     }
 }
 
+/// Returns the value by which a Wasm worker recognizes the probes of its pod. Clients outside the cluster do not know it.
+pub(crate) fn token(pod: &Pod) -> &str {
+    pod::uid(pod)
+}
+
 /// Probes a container at intervals, and signals changes to the pod's worker. Returns when a startup probe succeeded, or
 /// a startup or liveness probe failed as often as it may.
 pub(crate) async fn watch(
@@ -120,10 +125,11 @@ pub(crate) async fn watch(
     seam.sleep(delay.saturating_sub(runs)).await;
     let mut consecutive = ConsecutiveResults::default();
     let mut reported_ready = None;
+    let token = (container.kind == SandboxKind::Wasm).then(|| token(&handle.pod()).to_owned());
     loop {
         let started = seam.moment();
         let result = match Handler::of_probe(&spec, &probe) {
-            Ok(call) => attempt::probe(&runner, &container.id, &call, limit).await,
+            Ok(call) => attempt::probe(&runner, &container.id, &call.with_token(token.as_deref()), limit).await,
             Err(why) => ProbeResult::Unknown(why),
         };
         if result.is_healthy() != Some(true)

@@ -64,7 +64,7 @@ pub use wasm_types::{
     AccessKind, BackendSettings, FilterCallers, GrantSource, Grants, HttpRequestMetrics, LATENCY_BOUNDS, Reuse,
     ReuseError, Secret, ServiceEndpoints, ServiceNames, WasmMetrics,
 };
-pub use wasm_types::{AccessRecord, AccessReport};
+pub use wasm_types::{AccessRecord, AccessReport, PROBE_HEADER};
 
 /// The image of the default store's server. It is built into the node, and no registry can have its name.
 pub const STORE_IMAGE: &str = "builtin.invalid/bireme/store:1";
@@ -262,6 +262,9 @@ pub struct WasmConfig {
     /// Whether an HTTP server goes on serving after the stop signal while requests keep arriving, as they do in a pod.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lame_duck: bool,
+    /// The value of [`PROBE_HEADER`] in the node's probes, which do not wait behind other requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probe_token: Option<String>,
     /// Whether a handler goes on after its client has disconnected; by default, only in a Spin application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finish_requests: Option<bool>,

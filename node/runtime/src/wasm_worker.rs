@@ -285,6 +285,7 @@ pub(crate) fn worker_spec(
         reuse: wasm.config.reuse,
         concurrency: wasm.config.concurrency,
         lame_duck: wasm.config.lame_duck,
+        probe_token: wasm.config.probe_token.clone(),
         finish_requests: wasm.config.finish_requests,
         services: wasm.config.services.clone(),
         filter_callers: wasm.config.filter_callers.clone(),

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{BackendSettings, Grants, Reuse, ServiceNames};
 
+/// Header with which the node marks its probes of a Wasm container. The guest does not see it.
+pub const PROBE_HEADER: &str = "bireme-probe";
+
 /// Program, and everything that it is granted. All else is denied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerSpec {
@@ -48,6 +51,9 @@ pub struct WorkerSpec {
     /// Whether an HTTP server goes on serving after the stop signal while requests keep arriving, as they do in a pod.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lame_duck: bool,
+    /// The value of [`PROBE_HEADER`] in the node's probes. Without it, probes are recognized by their user agent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probe_token: Option<String>,
     /// Whether a handler goes on after its client has disconnected; by default, only in a Spin application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finish_requests: Option<bool>,
@@ -82,6 +88,7 @@ impl WorkerSpec {
             reuse: Reuse::default(),
             concurrency: None,
             lame_duck: false,
+            probe_token: None,
             finish_requests: None,
             services: None,
             filter_callers: None,

@@ -48,8 +48,8 @@ async fn probe_once(runner: &StepRunner, id: &ContainerId, handler: &Handler, li
             },
             Err(why) => ProbeResult::Unknown(why),
         },
-        Handler::Grpc { port, service } => match dial::target(None, pod, *port) {
-            Ok(target) => grpc::check(seam, &target, service, limit).await,
+        Handler::Grpc { port, service, token } => match dial::target(None, pod, *port) {
+            Ok(target) => grpc::check(seam, &target, service, token.as_deref(), limit).await,
             Err(why) => ProbeResult::Unknown(why),
         },
     }

@@ -9,6 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
+use runtime_contract::PROBE_HEADER;
 use seam::Seam;
 use tokio::net::TcpStream;
 
@@ -54,7 +55,13 @@ enum HealthResponse {
 }
 
 /// Checks the health of a service.
-pub(super) async fn check(seam: &Seam, target: &Target, service: &str, limit: Duration) -> ProbeResult {
+pub(super) async fn check(
+    seam: &Seam,
+    target: &Target,
+    service: &str,
+    token: Option<&str>,
+    limit: Duration,
+) -> ProbeResult {
     let started = seam.moment();
     let Ok(stream) = seam.timeout(limit, connect(seam, target)).await else {
         let limit = api::duration::format(limit);
@@ -63,7 +70,7 @@ pub(super) async fn check(seam: &Seam, target: &Target, service: &str, limit: Du
         ));
     };
     let remaining = limit.saturating_sub(seam.moment().since(started));
-    match seam.timeout(remaining, call(stream, target, service)).await {
+    match seam.timeout(remaining, call(stream, target, service, token)).await {
         Ok(Ok(response)) => probe_result(response, limit),
         Ok(Err(error)) => rpc_failure("Unavailable", &error),
         Err(_) => timeout_failure(limit),
@@ -131,7 +138,12 @@ fn status_code_name(code: i32) -> &'static str {
     usize::try_from(code).ok().and_then(|code| NAMES.get(code)).copied().unwrap_or("Unknown")
 }
 
-async fn call(stream: TcpStream, target: &Target, service: &str) -> Result<HealthResponse, String> {
+async fn call(
+    stream: TcpStream,
+    target: &Target,
+    service: &str,
+    token: Option<&str>,
+) -> Result<HealthResponse, String> {
     let text = |error: hyper::Error| error.to_string();
     let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.map_err(text)?;
@@ -139,7 +151,10 @@ async fn call(stream: TcpStream, target: &Target, service: &str) -> Result<Healt
         .version(Version::HTTP_2)
         .header("content-type", "application/grpc")
         .header("te", "trailers")
-        .header("user-agent", PROBE_USER_AGENT)
+        .header("user-agent", PROBE_USER_AGENT);
+    let request = token
+        .into_iter()
+        .fold(request, |request, token| request.header(PROBE_HEADER, token))
         .body(Full::new(encode_request(service)))
         .map_err(|error| error.to_string())?;
     let request_response = async {

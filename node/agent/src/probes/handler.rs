@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::core::v1::{Container as Spec, ExecAction, HTTPGetAction, LifecycleHandler, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use runtime_contract::PROBE_HEADER;
 
 use super::request_target::request_target;
 use crate::spec::expand::expand;
@@ -26,6 +27,8 @@ pub(crate) enum Handler {
         port: u16,
         /// Service name; empty for the server as a whole.
         service: String,
+        /// Value of [`PROBE_HEADER`].
+        token: Option<String>,
     },
 }
 
@@ -62,10 +65,22 @@ impl Handler {
         match &probe.grpc {
             Some(grpc) => {
                 let port = resolve_port(container, &IntOrString::Int(grpc.port))?;
-                Ok(Self::Grpc { port, service: grpc.service.clone().unwrap_or_default() })
+                Ok(Self::Grpc { port, service: grpc.service.clone().unwrap_or_default(), token: None })
             }
             None => Err("missing probe handler".to_owned()),
         }
+    }
+
+    /// Marks a request to the pod itself as a probe, if there is a token.
+    pub(super) fn with_token(mut self, value: Option<&str>) -> Self {
+        match &mut self {
+            Self::Http(HttpGet { host: None, headers, .. }) => {
+                headers.extend(value.map(|value| (PROBE_HEADER.to_owned(), value.to_owned())));
+            }
+            Self::Grpc { token, .. } => *token = value.map(str::to_owned),
+            Self::Http(_) | Self::Exec(_) | Self::Tcp { .. } => {}
+        }
+        self
     }
 
     /// The handler of a hook. `tcpSocket` is refused, as in the kubelet.

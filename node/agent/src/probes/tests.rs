@@ -179,7 +179,7 @@ async fn grpc_check(message: &'static [u8], status: i32) -> ProbeResult {
         let connection = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         drop(connection.serve_connection(TokioIo::new(stream), service).await);
     });
-    let result = grpc::check(&seam, &target, "web", 60 * SECOND).await;
+    let result = grpc::check(&seam, &target, "web", None, 60 * SECOND).await;
     server.abort();
     result
 }
@@ -203,7 +203,7 @@ async fn a_grpc_servers_health_decides() {
 #[tokio::test]
 async fn a_missing_grpc_server_times_out() {
     let target = dial::target(None, HERE, 1).unwrap();
-    let result = grpc::check(&Seam::real(), &target, "", Duration::from_millis(50)).await;
+    let result = grpc::check(&Seam::real(), &target, "", None, Duration::from_millis(50)).await;
     let expected = "timeout: failed to connect service \"127.0.0.1:1\" within 50ms: context deadline exceeded";
     assert_eq!(result, ProbeResult::Failure(expected.to_owned()));
 }

@@ -45,6 +45,7 @@ pub(super) fn config(
         .map_err(|(prefix, why)| ConfigError::Annotation { name: format!("{prefix}{}", container.name), why })?;
 
     config.lame_duck = true;
+    config.probe_token = Some(crate::probes::token(pod).to_owned());
     config.grants.source = GrantSource::Annotations(container.name.clone());
     config.grants.config = grant_annotations::config(pod, container, objects)?;
     config.grants.secrets = grant_annotations::secrets(pod, container, objects)?;
@@ -121,6 +122,7 @@ fn self_contained_config<'a>(
         concurrency: concurrency.map_err(|_| (CONCURRENCY, number.to_owned()))?,
         finish_requests: finish_requests.map_err(|_| (FINISH_REQUESTS, "expected true or false".to_owned()))?,
         lame_duck: false,
+        probe_token: None,
         dependencies: Vec::new(),
         services: None,
         filter_callers: None,

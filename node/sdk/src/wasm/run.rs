@@ -119,6 +119,7 @@ fn spec(options: &Run, dir: &Path, file: &Artifact, artifact: &wasm::Artifact) -
         reuse: options.instances.parse().context("--instances")?,
         concurrency: options.concurrency,
         lame_duck: false,
+        probe_token: None,
         finish_requests: options.finish_requests,
         services: None,
         filter_callers: None,

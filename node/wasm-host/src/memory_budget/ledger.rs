@@ -438,7 +438,7 @@ impl Ledger {
         };
 
         match (entry.priority, entry.phase) {
-            (Priority::Probe, _) if entry.turn > 0 || has_waited(entry, PROBE_PATIENCE, now) => {
+            (Priority::Probe, phase) if phase == Phase::Running || has_waited(entry, PROBE_PATIENCE, now) => {
                 exposure.min(entry.with_wanted().untouched_growth.saturating_add(self.capacity / 32))
             }
             // Leaves room for what the running instances will touch later, and for probes.

@@ -6,10 +6,12 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use http::header::{CONNECTION, USER_AGENT};
+use http::header::CONNECTION;
 use http::{HeaderMap, HeaderValue, Version};
 use tokio::time::{Instant, sleep_until};
+use wasm_types::WorkerSpec;
 
+use super::probe::take_probe_mark;
 use super::ticker::to_nanos;
 
 /// Time without traffic after which clients are taken to have moved. It covers those that poll once a second.
@@ -20,6 +22,7 @@ const PERIOD_MAX: Duration = Duration::from_secs(5);
 /// Tracks the traffic of a server, to tell when it can stop.
 pub(super) struct LameDuck {
     is_enabled: bool,
+    probe_token: Option<String>,
     has_begun: AtomicBool,
     created_at: Instant,
     /// Nanoseconds from the creation until the server counts as quiet.
@@ -27,21 +30,24 @@ pub(super) struct LameDuck {
 }
 
 impl LameDuck {
-    pub(super) fn new(is_enabled: bool) -> Self {
+    pub(super) fn new(spec: &WorkerSpec) -> Self {
         Self {
-            is_enabled,
+            is_enabled: spec.lame_duck,
+            probe_token: spec.probe_token.clone(),
             has_begun: AtomicBool::new(false),
             created_at: Instant::now(),
             quiet_after: AtomicU64::new(0),
         }
     }
 
-    /// Counts a request as traffic, unless it is a probe: those continue until the container has stopped.
-    pub(super) fn record_request(&self, headers: &HeaderMap) {
-        let is_probe = |agent: &HeaderValue| agent.as_bytes().starts_with(b"kube-probe/");
-        if self.is_enabled && !headers.get(USER_AGENT).is_some_and(is_probe) {
+    /// Counts a request as traffic, unless it is a probe: those continue until the container has stopped. Returns whether
+    /// it is one.
+    pub(super) fn record_request(&self, headers: &mut HeaderMap) -> bool {
+        let is_probe = take_probe_mark(headers, self.probe_token.as_deref());
+        if self.is_enabled && !is_probe {
             self.quiet_after.store(to_nanos(self.created_at.elapsed() + QUIET_TIME), Ordering::Relaxed);
         }
+        is_probe
     }
 
     /// Makes a response the last one of its connection, once the period has begun. HTTP/2 needs no such notice, because
@@ -68,7 +74,9 @@ impl LameDuck {
 
 #[test]
 fn a_server_that_gets_only_probes_stops_at_once() {
-    let lame_duck = LameDuck::new(true);
-    lame_duck.record_request(&HeaderMap::from_iter([(USER_AGENT, HeaderValue::from_static("kube-probe/1.37"))]));
+    let spec = WorkerSpec::without_grants(wasm_types::BinaryFormat::Component, wasm_types::EntryPoint::Http, "test");
+    let lame_duck = LameDuck::new(&WorkerSpec { lame_duck: true, ..spec });
+    let agent = (http::header::USER_AGENT, HeaderValue::from_static("kube-probe/1.37"));
+    lame_duck.record_request(&mut HeaderMap::from_iter([agent]));
     assert!(futures::FutureExt::now_or_never(lame_duck.run()).is_some());
 }

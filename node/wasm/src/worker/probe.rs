@@ -1,10 +1,32 @@
-//! Recognizes the HTTP probes and hooks of the node.
+//! Recognizes the node's probes, which do not wait behind other requests and do not count as traffic.
 
-use http::HeaderMap;
 use http::header::USER_AGENT;
+use http::{HeaderMap, HeaderValue};
+use wasm_types::PROBE_HEADER;
 
-/// Whether a request is a probe. Those that a proxy has forwarded are not, whatever their clients claim.
-pub(super) fn is_probe(headers: &HeaderMap) -> bool {
-    let is_of_node = |agent: &http::HeaderValue| agent.as_bytes().starts_with(b"kube-probe/");
-    headers.get(USER_AGENT).is_some_and(is_of_node) && !headers.contains_key("x-forwarded-for")
+/// Whether a request is a probe. Removes the header that marks it.
+///
+/// Without a token, as under a kubelet, the user agent decides, unless a proxy has forwarded the request.
+pub(super) fn take_probe_mark(headers: &mut HeaderMap, token: Option<&str>) -> bool {
+    let Some(token) = token else {
+        let is_of_node = |agent: &HeaderValue| agent.as_bytes().starts_with(b"kube-probe/");
+        return headers.get(USER_AGENT).is_some_and(is_of_node) && !headers.contains_key("x-forwarded-for");
+    };
+    headers.remove(PROBE_HEADER).is_some_and(|value| value == token)
+}
+
+#[test]
+fn a_client_cannot_pose_as_a_probe() {
+    let is_probe = |token, headers: &[(&'static str, &'static str)]| {
+        let parse = |(name, value): &(&str, &str)| (name.parse().unwrap(), value.parse().unwrap());
+        let mut headers: HeaderMap = headers.iter().map(parse).collect();
+        let is_probe = take_probe_mark(&mut headers, token);
+        assert!(token.is_none() || !headers.contains_key(PROBE_HEADER));
+        is_probe
+    };
+    let agent = ("user-agent", "kube-probe/1.37");
+
+    assert!(is_probe(Some("a"), &[(PROBE_HEADER, "a")]) && is_probe(None, &[agent]));
+    assert!(!is_probe(Some("a"), &[agent, (PROBE_HEADER, "b")]) && !is_probe(Some("a"), &[agent]));
+    assert!(!is_probe(None, &[agent, ("x-forwarded-for", "192.0.2.1")]));
 }

@@ -32,7 +32,6 @@ use super::instance_pool::{ConnectionGuard, InstanceLimits, InstancePool};
 use super::lame_duck::LameDuck;
 use super::listen::bind_listeners;
 use super::preloaded_engines::PreloadedEngines;
-use super::probe::is_probe;
 use super::request::{Incoming, RequestHandler, ResponseBody};
 use super::request_queue::{RequestQueue, StartGate};
 use super::request_threads::{RequestExecutor, RequestThreads, thread_limit};
@@ -149,7 +148,7 @@ pub(super) async fn serve(
         Err(exit) => return exit,
     };
     let listeners = shared.map_or_else(|| bind_listeners(port, &spec.addresses), |shared| Ok(shared.listeners));
-    let (subscribers, lame_duck) = (subscriber.into_iter().collect(), LameDuck::new(spec.lame_duck));
+    let (subscribers, lame_duck) = (subscriber.into_iter().collect(), LameDuck::new(&spec));
 
     if handler.is_filter {
         let filter = Arc::new(FilterServer(handler));
@@ -342,8 +341,8 @@ async fn serve_connection<S: HttpServer>(
     let service = service_fn(|mut request: Request<hyper::body::Incoming>| {
         permit.mark_used();
         let version = request.version();
-        lame_duck.record_request(request.headers());
-        if is_probe(request.headers()) {
+        let is_probe = lame_duck.record_request(request.headers_mut());
+        if is_probe {
             request.extensions_mut().insert(Priority::Probe);
         }
         let span = handler.stores().tracer().start_server_span(&mut request);

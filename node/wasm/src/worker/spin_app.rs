@@ -109,15 +109,8 @@ pub(super) async fn serve(
     }
 
     let listeners = bind_listeners(port, &spec.addresses);
-    let serving = serve_until_stopped(
-        server,
-        subscribers,
-        listeners,
-        port,
-        context.stop,
-        LameDuck::new(spec.lame_duck),
-        on_ready,
-    );
+    let serving =
+        serve_until_stopped(server, subscribers, listeners, port, context.stop, LameDuck::new(&spec), on_ready);
     let has_command = command.is_some();
     let running = async {
         let Some(command) = command else { return std::future::pending().await };

@@ -106,7 +106,8 @@ pub(crate) fn failed_call_leaves_the_container_running() {
     guest.stop();
     let limited = WorkerSpec { memory_limit: Some(200 << 10), ..spec("calls.wasm") };
     let mut guest = CallableGuest::start(&env, "calls.wasm", &limited);
-    guest.check_fails(&["why"], 126, &["resources.limits.memory"]);
+    // Two instances would exceed the limit if they touched all of their memory.
+    guest.check(&["why"], 0, "the reason");
     guest.stop();
 }
 

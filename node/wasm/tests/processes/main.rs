@@ -18,6 +18,7 @@ mod features;
 mod extended;
 mod http;
 mod instance_reuse;
+mod load;
 mod messaging;
 mod otel;
 mod overhead;
@@ -57,11 +58,26 @@ fn main() -> ExitCode {
         _ => {}
     }
     let measurements = trials![overhead::of_host_interfaces].into_iter().map(|trial| trial.with_ignored_flag(true));
-    let trials = [busy_trials(), request_trials(), compiler_trials(), worker_trials(), host_trials()]
+    let trials = [load_trials(), busy_trials(), request_trials(), compiler_trials(), worker_trials(), host_trials()]
         .into_iter()
         .flatten()
         .chain(measurements);
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
+}
+
+fn load_trials() -> Vec<Trial> {
+    trials![
+        load::untouched_memory_does_not_count,
+        load::requests_wait_for_memory,
+        load::growing_requests_do_not_block_each_other,
+        load::a_request_beyond_the_limit_fails_alone,
+        load::a_request_that_never_fits_is_told_to_retry,
+        load::idle_instances_release_memory_for_others,
+        load::a_thousand_streams_leave_room_for_requests,
+        load::a_probe_passes_a_full_queue,
+        load::a_concurrency_that_cannot_be_provided_is_refused,
+        shared::requests_of_a_dense_pod_wait_for_its_own_memory,
+    ]
 }
 
 fn busy_trials() -> Vec<Trial> {
@@ -200,7 +216,6 @@ fn worker_trials() -> Vec<Trial> {
         streams::handler_can_outlast_its_client_and_keeps_its_permit,
         streams::handler_without_a_client_is_stopped_at_its_timeout,
         streams::instance_with_an_open_body_is_not_reused,
-        streams::idle_instances_release_memory_for_others,
         streams::head_response_does_not_count_as_disconnect,
         preview3::command_prints_and_returns_its_result,
         preview3::service_responds_like_other_servers,

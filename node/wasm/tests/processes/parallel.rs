@@ -79,16 +79,13 @@ pub(crate) fn requests_of_a_busy_server_are_handled_alike_on_other_threads() {
 }
 
 pub(crate) fn limits_and_reuse_keep_requests_on_one_thread() {
-    let settings: [fn(&mut WorkerSpec); 4] = [
+    let settings: [fn(&mut WorkerSpec); 3] = [
         |spec| spec.cpu_limit_milli = Some(1000),
-        |spec| spec.memory_limit = Some(32 << 20),
         |spec| spec.reuse = Reuse::PerConnection,
         |spec| spec.reuse = Reuse::Requests(NonZeroU32::MAX),
     ];
     for (index, adjust) in settings.into_iter().enumerate() {
         let server = serve(adjust);
-        // The memory limit has no room for three instances of this size.
-        assert_eq!(post(server.port, "/keep?16", "").1, "16");
         let _spinning = occupy(&server);
         assert_eq!(server.worker.threads_named(THREAD), 0, "setting {index}");
     }

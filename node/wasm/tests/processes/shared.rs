@@ -14,6 +14,7 @@ use wasm::worker::shared::{DnsFiles, FromShared, SocketKind, StdioChannel, ToSha
 use wasm::{ExitReason, FromWorker, Link, PreloadedEngines, Preopen, WorkerExit, WorkerSpec};
 
 use crate::http::{post, upstream_server};
+use crate::load::{GUEST, MemoryWatch, open_streams, statuses};
 use crate::messaging::server::{Kind, Server};
 use crate::messaging::{CLIENT, Client, HANDLER, with_broker};
 use crate::otel::{Collector, items, logging_command};
@@ -73,11 +74,15 @@ impl SharedWorker {
 
     /// Serves `http-cases` and returns its port.
     fn serve(&mut self, guest: u64, adjust: impl FnOnce(&mut WorkerSpec)) -> u16 {
+        self.serve_guest(guest, "http-cases.wasm", adjust)
+    }
+
+    fn serve_guest(&mut self, guest: u64, name: &str, adjust: impl FnOnce(&mut WorkerSpec)) -> u16 {
         let port = reserve_port();
         let listeners = wasm::worker::bind_listeners(port, &[IpAddr::from(Ipv4Addr::LOCALHOST)]).unwrap();
-        let mut spec = WorkerSpec { port: Some(port), ..spec("http-cases.wasm") };
+        let mut spec = WorkerSpec { port: Some(port), ..spec(name) };
         adjust(&mut spec);
-        self.start(guest, "http-cases.wasm", spec, listeners);
+        self.start(guest, name, spec, listeners);
         self.wait(guest, |message| matches!(message, FromWorker::Ready));
         port
     }
@@ -161,6 +166,21 @@ impl Drop for SharedWorker {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
+}
+
+pub(crate) fn requests_of_a_dense_pod_wait_for_its_own_memory() {
+    let mut worker = SharedWorker::spawn();
+    let [port, neighbour] =
+        [1, 2].map(|guest| worker.serve_guest(guest, GUEST, |spec| spec.memory_limit = Some(96 << 20)));
+    let memory = MemoryWatch::start(worker.child.id());
+
+    assert_eq!(statuses(port, "/s20/t30/s20", 12), [200; 12]);
+    assert_eq!(statuses(port, "/t1/s100", 30), [200; 30]);
+    assert!(memory.peak_mebibytes() < 96);
+
+    // The first pod is full, and the second still has all of its own memory.
+    let _full = open_streams(port, "/t40/a50/h/s600000", 1);
+    assert_eq!(statuses(neighbour, "/t40/a50", 1), [200]);
 }
 
 pub(crate) fn guests_do_not_affect_each_other() {

@@ -203,21 +203,6 @@ pub(crate) fn instance_with_an_open_body_is_not_reused() {
     assert_eq!(Client::connect(server.port).count(), "1");
 }
 
-pub(crate) fn idle_instances_release_memory_for_others() {
-    let server = serve_serially(|spec| {
-        spec.reuse = Reuse::PerConnection;
-        spec.memory_limit = Some(48 << 20);
-    });
-    let mut first = Client::connect(server.port);
-    let mut second = Client::connect(server.port);
-    assert_eq!(first.get("/keep?30").1, "30");
-    assert_eq!(first.get("/keep?1").1, "31");
-    assert_eq!(second.get("/keep?30").1, "30", "the idle instance of the first client was dropped");
-    assert_eq!(second.get("/keep?64").1, "refused", "the limit also applies to one instance");
-    assert_eq!(second.get("/keep?1").1, "31", "an impossible request drops no instance");
-    assert_eq!(first.get("/keep?30").1, "30");
-}
-
 pub(crate) fn head_response_does_not_count_as_disconnect() {
     let server = serve(|_| {});
     block_on(async {

@@ -133,6 +133,10 @@ impl Worker {
     }
 
     /// Returns a field of `/proc/PID/stat`, numbered as in proc(5).
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     fn stat(&self, field: usize) -> u64 {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).unwrap();
         stat.rsplit_once(") ").unwrap().1.split(' ').nth(field - 3).unwrap().parse().unwrap()

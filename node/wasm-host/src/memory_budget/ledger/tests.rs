@@ -1,1 +1,91 @@
+use super::*;
 
+const MIB: usize = 1 << 20;
+
+/// Opens an account with this much initial memory, of which its first turn touches some.
+fn start(ledger: &mut Ledger, priority: Priority, [initial, touched]: [usize; 2], now: Instant) -> AccountId {
+    let id = ledger.open(priority);
+    assert!(ledger.try_turn(id, now));
+    assert_eq!(ledger.grow(id, Growth::Initial(initial * MIB), now), Some(true));
+    ledger.end_turn(id, touched * MIB).unwrap();
+    id
+}
+
+/// Lets an instance ask for growth that does not fit.
+fn block(ledger: &mut Ledger, id: AccountId, mebibytes: usize, now: Instant) {
+    assert!(ledger.try_turn(id, now));
+    assert_eq!(ledger.grow(id, Growth::Later(mebibytes * MIB), now), None);
+    ledger.end_turn(id, 0).unwrap();
+    assert!(!ledger.try_turn(id, now));
+    assert_eq!(ledger.wait(id, Waker::noop(), now), Ok(false));
+}
+
+#[test]
+fn a_turn_holds_all_that_its_instance_could_touch() {
+    let (mut ledger, now) = (Ledger::for_shared_process(100 * MIB), Instant::now());
+    let [first, second] = [(); 2].map(|()| start(&mut ledger, Priority::Normal, [60, 1], now));
+
+    assert!(ledger.try_turn(first, now) && !ledger.try_turn(second, now));
+    ledger.end_turn(first, 0).unwrap();
+    assert!(ledger.try_turn(second, now));
+    ledger.end_turn(second, 50 * MIB).unwrap();
+
+    assert!(!ledger.try_turn(first, now), "it could touch more than is left");
+    assert!(ledger.try_turn(second, now), "the one that ran last can finish");
+    ledger.close(second);
+    assert!(ledger.try_turn(first, now));
+    ledger.close(first);
+    assert_eq!((ledger.free(), ledger.running), (100 * MIB, 0));
+}
+
+#[test]
+fn only_a_process_with_its_own_cgroup_may_have_more_memory_than_its_limit() {
+    for (mut ledger, is_allowed) in [(Ledger::for_shared_process(MIB), false), (Ledger::for_own_process(MIB), true)] {
+        let (id, now) = (ledger.open(Priority::Normal), Instant::now());
+        assert!(ledger.try_turn(id, now));
+        assert_eq!(ledger.grow(id, Growth::Initial(2 * MIB), now), Some(is_allowed));
+        assert_eq!(ledger.grow(id, Growth::Later(2 * MIB), now), Some(false));
+        assert_eq!(ledger.end_turn(id, 2 * MIB).is_err(), is_allowed);
+    }
+}
+
+#[test]
+fn instances_that_block_each_other_lose_the_youngest() {
+    let (mut ledger, now) = (Ledger::for_shared_process(100 * MIB), Instant::now());
+    let ids = [(); 3].map(|()| start(&mut ledger, Priority::Normal, [30, 30], now));
+    ids.iter().for_each(|id| block(&mut ledger, *id, 20, now));
+
+    let later = now + STALL_TIME;
+    let waits = ids.map(|id| ledger.wait(id, Waker::noop(), later));
+    assert_eq!(waits, [Ok(false), Ok(false), Err(MemoryError::Evicted)]);
+    ledger.close(ids[2]);
+    assert!(ledger.try_turn(ids[0], later));
+    assert_eq!(ledger.take_answer(ids[0]), Some(true));
+}
+
+#[test]
+fn small_instances_wait_for_a_large_one_however_long_it_takes() {
+    let (mut ledger, now) = (Ledger::for_shared_process(100 * MIB), Instant::now());
+    let small = [(); 3].map(|()| start(&mut ledger, Priority::Normal, [1, 1], now));
+    start(&mut ledger, Priority::Normal, [70, 70], now);
+    small.iter().for_each(|id| block(&mut ledger, *id, 50, now));
+
+    assert_eq!(small.map(|id| ledger.wait(id, Waker::noop(), now + 10 * STALL_TIME)), [Ok(false); 3]);
+}
+
+#[test]
+fn a_probe_runs_in_a_container_that_is_nearly_full() {
+    let (mut ledger, now) = (Ledger::for_own_process(100 * MIB), Instant::now());
+    start(&mut ledger, Priority::Normal, [20, 1], now);
+    ledger.set_resident(90 * MIB);
+
+    let [request, probe] = [Priority::Normal, Priority::Probe].map(|priority| ledger.open(priority));
+    for id in [request, probe] {
+        assert_eq!(ledger.wait(id, Waker::noop(), now), Ok(false));
+    }
+    let later = now + PROBE_PATIENCE;
+    assert!(!ledger.try_turn(request, later) && ledger.try_turn(probe, later));
+    assert_eq!(ledger.grow(probe, Growth::Initial(20 * MIB), later), Some(true));
+    ledger.end_turn(probe, MIB).unwrap();
+    assert!(ledger.try_turn(probe, later), "it does not wait again for each turn");
+}
