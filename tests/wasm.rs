@@ -8,6 +8,7 @@ pub(crate) mod default_store;
 mod files;
 mod grants;
 mod http;
+mod load;
 mod probes_and_hooks;
 mod resource_limits;
 mod rollout;

@@ -223,6 +223,7 @@ impl WorkerLaunch<'_> {
             bind_mounts: volumes.chain(files).chain(spin_files).chain(store).collect(),
             namespaces: CloneFlags::empty(),
             needs_page_map: self.wasm.spin.is_some() || self.wasm.entry == wasm::EntryPoint::Http,
+            concurrency: self.wasm.config.concurrency,
         }
     }
 

@@ -46,9 +46,11 @@ const TABLE_KEEP_RESIDENT: usize = 64 * 1024;
 /// Size of a page of linear memory.
 const WASM_PAGE_SIZE: u64 = 64 * 1024;
 
-/// A slot of a resident pool keeps at most the initial memory divided by this, and all slots together the same fraction
-/// of the memory limit.
+/// A slot of a resident pool keeps at most the initial memory divided by this.
 const RESIDENT_DIVISOR: u64 = 4;
+
+/// All slots of a resident pool keep at most the memory limit divided by this.
+const RESIDENT_LIMIT_DIVISOR: u64 = 8;
 
 /// Maximum number of bytes that a slot of a resident pool keeps. They are restored after every request, even if only an
 /// earlier one has written them.
@@ -157,8 +159,8 @@ fn resident_bytes(required: &ResourcesRequired) -> usize {
 /// Returns the number of instances that the resident pool of a component may hold.
 pub(crate) fn resident_slots(component: &Component, memory_limit: Option<u64>) -> usize {
     let slots = |required: ResourcesRequired| {
-        let kept =
-            memory_limit.map_or(usize::MAX, |limit| usize::try_from(limit / RESIDENT_DIVISOR).unwrap_or(usize::MAX));
+        let kept = memory_limit
+            .map_or(usize::MAX, |limit| usize::try_from(limit / RESIDENT_LIMIT_DIVISOR).unwrap_or(usize::MAX));
         let by_memory = (kept / resident_bytes(&required).max(1)).max(MIN_RESIDENT_SLOTS);
         Some(capacity_for(&required)?.min(by_memory))
     };

@@ -55,4 +55,4 @@ pub use wasm_types::{
     ServiceEndpoints, ServiceNames, WasmMetrics, WorkerExit, WorkerSpec, default_store,
 };
 pub use worker::link::{CallAnswer, FromWorker, Link, ToWorker};
-pub use worker::{PreloadedEngines, Program, SpinProgram, max_mappings, open_page_map};
+pub use worker::{PreloadedEngines, Program, SpinProgram, open_page_map, prepare_mappings};

@@ -36,6 +36,7 @@ mod spin_app;
 mod store_server;
 mod subscriptions;
 mod tasks;
+mod throttle;
 mod ticker;
 mod websocket;
 mod worlds;
@@ -48,7 +49,7 @@ use wasm_host::output::Sink;
 use wasm_types::{EntryPoint, WorkerExit, WorkerSpec, shortened};
 use wasmtime::component::ResourceTableError;
 
-pub use concurrency::{DEFAULT_CONCURRENCY, max_mappings};
+pub use concurrency::prepare_mappings;
 pub use extra_engines::open_page_map;
 pub use listen::bind_listeners;
 pub use preloaded_engines::PreloadedEngines;

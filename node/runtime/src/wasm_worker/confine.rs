@@ -39,6 +39,8 @@ pub(super) struct Confinement<'a> {
     pub(super) namespaces: CloneFlags,
     /// Whether it serves HTTP with a pool of instances, and so needs its own page map.
     pub(super) needs_page_map: bool,
+    /// The configured concurrency of a server.
+    pub(super) concurrency: Option<std::num::NonZeroU32>,
 }
 
 /// Confines the calling process, which was just forked from `shim`. The descriptors in `keep` stay open.
@@ -62,8 +64,7 @@ pub(super) fn confine(
     // Signal handlers stay: the engine, which was created in the zygote, turns SIGFPE, SIGILL and SIGSEGV of a guest
     // into traps.
     attempt("unblock signals", SigSet::empty().thread_set_mask())?;
-    // The new root does not show this setting.
-    wasm::max_mappings();
+    wasm::prepare_mappings(confinement.concurrency);
     match confinement.privileges {
         Privileges::Root | Privileges::Rootless => {
             attempt("change the root", worker_root::enter(&confinement.bind_mounts, confinement.namespaces))?;

@@ -39,6 +39,7 @@ pub(crate) fn fork(
         bind_mounts: Vec::new(),
         namespaces: CloneFlags::CLONE_NEWNET,
         needs_page_map: false,
+        concurrency: None,
     };
     let (link, worker_link) = Link::pair()?;
     let (stdio, worker_stdio) = StdioChannel::pair()?;

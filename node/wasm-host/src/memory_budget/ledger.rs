@@ -21,6 +21,12 @@ const HOST_MEMORY_MAX: usize = 256 << 10;
 /// Time without progress after which blocked instances are taken to wait for each other.
 const STALL_TIME: Duration = Duration::from_secs(2);
 
+/// The same if all running instances are blocked. Memory of an instance that has just ended may still become free.
+const DEADLOCK_TIME: Duration = Duration::from_millis(100);
+
+/// Memory of a request that waits for its instance, together with its connection.
+const WAITING_REQUEST_BYTES: usize = 32 << 10;
+
 /// Time after its last growth for which the largest instance keeps its head start.
 const HEAD_START_TIME: Duration = Duration::from_secs(1);
 
@@ -72,7 +78,7 @@ pub enum MemoryError {
     Exceeded,
     /// It might have fitted at another time.
     #[error(
-        "the container's memory is in use by other requests, so the instance was stopped; raise resources.limits.memory or add replicas"
+        "the container's memory is in use by other requests, so this one was stopped; raise resources.limits.memory or add replicas"
     )]
     Evicted,
 }
@@ -154,11 +160,13 @@ pub(super) struct Ledger {
     entries: BTreeMap<AccountId, Entry>,
     next_id: AccountId,
     waiting: BTreeMap<(u8, AccountId), Waker>,
-    /// Sums over the entries: bytes that are touched, held by turns and charged to blocked instances, and running instances.
+    /// Bytes that instances have touched, that turns hold, and that blocked instances are charged.
     touched: usize,
     turns: usize,
     blocked: usize,
+    /// Numbers of running instances, and of those among them that are blocked.
     running: usize,
+    running_blocked: usize,
     /// Bytes that are reserved without an account.
     reserved: usize,
     /// Bytes of the kernel's memory.
@@ -302,8 +310,7 @@ impl Ledger {
     /// begun anyway; otherwise it waits until `waker` is woken, or some time has passed.
     pub(super) fn wait(&mut self, id: AccountId, waker: &Waker, now: Instant) -> Result<bool, MemoryError> {
         let Some(entry) = self.entries.get(&id).copied() else { return Ok(true) };
-        let is_alone = self.running == usize::from(entry.phase == Phase::Running);
-        if is_alone && !self.is_behind_others(id, &entry) {
+        if self.is_alone(&entry) && !self.is_behind_others(id, &entry) {
             return self.run_alone(id, &entry, now).map(|()| true);
         }
         if self.victim(id, now) == Some(id) {
@@ -311,6 +318,10 @@ impl Ledger {
         }
 
         if entry.waiting_since.is_none() {
+            if entry.rank() == 2 && self.is_queue_too_large() {
+                return Err(MemoryError::Evicted);
+            }
+            self.running_blocked += usize::from(entry.phase == Phase::Running);
             self.blocked += if entry.phase == Phase::New { 0 } else { entry.charge() };
             self.entries.insert(id, Entry { waiting_since: Some(now), ..entry });
         }
@@ -318,11 +329,27 @@ impl Ledger {
         Ok(false)
     }
 
-    /// Begins the turn of the only instance, because there is nothing to wait for. Only its growth has to fit.
+    /// Whether waiting requests are about to take the memory that running instances need.
+    fn is_queue_too_large(&self) -> bool {
+        let share = self.capacity / 16;
+        self.waiting.len() * WAITING_REQUEST_BYTES > share && self.free() < self.initial_exposure() + share
+    }
+
+    /// Whether an instance has nothing to wait for: all other running ones are blocked too, and hold little memory.
+    fn is_alone(&self, entry: &Entry) -> bool {
+        if entry.phase != Phase::Running {
+            return self.running == 0;
+        }
+        let is_listed = entry.waiting_since.is_some();
+        let of_others = self.blocked - if is_listed { entry.charge() } else { 0 };
+        self.running == self.running_blocked + usize::from(!is_listed) && of_others <= self.capacity / 16
+    }
+
+    /// Begins the turn of an instance that is alone. Only its growth has to fit.
     fn run_alone(&mut self, id: AccountId, entry: &Entry, now: Instant) -> Result<(), MemoryError> {
         let is_growing = matches!(entry.wanted, Some(Growth::Later(_)));
         if is_growing && entry.with_wanted().untouched_growth > self.free() {
-            if self.used().saturating_sub(entry.charge()) > self.capacity / 8 {
+            if self.running > 1 || self.used().saturating_sub(entry.charge()) > self.capacity / 8 {
                 return Err(MemoryError::Evicted);
             }
             self.entries.insert(id, Entry { wanted: None, answer: Some(false), ..*entry });
@@ -389,7 +416,9 @@ impl Ledger {
         entry.wanted = Some(growth);
         let entry = *entry;
         self.claim_head_start(id, now);
-        if self.need(id, &entry, now) > self.free().saturating_add(entry.turn) {
+        // The turn of a lone instance holds more than was free.
+        let available = self.capacity.saturating_sub(self.used().saturating_add(self.turns - entry.turn));
+        if self.need(id, &entry, now) > available {
             return None;
         }
         self.hold_exposure(id, grown, now);
@@ -405,10 +434,8 @@ impl Ledger {
     pub(super) fn wake_next(&self, now: Instant) {
         let running = self.waiting.iter().take_while(|((rank, _), _)| *rank < 2);
         let first_new = self.waiting.range((2, 0)..).take(1);
-        let can_go = |id: &AccountId| {
-            let is_alone = |entry: &Entry| self.running == usize::from(entry.phase == Phase::Running);
-            self.entries.get(id).is_some_and(|entry| is_alone(entry) || self.may_go(*id, entry, now))
-        };
+        let can_go =
+            |id: &AccountId| self.entries.get(id).is_some_and(|it| self.is_alone(it) || self.may_go(*id, it, now));
         if let Some((_, waker)) = running.chain(first_new).find(|((_, id), _)| can_go(id)) {
             waker.wake_by_ref();
         }
@@ -417,6 +444,7 @@ impl Ledger {
     fn unlist(&mut self, id: AccountId, entry: &Entry) {
         if entry.waiting_since.is_some() {
             self.waiting.remove(&(entry.rank(), id));
+            self.running_blocked -= usize::from(entry.phase == Phase::Running);
             self.blocked -= if entry.phase == Phase::New { 0 } else { entry.charge() };
         }
     }
@@ -439,7 +467,9 @@ impl Ledger {
 
         match (entry.priority, entry.phase) {
             (Priority::Probe, phase) if phase == Phase::Running || has_waited(entry, PROBE_PATIENCE, now) => {
-                exposure.min(entry.with_wanted().untouched_growth.saturating_add(self.capacity / 32))
+                // A process of its own has a margin above the capacity, of which a probe may use a part.
+                let (growth, part) = (entry.with_wanted().untouched_growth, self.capacity / 32);
+                exposure.min(self.resident.map_or(growth.saturating_add(part), |_| growth.saturating_sub(part)))
             }
             // Leaves room for what the running instances will touch later, and for probes.
             (Priority::Normal, Phase::New) => exposure.saturating_add(self.capacity.saturating_sub(exposure) / 8),
@@ -452,7 +482,8 @@ impl Ledger {
         let untouched = entry.size.min(self.capacity).saturating_sub(entry.touched);
         // An instance that is larger than the limit could never run beside another. Its cgroup bounds the risk.
         if entry.size > self.capacity {
-            return untouched.min(entry.untouched_growth.saturating_add(self.capacity / 4));
+            let guess = (self.capacity / 4).saturating_sub(entry.touched).max(self.capacity / 16);
+            return untouched.min(entry.untouched_growth.saturating_add(guess));
         }
         untouched
     }
@@ -484,26 +515,26 @@ impl Ledger {
         first.map_or(0, |first| first.touched.saturating_mul(HEAD_START_FACTOR).min(self.capacity / 2))
     }
 
-    /// Returns the instance to evict, if `asking` has been blocked for long, and the memory of blocked instances is
-    /// what others lack.
+    /// Returns the instance to evict, if `asking` has been blocked for long, and the memory of blocked instances is what others lack.
     fn victim(&self, asking: AccountId, now: Instant) -> Option<AccountId> {
+        let is_deadlock = self.running_blocked == self.running;
+        let time = if is_deadlock { DEADLOCK_TIME } else { STALL_TIME };
         let is_blocked = |entry: &Entry| entry.phase != Phase::New && entry.priority != Priority::Probe;
         let asking = self.entries.get(&asking).filter(|entry| is_blocked(entry))?;
-        let is_stalled = self.last_progress.is_none_or(|at| now >= at + STALL_TIME);
-        if !is_stalled || !has_waited(asking, STALL_TIME, now) || self.waiting.len() < 2 {
+        let is_stalled = is_deadlock || self.last_progress.is_none_or(|at| now >= at + time);
+        if !is_stalled || !has_waited(asking, time, now) || self.waiting.len() < 2 {
             return None;
         }
 
         let waiting = || self.waiting.keys().filter_map(|(_, id)| Some((*id, self.entries.get(id)?)));
         let blocked = || waiting().filter(|(_, entry)| is_blocked(entry));
         let smallest_need = blocked().map(|(id, entry)| self.need(id, entry, now)).min()?;
-        if self.free().saturating_add(self.blocked) < smallest_need {
+        if !is_deadlock && self.free().saturating_add(self.blocked) < smallest_need {
             return None;
         }
-
         let largest = blocked().find(|(_, entry)| entry.charge() > self.blocked / 2);
-        let youngest = || blocked().rfind(|(_, entry)| has_waited(entry, STALL_TIME, now));
-        largest.or_else(youngest).map(|(id, _)| id)
+        let youngest = || blocked().rfind(|(_, entry)| has_waited(entry, time, now));
+        (smallest_need > self.free()).then(|| largest.or_else(youngest)).flatten().map(|(id, _)| id)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The numbers of requests and connections that a server takes at a time.
 
+use std::num::NonZeroU32;
 use std::sync::OnceLock;
 
 use nix::sys::resource::{Resource, getrlimit};
@@ -7,10 +8,10 @@ use wasm_types::{WorkerExit, WorkerSpec};
 use wasmtime::component::Component;
 
 /// Concurrent requests of a container without the setting: a thousand open streams, and room for other requests.
-pub const DEFAULT_CONCURRENCY: usize = 1_200;
+const DEFAULT_CONCURRENCY: usize = 1_200;
 
 /// Instances that all guests of a shared worker run at a time. One with several memories counts once for each.
-pub(super) const SHARED_INSTANCES: usize = 4_000;
+pub(super) const SHARED_INSTANCES: usize = 3_000;
 
 /// Minimum length of the queue of waiting requests, which is otherwise as long as the concurrency.
 const MIN_WAITING: usize = 256;
@@ -30,21 +31,37 @@ const CONNECTION_BYTES: u64 = 24 << 10;
 /// File descriptors of a worker beside those of clients.
 const RESERVED_DESCRIPTORS: usize = 256;
 
-/// Memory mappings of a linear memory (zeros, the image, zeros and a guard), and of a stack with its guard.
-const MAPPINGS_PER_MEMORY: usize = 4;
-const MAPPINGS_PER_STACK: usize = 2;
+/// Memory mappings of a linear memory: zeros, the image and zeros, between two guards.
+const MAPPINGS_PER_MEMORY: usize = 5;
+
+/// Memory mappings of an instance's stacks and their guards. An asynchronous component usually has two stacks.
+const STACK_MAPPINGS: usize = 4;
+
+/// The sysctl that limits the memory mappings of a process, its default, and its value on current distributions.
+const MAX_MAP_COUNT: &str = "/proc/sys/vm/max_map_count";
+const DEFAULT_MAPPINGS: usize = 65_530;
+const RAISED_MAPPINGS: usize = 1 << 20;
 
 /// Memory mappings of a worker beside those of instances that run without a pool.
 const RESERVED_MAPPINGS: usize = 3_000;
 
-/// Returns the kernel's limit of memory mappings for each process. The first call must precede the worker's confinement,
-/// which hides the file.
-pub fn max_mappings() -> usize {
-    const KERNEL_DEFAULT: usize = 65_530;
-    static LIMIT: OnceLock<usize> = OnceLock::new();
+/// The kernel's limit of memory mappings for each process.
+static MAX_MAPPINGS: OnceLock<usize> = OnceLock::new();
 
-    let read = || std::fs::read_to_string("/proc/sys/vm/max_map_count").ok()?.trim().parse().ok();
-    *LIMIT.get_or_init(|| read().unwrap_or(KERNEL_DEFAULT))
+/// Reads the kernel's limit of memory mappings before the worker's confinement hides it. For a container with more than
+/// the default concurrency, it first raises a low limit, if this process may.
+pub fn prepare_mappings(concurrency: Option<NonZeroU32>) {
+    if concurrency.is_some_and(|wanted| wanted.get() as usize > DEFAULT_CONCURRENCY)
+        && read_max_mappings() < RAISED_MAPPINGS
+        && let Err(error) = std::fs::write(MAX_MAP_COUNT, RAISED_MAPPINGS.to_string())
+    {
+        tracing::debug!(%error, "cannot raise vm.max_map_count; a concurrency that needs it is refused");
+    }
+    MAX_MAPPINGS.get_or_init(read_max_mappings);
+}
+
+fn read_max_mappings() -> usize {
+    std::fs::read_to_string(MAX_MAP_COUNT).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(DEFAULT_MAPPINGS)
 }
 
 /// Returns the number of linear memories of a component's instance, and at least one.
@@ -85,7 +102,7 @@ impl ServerLimits {
     /// Returns the limits of a container, or the exit for a concurrency that cannot be honoured.
     pub(super) fn new(spec: &WorkerSpec, room: InstanceRoom) -> Result<Self, WorkerExit> {
         let descriptors = getrlimit(Resource::RLIMIT_NOFILE).ok().and_then(|(limit, _)| usize::try_from(limit).ok());
-        Self::within(spec, room, max_mappings(), descriptors.unwrap_or(usize::MAX))
+        Self::within(spec, room, *MAX_MAPPINGS.get_or_init(read_max_mappings), descriptors.unwrap_or(usize::MAX))
             .map_err(|error| WorkerExit::not_started("provide the configured concurrency", error))
     }
 
@@ -101,7 +118,7 @@ impl ServerLimits {
         let by_instances = if room.is_shared {
             (SHARED_INSTANCES / memories, "a dense pod allows: lower it, or use another runtime class")
         } else {
-            let per_request = (memories * MAPPINGS_PER_MEMORY + MAPPINGS_PER_STACK) * room.instances_per_request;
+            let per_request = (memories * MAPPINGS_PER_MEMORY + STACK_MAPPINGS) * room.instances_per_request;
             let maximum = mappings.saturating_sub(RESERVED_MAPPINGS) / per_request;
             (maximum, "the node allows for this component: lower it, or raise the node's sysctl vm.max_map_count")
         };
@@ -123,8 +140,6 @@ impl ServerLimits {
 
 #[cfg(test)]
 mod tests {
-    use std::num::NonZeroU32;
-
     use wasm_types::{BinaryFormat, EntryPoint};
 
     use super::*;
@@ -142,7 +157,7 @@ mod tests {
     fn requests_never_use_all_connections() {
         assert_eq!(limits(0, None, ROOM), Ok([1_200, 2_400, 4_096]));
         assert_eq!(limits(1, None, ROOM), Ok([1, 257, 4_096]));
-        assert_eq!(limits(10_200, None, ROOM), Ok([10_200, 20_400, 20_464]));
+        assert_eq!(limits(5_000, None, ROOM), Ok([5_000, 10_000, 10_064]));
         assert_eq!(limits(0, Some(128 << 20), ROOM), Ok([1_200, 2_400, 2_730]));
         assert_eq!(limits(0, Some(8 << 20), ROOM), Ok([1_200, 320, 384]));
     }
@@ -150,8 +165,8 @@ mod tests {
     #[test]
     fn a_concurrency_that_cannot_be_provided_is_refused_and_the_default_is_lowered() {
         let error = limits(20_000, None, ROOM).unwrap_err();
-        assert!(error.starts_with("20000 is more than the 10421 ") && error.contains("vm.max_map_count"), "{error}");
-        assert!(limits(4_001, None, InstanceRoom { is_shared: true, ..ROOM }).unwrap_err().contains("dense pod"));
-        assert_eq!(limits(0, None, InstanceRoom { memories: 20, ..ROOM }), Ok([762, 1_524, 4_096]));
+        assert!(error.starts_with("20000 is more than the 6947 ") && error.contains("vm.max_map_count"), "{error}");
+        assert!(limits(3_001, None, InstanceRoom { is_shared: true, ..ROOM }).unwrap_err().contains("dense pod"));
+        assert_eq!(limits(0, None, InstanceRoom { memories: 20, ..ROOM }), Ok([601, 1_202, 4_096]));
     }
 }

@@ -16,6 +16,7 @@ use wasmtime_wasi_http::p2::body::{HostFutureTrailers, HostIncomingBody, HostOut
 use wasmtime_wasi_http::p2::types::{HostIncomingRequest, HostResponseOutparam};
 
 use super::extra_engines::{ExtraEngines, ResidentSlot};
+use super::throttle::Throttle;
 use super::worlds::{Server, ServerPre};
 use crate::engine::POOLED_REQUESTS;
 use crate::sys;
@@ -101,7 +102,7 @@ pub(super) struct InstancePool {
     idle: Mutex<VecDeque<Instance>>,
     connections: AtomicU64,
     is_cleanup_scheduled: AtomicBool,
-    trimmed_at: Mutex<Option<Instant>>,
+    trims: Throttle,
 }
 
 impl InstancePool {
@@ -122,7 +123,7 @@ impl InstancePool {
             idle: Mutex::default(),
             connections: AtomicU64::new(0),
             is_cleanup_scheduled: AtomicBool::new(false),
-            trimmed_at: Mutex::default(),
+            trims: Throttle::new(TRIM_INTERVAL),
         });
         let weak = Arc::downgrade(&pool);
         pool.stores
@@ -151,11 +152,9 @@ impl InstancePool {
 
     /// Returns free heap memory to the kernel, unless that was just done or the heap belongs to many containers.
     pub(super) fn trim_heap(&self) -> bool {
-        let mut trimmed_at = self.trimmed_at.lock();
-        let is_due = self.extra_engines.is_some() && trimmed_at.is_none_or(|at| at.elapsed() >= TRIM_INTERVAL);
+        let is_due = self.extra_engines.is_some() && self.trims.is_due(Instant::now());
         if is_due {
             sys::release_unused_memory();
-            *trimmed_at = Some(Instant::now());
         }
         is_due
     }

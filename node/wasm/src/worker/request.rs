@@ -3,17 +3,15 @@
 use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::header::{HeaderValue, RETRY_AFTER};
 use http::uri::PathAndQuery;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 use wasm_host::memory_budget::{MemoryAccount, MemoryError, Priority};
 use wasm_host::metrics::{Counters, RequestOutcome};
 use wasm_host::outgoing::TraceContext;
@@ -29,13 +27,14 @@ use super::request_threads::RequestExecutor;
 use super::request_timeout::{Deadline, RequestTimeout, WatchedBody};
 use super::response_body::ResponseState;
 use super::tasks::GuestTasks;
+use super::throttle::Throttle;
 use super::websocket::WebSocketRefusal;
 
 /// Body of a request from a client, or from another component of a Spin application.
 pub(super) type Incoming = wasmtime_wasi_http::WasiBody;
 
 /// Minimum time between two log messages about refused requests.
-const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const OVERLOAD_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `Retry-After` value of a refused request, in seconds.
 const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
@@ -55,8 +54,7 @@ pub(super) struct RequestHandler {
     pub(super) queue: RequestQueue,
     pub(super) gate: StartGate,
     pub(super) max_connections: usize,
-    /// Time of the last log message about a refused request.
-    pub(super) refusal_logged_at: Mutex<Option<Instant>>,
+    pub(super) overload_log: Throttle,
     /// Whether the component imports the next handler.
     pub(super) is_filter: bool,
     /// Host of requests that name none.
@@ -272,9 +270,13 @@ impl RequestHandler {
                 self.output.write_message(&format!("{description}: {error:?}"));
                 GuestOutcome::Failed
             }
-            Err(error) => {
+            Err(error @ MemoryError::Exceeded) => {
                 self.output.write_message(&format!("{description}: {error}"));
-                if error == MemoryError::Evicted { GuestOutcome::Evicted } else { GuestOutcome::Failed }
+                GuestOutcome::Failed
+            }
+            Err(error @ MemoryError::Evicted) => {
+                self.log_overload(|| format!("{description}: {error}"));
+                GuestOutcome::Evicted
             }
         }
     }
@@ -324,16 +326,20 @@ impl RequestHandler {
             .write_message(&format!("{description}: the connection closed, so the instance was stopped; {remedy}"));
     }
 
+    /// Logs why a request gets status 503, unless another one just has.
+    fn log_overload(&self, message: impl FnOnce() -> String) {
+        if self.overload_log.is_due(Instant::now()) {
+            self.output.write_message(&message());
+        }
+    }
+
     /// The queue is full, or the request has waited in it until its deadline.
     fn refused(&self, description: &RequestLine) -> ClientResponse {
-        let mut logged_at = self.refusal_logged_at.lock();
-        if logged_at.is_none_or(|at| at.elapsed() >= REFUSAL_LOG_INTERVAL) {
-            *logged_at = Some(Instant::now());
+        self.log_overload(|| {
             let (running, limit) = (self.instances.stores.budget.instances().0, self.queue.limit());
-            self.output.write_message(&format!(
-                "{description}: all instances are busy ({running} of at most {limit}), so requests get status 503; add replicas, or raise the concurrency or the container's limits"
-            ));
-        }
+            let remedy = "add replicas, or raise the concurrency or the container's limits";
+            format!("{description}: all instances are busy ({running} of at most {limit}); {remedy}")
+        });
         (RequestOutcome::Refused, overloaded("all instances are busy"))
     }
 
@@ -341,7 +347,7 @@ impl RequestHandler {
         let limit = self.timeout.duration();
         if account.is_waiting() {
             let remedy = "raise resources.limits.memory or add replicas";
-            self.output.write_message(&format!("{description}: no memory became free within {limit:?}; {remedy}"));
+            self.log_overload(|| format!("{description}: no memory became free within {limit:?}; {remedy}"));
             return (RequestOutcome::Refused, overloaded(OUT_OF_MEMORY));
         }
 

@@ -32,12 +32,13 @@ use super::instance_pool::{ConnectionGuard, InstanceLimits, InstancePool};
 use super::lame_duck::LameDuck;
 use super::listen::bind_listeners;
 use super::preloaded_engines::PreloadedEngines;
-use super::request::{Incoming, RequestHandler, ResponseBody};
+use super::request::{Incoming, OVERLOAD_LOG_INTERVAL, RequestHandler, ResponseBody};
 use super::request_queue::{RequestQueue, StartGate};
 use super::request_threads::{RequestExecutor, RequestThreads, thread_limit};
 use super::request_timeout::RequestTimeout;
 use super::subscriptions::{self, MessageSettings, Subscriber};
 use super::tasks::GuestTasks;
+use super::throttle::Throttle;
 use super::websocket::WebSocketRefusal;
 use super::worlds::ServerPre;
 use crate::engine::POOLED_REQUESTS;
@@ -281,7 +282,7 @@ impl HandlerFactory<'_> {
             instances,
             queue,
             max_connections: *max_connections,
-            refusal_logged_at: parking_lot::Mutex::default(),
+            overload_log: Throttle::new(OVERLOAD_LOG_INTERVAL),
             is_filter,
             own_host: own_host(&spec.addresses, *port),
             websockets: WebSocketRefusal::default(),

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use http::header::{CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, UPGRADE};
 use http::{Request, Response, StatusCode, Version};
-use parking_lot::Mutex;
 use wasm_host::output::Output;
 
 use super::request::{ResponseBody, error_response};
+use super::throttle::Throttle;
 
 const EXPLANATION: &str = "this server is a wasi:http component, and wasi:http cannot upgrade a connection to a \
     WebSocket: use server-sent events, or serve WebSockets from a wasi:cli program with wasi:sockets";
@@ -16,9 +16,14 @@ const EXPLANATION: &str = "this server is a wasi:http component, and wasi:http c
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Responds to the handshakes for one component.
-#[derive(Default)]
 pub(super) struct WebSocketRefusal {
-    last_logged: Mutex<Option<Instant>>,
+    log: Throttle,
+}
+
+impl Default for WebSocketRefusal {
+    fn default() -> Self {
+        Self { log: Throttle::new(LOG_INTERVAL) }
+    }
 }
 
 impl WebSocketRefusal {
@@ -27,20 +32,12 @@ impl WebSocketRefusal {
         if !is_handshake(request) {
             return None;
         }
-        if self.should_log(Instant::now()) {
+        if self.log.is_due(Instant::now()) {
             output.write_message(&format!("{} {}: {EXPLANATION}", request.method(), request.uri().path()));
         }
         let mut response = error_response(StatusCode::NOT_IMPLEMENTED, EXPLANATION);
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
         Some(response)
-    }
-
-    fn should_log(&self, now: Instant) -> bool {
-        let mut last_logged = self.last_logged.lock();
-        last_logged.take_if(|last| now.duration_since(*last) >= LOG_INTERVAL);
-        let is_due = last_logged.is_none();
-        last_logged.get_or_insert(now);
-        is_due
     }
 }
 
@@ -51,16 +48,4 @@ fn is_handshake<B>(request: &Request<B>) -> bool {
         values.flat_map(|value| value.split(',')).any(|entry| entry.trim().eq_ignore_ascii_case(name))
     };
     request.version() == Version::HTTP_11 && lists(UPGRADE, "websocket") && lists(CONNECTION, "upgrade")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_log_has_one_line_for_each_interval() {
-        let (refusal, start) = (WebSocketRefusal::default(), Instant::now());
-        let logged = [0, 1, 59, 60, 119, 500].map(|seconds| refusal.should_log(start + Duration::from_secs(seconds)));
-        assert_eq!(logged, [true, false, false, true, false, true]);
-    }
 }

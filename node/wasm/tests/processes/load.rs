@@ -138,7 +138,7 @@ pub(crate) fn a_request_beyond_the_limit_fails_alone() {
         assert_eq!(post(server.port, "/s10", "").0, 200);
     }
     assert_eq!(read_status(&greedy), 503);
-    server.worker.wait_for_stderr("POST /g100: the container's memory is in use by other requests");
+    server.worker.wait_for_stderr("the container's memory is in use by other requests");
     assert!(memory.peak_mebibytes() < 64);
     drop(streams);
 }

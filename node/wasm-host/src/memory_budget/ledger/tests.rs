@@ -1,3 +1,5 @@
+//! Decisions of the ledger at given times, without instances.
+
 use super::*;
 
 const MIB: usize = 1 << 20;
@@ -55,7 +57,7 @@ fn instances_that_block_each_other_lose_the_youngest() {
     let ids = [(); 3].map(|()| start(&mut ledger, Priority::Normal, [30, 30], now));
     ids.iter().for_each(|id| block(&mut ledger, *id, 20, now));
 
-    let later = now + STALL_TIME;
+    let later = now + DEADLOCK_TIME;
     let waits = ids.map(|id| ledger.wait(id, Waker::noop(), later));
     assert_eq!(waits, [Ok(false), Ok(false), Err(MemoryError::Evicted)]);
     ledger.close(ids[2]);
@@ -88,4 +90,30 @@ fn a_probe_runs_in_a_container_that_is_nearly_full() {
     assert_eq!(ledger.grow(probe, Growth::Initial(20 * MIB), later), Some(true));
     ledger.end_turn(probe, MIB).unwrap();
     assert!(ledger.try_turn(probe, later), "it does not wait again for each turn");
+}
+
+#[test]
+fn a_lone_instance_cannot_grow_into_memory_that_the_process_uses() {
+    let (mut ledger, now) = (Ledger::for_own_process(100 * MIB), Instant::now());
+    let id = start(&mut ledger, Priority::Normal, [90, 50], now);
+    ledger.set_resident(95 * MIB);
+
+    assert!(!ledger.try_turn(id, now));
+    assert_eq!(ledger.wait(id, Waker::noop(), now), Ok(true));
+    assert_eq!(ledger.grow(id, Growth::Later(8 * MIB), now), None);
+    ledger.end_turn(id, 0).unwrap();
+    assert_eq!(ledger.wait(id, Waker::noop(), now), Err(MemoryError::Evicted));
+}
+
+#[test]
+fn waiting_requests_do_not_take_the_last_memory() {
+    let (mut ledger, now) = (Ledger::for_own_process(16 * MIB), Instant::now());
+    start(&mut ledger, Priority::Normal, [1, 1], now);
+    ledger.set_resident(15 * MIB);
+
+    let mut wait = || {
+        let id = ledger.open(Priority::Normal);
+        ledger.wait(id, Waker::noop(), now)
+    };
+    assert_eq!(std::iter::repeat_with(&mut wait).take_while(Result::is_ok).count(), 33);
 }
