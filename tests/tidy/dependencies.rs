@@ -169,6 +169,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "spin",
             "streams",
             "dns",
+            "filter-protocol",
             "ingress",
         ],
     ),

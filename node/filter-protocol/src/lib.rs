@@ -1,130 +1,38 @@
 //! The protocol between the ingress proxy and the Wasm worker of an HTTP filter.
 //!
-//! A filter's call of the next handler travels back on the proxy's own HTTP/2 connection. The filter therefore needs no
-//! network access, and cannot choose where a request goes. A connection carries one exchange at a time:
+//! A filter's call of the next handler travels back on the proxy's own connection. The filter therefore needs no network
+//! access, and cannot choose where a request goes. After the [`handshake`], a connection carries many exchanges at once,
+//! each for one request of a client:
 //!
 //! ```text
-//! proxy ── stream 1, request:  the client's request ──────> worker
-//! proxy <─ stream 1, response: the request for the backend ─ worker    (or the final response)
-//! proxy ── stream 2, request:  the backend's response ─────> worker
-//! proxy <─ stream 2, response: the final response ────────── worker    (or another request)
+//! proxy ── the client's request ────────> worker
+//! proxy <─ the request for the backend ── worker    (or the final response)
+//! proxy ── the backend's response ──────> worker
+//! proxy <─ the final response ─────────── worker    (or another request)
 //! ```
 //!
-//! Each message keeps its own headers, body and trailers. One further header has its kind and its start line.
-//! Closing the connection cancels the exchange.
+//! A message has only a head. Its sender keeps the body until the receiver reads it, and then sends as much as the
+//! receiver has given credit for. A worker can also name a body of the proxy that it has not read, so a filter that
+//! only looks at headers moves no body. [`frame`] has the encoding, and [`version1`] the protocol of release 0.2.0.
 //!
-//! Forbidden here: I/O.
+//! Forbidden here: opening connections, spawning tasks, and timers.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, reason = "tests assert"))]
 
-use http::header::{CONTENT_LENGTH, HOST};
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, request, response};
+pub mod frame;
+pub mod message;
+pub mod handshake;
+mod state;
+mod body;
+mod exchange;
+mod connection;
+pub mod version1;
+#[cfg(test)]
+mod tests;
 
-/// The header with `request METHOD URI`, or with `response STATUS` and an optional content length. Its name has the
-/// version of the protocol.
-const START_LINE: HeaderName = HeaderName::from_static("bireme-filter-v1");
+pub use body::{IncomingBody, Probe};
+pub use connection::{Connection, ConnectionError, Driver};
+pub use exchange::{Content, Exchange, ExchangeError, Received};
+pub use message::Head;
 
 /// Maximum number of times that a filter can call the next handler for one request.
 pub const CALLS_MAX: usize = 8;
-
-/// The head of a message.
-#[derive(Debug)]
-pub enum Head {
-    /// The head of a request, whose URI is absolute.
-    Request(request::Parts),
-    /// The head of a response.
-    Response(response::Parts),
-}
-
-/// Headers that do not describe a message of this protocol.
-#[derive(Debug, thiserror::Error)]
-#[error("the header {START_LINE} is missing or invalid")]
-pub struct InvalidHead;
-
-impl Head {
-    /// Returns the headers that carry this head.
-    #[must_use]
-    pub fn encode(self) -> HeaderMap {
-        let (line, mut headers) = match self {
-            Self::Request(mut head) => {
-                head.headers.remove(HOST);
-                (format!("request {} {}", head.method, head.uri), head.headers)
-            }
-            Self::Response(mut head) => {
-                // The response to a HEAD request has a length without a body, which HTTP/2 would refuse in a request.
-                let length = head.headers.remove(CONTENT_LENGTH);
-                let length = length.and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
-                let length = length.map(|length| format!(" {length}")).unwrap_or_default();
-                (format!("response {}{length}", head.status.as_u16()), head.headers)
-            }
-        };
-
-        // This replaces any value that a client, a filter or a backend has set. An empty one fails at the receiver.
-        headers.insert(START_LINE, HeaderValue::from_bytes(line.as_bytes()).unwrap_or(HeaderValue::from_static("")));
-        headers
-    }
-
-    /// Whether headers claim to carry a head.
-    #[must_use]
-    pub fn is_in(headers: &HeaderMap) -> bool {
-        headers.contains_key(START_LINE)
-    }
-
-    /// Reads the head from the headers that carry it.
-    ///
-    /// # Errors
-    /// If the sender does not speak this protocol.
-    pub fn decode(mut headers: HeaderMap) -> Result<Self, InvalidHead> {
-        let line = headers.remove(START_LINE).ok_or(InvalidHead)?;
-        let mut words = line.as_bytes().splitn(3, |byte| *byte == b' ');
-
-        match (words.next(), words.next(), words.next()) {
-            (Some(b"request"), Some(method), Some(uri)) => {
-                let request = Request::builder().method(method).uri(uri).body(()).map_err(|_| InvalidHead)?;
-                let (mut head, ()) = request.into_parts();
-                head.headers = headers;
-                head.uri.authority().is_some().then_some(Self::Request(head)).ok_or(InvalidHead)
-            }
-            (Some(b"response"), Some(status), length) => {
-                let (mut head, ()) = Response::builder().status(status).body(()).map_err(|_| InvalidHead)?.into_parts();
-                headers.remove(CONTENT_LENGTH);
-                headers.extend(length.and_then(|length| Some((CONTENT_LENGTH, HeaderValue::from_bytes(length).ok()?))));
-                head.headers = headers;
-                Ok(Self::Response(head))
-            }
-            _ => Err(InvalidHead),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_client_cannot_pose_as_a_backend() {
-        let request = Request::patch("https://shop.example:8443/a%20b?c=d").header(START_LINE, "response 200");
-        let (head, ()) = request.header("x-user", "a").body(()).unwrap().into_parts();
-
-        let Head::Request(head) = Head::decode(Head::Request(head).encode()).unwrap() else { panic!("a response") };
-        assert_eq!(format!("{} {}", head.method, head.uri), "PATCH https://shop.example:8443/a%20b?c=d");
-        assert_eq!(head.headers.keys().collect::<Vec<_>>(), ["x-user"]);
-    }
-
-    #[test]
-    fn the_length_of_a_response_is_not_that_of_its_stream() {
-        let (head, ()) = Response::builder().status(304).header(CONTENT_LENGTH, 7).body(()).unwrap().into_parts();
-        let mut headers = Head::Response(head).encode();
-        assert_eq!(headers.insert(CONTENT_LENGTH, 0.into()), None);
-
-        let Head::Response(head) = Head::decode(headers).unwrap() else { panic!("a request") };
-        assert_eq!((head.status.as_u16(), &head.headers[CONTENT_LENGTH]), (304, &7.into()));
-    }
-
-    #[test]
-    fn other_headers_are_refused() {
-        assert!(Head::decode(HeaderMap::new()).is_err());
-        for line in ["", "request GET", "request GET /relative", "response", "response 1000", "other 200"] {
-            assert!(Head::decode(HeaderMap::from_iter([(START_LINE, line.parse().unwrap())])).is_err(), "{line}");
-        }
-    }
-}

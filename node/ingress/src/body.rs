@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use filter_protocol::{ExchangeError, IncomingBody};
 use http::StatusCode;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
@@ -14,6 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::backend::{Backend, Endpoint};
 use crate::deadline::Deadline;
+use crate::filter::FilteredBody;
 use crate::mirror::{CopiedBody, PartSender};
 use crate::rate_limit::Permit;
 use crate::rule::Rule;
@@ -38,6 +40,12 @@ pub(crate) enum BodyError {
     /// The request from which the body is copied has failed, or was faster.
     #[error("the copy of the body is not complete")]
     Incomplete,
+    /// A filter has not completed the body.
+    #[error(transparent)]
+    Filter(#[from] ExchangeError),
+    /// A filter has declared another length.
+    #[error("the body does not have its declared length")]
+    WrongLength,
 }
 
 /// Progress of sending a request's body.
@@ -90,9 +98,10 @@ enum Source {
     Copy(CopiedBody),
     /// A response on its way through a filter.
     Response(Box<ResponseBody>),
+    Filter(IncomingBody<RequestBody>),
 }
 
-/// The body of a request. The default is empty.
+/// The body of a request, or of any message to or from a filter. The default is empty.
 #[derive(Debug, Default)]
 pub(crate) struct RequestBody {
     source: Option<Source>,
@@ -100,6 +109,8 @@ pub(crate) struct RequestBody {
     copies: Vec<PartSender>,
     /// Bytes that may still come.
     left: Option<u64>,
+    /// Bytes that must still come, if a filter has declared a length that the source does not know.
+    owed: Option<u64>,
     progress: Option<Arc<Progress>>,
 }
 
@@ -110,7 +121,7 @@ impl RequestBody {
             return Self::default();
         }
         let progress = Progress { has_length: inner.size_hint().exact().is_some(), ..Progress::default() };
-        Self { source: Some(Source::Client(inner)), left: max, progress: Some(Arc::new(progress)), copies: Vec::new() }
+        Self { source: Some(Source::Client(inner)), left: max, progress: Some(Arc::new(progress)), ..Self::default() }
     }
 
     /// Passes the body of a response on to a filter.
@@ -119,6 +130,24 @@ impl RequestBody {
             return Self::default();
         }
         Self { source: Some(Source::Response(Box::new(body))), progress: Some(Arc::default()), ..Self::default() }
+    }
+
+    /// Passes on a body of at most `max` bytes that a filter writes.
+    pub(crate) fn of_filter(body: IncomingBody<Self>, max: Option<u64>) -> Self {
+        Self { source: Some(Source::Filter(body)), left: max, progress: Some(Arc::default()), ..Self::default() }
+    }
+
+    /// Makes the body fail unless it has this length; `None` if it is known to have another.
+    pub(crate) fn with_length(self, length: u64) -> Option<Self> {
+        match self.size_hint().exact() {
+            Some(known) => (known == length).then_some(self),
+            None => Some(Self { owed: Some(length), ..self }),
+        }
+    }
+
+    /// Whether it comes from [`RequestBody::of_response`].
+    pub(crate) fn is_response(&self) -> bool {
+        matches!(self.source, Some(Source::Response(_)))
     }
 
     /// A copy, which gets each part when this body is read.
@@ -163,8 +192,17 @@ impl Body for RequestBody {
             }
             Some(Source::Copy(body)) => ready!(body.poll(context)).transpose()?,
             Some(Source::Response(body)) => ready!(Pin::new(&mut **body).poll_frame(context)).transpose()?,
+            Some(Source::Filter(body)) => ready!(Pin::new(body).poll_frame(context)).transpose()?,
         };
-        let is_end = frame.as_ref().is_none_or(Frame::is_trailers) || this.is_end_stream();
+        if let Some(owed) = &mut this.owed {
+            let rest = match frame.as_ref().and_then(Frame::data_ref) {
+                Some(data) => owed.checked_sub(data.len() as u64),
+                None => (*owed == 0).then_some(0),
+            };
+            *owed = rest.ok_or(BodyError::WrongLength)?;
+        }
+        // With HTTP/1, nobody polls a body beyond its declared length.
+        let is_end = frame.as_ref().is_none_or(Frame::is_trailers) || this.is_end_stream() || this.owed == Some(0);
         if let Some(progress) = &this.progress {
             *progress.last_frame.lock() = Some((Instant::now(), is_end));
         }
@@ -184,19 +222,25 @@ impl Body for RequestBody {
 
     fn is_end_stream(&self) -> bool {
         match &self.source {
+            _ if self.owed.is_some_and(|owed| owed > 0) => false,
             None => true,
             Some(Source::Client(body)) => body.is_end_stream(),
             Some(Source::Copy(body)) => body.is_end_stream(),
             Some(Source::Response(body)) => body.is_end_stream(),
+            Some(Source::Filter(body)) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
+        if let Some(owed) = self.owed {
+            return SizeHint::with_exact(owed);
+        }
         match &self.source {
             None => SizeHint::with_exact(0),
             Some(Source::Client(body)) => body.size_hint(),
             Some(Source::Copy(body)) => body.size_hint(),
             Some(Source::Response(body)) => body.size_hint(),
+            Some(Source::Filter(body)) => body.size_hint(),
         }
     }
 }
@@ -236,7 +280,8 @@ impl ActiveRequest {
         }
     }
 
-    fn release(&mut self) {
+    /// Notes that its endpoint no longer works on it.
+    pub(crate) fn release(&mut self) {
         let endpoint = self.endpoint.take();
         if let Some(endpoint) = endpoint.as_ref().and_then(|(backend, nth)| backend.endpoints.get(*nth)) {
             endpoint.active.fetch_sub(1, Ordering::Relaxed);
@@ -260,6 +305,8 @@ pub(crate) enum ResponseBody {
     Own(Option<Bytes>),
     /// From an endpoint.
     Endpoint(EndpointBody),
+    /// From a filter.
+    Filtered(Box<FilteredBody>),
 }
 
 /// The body of an endpoint's response.
@@ -319,6 +366,7 @@ impl Body for ResponseBody {
         match self.get_mut() {
             Self::Own(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
             Self::Endpoint(body) => body.poll(context),
+            Self::Filtered(body) => body.poll(context),
         }
     }
 
@@ -326,6 +374,7 @@ impl Body for ResponseBody {
         match self {
             Self::Own(text) => text.is_none(),
             Self::Endpoint(body) => body.inner.is_end_stream(),
+            Self::Filtered(body) => body.inner.is_end_stream(),
         }
     }
 
@@ -333,6 +382,7 @@ impl Body for ResponseBody {
         match self {
             Self::Own(text) => SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64)),
             Self::Endpoint(body) => body.inner.size_hint(),
+            Self::Filtered(body) => body.inner.size_hint(),
         }
     }
 }

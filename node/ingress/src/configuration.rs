@@ -49,6 +49,9 @@ pub struct ProxyConfiguration {
     pub system_cas: Vec<ByteString>,
     pub(crate) secrets: Vec<(NamespacedName, SecretData)>,
     pub(crate) config_maps: Vec<(NamespacedName, SecretData)>,
+    /// The Ed25519 seed with which the proxy authenticates to HTTP filters.
+    #[serde(default)]
+    pub filter_key: Option<[u8; 32]>,
 }
 
 impl std::fmt::Debug for ProxyConfiguration {

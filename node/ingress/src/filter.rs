@@ -2,24 +2,38 @@
 //!
 //! Only a filter's own call leads on to the next filter or to the backend, so every failure refuses the request.
 
+mod connections;
+mod exchange;
+mod response;
+mod version1;
+
+use std::fmt::Display;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Instant;
 
+use filter_protocol::handshake::Audience;
 use filter_protocol::{CALLS_MAX, Head};
 use http::header::{CONNECTION, HOST, TE, UPGRADE};
 use http::request::Parts;
 use http::uri::{PathAndQuery, Scheme};
-use http::{Extensions, HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
-use http_body::Body;
-use hyper::body::Incoming;
+use http::{Extensions, HeaderValue, Response, StatusCode, Uri};
 
 use crate::backend::Backend;
-use crate::body::{ActiveRequest, EndpointBody, RequestBody, ResponseBody};
+use crate::body::{ActiveRequest, RequestBody, ResponseBody};
+use crate::deadline::NO_LIMIT;
 use crate::decision::OwnResponse;
-use crate::forward::{ATTEMPTS_MAX, Failure, Forwarding, Reply, Unanswered, unavailable};
+use crate::forward::{ATTEMPTS_MAX, Forwarding, Unanswered, timed_out, unavailable};
 use crate::headers;
 use crate::server::own_response;
+pub(crate) use connections::FilterConnections;
+use connections::{Link, SharedLink};
+use response::Answer;
+pub(crate) use response::FilteredBody;
+
+const NOT_A_FILTER: &str = "its pod does not run a component of the wasi:http middleware world";
+const CLOSED: &str = "its pod has closed the connection";
 
 type Outcome = Result<Response<ResponseBody>, Unanswered>;
 /// Boxed, because the calls are recursive, and so that requests without filters stay small.
@@ -34,11 +48,44 @@ struct Chain<'a> {
     trailers: Option<HeaderValue>,
 }
 
+/// A request at one filter.
+struct Step<'a> {
+    chain: &'a Chain<'a>,
+    filter: &'a Backend,
+    /// The filters after this one.
+    rest: &'a [Arc<Backend>],
+    head: &'a Head,
+    active: &'a ActiveRequest,
+}
+
+/// An attempt to call a filter that has failed.
+enum FilterFailure {
+    /// The filter has not seen the request. The answer is for the client if no other endpoint takes it.
+    NotBegun(Box<RequestBody>, Option<Unanswered>),
+    /// The connection has ended before the filter has answered or read the body, so nobody else has seen the request.
+    Lost(Box<RequestBody>),
+    Final(Unanswered),
+}
+
+impl From<Unanswered> for FilterFailure {
+    fn from(failure: Unanswered) -> Self {
+        Self::Final(failure)
+    }
+}
+
+fn bad_gateway(cause: impl Display) -> Unanswered {
+    (StatusCode::BAD_GATEWAY, format!("{cause}\n"))
+}
+
+fn too_many_calls() -> Unanswered {
+    bad_gateway(format_args!("it has called the backend more than {CALLS_MAX} times"))
+}
+
 /// Passes a request through the filters to the backend. `path` is its path for the backend, if it changes.
 pub(crate) fn run<'a>(
     forwarding: &'a Forwarding<'a>,
     mut head: Parts,
-    body: Incoming,
+    body: RequestBody,
     path: Option<PathAndQuery>,
     active: ActiveRequest,
 ) -> PendingOutcome<'a> {
@@ -68,20 +115,16 @@ impl Chain<'_> {
         &'a self,
         filters: &'a [Arc<Backend>],
         head: Parts,
-        body: Incoming,
+        body: RequestBody,
         mut active: ActiveRequest,
     ) -> PendingOutcome<'a> {
-        Box::pin(async move {
-            let Some((filter, rest)) = filters.split_first() else {
-                return self.forwarding.run(self.for_backend(head), body, None, active).await;
-            };
+        let Some((filter, rest)) = filters.split_first() else {
+            return Box::pin(self.forwarding.run(self.for_backend(head), body, None, active));
+        };
 
-            let request = message(Head::Request(head), RequestBody::new(body, self.forwarding.rule.body_max));
-            match self.exchange(filter, rest, request, &mut active).await {
-                Ok(Reply { response, lease, deadline }) => {
-                    active.status = response.status();
-                    Ok(response.map(|body| ResponseBody::Endpoint(EndpointBody::new(body, lease, deadline, active))))
-                }
+        Box::pin(async move {
+            match self.ask_filter(filter, rest, &Head::Request(head), body, &mut active).await {
+                Ok(answer) => Ok(answer.into_response(active, self.forwarding.rule.timeouts.read)),
                 Err((status, text)) => {
                     active.status = status;
                     drop(active);
@@ -91,65 +134,33 @@ impl Chain<'_> {
         })
     }
 
-    /// Sends a request to a filter, and serves its calls until it responds.
-    async fn exchange(
+    /// Gets the response of one of a filter's endpoints.
+    async fn ask_filter(
         &self,
         filter: &Arc<Backend>,
         rest: &[Arc<Backend>],
-        request: Request<RequestBody>,
+        head: &Head,
+        mut body: RequestBody,
         active: &mut ActiveRequest,
-    ) -> Result<Reply, Unanswered> {
-        let bad_gateway = |text: &str| (StatusCode::BAD_GATEWAY, format!("{text}\n"));
-        let mut reply = self.connect(filter, request, active).await?;
-
-        for calls in 0.. {
-            let Reply { response, lease, deadline } = reply;
-            let (stream, body) = response.into_parts();
-            let head = match Head::decode(stream.headers) {
-                Ok(Head::Response(head)) => {
-                    return Ok(Reply { response: Response::from_parts(head, body), lease, deadline });
-                }
-                Ok(Head::Request(head)) if calls < CALLS_MAX => head,
-                Ok(Head::Request(_)) => break,
-                Err(_) => {
-                    return Err(bad_gateway("its pod does not run a component of the wasi:http middleware world"));
-                }
-            };
-
-            let outcome = self.call(rest, head, body, active.inner()).await;
-            let response = outcome.unwrap_or_else(|(status, text)| own_response(OwnResponse::new(status, text)));
-            let (head, body) = response.into_parts();
-            reply = match self
-                .forwarding
-                .send(lease, message(Head::Response(head), RequestBody::of_response(body)))
-                .await
-            {
-                Ok(reply) => reply,
-                Err(Failure::NotSent(_)) => return Err(bad_gateway("its pod has closed the connection")),
-                Err(Failure::Final(status, text)) => return Err((status, text)),
-            };
-        }
-        Err(bad_gateway(&format!("it has called the backend more than {CALLS_MAX} times")))
-    }
-
-    /// Sends the first message to one of a filter's endpoints.
-    async fn connect(
-        &self,
-        filter: &Arc<Backend>,
-        mut request: Request<RequestBody>,
-        active: &mut ActiveRequest,
-    ) -> Result<Reply, Unanswered> {
-        let mut tried: Vec<SocketAddr> = Vec::new();
+    ) -> Result<Answer, Unanswered> {
+        let (mut tried, mut cause, mut was_lost) = (Vec::<SocketAddr>::new(), None, false);
         while let Some(endpoint) = filter.choose(&tried).filter(|_| tried.len() < ATTEMPTS_MAX) {
             active.assign(filter, endpoint);
-            match self.forwarding.attempt(endpoint.address, filter, request).await {
-                Ok(reply) => return Ok(reply),
-                Err(Failure::NotSent(unsent)) => request = *unsent,
-                Err(Failure::Final(status, text)) => return Err((status, text)),
+            match (Step { chain: self, filter, rest, head, active }).attempt(endpoint.address, body).await {
+                Ok(answer) => return Ok(answer),
+                Err(FilterFailure::NotBegun(unsent, failure)) => {
+                    (body, cause) = (*unsent, failure.or(cause));
+                    tried.push(endpoint.address);
+                }
+                // Only once, because this request may be what ends the workers.
+                Err(FilterFailure::Lost(unsent)) if !was_lost => {
+                    (body, cause, was_lost) = (*unsent, Some(bad_gateway(CLOSED)), true);
+                }
+                Err(FilterFailure::Lost(_)) => return Err(bad_gateway(CLOSED)),
+                Err(FilterFailure::Final(failure)) => return Err(failure),
             }
-            tried.push(endpoint.address);
         }
-        Err((StatusCode::SERVICE_UNAVAILABLE, unavailable(filter, &tried, false)))
+        Err(cause.unwrap_or_else(|| (StatusCode::SERVICE_UNAVAILABLE, unavailable(filter, &tried, false))))
     }
 
     /// Restores the parts of a request that the filters have not seen.
@@ -167,14 +178,45 @@ impl Chain<'_> {
     }
 }
 
-/// Returns the HTTP/2 request that carries a message to a filter.
-fn message(head: Head, body: RequestBody) -> Request<RequestBody> {
-    // A GET request is sent again if its connection has just been closed. That is safe, because only the filter has seen it.
-    let method = if body.is_end_stream() { Method::GET } else { Method::POST };
-    let mut request = Request::new(body);
-    *request.method_mut() = method;
-    *request.uri_mut() = Uri::from_static("http://filter/");
-    *request.version_mut() = Version::HTTP_2;
-    *request.headers_mut() = head.encode();
-    request
+impl Step<'_> {
+    /// Runs the exchange with one endpoint.
+    async fn attempt(&self, address: SocketAddr, body: RequestBody) -> Result<Answer, FilterFailure> {
+        let connections = &self.chain.forwarding.upstreams.filters;
+        let audience = Audience { namespace: &self.filter.service.0, address };
+        let shared = connections.link(audience, Instant::now());
+        let link = match shared.get() {
+            Some(link) => link,
+            // Boxed, like version 1, because the future of every request would have their kilobytes.
+            None => Box::pin(self.open(&shared, audience)).await?,
+        };
+
+        match link {
+            Link::Open(connection) => exchange::exchange(self, connection, body).await,
+            Link::Failed(cause) => Err(FilterFailure::NotBegun(Box::new(body), cause.clone())),
+            Link::Version1(_) => {
+                let outcome = Box::pin(version1::exchange(self, address, body)).await;
+                // A newer worker may have taken its place, and refuse that version.
+                if !outcome.as_ref().is_ok_and(|answer| answer.response.status() != StatusCode::BAD_GATEWAY) {
+                    connections.forget(audience);
+                }
+                outcome
+            }
+        }
+    }
+
+    /// Opens a link, or waits for the request that does.
+    async fn open<'a>(&self, link: &'a SharedLink, audience: Audience<'_>) -> Result<&'a Link, Unanswered> {
+        let Forwarding { rule, upstreams, deadline, .. } = self.chain.forwarding;
+        let longest = rule.timeouts.connect.min(NO_LIMIT) + rule.timeouts.read.min(NO_LIMIT);
+        let opening = link.get_or_init(|| upstreams.filters.open(audience, &rule.timeouts));
+        tokio::time::timeout_at(deadline.end_of(Instant::now(), longest).into(), opening).await.map_err(|_| timed_out())
+    }
+
+    /// Serves the filter's call of the next handler, and returns the message with the response.
+    async fn call_next(&self, head: Parts, body: RequestBody) -> (Head, RequestBody) {
+        let outcome = self.chain.call(self.rest, head, body, self.active.inner()).await;
+        let response = outcome.unwrap_or_else(|(status, text)| own_response(OwnResponse::new(status, text)));
+        let (head, body) = response.into_parts();
+        (Head::Response(head), RequestBody::of_response(body))
+    }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use api::ingress::annotations::{BackendProtocol, CookieAffinity, Timeouts};
+use filter_protocol::version1;
 use http::header::{CONNECTION, HOST, SET_COOKIE, TRANSFER_ENCODING, UPGRADE};
 use http::request::Parts;
 use http::uri::{Authority, PathAndQuery, Scheme};
@@ -43,14 +44,22 @@ pub(crate) enum Failure {
     Final(StatusCode, String),
 }
 
-impl Failure {
-    fn timed_out() -> Self {
-        Self::Final(StatusCode::GATEWAY_TIMEOUT, "the endpoint did not respond in time\n".to_owned())
+impl From<Unanswered> for Failure {
+    fn from((status, text): Unanswered) -> Self {
+        Self::Final(status, text)
     }
 }
 
 /// Status and text for a client whose request no endpoint has answered.
 pub(crate) type Unanswered = (StatusCode, String);
+
+pub(crate) fn timed_out() -> Unanswered {
+    (StatusCode::GATEWAY_TIMEOUT, "the endpoint did not respond in time\n".to_owned())
+}
+
+pub(crate) fn too_large() -> Unanswered {
+    (StatusCode::PAYLOAD_TOO_LARGE, "the body is larger than the Ingress allows\n".to_owned())
+}
 
 /// The response of an endpoint, with its connection.
 pub(crate) struct Reply {
@@ -65,7 +74,7 @@ impl Forwarding<'_> {
     pub(crate) async fn run(
         &self,
         parts: Parts,
-        body: Incoming,
+        mut body: RequestBody,
         path: Option<PathAndQuery>,
         mut active: ActiveRequest,
     ) -> Result<Response<ResponseBody>, Unanswered> {
@@ -81,13 +90,15 @@ impl Forwarding<'_> {
         let bound = cookie.and_then(|cookie| backend.endpoints.iter().find(|endpoint| endpoint.cookie == cookie));
         let may_change = rule.affinity.as_ref().is_some_and(|affinity| affinity.change_on_failure);
         let upgrade = headers::upgrade(&parts);
-        let mut body = RequestBody::new(body, rule.body_max);
         for mirror in rule.mirrors.iter().filter(|mirror| upgrade.is_none() && mirror.is_next()) {
-            let (copy, _) = self.prepare(parts.clone(), body.copy(), path.clone(), &mirror.backend, None);
+            let (mut copy, _) = self.prepare(parts.clone(), body.copy(), path.clone(), &mirror.backend, None);
+            version1::remove_from(copy.headers_mut());
             mirror::send((rule, self.upstreams, self.client), mirror, copy);
         }
         let (mut request, client_upgrade) = self.prepare(parts, body, path, backend, upgrade);
         reference.request_headers.apply(request.headers_mut());
+        // The backend may be the pod of a filter, which must not take the request for a message of the proxy.
+        version1::remove_from(request.headers_mut());
         let mut tried: Vec<SocketAddr> = Vec::new();
         loop {
             let endpoint = match bound {
@@ -198,7 +209,7 @@ impl Forwarding<'_> {
         // Boxed, because the future of every request would have the kilobytes of a handshake.
         match Box::pin(self.connect(address, backend, server_name(&request))).await {
             Some(lease) => self.send(lease, request).await,
-            None if self.deadline.has_passed() => Err(Failure::timed_out()),
+            None if self.deadline.has_passed() => Err(timed_out().into()),
             None => Err(Failure::NotSent(Box::new(request))),
         }
     }
@@ -231,16 +242,12 @@ impl Forwarding<'_> {
                     return Err(Failure::NotSent(Box::new(unsent)));
                 }
                 if progress.is_some_and(|progress| progress.is_too_large()) {
-                    let text = "the body is larger than the Ingress allows\n";
-                    return Err(Failure::Final(StatusCode::PAYLOAD_TOO_LARGE, text.to_owned()));
+                    return Err(too_large().into());
                 }
                 let text = format!("the endpoint sent no valid response: {}\n", failed.error());
                 Err(Failure::Final(StatusCode::BAD_GATEWAY, text))
             }
-            None if progress.is_some_and(|progress| progress.awaits_client()) && !deadline.has_passed() => {
-                Err(Failure::Final(StatusCode::REQUEST_TIMEOUT, "the request body did not arrive in time\n".to_owned()))
-            }
-            None => Err(Failure::timed_out()),
+            None => Err(wait.failure().into()),
         }
     }
 }
@@ -325,17 +332,25 @@ fn repeatable_copy(request: &Request<RequestBody>) -> Option<Request<RequestBody
 }
 
 /// The wait for the head of a response.
-struct HeadWait<'a> {
-    begin: Instant,
-    deadline: Deadline,
-    timeouts: &'a Timeouts,
+pub(crate) struct HeadWait<'a> {
+    pub begin: Instant,
+    pub deadline: Deadline,
+    pub timeouts: &'a Timeouts,
     /// Of the request's body, if it has one.
-    progress: Option<&'a Progress>,
+    pub progress: Option<&'a Progress>,
 }
 
 impl HeadWait<'_> {
+    /// The answer to the client after the wait has expired.
+    pub(crate) fn failure(&self) -> Unanswered {
+        if self.progress.is_some_and(Progress::awaits_client) && !self.deadline.has_passed() {
+            return (StatusCode::REQUEST_TIMEOUT, "the request body did not arrive in time\n".to_owned());
+        }
+        timed_out()
+    }
+
     /// Returns when the request's body is stuck, or the endpoint has taken too long after it.
-    async fn expire(&self, mut timer: Pin<&mut Sleep>) {
+    pub(crate) async fn expire(&self, mut timer: Pin<&mut Sleep>) {
         let Timeouts { read, send, .. } = *self.timeouts;
         let mut now = self.begin;
         loop {

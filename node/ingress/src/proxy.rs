@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use filter_protocol::handshake::{InvalidKey, ProxyKey};
 use futures::future::BoxFuture;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::resource::{Resource, getrlimit};
@@ -21,6 +22,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::activity::Activity;
 use crate::drain::{Drain, DrainGuard};
+use crate::filter::FilterConnections;
 use crate::quota::{Quota, Slot, client_network};
 use crate::rate_limit::RateLimiter;
 use crate::server::{Port, Server, http_config, tls_config};
@@ -69,6 +71,7 @@ pub struct Proxy {
     workers: Arc<[Worker]>,
     quota: Arc<Quota<IpAddr>>,
     drain: Arc<Drain>,
+    filter_key: Arc<ArcSwapOption<ProxyKey>>,
 }
 
 /// A port at which clients are accepted, until it is dropped. Dropping it closes this process's descriptor soon
@@ -123,10 +126,11 @@ impl Proxy {
         let tls = Arc::new(tls_config(&tables).map_err(io::Error::other)?);
         let changes = watch::Sender::new(());
         let drain: Arc<Drain> = Arc::default();
+        let filter_key: Arc<ArcSwapOption<ProxyKey>> = Arc::default();
         let start = |_| {
             Worker::start(Server {
                 tables: Arc::clone(&tables),
-                upstreams: Arc::new(Upstreams::new(endpoint_tls)),
+                upstreams: Arc::new(Upstreams::new(endpoint_tls, FilterConnections::new(Arc::clone(&filter_key)))),
                 http: http_config(limits.stall_time),
                 stall_time: limits.stall_time,
                 quota: Arc::clone(&quota),
@@ -139,13 +143,22 @@ impl Proxy {
             })
         };
         let workers = (0..workers.max(1)).map(start).collect::<io::Result<Vec<_>>>()?.into();
-        Ok(Self { tables, changes, workers, quota, drain })
+        Ok(Self { tables, changes, workers, quota, drain, filter_key })
     }
 
     /// Replaces the routing tables. Requests that are being served are not affected.
     pub fn set_tables(&self, tables: Tables) {
         self.tables.store(Arc::new(tables));
         self.changes.send_replace(());
+    }
+
+    /// Sets the Ed25519 seed of the key with which the proxy proves itself to HTTP filters on new connections.
+    ///
+    /// # Errors
+    /// If no key can be derived from it.
+    pub fn set_filter_key(&self, seed: Option<&[u8; 32]>) -> Result<(), InvalidKey> {
+        self.filter_key.store(seed.map(ProxyKey::from_seed).transpose()?.map(Arc::new));
+        Ok(())
     }
 
     /// Accepts clients at a socket from [`bind`], which other processes may share. `port` is the one of the routing

@@ -25,7 +25,7 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use crate::activity::Activity;
-use crate::body::{ActiveRequest, ResponseBody};
+use crate::body::{ActiveRequest, RequestBody, ResponseBody};
 use crate::connection::{ClientBody, ClientConnection};
 use crate::cors::CorsHeaders;
 use crate::credentials;
@@ -265,6 +265,7 @@ impl Server {
         let cors = CorsHeaders::of(&rule, &parts.headers);
         let forwarding = Forwarding { rule: &rule, upstreams: &self.upstreams, client, deadline };
         let active = ActiveRequest::new(Arc::clone(&rule), begin, permit);
+        let body = RequestBody::new(body, rule.body_max);
         let outcome = if rule.filters.is_empty() {
             forwarding.run(parts, body, path, active).await
         } else {

@@ -147,7 +147,9 @@ impl ProxyService {
 
 impl Service for ProxyService {
     fn configure(&mut self, data: &[u8], sockets: &Sockets) -> Result<(), ServiceError> {
-        let objects = self.objects(ProxyConfiguration::decode(data)?);
+        let configuration = ProxyConfiguration::decode(data)?;
+        self.proxy.set_filter_key(configuration.filter_key.as_ref())?;
+        let objects = self.objects(configuration);
         let tables = routing_tables(&objects, &self.metrics);
         let ports = tables.ports().collect_btree();
         self.proxy.set_tables(tables);

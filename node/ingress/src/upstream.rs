@@ -28,6 +28,7 @@ use tokio_rustls::TlsConnector;
 use crate::backend::Backend;
 use crate::body::{Progress, RequestBody};
 use crate::credentials::Fingerprint;
+use crate::filter::FilterConnections;
 
 /// Idle connections to one endpoint that a worker keeps.
 const IDLE_MAX: usize = 256;
@@ -65,6 +66,7 @@ pub(crate) struct Upstreams {
     idle: Mutex<BTreeMap<Target, Vec<Idle>>>,
     tls: Arc<ClientConfig>,
     tls_h2: Arc<ClientConfig>,
+    pub filters: FilterConnections,
 }
 
 /// A connection for one request.
@@ -115,17 +117,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Upstreams {
     /// Speaks TLS with endpoints by this configuration.
-    pub(crate) fn new(tls: &ClientConfig) -> Self {
+    pub(crate) fn new(tls: &ClientConfig, filters: FilterConnections) -> Self {
         let config = |protocol: &[u8]| {
             let mut config = tls.clone();
             config.alpn_protocols = vec![protocol.to_vec()];
             Arc::new(config)
         };
-        Self { idle: Mutex::default(), tls: config(b"http/1.1"), tls_h2: config(b"h2") }
+        Self { idle: Mutex::default(), tls: config(b"http/1.1"), tls_h2: config(b"h2"), filters }
     }
 
     /// Closes connections that were idle for long.
     pub(crate) fn close_idle(&self) {
+        self.filters.close_idle();
         lock(&self.idle).retain(|_, idle| {
             idle.retain(|idle| idle.connection.is_ready() && idle.since.elapsed() < IDLE_TIME);
             !idle.is_empty()

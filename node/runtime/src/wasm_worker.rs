@@ -287,5 +287,6 @@ pub(crate) fn worker_spec(
         lame_duck: wasm.config.lame_duck,
         finish_requests: wasm.config.finish_requests,
         services: wasm.config.services.clone(),
+        filter_callers: None,
     }
 }

@@ -19,5 +19,5 @@ pub use grants::{AccessKind, BackendSettings, GrantSource, Grants};
 pub use metrics::{HttpRequestMetrics, LATENCY_BOUNDS, WasmMetrics};
 pub use reuse::{Reuse, ReuseError};
 pub use service_names::{ServiceEndpoints, ServiceNames};
-pub use spec::{BinaryFormat, EntryPoint, Preopen, WorkerSpec};
+pub use spec::{BinaryFormat, EntryPoint, FilterCallers, Preopen, WorkerSpec};
 pub use wasm_primitives::Secret;

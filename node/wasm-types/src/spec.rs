@@ -54,6 +54,9 @@ pub struct WorkerSpec {
     /// Names of Services for outgoing HTTP, if their addresses do not work.
     #[serde(default)]
     pub services: Option<ServiceNames>,
+    /// The callers that an HTTP filter accepts. Without it, any.
+    #[serde(default)]
+    pub filter_callers: Option<FilterCallers>,
 }
 
 impl WorkerSpec {
@@ -81,8 +84,20 @@ impl WorkerSpec {
             lame_duck: false,
             finish_requests: None,
             services: None,
+            filter_callers: None,
         }
     }
+}
+
+/// The callers that an HTTP filter accepts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilterCallers {
+    /// The Ed25519 public key of the cluster's Ingress proxies.
+    pub public_key: [u8; 32],
+    /// The namespace of the filter's pod.
+    pub namespace: String,
+    /// Whether callers may use version 1 of the protocol, which has no authentication.
+    pub accepts_version_1: bool,
 }
 
 /// Binary format of an artifact.

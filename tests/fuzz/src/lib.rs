@@ -16,6 +16,7 @@ mod dockerfiles;
 mod env_files;
 mod expressions;
 mod extensions;
+mod filter_frames;
 #[cfg(feature = "node")]
 mod frames;
 mod images;
@@ -89,6 +90,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "dns-message", run: dns_messages::message },
     Target { name: "dns-configuration", run: dns_messages::configuration },
     Target { name: "dns-report", run: dns_messages::report },
+    Target { name: "filter-frames", run: filter_frames::all },
     Target { name: "ingress-annotations", run: ingresses::annotations },
     #[cfg(feature = "node")]
     Target { name: "request-target", run: ingresses::request_target },

@@ -121,6 +121,7 @@ fn spec(options: &Run, dir: &Path, file: &Artifact, artifact: &wasm::Artifact) -
         lame_duck: false,
         finish_requests: options.finish_requests,
         services: None,
+        filter_callers: None,
     })
 }
 

@@ -2,33 +2,39 @@
 //!
 //! The guest runs like any other server. This module speaks [`filter_protocol`] around it.
 
+mod callers;
+mod exchange;
+mod version1;
+
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use filter_protocol::Head;
-use futures::future::BoxFuture;
+use filter_protocol::{Connection, handshake};
 use http::header::CONTENT_LENGTH;
-use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
-use http_body::Body;
+use http::request::Parts;
+use http::{Method, Request, Response, Version};
 use hyper_util::server::conn::auto;
-use parking_lot::Mutex;
-use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
+use nix::sys::socket::{setsockopt, sockopt};
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
 use wasm_host::outgoing::{NextCall, NextHandler};
 use wasm_host::{ComponentState, StoreFactory};
+use wasm_types::WorkerSpec;
 use wasmtime::component::InstancePre;
 
-use super::instance_pool::ConnectionGuard;
-use super::request::{Incoming, RequestHandler, ResponseBody, error_response};
+use super::connection_limit::ConnectionPermit;
+use super::lame_duck::LameDuck;
+use super::request::{Incoming, RequestHandler, ResponseBody};
 use super::serve::HttpServer;
 use super::tasks::GuestTasks;
+use callers::Callers;
+use version1::HttpConnection;
 
-/// HTTP/2 receive windows in bytes. That of the connection holds all streams of an exchange, so that a body which the
-/// guest does not read cannot block another.
-const STREAM_WINDOW: u32 = 256 << 10;
-const CONNECTION_WINDOW: u32 = 16 * STREAM_WINDOW;
-/// Maximum size of a message's headers: the proxy's own limit for a response.
-const HEADERS_MAX: u32 = 128 << 10;
+/// Longest wait for the first bytes of a connection, and for the rest of a handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether a component imports the next handler.
 pub(super) fn is_filter(linked: &InstancePre<ComponentState>) -> bool {
@@ -37,124 +43,130 @@ pub(super) fn is_filter(linked: &InstancePre<ComponentState>) -> bool {
 }
 
 /// The server of a filter.
-pub(super) struct FilterServer(pub(super) Arc<RequestHandler>);
-
-/// The state of one connection.
-pub(super) struct FilterConnection {
-    guard: ConnectionGuard,
-    /// Locked during an exchange.
-    in_use: Arc<tokio::sync::Mutex<()>>,
-    /// The exchange that waits for the backend, and the way to its guest. It ends with the connection.
-    suspended: Mutex<Option<(Exchange, oneshot::Sender<Response<Incoming>>)>>,
+pub(super) struct FilterServer {
+    handler: Arc<RequestHandler>,
+    callers: Callers,
 }
 
-/// The handling of one request of a client.
-struct Exchange {
-    response: BoxFuture<'static, Response<ResponseBody>>,
-    calls: mpsc::Receiver<NextCall>,
-    client_sent_body: bool,
-    _connection: OwnedMutexGuard<()>,
+/// Prepares a request of the proxy for the guest, and returns the receiver of its calls.
+fn attach_next_handler(head: &mut Parts) -> mpsc::Receiver<NextCall> {
+    let (next, calls) = NextHandler::new();
+    head.extensions.insert(next);
+    // Like a request of HTTP/2, it has its host in the URI.
+    head.version = Version::HTTP_2;
+    calls
 }
 
-impl FilterConnection {
-    /// Begins or resumes the exchange with a message of the proxy. Returns `None` for an unexpected message.
-    fn receive(&self, handler: &Arc<RequestHandler>, headers: HeaderMap, body: Incoming) -> Option<Exchange> {
-        match Head::decode(headers).ok()? {
-            Head::Request(mut head) => {
-                let connection = Arc::clone(&self.in_use).try_lock_owned().ok()?;
-                let (next, calls) = NextHandler::new();
-                head.extensions.insert(next);
-                // Like a request of HTTP/2, it has its host in the URI.
-                head.version = Version::HTTP_2;
+/// Whether a guest's request has a body. A guest's body never has a known length, and many servers refuse a chunked GET.
+fn has_body(head: &Parts, client_sent_body: bool) -> bool {
+    client_sent_body
+        || head.headers.contains_key(CONTENT_LENGTH)
+        || !(head.method.is_safe() || head.method == Method::DELETE)
+}
 
-                let client_sent_body = !body.is_end_stream();
-                let response = Box::pin(Arc::clone(handler).handle(self.guard.id, Request::from_parts(head, body)));
-                Some(Exchange { response, calls, client_sent_body, _connection: connection })
-            }
-            Head::Response(head) => {
-                let (exchange, guest) = self.suspended.lock().take()?;
-                // The guest may have stopped waiting.
-                drop(guest.send(Response::from_parts(head, body)));
-                Some(exchange)
-            }
-        }
+/// Whether a connection begins with the handshake, which the proxy sends in one segment; `None` if it stays silent.
+async fn is_handshake(stream: &TcpStream, closing: &mut watch::Receiver<()>) -> Option<bool> {
+    let mut first = [0; handshake::REQUEST.len()];
+    let length = tokio::select! {
+        biased;
+        peeked = timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)) => peeked.ok()?.ok()?,
+        _ = closing.changed() => return None,
+    };
+    Some(first[..length] == *handshake::REQUEST)
+}
+
+impl FilterServer {
+    pub(super) fn new(handler: Arc<RequestHandler>, spec: &WorkerSpec) -> Self {
+        Self { callers: Callers::new(spec.filter_callers.as_ref(), handler.output.clone()), handler }
     }
 
-    /// Runs an exchange until the guest responds or calls the next handler, and returns that message.
-    async fn advance(&self, mut exchange: Exchange) -> (Head, ResponseBody) {
-        tokio::select! {
-            biased;
-            response = &mut exchange.response => {
-                let (head, body) = response.into_parts();
-                (Head::Response(head), body)
-            }
-            Some(NextCall { request, response }) = exchange.calls.recv() => {
-                let (head, body) = request.into_parts();
-                // A guest's body never has a known length, and many servers refuse a chunked GET request.
-                let has_body = exchange.client_sent_body
-                    || head.headers.contains_key(CONTENT_LENGTH)
-                    || !(head.method.is_safe() || head.method == Method::DELETE);
+    /// Serves the exchanges of a proxy until it closes the connection, which it is asked to do when `closing` changes.
+    async fn serve_proxy(&self, stream: TcpStream, lame_duck: &Arc<LameDuck>, closing: &mut watch::Receiver<()>) {
+        // Frees the connection of a node that has vanished.
+        if let Err(error) = setsockopt(&stream, sockopt::KeepAlive, &true) {
+            tracing::debug!(%error, "cannot turn on TCP keepalive for the proxy's connection");
+        }
+        let guard = self.handler.instances.open_connection();
+        let (connection, driver) = Connection::of_worker();
+        let mut running = pin!(driver.run(stream, |exchange| {
+            let (handler, lame_duck) = (Arc::clone(&self.handler), Arc::clone(lame_duck));
+            // Boxed, because each wrapper of a task would copy this large future.
+            drop(self.handler.tasks.spawn(Box::pin(exchange::serve(handler, guard.id, lame_duck, exchange))));
+        }));
 
-                *self.suspended.lock() = Some((exchange, response));
-                (Head::Request(head), if has_body { body } else { ResponseBody::default() })
+        let outcome = tokio::select! {
+            biased;
+            outcome = &mut running => outcome,
+            _ = closing.changed() => {
+                connection.retire();
+                running.await
             }
+        };
+        if let Err(error) = outcome {
+            tracing::debug!(%error, "the proxy's connection failed");
         }
     }
 }
 
 impl HttpServer for FilterServer {
-    type Connection = FilterConnection;
+    type Connection = HttpConnection;
 
     fn tasks(&self) -> &GuestTasks {
-        self.0.tasks()
+        self.handler.tasks()
     }
 
     fn stores(&self) -> &StoreFactory {
-        self.0.stores()
+        self.handler.stores()
     }
 
     fn drain_timeout(&self) -> Duration {
-        self.0.drain_timeout()
+        self.handler.drain_timeout()
     }
 
     async fn wait_until_idle(&self) {
-        self.0.wait_until_idle().await;
+        self.handler.wait_until_idle().await;
+    }
+
+    async fn serve_other_protocol(
+        &self,
+        mut stream: TcpStream,
+        permit: &ConnectionPermit,
+        lame_duck: &Arc<LameDuck>,
+        closing: &mut watch::Receiver<()>,
+    ) -> Option<TcpStream> {
+        if !permit.unless_evicted(pin!(is_handshake(&stream, closing))).await?? {
+            return Some(stream);
+        }
+
+        let admission = timeout(HANDSHAKE_TIMEOUT, self.callers.admit(&mut stream));
+        if permit.unless_evicted(pin!(admission)).await?.ok()? {
+            permit.mark_active();
+            self.serve_proxy(stream, lame_duck, closing).await;
+        }
+        None
     }
 
     fn configure(builder: &mut auto::Builder<GuestTasks>) {
-        let mut http2 = builder.http2();
-        http2.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
-        // The header would become part of the request for the backend.
-        http2.auto_date_header(false).max_header_list_size(HEADERS_MAX);
+        version1::configure(builder);
     }
 
-    fn open_connection(&self, client: SocketAddr) -> FilterConnection {
-        FilterConnection { guard: self.0.open_connection(client), in_use: Arc::default(), suspended: Mutex::default() }
+    fn open_connection(&self, client: SocketAddr) -> HttpConnection {
+        HttpConnection::new(self.handler.open_connection(client), client)
     }
 
-    /// A connection that is closing accepts no stream, which an exchange needs for the backend's response.
-    async fn wait_until_closable(connection: &FilterConnection) {
-        drop(connection.in_use.lock().await);
+    async fn wait_until_closable(connection: &HttpConnection) {
+        connection.wait_until_closable().await;
     }
 
     async fn response(
         self: Arc<Self>,
-        connection: Arc<FilterConnection>,
+        connection: Arc<HttpConnection>,
         request: Request<Incoming>,
     ) -> Response<ResponseBody> {
-        // A filter can answer probes itself.
-        if !Head::is_in(request.headers()) {
-            return Arc::clone(&self.0).handle(connection.guard.id, request).await;
+        if filter_protocol::version1::is_in(request.headers()) {
+            return connection.respond(&self, request).await;
         }
-
-        let (head, body) = request.into_parts();
-        let Some(exchange) = connection.receive(&self.0, head.headers, body) else {
-            return error_response(StatusCode::BAD_REQUEST, "the message does not fit the filter's exchange");
-        };
-        let (head, body) = connection.advance(exchange).await;
-
-        let mut response = Response::new(body);
-        *response.headers_mut() = head.encode();
-        response
+        // A filter can answer probes itself. They have no next handler, so they never see a request of the guest.
+        Arc::clone(&self.handler).handle(connection.guard.id, request).await
     }
 }

@@ -69,6 +69,17 @@ pub(super) trait HttpServer: Send + Sync + 'static {
     /// Waits until no guest runs, which can be after the last response.
     fn wait_until_idle(&self) -> impl Future<Output = ()> + Send;
 
+    /// Serves a new connection to its end if it has another protocol than HTTP, and otherwise returns it.
+    fn serve_other_protocol(
+        &self,
+        stream: TcpStream,
+        _permit: &ConnectionPermit,
+        _lame_duck: &Arc<LameDuck>,
+        _closing: &mut watch::Receiver<()>,
+    ) -> impl Future<Output = Option<TcpStream>> + Send {
+        std::future::ready(Some(stream))
+    }
+
     /// Changes the settings of a new connection.
     fn configure(_builder: &mut auto::Builder<GuestTasks>) {}
 
@@ -139,7 +150,7 @@ pub(super) async fn serve(
     let (subscribers, lame_duck) = (subscriber.into_iter().collect(), LameDuck::new(spec.lame_duck));
 
     if handler.is_filter {
-        let filter = Arc::new(FilterServer(handler));
+        let filter = Arc::new(FilterServer::new(handler, &spec));
         return Box::pin(serve_until_stopped(filter, subscribers, listeners, port, stop, lame_duck, on_ready)).await;
     }
     serve_until_stopped(handler, subscribers, listeners, port, stop, lame_duck, on_ready).await
@@ -301,6 +312,7 @@ async fn serve_connection<S: HttpServer>(
         tracing::debug!(%error, "client disconnected before TCP_NODELAY was set");
         return;
     }
+    let Some(stream) = handler.serve_other_protocol(stream, &permit, &lame_duck, &mut closing).await else { return };
     let mut builder = auto::Builder::new(handler.tasks().clone());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);

@@ -284,7 +284,7 @@ pub(crate) fn requests_need_a_host_since_http_1_1() {
     }
 }
 
-fn metrics(link: &Link) -> Box<WasmMetrics> {
+pub(crate) fn metrics(link: &Link) -> Box<WasmMetrics> {
     link.send(&ToWorker::Figures).unwrap();
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {

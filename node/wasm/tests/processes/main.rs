@@ -15,6 +15,7 @@ mod command;
 mod compile;
 mod features;
 mod extended;
+mod filters;
 mod http;
 mod instance_reuse;
 mod messaging;
@@ -54,8 +55,8 @@ fn main() -> ExitCode {
         _ => {}
     }
     let measurements = trials![overhead::of_host_interfaces].into_iter().map(|trial| trial.with_ignored_flag(true));
-    let trials =
-        [busy_trials(), compiler_trials(), worker_trials(), host_trials()].into_iter().flatten().chain(measurements);
+    let trials = [busy_trials(), compiler_trials(), worker_trials(), host_trials(), filter_trials()];
+    let trials = trials.into_iter().flatten().chain(measurements);
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
 }
 
@@ -101,6 +102,21 @@ fn host_trials() -> Vec<Trial> {
         sql::sqlite_works_in_every_version_and_needs_a_grant,
         sql::earlier_minor_versions_link,
         postgres::postgresql_works_in_every_version_and_needs_a_grant,
+    ]
+}
+
+fn filter_trials() -> Vec<Trial> {
+    trials![
+        filters::unread_bodies_do_not_pass_through_the_worker,
+        filters::open_streams_hold_no_instance_and_outlast_the_worker,
+        filters::bodies_are_changed_as_streams_with_their_trailers,
+        filters::heads_upgrades_and_expectations_work,
+        filters::failures_have_their_statuses,
+        filters::a_worker_that_is_late_hangs_or_dies_fails_its_requests,
+        filters::a_worker_is_replaced_without_a_failed_request,
+        filters::both_sides_speak_version_1_during_an_upgrade,
+        filters::only_the_proxy_can_call_a_filter,
+        filters::a_client_of_the_proxy_cannot_pose_as_the_proxy,
     ]
 }
 

@@ -1,0 +1,174 @@
+//! The start of a connection, in which the proxy proves that it is the proxy.
+//!
+//! ```text
+//! proxy ── an HTTP/1.1 request for an upgrade ─────> worker
+//! proxy <─ status 101, and a nonce (32 bytes) ────── worker    (release 0.2.0: status 400)
+//! proxy ── a signature (64 bytes), or zeros ───────> worker
+//! proxy <─ the verdict (1 byte) ──────────────────── worker
+//! ```
+//!
+//! The signature also covers the namespace of the route and the address that the proxy has dialled. A pod that the proxy
+//! calls therefore cannot pass it on to another, and a route cannot use the filter of another namespace.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+
+use ring::rand::{SecureRandom, SystemRandom};
+use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+/// The first bytes of the proxy. A worker of release 0.2.0 refuses its invalid header without running the guest, and the
+/// proxy removes that header from all requests for backends.
+pub const REQUEST: &[u8] =
+    b"OPTIONS / HTTP/1.1\r\nhost: filter\r\nconnection: upgrade\r\nupgrade: bireme-filter-v2\r\n\
+    bireme-filter-v1: upgrade\r\n\r\n";
+const RESPONSE: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: bireme-filter-v2\r\n\r\n";
+/// The beginning of the response of a worker that speaks only version 1.
+const VERSION_1: &[u8; 12] = b"HTTP/1.1 400";
+
+/// Keeps signatures from being valid for any other purpose.
+const LABEL: &[u8] = b"bireme filter caller 2\0";
+const NO_SIGNATURE: [u8; 64] = [0; 64];
+
+const ACCEPTED: u8 = 0;
+const UNSIGNED: u8 = 1;
+const WRONG_SIGNATURE: u8 = 2;
+
+/// The private key of the proxy.
+#[derive(Debug)]
+pub struct ProxyKey(Ed25519KeyPair);
+
+/// A seed from which no key can be derived.
+#[derive(Debug, thiserror::Error)]
+#[error("the key for HTTP filters is invalid")]
+pub struct InvalidKey;
+
+impl ProxyKey {
+    /// Derives the key from its Ed25519 seed.
+    ///
+    /// # Errors
+    /// If the library refuses the seed.
+    pub fn from_seed(seed: &[u8; 32]) -> Result<Self, InvalidKey> {
+        Ed25519KeyPair::from_seed_unchecked(seed).map(Self).map_err(|_| InvalidKey)
+    }
+
+    /// Returns the key with which workers verify the proxy.
+    #[must_use]
+    pub fn public_key(&self) -> &[u8] {
+        self.0.public_key().as_ref()
+    }
+}
+
+/// The filter that a connection is for.
+#[derive(Clone, Copy, Debug)]
+pub struct Audience<'a> {
+    /// The namespace of the route, and of the filter's pod.
+    pub namespace: &'a str,
+    /// The address of the worker.
+    pub address: SocketAddr,
+}
+
+impl Audience<'_> {
+    /// Returns the bytes that are signed. Only the last part has a variable length.
+    fn statement(&self, nonce: &[u8; 32]) -> Vec<u8> {
+        let address = match self.address.ip() {
+            IpAddr::V4(address) => address.to_ipv6_mapped(),
+            IpAddr::V6(address) => address,
+        };
+        [LABEL, nonce, &address.octets(), &self.address.port().to_be_bytes(), self.namespace.as_bytes()].concat()
+    }
+}
+
+/// The version of the protocol that a worker speaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Version {
+    /// It needs a new connection for [`version1`](crate::version1).
+    One,
+    /// The connection is ready for frames.
+    Two,
+}
+
+/// A handshake that has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum HandshakeError {
+    /// The connection has failed.
+    #[error("the connection was closed during the handshake")]
+    Connection(#[from] io::Error),
+    /// The peer is no worker of a filter.
+    #[error("the peer does not speak the protocol of filters")]
+    OtherProtocol,
+    /// The worker demands a signature.
+    #[error("the caller has no key for filters")]
+    Unsigned,
+    /// The worker does not accept the signature.
+    #[error("the caller's signature is for another cluster, namespace or address")]
+    WrongSignature,
+}
+
+/// Runs the proxy's side.
+///
+/// # Errors
+/// If the peer is no filter, or refuses the proxy.
+pub async fn connect(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    key: Option<&ProxyKey>,
+    audience: Audience<'_>,
+) -> Result<Version, HandshakeError> {
+    stream.write_all(REQUEST).await?;
+    let mut response = [0; RESPONSE.len()];
+    let (status, rest) = response.split_at_mut(VERSION_1.len());
+    stream.read_exact(status).await?;
+    if status == VERSION_1 {
+        return Ok(Version::One);
+    }
+    if RESPONSE.starts_with(status) {
+        stream.read_exact(rest).await?;
+    }
+    if response != RESPONSE {
+        return Err(HandshakeError::OtherProtocol);
+    }
+
+    let mut nonce = [0; 32];
+    stream.read_exact(&mut nonce).await?;
+    let signature = key.map(|key| key.0.sign(&audience.statement(&nonce)));
+    stream.write_all(signature.as_ref().map_or(&NO_SIGNATURE, AsRef::as_ref)).await?;
+
+    match stream.read_u8().await? {
+        ACCEPTED => Ok(Version::Two),
+        UNSIGNED => Err(HandshakeError::Unsigned),
+        WRONG_SIGNATURE => Err(HandshakeError::WrongSignature),
+        _ => Err(HandshakeError::OtherProtocol),
+    }
+}
+
+/// Runs the worker's side. `caller` has the proxy's public key; without it, every caller is accepted.
+///
+/// # Errors
+/// If the caller is refused, or the connection fails.
+pub async fn accept(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    caller: Option<(&[u8; 32], Audience<'_>)>,
+) -> Result<(), HandshakeError> {
+    let mut request = [0; REQUEST.len()];
+    stream.read_exact(&mut request).await?;
+    if request != REQUEST {
+        return Err(HandshakeError::OtherProtocol);
+    }
+
+    let mut nonce = [0; 32];
+    SystemRandom::new().fill(&mut nonce).map_err(|_| io::Error::other("the system has no random numbers"))?;
+    stream.write_all(&[RESPONSE, &nonce].concat()).await?;
+    let mut signature = NO_SIGNATURE;
+    stream.read_exact(&mut signature).await?;
+
+    let is_valid = |(key, audience): (&[u8; 32], Audience<'_>)| {
+        UnparsedPublicKey::new(&ED25519, key).verify(&audience.statement(&nonce), &signature).is_ok()
+    };
+    let (verdict, outcome) = match caller {
+        Some(_) if signature == NO_SIGNATURE => (UNSIGNED, Err(HandshakeError::Unsigned)),
+        Some(caller) if !is_valid(caller) => (WRONG_SIGNATURE, Err(HandshakeError::WrongSignature)),
+        Some(_) | None => (ACCEPTED, Ok(())),
+    };
+    let sent = stream.write_u8(verdict).await;
+    outcome.and(sent.map_err(HandshakeError::from))
+}

@@ -1,0 +1,63 @@
+//! The check that only the proxy calls a filter.
+
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use filter_protocol::handshake::{self, Audience, HandshakeError};
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+use wasm_host::output::Output;
+use wasm_types::FilterCallers;
+
+/// Minimum time between two log lines about refused callers.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Decides who may call a filter.
+pub(super) struct Callers {
+    /// The proxy's identity, if callers must prove it.
+    required: Option<FilterCallers>,
+    output: Output,
+    last_report: Mutex<Option<Instant>>,
+}
+
+impl Callers {
+    pub(super) fn new(callers: Option<&FilterCallers>, output: Output) -> Self {
+        // As long as anybody can call with version 1, a signature would only lock out proxies that have no key yet.
+        let required = callers.filter(|callers| !callers.accepts_version_1).cloned();
+        Self { required, output, last_report: Mutex::default() }
+    }
+
+    /// Runs the handshake, and returns whether the caller may go on.
+    pub(super) async fn admit(&self, stream: &mut TcpStream) -> bool {
+        let (Ok(address), Ok(peer)) = (stream.local_addr(), stream.peer_addr()) else { return false };
+        let required = self.required.as_ref();
+        let caller = required.map(|proxy| (&proxy.public_key, Audience { namespace: &proxy.namespace, address }));
+
+        match handshake::accept(stream, caller).await {
+            Ok(()) => return true,
+            Err(HandshakeError::Connection(error)) => {
+                tracing::debug!(%error, "the handshake of a filter's caller failed");
+            }
+            Err(refusal) => self.report(peer, refusal),
+        }
+        false
+    }
+
+    /// Returns whether a caller may use version 1 of the protocol.
+    pub(super) fn admit_version_1(&self, peer: SocketAddr) -> bool {
+        if self.required.is_some() {
+            self.report(peer, "the caller uses version 1 of the protocol, which has no signature");
+        }
+        self.required.is_none()
+    }
+
+    fn report(&self, peer: SocketAddr, cause: impl Display) {
+        let mut last = self.last_report.lock();
+        if last.is_none_or(|last| last.elapsed() >= REPORT_INTERVAL) {
+            *last = Some(Instant::now());
+            self.output.write_message(&format!("refused a call of the filter from {}: {cause}", peer.ip()));
+        }
+    }
+}
