@@ -7,6 +7,7 @@ mod container_network;
 mod exchange;
 mod failure;
 pub(crate) mod next_handler;
+mod proxy;
 pub(crate) mod relative_url;
 mod target;
 mod trace;
@@ -33,7 +34,7 @@ pub use failure::lookup_error;
 pub use next_handler::{NextCall, NextHandler};
 pub(crate) use target::{Target, without_brackets};
 pub use trace::TraceContext;
-pub(crate) use trace::{TRACEPARENT, TRACESTATE};
+pub(crate) use trace::{TRACEPARENT, TRACESTATE, TraceHeaders};
 
 /// A network in which another process makes the connections.
 pub trait RemoteNetwork: Send + Sync {
@@ -64,9 +65,6 @@ pub trait ApplicationRouter: Send + Sync {
 
     /// Sends a request whose destination is the application.
     fn send(self: Arc<Self>, request: http::Request<WasiBody>) -> Box<dyn Future<Output = SendResult> + Send>;
-
-    /// Makes room in the engine's pool for another instance. Idle instances of any component can be in the way.
-    fn make_room(&self, instances: u64);
 }
 
 /// Reads the CAs of this machine, before the process loses its files.
@@ -83,7 +81,7 @@ pub(crate) struct Egress {
 }
 
 impl Egress {
-    /// `spec` is that of the container: its environment and directories select the CAs and the span exporter.
+    /// `spec` is that of the container: its environment and directories select the CAs, proxies and span exporter.
     pub(crate) fn new(spec: &WorkerSpec, output: &Output, remote: Option<Arc<dyn RemoteNetwork>>) -> Self {
         let network = Arc::new(ContainerNetwork::new(spec, output, remote));
         let client = Arc::new(HttpClient::new(Arc::clone(&network)));
@@ -96,7 +94,7 @@ impl Egress {
 pub struct OutgoingHttp {
     shared: Arc<Shared>,
     /// Trace context of the incoming request.
-    trace: TraceContext,
+    pub(crate) trace: TraceContext,
     /// Set for a component of a Spin application.
     pub(crate) spin: Option<Arc<dyn ApplicationRouter>>,
     /// Lives as long as the instance, from its first request on.

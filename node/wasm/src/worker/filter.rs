@@ -64,15 +64,19 @@ fn has_body(head: &Parts, client_sent_body: bool) -> bool {
         || !(head.method.is_safe() || head.method == Method::DELETE)
 }
 
-/// Whether a connection begins with the handshake, which the proxy sends in one segment; `None` if it stays silent.
-async fn is_handshake(stream: &TcpStream, closing: &mut watch::Receiver<()>) -> Option<bool> {
+/// Whether a connection begins with the handshake, which the proxy sends in one segment.
+async fn is_handshake(stream: &TcpStream) -> bool {
     let mut first = [0; handshake::REQUEST.len()];
-    let length = tokio::select! {
+    stream.peek(&mut first).await.is_ok_and(|length| first[..length] == *handshake::REQUEST)
+}
+
+/// Runs a step of the handshake; `None` if it takes too long, or the connection becomes unwanted.
+async fn during_handshake(step: impl Future<Output = bool>, unwanted: impl Future<Output = ()>) -> Option<bool> {
+    tokio::select! {
         biased;
-        peeked = timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)) => peeked.ok()?.ok()?,
-        _ = closing.changed() => return None,
-    };
-    Some(first[..length] == *handshake::REQUEST)
+        outcome = timeout(HANDSHAKE_TIMEOUT, step) => outcome.ok(),
+        () = unwanted => None,
+    }
 }
 
 impl FilterServer {
@@ -80,8 +84,8 @@ impl FilterServer {
         Self { callers: Callers::new(spec.filter_callers.as_ref(), handler.output.clone()), handler }
     }
 
-    /// Serves the exchanges of a proxy until it closes the connection, which it is asked to do when `closing` changes.
-    async fn serve_proxy(&self, stream: TcpStream, lame_duck: &Arc<LameDuck>, closing: &mut watch::Receiver<()>) {
+    /// Serves the exchanges of a proxy until it closes the connection, which it is asked to do once that is `unwanted`.
+    async fn serve_proxy(&self, stream: TcpStream, lame_duck: &Arc<LameDuck>, unwanted: impl Future<Output = ()>) {
         // Frees the connection of a node that has vanished.
         if let Err(error) = setsockopt(&stream, sockopt::KeepAlive, &true) {
             tracing::debug!(%error, "cannot turn on TCP keepalive for the proxy's connection");
@@ -97,7 +101,7 @@ impl FilterServer {
         let outcome = tokio::select! {
             biased;
             outcome = &mut running => outcome,
-            _ = closing.changed() => {
+            () = unwanted => {
                 connection.retire();
                 running.await
             }
@@ -119,6 +123,10 @@ impl HttpServer for FilterServer {
         self.handler.stores()
     }
 
+    fn max_connections(&self) -> usize {
+        self.handler.max_connections()
+    }
+
     fn drain_timeout(&self) -> Duration {
         self.handler.drain_timeout()
     }
@@ -134,14 +142,19 @@ impl HttpServer for FilterServer {
         lame_duck: &Arc<LameDuck>,
         closing: &mut watch::Receiver<()>,
     ) -> Option<TcpStream> {
-        if !permit.unless_evicted(pin!(is_handshake(&stream, closing))).await?? {
+        let mut unwanted = pin!(async {
+            tokio::select! {
+                _ = closing.changed() => {}
+                () = permit.evicted() => {}
+            }
+        });
+        if !during_handshake(is_handshake(&stream), unwanted.as_mut()).await? {
             return Some(stream);
         }
 
-        let admission = timeout(HANDSHAKE_TIMEOUT, self.callers.admit(&mut stream));
-        if permit.unless_evicted(pin!(admission)).await?.ok()? {
-            permit.mark_active();
-            self.serve_proxy(stream, lame_duck, closing).await;
+        if during_handshake(self.callers.admit(&mut stream), unwanted.as_mut()).await? {
+            permit.mark_used();
+            self.serve_proxy(stream, lame_duck, unwanted).await;
         }
         None
     }

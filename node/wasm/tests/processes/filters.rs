@@ -65,7 +65,7 @@ pub(crate) fn open_streams_hold_no_instance_and_outlast_the_worker() {
     run(async {
         let route = Route::start(&[filter.address], USUAL).await;
         let mut streams = Vec::new();
-        for case in ["", "headers"].into_iter().cycle().take(200) {
+        for case in ["", "headers"].into_iter().cycle().take(400) {
             let mut body = route.send(request("GET /events", case, sized(""))).await.into_body();
             assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), "event");
             streams.push(body);
@@ -85,6 +85,40 @@ pub(crate) fn open_streams_hold_no_instance_and_outlast_the_worker() {
         assert_eq!(filter.worker.wait_exit().stderr, "");
         route.expect("/", "", 503, "accepts connections").await;
         assert!(streams.iter_mut().all(|body| futures::FutureExt::now_or_never(body.frame()).is_none()));
+    });
+}
+
+pub(crate) fn one_connection_carries_hundreds_of_waiting_requests() {
+    const COUNT: usize = 300;
+    let filter = Filter::start(|_| {});
+    run(async {
+        let relay = Relay::start(filter.address, false).await;
+        let route = Route::start(&[relay.address], USUAL).await;
+        let releasing = async {
+            until(|| route.backend.requests() == COUNT).await;
+            route.expect("/", "deny", 401, "").await;
+            route.backend.releases.add_permits(COUNT);
+        };
+        let requests = (0..COUNT).map(async |number| {
+            let response = route.fetch(request("POST /held", "upper", sized(format!("tea {number}")))).await;
+            assert_eq!(*response.body(), format!("TEA {number}"));
+        });
+        tokio::join!(futures::future::join_all(requests), releasing);
+        assert_eq!(relay.handshakes.load(Ordering::Relaxed), 1);
+    });
+}
+
+pub(crate) fn the_span_of_a_filter_is_the_parent_of_the_backend() {
+    let collector = format!("http://127.0.0.1:{}", crate::support::reserve_port());
+    let filter = Filter::start(|spec| spec.env = vec![("OTEL_EXPORTER_OTLP_ENDPOINT".to_owned(), collector)]);
+    run(async {
+        let route = Route::start(&[filter.address], USUAL).await;
+        let (trace, parent) = ("00-4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
+        let mut traced = request("GET /", "headers", sized(""));
+        traced.headers_mut().insert("traceparent", format!("{trace}-{parent}-01").parse().unwrap());
+        let response = route.fetch(traced).await;
+        let seen = response.headers()["got-traceparent"].to_str().unwrap();
+        assert!(response.body() == "hello" && seen.starts_with(trace) && !seen.contains(parent), "{response:?}");
     });
 }
 

@@ -19,12 +19,14 @@ mod filters;
 mod http;
 mod instance_reuse;
 mod messaging;
+mod otel;
 mod overhead;
 mod parallel;
 mod postgres;
 mod postgres_server;
 mod preview3;
 mod release_candidates;
+mod requests;
 mod services;
 mod shared;
 mod spans;
@@ -55,7 +57,7 @@ fn main() -> ExitCode {
         _ => {}
     }
     let measurements = trials![overhead::of_host_interfaces].into_iter().map(|trial| trial.with_ignored_flag(true));
-    let trials = [busy_trials(), compiler_trials(), worker_trials(), host_trials(), filter_trials()];
+    let trials = [busy_trials(), request_trials(), compiler_trials(), worker_trials(), host_trials(), filter_trials()];
     let trials = trials.into_iter().flatten().chain(measurements);
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
 }
@@ -70,6 +72,16 @@ fn busy_trials() -> Vec<Trial> {
         parallel::very_slow_requests_use_all_allowed_cpus_and_time_out,
         parallel::requests_of_a_busy_server_are_handled_alike_on_other_threads,
         parallel::limits_and_reuse_keep_requests_on_one_thread,
+    ]
+}
+
+fn request_trials() -> Vec<Trial> {
+    trials![
+        requests::websocket_handshakes_are_refused_without_the_guest,
+        requests::a_guest_gets_joined_cookies_and_the_clients_scheme,
+        requests::the_scheme_of_wasi_0_2_is_the_clients,
+        requests::the_target_needs_a_grant_and_the_proxy_does_not,
+        requests::a_server_logs_that_its_command_is_not_called,
     ]
 }
 
@@ -96,6 +108,15 @@ fn host_trials() -> Vec<Trial> {
         spans::spans_are_exported_in_batches_over_http,
         spans::nothing_is_exported_during_the_pause_that_a_collector_asks_for,
         spans::spans_are_flushed_at_shutdown_over_grpc,
+        otel::spans_arrive_with_all_their_fields,
+        otel::logs_arrive_with_the_containers_resource_over_grpc,
+        otel::metrics_of_every_kind_arrive,
+        otel::a_guests_span_is_between_the_server_span_and_the_client_span,
+        otel::without_tracing_the_outer_span_is_the_callers,
+        otel::a_guest_does_not_notice_a_dead_collector,
+        otel::other_versions_are_exported_too,
+        otel::unknown_functions_do_nothing_if_their_result_allows_it,
+        shared::each_guest_has_its_own_collector,
         storage::each_interface_works_with_a_grant_only,
         storage::server_keeps_state_between_requests,
         storage::mistyped_label_does_not_open_an_empty_store,
@@ -109,6 +130,8 @@ fn filter_trials() -> Vec<Trial> {
     trials![
         filters::unread_bodies_do_not_pass_through_the_worker,
         filters::open_streams_hold_no_instance_and_outlast_the_worker,
+        filters::one_connection_carries_hundreds_of_waiting_requests,
+        filters::the_span_of_a_filter_is_the_parent_of_the_backend,
         filters::bodies_are_changed_as_streams_with_their_trailers,
         filters::heads_upgrades_and_expectations_work,
         filters::failures_have_their_statuses,
@@ -140,6 +163,7 @@ fn worker_trials() -> Vec<Trial> {
     trials![
         command::component_gets_arguments_and_environment,
         command::guest_accesses_only_its_directories,
+        command::the_first_directory_is_not_that_of_the_token,
         command::sockets_need_permission,
         command::configuration_and_secrets_are_available,
         command::module_prints_and_exits,

@@ -19,6 +19,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use ingress::{Activity, Listener, Metrics, Objects, Proxy};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -36,6 +37,10 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 pub(super) type TestBody = BoxBody<Bytes, Infallible>;
 
 pub(super) fn run(test: impl Future<Output = ()>) {
+    // The clients, the proxy and the backend all have their sockets in this process.
+    let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
+
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(async { tokio::time::timeout(TIMEOUT, Box::pin(test)).await.unwrap() });
 }
