@@ -33,7 +33,7 @@ pub enum Head {
     Response(response::Parts),
 }
 
-/// Where the body of a message is.
+/// The place of a message's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Location {
     /// It is empty.

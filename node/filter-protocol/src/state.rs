@@ -50,7 +50,7 @@ pub(crate) struct State<B> {
     pub is_closed: bool,
 }
 
-/// What has arrived for an exchange.
+/// The frames that have arrived for an exchange.
 #[derive(Default)]
 pub(crate) struct Mailbox {
     /// The latest message. Only a final response can overtake a call, which it makes pointless.

@@ -29,7 +29,7 @@ use crate::headers;
 use crate::server::own_response;
 pub(crate) use connections::FilterConnections;
 use connections::{Link, SharedLink};
-use response::Answer;
+use response::FilterResponse;
 pub(crate) use response::FilteredBody;
 
 const NOT_A_FILTER: &str = "its pod does not run a component of the wasi:http middleware world";
@@ -49,7 +49,7 @@ struct Chain<'a> {
 }
 
 /// A request at one filter.
-struct Step<'a> {
+struct FilterRequest<'a> {
     chain: &'a Chain<'a>,
     filter: &'a Backend,
     /// The filters after this one.
@@ -142,11 +142,11 @@ impl Chain<'_> {
         head: &Head,
         mut body: RequestBody,
         active: &mut ActiveRequest,
-    ) -> Result<Answer, Unanswered> {
+    ) -> Result<FilterResponse, Unanswered> {
         let (mut tried, mut cause, mut was_lost) = (Vec::<SocketAddr>::new(), None, false);
         while let Some(endpoint) = filter.choose(&tried).filter(|_| tried.len() < ATTEMPTS_MAX) {
             active.assign(filter, endpoint);
-            match (Step { chain: self, filter, rest, head, active }).attempt(endpoint.address, body).await {
+            match (FilterRequest { chain: self, filter, rest, head, active }).attempt(endpoint.address, body).await {
                 Ok(answer) => return Ok(answer),
                 Err(FilterFailure::NotBegun(unsent, failure)) => {
                     (body, cause) = (*unsent, failure.or(cause));
@@ -178,9 +178,9 @@ impl Chain<'_> {
     }
 }
 
-impl Step<'_> {
+impl FilterRequest<'_> {
     /// Runs the exchange with one endpoint.
-    async fn attempt(&self, address: SocketAddr, body: RequestBody) -> Result<Answer, FilterFailure> {
+    async fn attempt(&self, address: SocketAddr, body: RequestBody) -> Result<FilterResponse, FilterFailure> {
         let connections = &self.chain.forwarding.upstreams.filters;
         let audience = Audience { namespace: &self.filter.service.0, address };
         let shared = connections.link(audience, Instant::now());

@@ -10,7 +10,7 @@ use http::{HeaderMap, Method, Response, StatusCode};
 use http_body::Body;
 use tokio::time::Sleep;
 
-use super::{Answer, CLOSED, FilterFailure, Step, bad_gateway, too_many_calls};
+use super::{CLOSED, FilterFailure, FilterRequest, FilterResponse, bad_gateway, too_many_calls};
 use crate::body::{Progress, RequestBody};
 use crate::deadline::Deadline;
 use crate::forward::{HeadWait, Unanswered, too_large};
@@ -18,14 +18,14 @@ use crate::forward::{HeadWait, Unanswered, too_large};
 type Message = (Head, Received<RequestBody>);
 
 /// The reason why a filter has sent no message.
-enum Silence {
+enum NoMessage {
     Ended(ExchangeError),
     TimedOut(Unanswered),
 }
 
 /// An exchange in progress.
-struct Dialogue<'a> {
-    step: &'a Step<'a>,
+struct OpenExchange<'a> {
+    request: &'a FilterRequest<'a>,
     connection: &'a Connection<RequestBody>,
     exchange: Exchange<RequestBody>,
     timer: Pin<&'a mut Sleep>,
@@ -37,35 +37,35 @@ struct Dialogue<'a> {
 
 /// Sends a request to a filter, and serves its calls until it responds.
 pub(super) async fn exchange(
-    step: &Step<'_>,
+    request: &FilterRequest<'_>,
     connection: &Connection<RequestBody>,
     body: RequestBody,
-) -> Result<Answer, FilterFailure> {
+) -> Result<FilterResponse, FilterFailure> {
     let Some(exchange) = connection.begin() else { return Err(FilterFailure::NotBegun(Box::new(body), None)) };
     let timer = pin!(tokio::time::sleep_until(Instant::now().into()));
     let (upload, is_empty) = (body.progress(), body.is_end_stream());
-    let mut dialogue = Dialogue { step, connection, exchange, timer, deadline: Deadline::default(), upload };
+    let mut open = OpenExchange { request, connection, exchange, timer, deadline: Deadline::default(), upload };
 
-    let first = dialogue.ask(step.head, body).await;
-    if let Err(Silence::Ended(ExchangeError::Closed)) = first
-        && let Some(body) = dialogue.exchange.take_back(0).or_else(|| is_empty.then(RequestBody::default))
+    let first = open.ask(request.head, body).await;
+    if let Err(NoMessage::Ended(ExchangeError::Closed)) = first
+        && let Some(body) = open.exchange.take_back(0).or_else(|| is_empty.then(RequestBody::default))
     {
         return Err(FilterFailure::Lost(Box::new(body)));
     }
 
-    let outcome = dialogue.serve_calls(first).await;
+    let outcome = open.serve_calls(first).await;
     // The filter has seen only that the body broke off.
-    if dialogue.upload.as_ref().is_some_and(|upload| upload.is_too_large()) {
+    if open.upload.as_ref().is_some_and(|upload| upload.is_too_large()) {
         return Err(too_large().into());
     }
-    let Dialogue { exchange, deadline, .. } = dialogue;
-    Ok(Answer { response: outcome?, exchange: exchange.is_receiving().then_some(exchange), deadline })
+    let OpenExchange { exchange, deadline, .. } = open;
+    Ok(FilterResponse { response: outcome?, exchange: exchange.is_receiving().then_some(exchange), deadline })
 }
 
-impl Dialogue<'_> {
+impl OpenExchange<'_> {
     /// Sends a message, and waits for the next one of the filter.
-    async fn ask(&mut self, head: &Head, body: RequestBody) -> Result<Message, Silence> {
-        let (forwarding, begin, progress) = (self.step.chain.forwarding, Instant::now(), body.progress());
+    async fn ask(&mut self, head: &Head, body: RequestBody) -> Result<Message, NoMessage> {
+        let (forwarding, begin, progress) = (self.request.chain.forwarding, Instant::now(), body.progress());
         self.deadline = forwarding.deadline.within(begin, forwarding.rule.backend_timeout);
         let timeouts = &forwarding.rule.timeouts;
         let wait = HeadWait { begin, deadline: self.deadline, timeouts, progress: progress.as_deref() };
@@ -77,11 +77,11 @@ impl Dialogue<'_> {
         };
         tokio::select! {
             biased;
-            message = asking => message.map_err(Silence::Ended),
+            message = asking => message.map_err(NoMessage::Ended),
             () = wait.expire(self.timer.as_mut()) => {
                 // The peer may have vanished, which only a new connection shows.
                 self.connection.retire();
-                Err(Silence::TimedOut(wait.failure()))
+                Err(NoMessage::TimedOut(wait.failure()))
             }
         }
     }
@@ -89,20 +89,20 @@ impl Dialogue<'_> {
     /// Passes the filter's requests on, and returns its response.
     async fn serve_calls(
         &mut self,
-        mut message: Result<Message, Silence>,
+        mut message: Result<Message, NoMessage>,
     ) -> Result<Response<RequestBody>, Unanswered> {
         for calls in 0.. {
-            let (head, body) = message.map_err(|silence| match silence {
-                Silence::Ended(ExchangeError::Closed) => bad_gateway(CLOSED),
-                Silence::Ended(error) => bad_gateway(error),
-                Silence::TimedOut(failure) => failure,
+            let (head, body) = message.map_err(|cause| match cause {
+                NoMessage::Ended(ExchangeError::Closed) => bad_gateway(CLOSED),
+                NoMessage::Ended(error) => bad_gateway(error),
+                NoMessage::TimedOut(failure) => failure,
             })?;
             let head = match head {
                 Head::Request(head) if calls < CALLS_MAX => head,
                 Head::Request(_) => break,
                 Head::Response(head) => {
                     // These have the length of a body that is not sent.
-                    let is_bodiless = matches!(self.step.head, Head::Request(request) if request.method == Method::HEAD)
+                    let is_bodiless = matches!(self.request.head, Head::Request(first) if first.method == Method::HEAD)
                         || matches!(head.status, StatusCode::NOT_MODIFIED | StatusCode::NO_CONTENT)
                         || head.status.is_informational();
                     let body = if is_bodiless { RequestBody::default() } else { self.body(&head.headers, body, None)? };
@@ -110,13 +110,13 @@ impl Dialogue<'_> {
                 }
             };
 
-            let body = self.body(&head.headers, body, self.step.chain.forwarding.rule.body_max)?;
+            let body = self.body(&head.headers, body, self.request.chain.forwarding.rule.body_max)?;
             let (head, body) = tokio::select! {
                 biased;
-                response = self.step.call_next(head, body) => response,
+                response = self.request.call_next(head, body) => response,
                 // The filter has stopped waiting, for example at its timeout.
                 early = self.exchange.receive() => {
-                    message = early.map_err(Silence::Ended);
+                    message = early.map_err(NoMessage::Ended);
                     continue;
                 }
             };

@@ -14,7 +14,7 @@ use crate::body::{ActiveRequest, BodyError, RequestBody, ResponseBody};
 use crate::deadline::Deadline;
 
 /// The final response of a filter.
-pub(super) struct Answer {
+pub(super) struct FilterResponse {
     pub response: Response<RequestBody>,
     /// The exchange, if a body still passes through the worker.
     pub exchange: Option<Exchange<RequestBody>>,
@@ -34,7 +34,7 @@ pub(crate) struct FilteredBody {
     _request: ActiveRequest,
 }
 
-impl Answer {
+impl FilterResponse {
     /// Returns the response for the client, which counts `request` when it ends.
     pub(super) fn into_response(self, mut request: ActiveRequest, read_timeout: Duration) -> Response<ResponseBody> {
         let Self { response, exchange, deadline } = self;

@@ -6,16 +6,20 @@ use filter_protocol::{CALLS_MAX, Head, version1};
 use http::{Method, Request, Response, Uri, Version};
 use http_body::Body;
 
-use super::{Answer, CLOSED, FilterFailure, NOT_A_FILTER, Step, bad_gateway, too_many_calls};
+use super::{CLOSED, FilterFailure, FilterRequest, FilterResponse, NOT_A_FILTER, bad_gateway, too_many_calls};
 use crate::body::{EndpointBody, RequestBody, ResponseBody};
 use crate::forward::{Failure, Reply};
 
 /// Sends a request to a filter, and serves its calls until it responds.
-pub(super) async fn exchange(step: &Step<'_>, address: SocketAddr, body: RequestBody) -> Result<Answer, FilterFailure> {
-    let forwarding = step.chain.forwarding;
-    let mut reply = match forwarding.attempt(address, step.filter, message(step.head.clone(), body)).await {
+pub(super) async fn exchange(
+    request: &FilterRequest<'_>,
+    address: SocketAddr,
+    body: RequestBody,
+) -> Result<FilterResponse, FilterFailure> {
+    let forwarding = request.chain.forwarding;
+    let mut reply = match forwarding.attempt(address, request.filter, message(request.head.clone(), body)).await {
         Ok(reply) => reply,
-        Err(Failure::NotSent(request)) => return Err(FilterFailure::NotBegun(Box::new(request.into_body()), None)),
+        Err(Failure::NotSent(unsent)) => return Err(FilterFailure::NotBegun(Box::new(unsent.into_body()), None)),
         Err(Failure::Final(status, text)) => return Err((status, text).into()),
     };
 
@@ -24,15 +28,15 @@ pub(super) async fn exchange(step: &Step<'_>, address: SocketAddr, body: Request
         let (stream, body) = response.into_parts();
         let head = match version1::decode(stream.headers).map_err(|_| bad_gateway(NOT_A_FILTER))? {
             Head::Response(head) => {
-                let body = ResponseBody::Endpoint(EndpointBody::new(body, lease, deadline, step.active.inner()));
+                let body = ResponseBody::Endpoint(EndpointBody::new(body, lease, deadline, request.active.inner()));
                 let response = Response::from_parts(head, RequestBody::of_response(body));
-                return Ok(Answer { response, exchange: None, deadline });
+                return Ok(FilterResponse { response, exchange: None, deadline });
             }
             Head::Request(head) if calls < CALLS_MAX => head,
             Head::Request(_) => break,
         };
 
-        let (head, body) = step.call_next(head, RequestBody::new(body, forwarding.rule.body_max)).await;
+        let (head, body) = request.call_next(head, RequestBody::new(body, forwarding.rule.body_max)).await;
         reply = match forwarding.send(lease, message(head, body)).await {
             Ok(reply) => reply,
             Err(Failure::NotSent(_)) => return Err(bad_gateway(CLOSED).into()),

@@ -191,7 +191,7 @@ impl Backend {
     }
 }
 
-/// What a route consists of.
+/// The settings of a route.
 #[derive(Clone, Copy)]
 pub(super) struct Settings<'a> {
     pub(super) namespace: &'a str,
