@@ -29,7 +29,7 @@ pub(super) async fn serve(
     mut exchange: Exchange<WasiBody>,
 ) {
     let Ok((Head::Request(mut head), body)) = exchange.receive().await else { return };
-    lame_duck.record_request(&head.headers);
+    lame_duck.record_request(&mut head.headers);
     let calls = attach_next_handler(&mut head);
     let (is_head, client_sent_body) = (head.method == Method::HEAD, !matches!(body, Received::Empty));
     let mut request = Request::from_parts(head, for_guest(body));
