@@ -170,6 +170,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "spin",
             "streams",
             "dns",
+            "filter-protocol",
             "ingress",
         ],
     ),
