@@ -14,12 +14,13 @@ use std::time::Duration;
 use filter_protocol::{Connection, handshake};
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
-use http::{Method, Request, Response, Version};
+use http::{Method, Request, Response, StatusCode, Version};
 use hyper_util::server::conn::auto;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
+use wasm_host::memory_budget::Priority;
 use wasm_host::outgoing::{NextCall, NextHandler};
 use wasm_host::{ComponentState, StoreFactory};
 use wasm_types::WorkerSpec;
@@ -27,7 +28,7 @@ use wasmtime::component::InstancePre;
 
 use super::connection_limit::ConnectionPermit;
 use super::lame_duck::LameDuck;
-use super::request::{Incoming, RequestHandler, ResponseBody};
+use super::request::{Incoming, RequestHandler, ResponseBody, error_response};
 use super::serve::HttpServer;
 use super::tasks::GuestTasks;
 use callers::Callers;
@@ -179,7 +180,14 @@ impl HttpServer for FilterServer {
         if filter_protocol::version1::is_in(request.headers()) {
             return connection.respond(&self, request).await;
         }
+
         // A filter can answer probes itself. They have no next handler, so they never see a request of the guest.
+        if request.extensions().get() != Some(&Priority::Probe) && !self.callers.admit_request(connection.peer) {
+            return error_response(
+                StatusCode::FORBIDDEN,
+                "this is an HTTP filter, which only the Ingress proxy may call",
+            );
+        }
         Arc::clone(&self.handler).handle(connection.guard.id, request).await
     }
 }

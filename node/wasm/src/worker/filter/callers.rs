@@ -2,14 +2,14 @@
 
 use std::fmt::Display;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use filter_protocol::handshake::{self, Audience, HandshakeError};
-use parking_lot::Mutex;
 use tokio::net::TcpStream;
-use tokio::time::Instant;
 use wasm_host::output::Output;
 use wasm_types::FilterCallers;
+
+use crate::worker::throttle::Throttle;
 
 /// Minimum time between two log lines about refused callers.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -19,14 +19,14 @@ pub(super) struct Callers {
     /// The proxy's identity, if callers must prove it.
     required: Option<FilterCallers>,
     output: Output,
-    last_report: Mutex<Option<Instant>>,
+    reports: Throttle,
 }
 
 impl Callers {
     pub(super) fn new(callers: Option<&FilterCallers>, output: Output) -> Self {
         // As long as anybody can call with version 1, a signature would only lock out proxies that have no key yet.
         let required = callers.filter(|callers| !callers.accepts_version_1).cloned();
-        Self { required, output, last_report: Mutex::default() }
+        Self { required, output, reports: Throttle::new(REPORT_INTERVAL) }
     }
 
     /// Runs the handshake, and returns whether the caller may go on.
@@ -53,10 +53,16 @@ impl Callers {
         self.required.is_none()
     }
 
+    /// Returns whether a caller may send an ordinary request that is not a probe.
+    pub(super) fn admit_request(&self, peer: SocketAddr) -> bool {
+        if self.required.is_some() {
+            self.report(peer, "the request comes neither from the proxy nor from a probe");
+        }
+        self.required.is_none()
+    }
+
     fn report(&self, peer: SocketAddr, cause: impl Display) {
-        let mut last = self.last_report.lock();
-        if last.is_none_or(|last| last.elapsed() >= REPORT_INTERVAL) {
-            *last = Some(Instant::now());
+        if self.reports.is_due(Instant::now()) {
             self.output.write_message(&format!("refused a call of the filter from {}: {cause}", peer.ip()));
         }
     }

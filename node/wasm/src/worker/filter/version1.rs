@@ -31,7 +31,7 @@ const REFUSAL: &str =
 /// The state of an HTTP connection.
 pub(in crate::worker) struct HttpConnection {
     pub(super) guard: ConnectionGuard,
-    peer: SocketAddr,
+    pub(super) peer: SocketAddr,
     /// Locked during an exchange.
     in_use: Arc<tokio::sync::Mutex<()>>,
     /// The exchange that waits for the backend, and the way to its guest. It ends with the connection.
