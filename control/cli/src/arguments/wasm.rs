@@ -128,7 +128,7 @@ pub struct Run {
     /// Allow all sockets and DNS lookups
     #[arg(long)]
     pub sockets: bool,
-    /// Maximum linear memory, in the format of `resources.limits.memory`, such as `64Mi` [default: no limit]
+    /// Memory limit, in the format of `resources.limits.memory`, such as `64Mi` [default: no limit]
     #[arg(short, long, value_name = "QUANTITY")]
     pub memory: Option<String>,
     /// Loopback address to serve an HTTP component on, or `0.0.0.0` or `::` for all interfaces
@@ -143,7 +143,7 @@ pub struct Run {
     /// Instance reuse policy for HTTP requests: `per-request`, `per-connection` or `reuse=N`
     #[arg(long, value_name = "POLICY", default_value = "per-request")]
     pub instances: String,
-    /// Maximum number of concurrent HTTP requests [default: 64, or fewer if the instance pool is too small]
+    /// Maximum number of concurrent HTTP requests [default: 1200]
     #[arg(long, value_name = "NUMBER")]
     pub concurrency: Option<NonZeroU32>,
     /// Let an HTTP handler finish after its client has disconnected [default: true only for Spin applications]

@@ -515,7 +515,7 @@ impl Ledger {
         first.map_or(0, |first| first.touched.saturating_mul(HEAD_START_FACTOR).min(self.capacity / 2))
     }
 
-    /// Returns the instance to evict, if `asking` has been blocked for long, and the memory of blocked instances is what others lack.
+    /// Returns the instance to evict, if `asking` has been blocked for long and blocked instances hold what others lack.
     fn victim(&self, asking: AccountId, now: Instant) -> Option<AccountId> {
         let is_deadlock = self.running_blocked == self.running;
         let time = if is_deadlock { DEADLOCK_TIME } else { STALL_TIME };

@@ -16,6 +16,7 @@ use wasm::{Reuse, WorkerSpec};
 use wasm_types::FilterCallers;
 
 use crate::http::post;
+use crate::load::probe;
 use route::{Filter, Relay, Route, Settings, USUAL, chunked, request, run, sized, until};
 
 const SEED: [u8; 32] = [7; 32];
@@ -306,7 +307,8 @@ pub(crate) fn only_the_proxy_can_call_a_filter() {
         assert_eq!((route.backend.requests(), filter.metrics().instances_made), (1, 1));
     });
 
-    assert_eq!(post(filter.address.port(), "/", "").0, 500, "a plain request has no next handler");
+    assert_eq!(post(filter.address.port(), "/", "").0, 403);
+    assert_eq!(probe(filter.address.port()), 500, "a probe runs the guest, without a next handler");
     filter.worker.wait_for_stderr("refused a call of the filter from 127.0.0.1: the caller has no key");
 }
 

@@ -46,6 +46,11 @@ fn read_status(mut stream: &TcpStream) -> u16 {
     String::from_utf8_lossy(&line[9..]).parse().unwrap()
 }
 
+/// Returns the status of a probe of a server that has no token.
+pub(crate) fn probe(port: u16) -> u16 {
+    read_status(&send(port, "/", "User-Agent: kube-probe/1.37\r\n"))
+}
+
 /// Sends requests at the same time, and returns their statuses.
 pub(crate) fn statuses(port: u16, path: &str, count: usize) -> Vec<u16> {
     let streams: Vec<_> = (0..count).map(|_| send(port, path, "")).collect();
