@@ -28,6 +28,8 @@ const PROCESS_OVERHEAD: usize = 4 << 20;
 pub struct MemoryBudget {
     pub(crate) limit: usize,
     ledger: Mutex<Ledger>,
+    /// Whether accounts count page faults. Otherwise their instances reserve memory, which always succeeds.
+    is_metered: bool,
     /// `None` without a limit, and if the process belongs to several containers.
     resident_set: Option<ResidentSet>,
     reclaim: OnceLock<ReclaimFn>,
@@ -56,28 +58,34 @@ impl MemoryBudget {
     /// Creates a budget of `limit` bytes, or an unlimited one, for guests that share their process with others.
     pub fn new(limit: Option<u64>) -> Arc<Self> {
         let limit = to_bytes(limit);
-        Self::with_ledger(limit, Ledger::for_shared_process(limit), None)
+        Arc::new(Self::with_ledger(limit, Ledger::for_shared_process(limit), None))
     }
 
     /// Creates the budget of a container that has this process to itself. All memory of the process counts, and the
     /// budget stays below the limit at which the kernel would kill it.
     pub fn for_process(limit: Option<u64>) -> Arc<Self> {
-        let Some(resident_set) = limit.and_then(|_| ResidentSet::start()) else { return Self::new(limit) };
+        if limit.is_none() {
+            // The cgroup reports the usage, so nothing needs the page faults.
+            let unlimited = Self::with_ledger(usize::MAX, Ledger::for_shared_process(usize::MAX), None);
+            return Arc::new(Self { is_metered: false, ..unlimited });
+        }
+        let Some(resident_set) = ResidentSet::start() else { return Self::new(limit) };
 
         let limit = to_bytes(limit);
         let capacity = limit - PROCESS_OVERHEAD.min(limit / 8) - limit / 32;
-        Self::with_ledger(limit, Ledger::for_own_process(capacity), Some(resident_set))
+        Arc::new(Self::with_ledger(limit, Ledger::for_own_process(capacity), Some(resident_set)))
     }
 
-    fn with_ledger(limit: usize, ledger: Ledger, resident_set: Option<ResidentSet>) -> Arc<Self> {
-        Arc::new(Self {
+    fn with_ledger(limit: usize, ledger: Ledger, resident_set: Option<ResidentSet>) -> Self {
+        Self {
             limit,
             ledger: Mutex::new(ledger),
+            is_metered: true,
             resident_set,
             reclaim: OnceLock::new(),
             instances: AtomicU64::new(0),
             instances_created: AtomicU64::new(0),
-        })
+        }
     }
 
     pub(crate) fn set_reclaim(&self, reclaim: ReclaimFn) {

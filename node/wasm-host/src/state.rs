@@ -233,8 +233,10 @@ impl StoreFactory {
     /// Creates a store whose memory is charged to an account. It must only be used in [`MemoryAccount::run`].
     pub fn request_store(&self, engine: &Engine, account: &Arc<MemoryAccount>) -> Store<ComponentState> {
         let mut store = self.request_store_with(engine, |_| {});
-        store.data_mut().limiter.charge_to(account);
-        store.limiter_async(|state| &mut state.limiter);
+        if account.is_metered() {
+            store.data_mut().limiter.charge_to(account);
+            store.limiter_async(|state| &mut state.limiter);
+        }
         store
     }
 

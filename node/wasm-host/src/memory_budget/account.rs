@@ -27,8 +27,13 @@ pub struct MemoryAccount {
 impl MemoryAccount {
     /// Opens an account for an instance that does not exist yet.
     pub fn open(budget: &Arc<MemoryBudget>, priority: Priority) -> Arc<Self> {
-        let id = budget.ledger.lock().open(priority);
+        let id = if budget.is_metered { budget.ledger.lock().open(priority) } else { AccountId::default() };
         Arc::new(Self { budget: Arc::clone(budget), id })
+    }
+
+    /// Whether the instance is charged for its page faults.
+    pub(crate) fn is_metered(&self) -> bool {
+        self.budget.is_metered
     }
 
     /// Sets the priority for the next request of a reused instance.
@@ -46,6 +51,10 @@ impl MemoryAccount {
     /// # Errors
     /// The work was abandoned, and the instance must be dropped.
     pub async fn run<F: Future>(&self, mut work: Pin<&mut F>) -> Result<F::Output, MemoryError> {
+        if !self.is_metered() {
+            return Ok(work.await);
+        }
+
         let mut recheck = None;
         poll_fn(|context| {
             ready!(self.poll_turn(context, &mut recheck))?;
