@@ -68,9 +68,9 @@ pub struct SandboxRecord {
     /// Whether its shim applies all [`runtime_contract::ContainerOptions`]. Shims of earlier releases ignore the paths.
     #[serde(default)]
     pub protects_paths: bool,
-    /// Whether its workers apply [`runtime_contract::FilterCallers`]. Those of earlier releases ignore them.
-    #[serde(default)]
-    pub checks_filter_callers: bool,
+    /// Device and inode of the binary that a shared worker runs, if its release has recorded them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub binary: Option<(u64, u64)>,
 }
 
 impl SandboxRecord {

@@ -100,8 +100,7 @@ async fn prepare_and_record(inner: &Arc<Inner>, sandbox: &SandboxConfig, mut rec
     if let PlannedSandbox::Wasm(wasm) = &mut record.plan.sandbox
         && sandbox.dense
     {
-        let is_filter = record.config.wasm.filter_callers.is_some();
-        let assignment = shared_workers::assign_worker(inner, sandbox, &record.id, is_filter).await?;
+        let assignment = shared_workers::assign_worker(inner, sandbox, &record.id).await?;
         record.plan.cgroup = inner.layout.shared_worker_cgroup(&assignment.worker);
         wasm.shared = Some(assignment);
     }

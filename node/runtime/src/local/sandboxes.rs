@@ -83,7 +83,7 @@ async fn create(inner: &Arc<Inner>, config: SandboxConfig, shared: bool) -> Resu
         protocol,
         engine,
         protects_paths: true,
-        checks_filter_callers: true,
+        binary: shared.then(super::shared_workers::own_binary).flatten(),
     };
     match start_sandbox(inner, &record).await {
         Ok(shim) => {

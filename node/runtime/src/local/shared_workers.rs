@@ -39,16 +39,11 @@ const CPU_LIMIT_PAUSE: Duration = Duration::from_millis(100);
 const MAX_CPU_LIMIT_MILLI: u64 = 1_000_000;
 
 /// Assigns a container of a dense pod to a shared worker of its namespace.
-pub(super) async fn assign_worker(
-    inner: &Arc<Inner>,
-    pod: &SandboxConfig,
-    id: &ContainerId,
-    is_filter: bool,
-) -> Result<SharedPlan> {
-    let existing = assign_existing_worker(inner, &pod.namespace, id, is_filter);
+pub(super) async fn assign_worker(inner: &Arc<Inner>, pod: &SandboxConfig, id: &ContainerId) -> Result<SharedPlan> {
+    let existing = assign_existing_worker(inner, &pod.namespace, id);
     let worker = match existing {
         Some(worker) => worker,
-        None => assign_new_worker(inner, &pod.namespace, id, is_filter).await?,
+        None => assign_new_worker(inner, &pod.namespace, id).await?,
     };
     Ok(SharedPlan {
         worker,
@@ -58,32 +53,31 @@ pub(super) async fn assign_worker(
     })
 }
 
-/// A worker with the engine of another release gets no further containers, and is removed after its last one. One
-/// that would accept any caller gets no HTTP filters.
-fn assign_existing_worker(inner: &Inner, namespace: &str, id: &ContainerId, is_filter: bool) -> Option<SandboxId> {
+/// Returns the device and inode of this process's binary. The inode is not reused while a process runs it.
+pub(super) fn own_binary() -> Option<(u64, u64)> {
+    std::fs::metadata("/proc/self/exe").ok().map(|binary| (binary.dev(), binary.ino()))
+}
+
+/// A worker of another release gets no further containers, and is removed after its last one. Otherwise it would outlive
+/// every rollout, and no pod of its namespace would get the fixes of an upgrade.
+fn assign_existing_worker(inner: &Inner, namespace: &str, id: &ContainerId) -> Option<SandboxId> {
+    let binary = own_binary();
     let is_suitable = |worker: &SandboxRecord| {
-        worker.config.namespace == namespace
-            && worker.engine == inner.images.engine()
-            && (worker.checks_filter_callers || !is_filter)
+        worker.config.namespace == namespace && worker.engine == inner.images.engine() && worker.binary == binary
     };
     inner.state().assign_worker(is_suitable, id, MAX_GUESTS)
 }
 
-async fn assign_new_worker(
-    inner: &Arc<Inner>,
-    namespace: &str,
-    id: &ContainerId,
-    is_filter: bool,
-) -> Result<SandboxId> {
+async fn assign_new_worker(inner: &Arc<Inner>, namespace: &str, id: &ContainerId) -> Result<SandboxId> {
     // Only one of several concurrent calls creates a worker; the others then use it.
     let _lock = inner.worker_creation.lock().await;
-    if let Some(worker) = assign_existing_worker(inner, namespace, id, is_filter) {
+    if let Some(worker) = assign_existing_worker(inner, namespace, id) {
         return Ok(worker);
     }
     let worker = unused_worker_id(&inner.state(), namespace);
     sandboxes::run_shared(inner, worker_config(inner, worker.clone(), namespace)).await?;
     supervise(inner, &worker);
-    let assigned = assign_existing_worker(inner, namespace, id, is_filter);
+    let assigned = assign_existing_worker(inner, namespace, id);
     assigned.ok_or_else(|| system_error("assign a container to a new shared worker", io::ErrorKind::NotFound.into()))
 }
 

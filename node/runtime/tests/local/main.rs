@@ -99,7 +99,7 @@ const CHECKS: &[Check] = &checks! {
         shims_of_an_earlier_release_are_managed
         a_pod_with_another_wasm_engine_gets_a_new_sandbox
         a_cri_sandbox_with_another_wasm_engine_is_not_ready
-        a_shared_worker_that_accepts_any_caller_gets_no_filters
+        only_a_shared_worker_of_the_same_binary_gets_containers
         a_shared_worker_with_another_wasm_engine_gets_no_containers
         shims_of_a_newer_release_are_left_alone;
     dense:

@@ -1,9 +1,7 @@
 //! Tests of agents with shims of other releases: each shim has the protocol version of the agent that started it.
 
 use runtime::protocol::{VERSION, Versions};
-use runtime_contract::{
-    FilterCallers, Runtime, RuntimeError, SANDBOX_OUTDATED, SandboxConfig, SandboxId, SandboxOwner,
-};
+use runtime_contract::{Runtime, RuntimeError, SANDBOX_OUTDATED, SandboxConfig, SandboxId, SandboxOwner};
 
 use crate::crashes::shim;
 use crate::node::{AWAIT_RELEASE, Node, TIMEOUT_MS, default_config, is_running, shell_config, wait_until};
@@ -136,22 +134,20 @@ pub(crate) async fn a_shared_worker_with_another_wasm_engine_gets_no_containers(
     assert_eq!(node.pid(&old).await, pid);
 }
 
-pub(crate) async fn a_shared_worker_that_accepts_any_caller_gets_no_filters() {
+pub(crate) async fn only_a_shared_worker_of_the_same_binary_gets_containers() {
     let mut node = Node::start().await;
     let spin = node.pull("spin").await;
     let _networks = [crate::dense::pod(&node, "a", "one").await, crate::dense::pod(&node, "b", "one").await];
     let old = node.start_container(default_config("a", &spin)).await;
     let pid = node.pid(&old).await;
 
-    restart_without_field(&mut node, "checksFilterCallers").await;
-    let plain = node.start_container(default_config("b", &spin)).await;
-    assert_eq!(node.pid(&plain).await, pid);
+    node.restart(async {}).await;
+    let before = node.start_container(default_config("b", &spin)).await;
+    assert_eq!(node.pid(&before).await, pid);
 
-    let mut config = named("filter", default_config("b", &spin));
-    config.wasm.filter_callers =
-        Some(FilterCallers { public_key: [0; 32], namespace: "one".to_owned(), accepts_version_1: false });
-    let filter = node.start_container(config).await;
-    assert_ne!(node.pid(&filter).await, pid);
+    restart_without_field(&mut node, "binary").await;
+    let after = node.start_container(named("after", default_config("b", &spin))).await;
+    assert_ne!(node.pid(&after).await, pid);
 }
 
 /// Restarts the runtime with the records of a release that did not name its engine.
@@ -166,7 +162,7 @@ async fn restart_without_field(node: &mut Node, field: &'static str) {
         for pod in std::fs::read_dir(pods).unwrap() {
             let path = pod.unwrap().path().join("sandbox.json");
             let mut record: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-            record["body"].as_object_mut().unwrap().remove(field).unwrap();
+            record["body"].as_object_mut().unwrap().remove(field);
             std::fs::write(path, record.to_string()).unwrap();
         }
     })
