@@ -24,6 +24,9 @@ use usage::ResidentSet;
 /// Memory that a process uses without a guest and that its resident set does not show, such as pages copied from the zygote.
 const PROCESS_OVERHEAD: usize = 4 << 20;
 
+/// Bytes that a guest may pass to the host at once however low its limit is.
+const MIN_COPY: usize = 2 << 20;
+
 /// Memory of all instances of a container.
 pub struct MemoryBudget {
     pub(crate) limit: usize,
@@ -95,6 +98,11 @@ impl MemoryBudget {
     /// Returns the bytes that instances have reserved or touched.
     pub fn used(&self) -> u64 {
         self.ledger.lock().used_by_instances() as u64
+    }
+
+    /// Returns the maximum number of bytes that a guest may pass to the host at once.
+    pub(crate) fn max_copy(&self) -> usize {
+        if self.resident_set.is_some() { (self.limit / 16 * 7).max(MIN_COPY) } else { usize::MAX }
     }
 
     /// Returns the current and the total number of instances.

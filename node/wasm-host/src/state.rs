@@ -269,6 +269,8 @@ impl StoreFactory {
         let mut store = Store::new(engine, state);
         store.limiter(|state| &mut state.limiter);
         store.set_max_component_handles(MAX_HANDLES);
+        // The host copies the arguments of a call. With the guest's own copy, larger ones would get the container killed.
+        store.set_hostcall_fuel(store.hostcall_fuel().min(self.budget.max_copy()));
         yield_each_tick(&mut store);
         store
     }

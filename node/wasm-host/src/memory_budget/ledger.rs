@@ -12,7 +12,7 @@ use std::task::Waker;
 use std::time::{Duration, Instant};
 
 /// Kernel memory of an instance: page tables and mappings.
-const INSTANCE_OVERHEAD: usize = 24 << 10;
+const INSTANCE_OVERHEAD: usize = 16 << 10;
 
 /// Maximum charge of an instance beyond its memories and tables, for its stack and the host's data. The bound matters
 /// because page faults overestimate a heap that is freed and used again.
@@ -313,8 +313,13 @@ impl Ledger {
         if self.is_alone(&entry) && !self.is_behind_others(id, &entry) {
             return self.run_alone(id, &entry, now).map(|()| true);
         }
+        if self.nearly_fits(id, &entry, now) {
+            self.begin_turn(id, now);
+            return Ok(true);
+        }
         if self.victim(id, now) == Some(id) {
-            return Err(MemoryError::Evicted);
+            let needs_everything = entry.charge() > self.capacity - self.capacity / 8;
+            return Err(if needs_everything { MemoryError::Exceeded } else { MemoryError::Evicted });
         }
 
         if entry.waiting_since.is_none() {
@@ -340,9 +345,21 @@ impl Ledger {
         if entry.phase != Phase::Running {
             return self.running == 0;
         }
-        let is_listed = entry.waiting_since.is_some();
-        let of_others = self.blocked - if is_listed { entry.charge() } else { 0 };
-        self.running == self.running_blocked + usize::from(!is_listed) && of_others <= self.capacity / 16
+        let of_others = self.blocked - if entry.waiting_since.is_some() { entry.charge() } else { 0 };
+        self.are_others_blocked(entry) && of_others <= self.capacity / 16
+    }
+
+    /// Whether all running instances but this running one are blocked.
+    fn are_others_blocked(&self, entry: &Entry) -> bool {
+        self.running == self.running_blocked + usize::from(entry.waiting_since.is_none())
+    }
+
+    /// Whether an instance is the last that could run, and lacks only a little of its exposure. That happens when the
+    /// host's memory has grown, and is no reason to abort a response.
+    fn nearly_fits(&self, id: AccountId, entry: &Entry, now: Instant) -> bool {
+        let available = self.capacity.saturating_add(self.capacity / 32).saturating_sub(self.used());
+        let is_last = entry.phase == Phase::Running && self.are_others_blocked(entry);
+        is_last && entry.wanted.is_none() && self.need(id, entry, now) <= available
     }
 
     /// Begins the turn of an instance that is alone. Only its growth has to fit.
@@ -472,7 +489,7 @@ impl Ledger {
                 exposure.min(self.resident.map_or(growth.saturating_add(part), |_| growth.saturating_sub(part)))
             }
             // Leaves room for what the running instances will touch later, and for probes.
-            (Priority::Normal, Phase::New) => exposure.saturating_add(self.capacity.saturating_sub(exposure) / 8),
+            (Priority::Normal, Phase::New) => exposure.saturating_add(self.capacity.saturating_sub(exposure) / 10),
             _ => exposure.saturating_add(self.left_for_head_start(id, entry, now)),
         }
     }
@@ -522,7 +539,8 @@ impl Ledger {
         let is_blocked = |entry: &Entry| entry.phase != Phase::New && entry.priority != Priority::Probe;
         let asking = self.entries.get(&asking).filter(|entry| is_blocked(entry))?;
         let is_stalled = is_deadlock || self.last_progress.is_none_or(|at| now >= at + time);
-        if !is_stalled || !has_waited(asking, time, now) || self.waiting.len() < 2 {
+        let is_in_the_way = self.waiting.len() > 1 || asking.charge() > self.capacity - self.capacity / 4;
+        if !is_stalled || !is_in_the_way || !has_waited(asking, time, now) {
             return None;
         }
 
@@ -532,9 +550,16 @@ impl Ledger {
         if !is_deadlock && self.free().saturating_add(self.blocked) < smallest_need {
             return None;
         }
-        let largest = blocked().find(|(_, entry)| entry.charge() > self.blocked / 2);
-        let youngest = || blocked().rfind(|(_, entry)| has_waited(entry, time, now));
-        (smallest_need > self.free()).then(|| largest.or_else(youngest)).flatten().map(|(id, _)| id)
+        if smallest_need <= self.free() {
+            return None;
+        }
+
+        // Instances that do not grow are often in the middle of a response, and can go on once another has ended.
+        let growing = || blocked().filter(|(_, entry)| entry.wanted.is_some());
+        let has_waited = |(_, entry): &(AccountId, &Entry)| has_waited(entry, time, now);
+        let largest = growing().find(|(_, entry)| entry.charge() > self.blocked / 2);
+        let any = || blocked().rfind(has_waited).filter(|_| is_deadlock && growing().next().is_none());
+        largest.or_else(|| growing().rfind(has_waited)).or_else(any).map(|(id, _)| id)
     }
 }
 

@@ -117,3 +117,26 @@ fn waiting_requests_do_not_take_the_last_memory() {
     };
     assert_eq!(std::iter::repeat_with(&mut wait).take_while(Result::is_ok).count(), 33);
 }
+
+#[test]
+fn an_instance_that_outgrows_the_limit_does_not_wait_for_its_small_caller() {
+    let (mut ledger, now) = (Ledger::for_shared_process(100 * MIB), Instant::now());
+    start(&mut ledger, Priority::Normal, [3, 3], now);
+    let nested = start(&mut ledger, Priority::Nested, [96, 96], now);
+    block(&mut ledger, nested, 2, now);
+
+    assert_eq!(ledger.wait(nested, Waker::noop(), now + STALL_TIME), Err(MemoryError::Exceeded));
+}
+
+#[test]
+fn downloads_that_have_begun_are_not_evicted() {
+    let (mut ledger, now) = (Ledger::for_shared_process(100 * MIB), Instant::now());
+    let [first, second, paused] = [(); 3].map(|()| start(&mut ledger, Priority::Normal, [35, 20], now));
+    ledger.add_overhead(26 * MIB);
+
+    for time in [now, now + 10 * STALL_TIME] {
+        assert_eq!([first, second].map(|id| ledger.wait(id, Waker::noop(), time)), [Ok(false); 2]);
+    }
+    assert!(!ledger.try_turn(paused, now));
+    assert_eq!(ledger.wait(paused, Waker::noop(), now), Ok(true));
+}
