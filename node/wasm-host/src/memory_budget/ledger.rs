@@ -14,9 +14,12 @@ use std::time::{Duration, Instant};
 /// Kernel memory of an instance: page tables and mappings.
 const INSTANCE_OVERHEAD: usize = 16 << 10;
 
-/// Maximum charge of an instance beyond its memories and tables, for its stack and the host's data. The bound matters
+/// Maximum charge of an instance beyond its memories and tables, for its stack and the host's buffers. The bound matters
 /// because page faults overestimate a heap that is freed and used again.
-const HOST_MEMORY_MAX: usize = 256 << 10;
+const HOST_MEMORY_MAX: usize = 2 << 20;
+
+/// The same if the resident set is measured, which includes those buffers.
+const MEASURED_HOST_MEMORY_MAX: usize = 256 << 10;
 
 /// Time without progress after which blocked instances are taken to wait for each other.
 const STALL_TIME: Duration = Duration::from_secs(2);
@@ -404,7 +407,8 @@ impl Ledger {
     pub(super) fn end_turn(&mut self, id: AccountId, faulted: usize) -> Result<(), MemoryError> {
         self.resident = self.resident.map(|resident| resident.saturating_add(faulted));
         let Some(entry) = self.entries.get_mut(&id) else { return Ok(()) };
-        let touched = entry.touched.saturating_add(faulted).min(entry.size.saturating_add(HOST_MEMORY_MAX));
+        let host_max = if self.resident.is_some() { MEASURED_HOST_MEMORY_MAX } else { HOST_MEMORY_MAX };
+        let touched = entry.touched.saturating_add(faulted).min(entry.size.saturating_add(host_max));
 
         self.touched += touched - entry.touched;
         self.turns -= std::mem::take(&mut entry.turn);
@@ -472,7 +476,12 @@ impl Ledger {
 
     /// Whether a new instance has to let others go first: older new ones, or blocked ones that hold much memory.
     fn is_behind_others(&self, id: AccountId, entry: &Entry) -> bool {
-        entry.rank() == 2 && (self.blocked > self.capacity / 8 || self.waiting.range((2, 0)..(2, id)).next().is_some())
+        let is_congested = self.blocked > self.capacity / 8;
+        match (entry.priority, entry.phase) {
+            (Priority::Normal, Phase::New) => is_congested || self.waiting.range((2, 0)..(2, id)).next().is_some(),
+            (Priority::Nested, Phase::New) => is_congested,
+            _ => false,
+        }
     }
 
     /// Returns the bytes that must be free for an instance's next turn.
@@ -484,9 +493,11 @@ impl Ledger {
 
         match (entry.priority, entry.phase) {
             (Priority::Probe, phase) if phase == Phase::Running || has_waited(entry, PROBE_PATIENCE, now) => {
-                // A process of its own has a margin above the capacity, of which a probe may use a part.
-                let (growth, part) = (entry.with_wanted().untouched_growth, self.capacity / 32);
-                exposure.min(self.resident.map_or(growth.saturating_add(part), |_| growth.saturating_sub(part)))
+                // It may exceed the capacity a little. A process of its own has a margin for that.
+                let may_exceed =
+                    self.resident.is_some() || self.used() <= self.capacity.saturating_add(self.capacity / 4);
+                let growth = entry.with_wanted().untouched_growth.saturating_sub(self.capacity / 32);
+                if may_exceed { exposure.min(growth) } else { exposure }
             }
             // Leaves room for what the running instances will touch later, and for probes.
             (Priority::Normal, Phase::New) => exposure.saturating_add(self.capacity.saturating_sub(exposure) / 10),
@@ -532,9 +543,20 @@ impl Ledger {
         first.map_or(0, |first| first.touched.saturating_mul(HEAD_START_FACTOR).min(self.capacity / 2))
     }
 
+    /// Whether a nested request is blocked, and the instances that are not could all be waiting for nested requests.
+    fn are_only_callers_running(&self, asking: AccountId) -> bool {
+        let is_nested = |entry: &&Entry| entry.priority == Priority::Nested;
+        if !self.entries.get(&asking).is_some_and(|entry| is_nested(&entry) && entry.phase == Phase::Running) {
+            return false;
+        }
+        let mut nested = self.entries.values().filter(is_nested).filter(|entry| entry.phase != Phase::Idle);
+        let count = nested.clone().count();
+        nested.all(|entry| entry.waiting_since.is_some()) && self.running - self.running_blocked <= count
+    }
+
     /// Returns the instance to evict, if `asking` has been blocked for long and blocked instances hold what others lack.
     fn victim(&self, asking: AccountId, now: Instant) -> Option<AccountId> {
-        let is_deadlock = self.running_blocked == self.running;
+        let is_deadlock = self.running_blocked == self.running || self.are_only_callers_running(asking);
         let time = if is_deadlock { DEADLOCK_TIME } else { STALL_TIME };
         let is_blocked = |entry: &Entry| entry.phase != Phase::New && entry.priority != Priority::Probe;
         let asking = self.entries.get(&asking).filter(|entry| is_blocked(entry))?;

@@ -11,7 +11,7 @@ use wasmtime::{Engine, Store, ensure};
 use wasmtime_wasi::I32Exit;
 use wasmtime_wasi::p2::bindings::{Command, CommandPre};
 
-use super::request::{OUT_OF_MEMORY, RequestBody, ResponseBody, error_response, overloaded};
+use super::request::{RequestBody, ResponseBody, error_response, out_of_memory};
 use super::spin_app::set_catch_all_route;
 
 /// A linked component.
@@ -73,7 +73,7 @@ impl BufferedServer {
             Err(BodyError::TooLarge) => {
                 return Ok(error_response(StatusCode::PAYLOAD_TOO_LARGE, "the request's body is too large"));
             }
-            Err(BodyError::OutOfMemory) => return Ok(overloaded(OUT_OF_MEMORY)),
+            Err(BodyError::OutOfMemory) => return Ok(out_of_memory()),
             Err(BodyError::Read(_)) => {
                 return Ok(error_response(StatusCode::BAD_REQUEST, "the request's body is incomplete"));
             }

@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderValue, Version};
 use tokio::time::{Instant, sleep_until};
 use wasm_types::WorkerSpec;
 
-use super::probe::take_probe_mark;
+use super::probe::{has_probe_mark, take_probe_mark};
 use super::ticker::to_nanos;
 
 /// Time without traffic after which clients are taken to have moved. It covers those that poll once a second.
@@ -48,6 +48,11 @@ impl LameDuck {
             self.quiet_after.store(to_nanos(self.created_at.elapsed() + QUIET_TIME), Ordering::Relaxed);
         }
         is_probe
+    }
+
+    /// Whether the first bytes of a connection are those of a probe.
+    pub(super) fn is_probe_head(&self, head: &[u8]) -> bool {
+        has_probe_mark(head, self.probe_token.as_deref())
     }
 
     /// Makes a response the last one of its connection, once the period has begun. HTTP/2 needs no such notice, because

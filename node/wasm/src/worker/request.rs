@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::header::{HeaderValue, RETRY_AFTER};
+use http::header::{CONNECTION, HeaderValue, RETRY_AFTER};
 use http::uri::PathAndQuery;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
@@ -38,9 +38,6 @@ pub(super) const OVERLOAD_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `Retry-After` value of a refused request, in seconds.
 const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
-
-/// Text of a response to a request for which other requests have left no memory.
-pub(super) const OUT_OF_MEMORY: &str = "the container's memory is in use";
 
 /// Body of a response from the guest or the worker.
 pub(super) type ResponseBody = HyperOutgoingBody;
@@ -310,7 +307,7 @@ impl RequestHandler {
         let Some(task) = task else { return self.timed_out(description, account) };
         match task.await {
             Ok(Some(GuestOutcome::Late)) => return self.timed_out(description, account),
-            Ok(Some(GuestOutcome::Evicted)) => return (RequestOutcome::Refused, overloaded(OUT_OF_MEMORY)),
+            Ok(Some(GuestOutcome::Evicted)) => return (RequestOutcome::Refused, out_of_memory()),
             Ok(Some(GuestOutcome::Failed | GuestOutcome::Abandoned) | None) => {}
             Ok(Some(GuestOutcome::Returned)) => {
                 self.output.write_message(&format!("{description}: the guest ended without a response"));
@@ -348,7 +345,7 @@ impl RequestHandler {
         if account.is_waiting() {
             let remedy = "raise resources.limits.memory or add replicas";
             self.log_overload(|| format!("{description}: no memory became free within {limit:?}; {remedy}"));
-            return (RequestOutcome::Refused, overloaded(OUT_OF_MEMORY));
+            return (RequestOutcome::Refused, out_of_memory());
         }
 
         self.output.write_message(&format!("{description}: no response within {limit:?}; the instance was stopped"));
@@ -362,9 +359,16 @@ fn guest_failed() -> ClientResponse {
 }
 
 /// Creates the response to a request that may succeed later or on another pod.
-pub(super) fn overloaded(reason: &'static str) -> Response<ResponseBody> {
+fn overloaded(reason: &'static str) -> Response<ResponseBody> {
     let mut response = error_response(StatusCode::SERVICE_UNAVAILABLE, reason);
     response.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_SECONDS);
+    response
+}
+
+/// Creates the response to a request for which others have left no memory. It frees that of the connection, too.
+pub(super) fn out_of_memory() -> Response<ResponseBody> {
+    let mut response = overloaded("the container's memory is in use");
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     response
 }
 

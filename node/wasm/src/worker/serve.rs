@@ -314,14 +314,24 @@ struct Shutdown {
     closing: watch::Receiver<()>,
 }
 
-/// Accepts connections, and serves each once it has a permit.
+/// Accepts connections, and serves those that get a permit.
 async fn accept(listener: TcpListener, limit: Arc<ConnectionLimit>, handler: Arc<impl HttpServer>, shutdown: Shutdown) {
     loop {
         match listener.accept().await {
             Ok((stream, client)) => {
-                let Some(permit) = limit.acquire().await else { return };
-                let connection = serve_connection(stream, client, permit, Arc::clone(&handler), shutdown.clone());
-                handler.tasks().spawn(connection);
+                let (server, shutdown) = (Arc::clone(&handler), shutdown.clone());
+                if let Some(permit) = limit.try_acquire() {
+                    handler.tasks().spawn(serve_connection(stream, client, permit, server, shutdown));
+                    continue;
+                }
+
+                let (Some(surplus), limit) = (limit.acquire_surplus().await, Arc::clone(&limit)) else { return };
+                handler.tasks().spawn(async move {
+                    let admitted = limit.admit_surplus(&stream, |head| shutdown.lame_duck.is_probe_head(head));
+                    let Some(permit) = Box::pin(admitted).await else { return };
+                    drop(surplus);
+                    Box::pin(serve_connection(stream, client, permit, server, shutdown)).await;
+                });
             }
             // The client has disconnected, or there are no file descriptors: the server goes on.
             Err(error) => {

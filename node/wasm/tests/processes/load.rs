@@ -206,6 +206,17 @@ pub(crate) fn a_probe_passes_a_full_queue() {
     drop(waiting);
 }
 
+pub(crate) fn a_probe_passes_a_full_connection_limit() {
+    let server = serve(16, |spec| spec.probe_token = Some("token".to_owned()));
+    // Their requests never begin, and they are too new to be evicted.
+    let _silent: Vec<_> = (0..384).map(|_| TcpStream::connect(("127.0.0.1", server.port)).unwrap()).collect();
+    assert_eq!(read_status(&send(server.port, "/", "bireme-probe: token\r\n")), 200);
+
+    // Others are told to retry until the silent ones have had their time.
+    let others = std::iter::repeat_with(|| read_status(&send(server.port, "/", "")));
+    assert_eq!(others.take(10_000).find(|status| *status != 503), Some(200));
+}
+
 pub(crate) fn a_concurrency_that_cannot_be_provided_is_refused() {
     let env = TestEnv::new();
     let spec = WorkerSpec { port: Some(reserve_port()), concurrency: Some(NonZeroU32::MAX), ..spec(GUEST) };

@@ -75,6 +75,7 @@ fn load_trials() -> Vec<Trial> {
         load::idle_instances_release_memory_for_others,
         load::a_thousand_streams_leave_room_for_requests,
         load::a_probe_passes_a_full_queue,
+        load::a_probe_passes_a_full_connection_limit,
         load::a_concurrency_that_cannot_be_provided_is_refused,
         shared::requests_of_a_dense_pod_wait_for_its_own_memory,
     ]
