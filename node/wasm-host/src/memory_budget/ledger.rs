@@ -21,8 +21,11 @@ const HOST_MEMORY_MAX: usize = 2 << 20;
 /// The same if the resident set is measured, which includes those buffers.
 const MEASURED_HOST_MEMORY_MAX: usize = 256 << 10;
 
-/// Time without progress after which blocked instances are taken to wait for each other.
-const STALL_TIME: Duration = Duration::from_secs(2);
+/// Time without progress after which blocked instances are taken to wait for memory that nobody will free.
+const STALL_TIME: Duration = Duration::from_secs(10);
+
+/// The same for an instance that holds most of the memory, and so keeps other requests from starting.
+const LARGE_STALL_TIME: Duration = Duration::from_secs(2);
 
 /// The same if all running instances are blocked. Memory of an instance that has just ended may still become free.
 const DEADLOCK_TIME: Duration = Duration::from_millis(100);
@@ -149,7 +152,7 @@ impl Entry {
 #[derive(Clone, Copy, Debug)]
 struct HeadStart {
     id: AccountId,
-    touched: usize,
+    size: usize,
     until: Instant,
 }
 
@@ -520,9 +523,12 @@ impl Ledger {
         if self.largest_initial > self.capacity { self.capacity / 4 } else { self.largest_initial }
     }
 
-    /// Whether an instance wants to grow, and is large enough to block others.
-    fn is_contender(&self, entry: &Entry) -> bool {
-        matches!(entry.wanted, Some(Growth::Later(_))) && entry.touched > self.capacity / 64
+    /// Returns the memory of an instance after the growth that it wants, if that makes it large enough to block others.
+    /// Small growth does not count, because some allocators take a few megabytes that they never touch.
+    fn contending_size(&self, entry: &Entry) -> Option<usize> {
+        let Some(Growth::Later(wanted)) = entry.wanted else { return None };
+        let size = entry.touched.saturating_add(if wanted > self.capacity / 16 { wanted } else { 0 });
+        (size > self.capacity / 64).then_some(size)
     }
 
     /// Returns the head start, if a running instance other than this one has it.
@@ -532,15 +538,16 @@ impl Ledger {
     }
 
     fn claim_head_start(&mut self, id: AccountId, now: Instant) {
-        let Some(entry) = self.entries.get(&id).filter(|entry| self.is_contender(entry)) else { return };
-        if self.other_head_start(id, now).is_none_or(|first| first.touched < entry.touched) {
-            self.head_start = Some(HeadStart { id, touched: entry.touched, until: now + HEAD_START_TIME });
+        let Some(entry) = self.entries.get(&id) else { return };
+        let Some(size) = self.contending_size(entry) else { return };
+        if self.other_head_start(id, now).is_none_or(|first| first.size < entry.touched) {
+            self.head_start = Some(HeadStart { id, size, until: now + HEAD_START_TIME });
         }
     }
 
     fn left_for_head_start(&self, id: AccountId, entry: &Entry, now: Instant) -> usize {
-        let first = self.is_contender(entry).then(|| self.other_head_start(id, now)).flatten();
-        first.map_or(0, |first| first.touched.saturating_mul(HEAD_START_FACTOR).min(self.capacity / 2))
+        let first = self.contending_size(entry).and_then(|_| self.other_head_start(id, now));
+        first.map_or(0, |first| first.size.saturating_mul(HEAD_START_FACTOR).min(self.capacity / 2))
     }
 
     /// Whether a nested request is blocked, and the instances that are not could all be waiting for nested requests.
@@ -557,9 +564,13 @@ impl Ledger {
     /// Returns the instance to evict, if `asking` has been blocked for long and blocked instances hold what others lack.
     fn victim(&self, asking: AccountId, now: Instant) -> Option<AccountId> {
         let is_deadlock = self.running_blocked == self.running || self.are_only_callers_running(asking);
-        let time = if is_deadlock { DEADLOCK_TIME } else { STALL_TIME };
         let is_blocked = |entry: &Entry| entry.phase != Phase::New && entry.priority != Priority::Probe;
         let asking = self.entries.get(&asking).filter(|entry| is_blocked(entry))?;
+        let time = match is_deadlock {
+            true => DEADLOCK_TIME,
+            false if asking.touched > self.touched / 2 => LARGE_STALL_TIME,
+            false => STALL_TIME,
+        };
         let is_stalled = is_deadlock || self.last_progress.is_none_or(|at| now >= at + time);
         let is_in_the_way = self.waiting.len() > 1 || asking.charge() > self.capacity - self.capacity / 4;
         if !is_stalled || !is_in_the_way || !has_waited(asking, time, now) {
