@@ -50,7 +50,7 @@ const WASM_PAGE_SIZE: u64 = 64 * 1024;
 const RESIDENT_DIVISOR: u64 = 4;
 
 /// All slots of a resident pool keep at most the memory limit divided by this.
-const RESIDENT_LIMIT_DIVISOR: u64 = 8;
+const RESIDENT_LIMIT_DIVISOR: u64 = 5;
 
 /// Maximum number of bytes that a slot of a resident pool keeps. They are restored after every request, even if only an
 /// earlier one has written them.
