@@ -6,7 +6,7 @@ set -uo pipefail
 here=$(realpath "$(dirname "$0")")
 first=upgrade
 if [ "${1:-}" = install ]; then first=install; shift; fi
-scenarios=${*:-containers resize networks storage rootless nested firewalls resolver wireguard traffic reboot power_cut removal}
+scenarios=${*:-containers resize wasm networks storage rootless nested firewalls resolver wireguard traffic reboot power_cut removal}
 work=$(mktemp -d)
 guest() { bash "$here/guest.sh" "$@"; }
 trap 'guest reset; rm -rf "$work"' EXIT
@@ -41,7 +41,7 @@ prepare() {
     cmp -s "$here/guest.sh" "$VM_DIR/recipe" || { guest build && cp "$here/guest.sh" "$VM_DIR/recipe"; } || return
     { [ $first = install ] || old_package; } && cp "$PACKAGE" "$work/new.deb" && guest reset && guest up &&
         guest copy "$here" "$here/../docker" "$work"/*.deb "$TOOLS/kubectl-1.37/kubectl" "$TRAFFIC" \
-            samples/fixtures/storage-http.wasm /opt/test
+            samples/fixtures/{storage-http,http-cases,memory-cases}.wasm /opt/test
 }
 
 reboot() { inside restarts before_reboot && guest reboot && inside restarts after_reboot; }
