@@ -25,7 +25,7 @@ pub struct WorkerSpec {
     pub env: Vec<(String, String)>,
     /// Directories of the guest.
     pub preopens: Vec<Preopen>,
-    /// Limit of linear memory for all instances of this worker together, in bytes.
+    /// Memory limit of the container in bytes, which all its instances share.
     pub memory_limit: Option<u64>,
     /// CPU limit of the container in thousandths of a core, which bounds the threads for requests.
     #[serde(default)]
@@ -45,7 +45,7 @@ pub struct WorkerSpec {
     /// Number of HTTP requests that one instance handles.
     #[serde(default)]
     pub reuse: Reuse,
-    /// Limit of concurrent HTTP requests; at most, and by default, the size of the pool.
+    /// Maximum number of concurrent requests or messages; the worker's default if absent.
     #[serde(default)]
     pub concurrency: Option<NonZeroU32>,
     /// Whether an HTTP server goes on serving after the stop signal while requests keep arriving, as they do in a pod.
