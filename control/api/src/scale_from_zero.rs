@@ -4,6 +4,7 @@
 //! them, and an annotation of each Node says which of these Services it has clients for.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -11,6 +12,8 @@ use std_ext::CollectBTree;
 
 use crate::duration;
 use crate::meta::Timestamp;
+use crate::record::Record;
+use crate::view::View;
 
 /// Annotation of a Deployment: the time without clients after which it is scaled to zero, such as `5m`.
 pub const ANNOTATION: &str = "bireme.dev/scale-from-zero";
@@ -24,6 +27,29 @@ pub const DEMAND_ANNOTATION: &str = "bireme.dev/service-demand";
 pub const QUIET_MIN: Duration = Duration::from_secs(30);
 /// Time of a Service with clients that wait.
 const WAITING: &str = "waiting";
+
+/// Indexed field of a Deployment that says whether it has [`ANNOTATION`]. It is not for clients.
+const FIELD: &str = "scale-from-zero";
+
+/// Returns the indexed field of a Deployment.
+#[must_use]
+pub fn field(deployment: &Value) -> (&'static str, String) {
+    (FIELD, deployment["metadata"]["annotations"].get(ANNOTATION).is_some().to_string())
+}
+
+/// Returns the Deployments of a namespace that may have [`ANNOTATION`], in key order.
+pub fn candidates<'v>(view: &'v View, namespace: &str) -> impl Iterator<Item = &'v Arc<Record>> + use<'v> {
+    view.with_term(term(namespace))
+}
+
+/// Returns the index term of a Deployment. One that an earlier release has written without the field is a candidate.
+pub(crate) fn term_of(deployment: &Record) -> Option<Arc<str>> {
+    (deployment.field(FIELD) != Some("false")).then(|| term(deployment.key.namespace()))
+}
+
+fn term(namespace: &str) -> Arc<str> {
+    [FIELD, namespace].join("/").into()
+}
 
 /// Whether the labels of a Service say that its clients start pods.
 #[must_use]
@@ -85,7 +111,34 @@ pub fn format_demands(demands: &Demands) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::meta::{Key, Resource, Revision, Uid};
+    use crate::record::{Body, Header};
     use serde_json::json;
+
+    #[test]
+    fn a_search_visits_annotated_deployments_and_those_of_earlier_releases() {
+        let (annotated, plain) = (json!({"metadata": {"annotations": {ANNOTATION: "5m"}}}), json!({"metadata": {}}));
+        let stored = [
+            ("shop", "idle", Some(&annotated)),
+            ("shop", "web", Some(&plain)),
+            ("shop", "old", None),
+            ("shop", "changed", Some(&annotated)),
+            ("shop", "changed", Some(&plain)),
+            ("other", "idle", Some(&annotated)),
+        ];
+        let mut view = View::new();
+        for (namespace, name, object) in stored {
+            let fields = object.map(field).into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+            view.put(Arc::new(Record {
+                key: Key::new(&Resource::new("apps", "deployments"), namespace, name).unwrap(),
+                revision: Revision(1),
+                header: Header { fields, ..Header::plain(Uid::new(name)) },
+                body: Body::encode(object.unwrap_or(&annotated)).unwrap(),
+            }));
+        }
+
+        assert_eq!(candidates(&view, "shop").map(|found| found.key.name()).collect::<Vec<_>>(), ["idle", "old"]);
+    }
 
     #[test]
     fn demand_survives_the_annotation() {

@@ -15,7 +15,7 @@ use crate::rbac::Grants;
 use crate::record::Record;
 use crate::selector::required_label;
 use crate::tree::entries_from;
-use crate::{custom_definition, node_ports, scale};
+use crate::{custom_definition, node_ports, scale, scale_from_zero};
 use index::Index;
 
 /// Entries per tree node. A change copies a whole node if an older view exists, and a node takes the same memory
@@ -329,6 +329,7 @@ fn field_terms(record: &Record) -> Vec<Arc<str>> {
     let mut terms = match (record.key.group(), record.key.plural()) {
         ("", "pods" | "events") => return Vec::new(),
         ("", "services") => node_ports::terms(record),
+        ("apps", "deployments") => scale_from_zero::term_of(record).into_iter().collect(),
         ("autoscaling", "horizontalpodautoscalers") => vec![scale::autoscaler_term(record)],
         (custom_definition::GROUP, custom_definition::PLURAL) => custom_definition::terms(record),
         _ => Vec::new(),

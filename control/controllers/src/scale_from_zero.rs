@@ -193,7 +193,7 @@ fn starters<'v>(view: &'v View, service: &'v Record) -> impl Iterator<Item = &'v
     let label = selector.split(',').find_map(|pair| pair.split_once('='));
     let label = label.map(|(key, value)| format!("\"{key}\":\"{value}\""));
 
-    let candidates = view.list(&deployments(), Some(service.key.namespace()));
+    let candidates = api::scale_from_zero::candidates(view, service.key.namespace());
     let candidates = candidates.filter(move |record| label.as_ref().is_some_and(|label| record.body.contains(label)));
     candidates.filter(move |record| started_labels(record).is_some_and(|labels| selects(service, &labels)))
 }

@@ -113,7 +113,7 @@ impl Strategy for Deployment {
     }
 
     fn selectable_values(&self, object: &Value) -> Vec<(&'static str, String)> {
-        required_label::field(object).into_iter().collect()
+        required_label::field(object).into_iter().chain([api::scale_from_zero::field(object)]).collect()
     }
 
     fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {
