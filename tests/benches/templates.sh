@@ -1,9 +1,11 @@
 # Usage: templates.sh BIREME FLOOR [LANGUAGE...]
 #
 # Measures the HTTP template of each language under load, in a pod with a memory limit of 128Mi and a liveness probe. The peer
-# is bare wasmtime without a limit, which is the example FLOOR of the crate `wasm`; `-` omits it. Then it opens idle streams
-# to a handler from the directory `templates`. It needs root, wrk and `cargo xtask setup`.
+# is bare wasmtime without a limit, which is the example FLOOR of the crate `wasm`; `-` omits it. It also compares the pod with
+# the same pod behind an Ingress, and with `wasmtime serve` if that is installed. Then it opens idle streams to a handler from
+# the directory `templates`. It needs root, wrk and `cargo xtask setup`.
 #
+# PARTS     the tables to print (load turns streams)
 # GUESTS    a directory that keeps the components; only missing ones are built
 # DURATION  seconds of each load (3)
 # STREAMS   number of idle streams (1000); more than the default concurrency also need CONCURRENCY, for its annotation
@@ -58,7 +60,7 @@ start_pod() {
     name=$1
     "$bireme" image import "$guests/$name.wasm" --name "$name:v1" > output 2>&1 || fail "$(cat output)"
     "$bireme" apply -f - > output <<END
-{apiVersion: v1, kind: Pod, metadata: {name: $name, annotations: {$2}}, spec: {terminationGracePeriodSeconds: 1, containers: [
+{apiVersion: v1, kind: Pod, metadata: {name: $name, labels: {app: web}, annotations: {$2}}, spec: {terminationGracePeriodSeconds: 1, containers: [
   {name: app, image: "$name:v1", ports: [{containerPort: 8080}], resources: {requests: {memory: 128Mi}, limits: {memory: $3}}, ${4:-}}]}}
 END
     eventually '^[0-9]' pod podIP
@@ -100,6 +102,33 @@ measure_load() {
     wait $server || true
 }
 
+turn_row() { printf '%-11s %10s %16s %6s %16s %6s %7s\n' "$@"; }
+ratio() { awk -v own="$1" -v peer="$2" 'BEGIN { if (peer + 0) printf "%.2f", own / peer; else print "-" }'; }
+
+# Prints the medians of five rounds with 32 connections, in which the servers take turns.
+measure_turns() {
+    local -A addresses=([ingress]=127.0.0.1:80)
+    local server peer=
+    start_pod "$language-hello" '' 128Mi
+    addresses[pod]=$address:8080
+    if command -v wasmtime > /dev/null; then
+        wasmtime serve -S cli --max-instance-reuse-count 1 --addr 127.0.0.1:8081 "$guests/$language-hello.wasm" > wasmtime.log 2>&1 &
+        peer=$! addresses[wasmtime]=127.0.0.1:8081
+    fi
+    for server in "${addresses[@]}"; do wait_for "$server"; responses 1 32 "http://$server/you" > /dev/null; done
+
+    rm -f ./*.turns
+    for _ in 1 2 3 4 5; do
+        for server in "${!addresses[@]}"; do responses 1 32 "http://${addresses[$server]}/you" >> "$server.turns"; done
+    done
+    local pod ingress wasmtime=- errors
+    pod=$(median pod.turns | cut -d' ' -f1) ingress=$(median ingress.turns | cut -d' ' -f1)
+    [ -z "$peer" ] || { wasmtime=$(median wasmtime.turns | cut -d' ' -f1); kill "$peer"; wait "$peer" || true; }
+    errors=$(awk '{ sum += $3 + $4 + $5 + $6 + $7 } END { print sum }' ./*.turns)
+    turn_row "$language" "$pod" "$wasmtime" "$(ratio "$pod" "$wasmtime")" "$ingress" "$(ratio "$ingress" "$pod")" "$errors"
+    delete_pod
+}
+
 stream_row() { printf '%-11s %12s %14s %18s %18s %12s\n' "$@"; }
 
 # This pod has no liveness probe, because a restart would end the streams before their memory is read.
@@ -118,8 +147,19 @@ measure_streams() {
 }
 
 start_cluster
-load_row language server connections 'requests/s' 'p99 (ms)' 503 500 other 'socket errors' timeouts restarts
-for language in "${languages[@]}"; do measure_load; done
-echo
-stream_row language 'idle streams' 'KiB for each' 'request (ms)' 'beside them (ms)' 'limited by'
-for language in "${languages[@]}"; do measure_streams; done
+"$bireme" apply -f - > output <<'END'
+{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 8080}]}}
+---
+{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web},
+  spec: {defaultBackend: {service: {name: web, port: {number: 8080}}}}}
+END
+for part in ${PARTS:-load turns streams}; do
+    case $part in
+        load) load_row language server connections 'requests/s' 'p99 (ms)' 503 500 other 'socket errors' timeouts restarts ;;
+        turns) turn_row language 'requests/s' 'wasmtime serve' ratio 'through Ingress' ratio errors ;;
+        streams) stream_row language 'idle streams' 'KiB for each' 'request (ms)' 'beside them (ms)' 'limited by' ;;
+        *) fail "$part is none of the parts: load turns streams" ;;
+    esac
+    for language in "${languages[@]}"; do "measure_$part"; done
+    echo
+done
