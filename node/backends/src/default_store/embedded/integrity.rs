@@ -5,8 +5,9 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
 
 use super::layout::damaged;
 use crate::Result;
@@ -58,15 +59,21 @@ impl OpenFiles {
 
 /// Returns the identity of a database, which must exist and have content.
 pub(super) fn database_id(path: &Path) -> io::Result<FileId> {
-    let metadata = fs::symlink_metadata(path)?;
-    if metadata.len() < MIN_DATABASE || !metadata.len().is_multiple_of(MIN_DATABASE) {
+    let (id, size) = id_and_size(path)?;
+    if size < MIN_DATABASE || !size.is_multiple_of(MIN_DATABASE) {
         return Err(io::Error::other("the file is truncated, or not a database"));
     }
-    Ok((metadata.dev(), metadata.ino()))
+    Ok(id)
 }
 
 fn log_id(database: &Path) -> Option<FileId> {
-    fs::symlink_metadata(with_suffix(database, LOG)).ok().map(|metadata| (metadata.dev(), metadata.ino()))
+    id_and_size(&with_suffix(database, LOG)).ok().map(|(id, _)| id)
+}
+
+fn id_and_size(path: &Path) -> io::Result<(FileId, u64)> {
+    // Since Linux 6.13, a write after a query of the file's times gets a new time, and its sync must also write the inode.
+    let status = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::INO | StatxFlags::SIZE)?;
+    Ok(((makedev(status.stx_dev_major, status.stx_dev_minor), status.stx_ino), status.stx_size))
 }
 
 pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
