@@ -47,14 +47,17 @@ impl VolumeBackup {
         let passphrase = Passphrase::read(&self.passphrase_file)?;
         let (storage, secret) = (self.location.storage(cluster.runtime.handle())?, passphrase.text()?);
 
-        // Both derive a key from the passphrase, which is slow by design.
+        // Both threads derive keys from the passphrase, which is slow by design.
         let (objects, repository) = std::thread::scope(|scope| {
             let on_wait = |line: &str| progress.print_line(line);
             let opening = scope.spawn(move || Repository::open_with(storage, secret, Access::Create, &on_wait));
-            let objects = lineage::download_objects(cluster, &passphrase, progress);
+            let objects = lineage::download_objects(cluster, &passphrase, progress).and_then(|(objects, lineage)| {
+                let key = FileKey::derive(File::open(objects.path())?, &passphrase)?.0;
+                Ok((objects, key, lineage))
+            });
             (objects, opening.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         });
-        let ((objects, lineage), mut repository) = (objects?, repository?);
+        let ((objects, key, lineage), mut repository) = (objects?, repository?);
 
         let nodes = cluster.nodes()?;
         let plan = self.plan(cluster, &nodes)?;
@@ -65,7 +68,6 @@ impl VolumeBackup {
 
         let missed = missed_lines(&volumes);
         let (file, inventory) = (File::open(objects.path())?, inventory::encode(&volumes, &lineage));
-        let key = FileKey::derive(File::open(objects.path())?, &passphrase)?.0;
         let files: Vec<(&str, u64, Box<dyn Read + Send>)> = vec![
             (CLUSTER_FILE, file.metadata()?.len(), Box::new(file)),
             (CLUSTER_KEY_FILE, key.len() as u64, Box::new(Cursor::new(key))),
