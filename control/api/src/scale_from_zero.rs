@@ -117,7 +117,8 @@ mod tests {
 
     #[test]
     fn a_search_visits_annotated_deployments_and_those_of_earlier_releases() {
-        let (annotated, plain) = (json!({"metadata": {"annotations": {ANNOTATION: "5m"}}}), json!({"metadata": {}}));
+        let (annotated, plain) =
+            (json!({"metadata": {"annotations": {ANNOTATION: "5m"}}}), json!({"metadata": {"name": "web"}}));
         let stored = [
             ("shop", "idle", Some(&annotated)),
             ("shop", "web", Some(&plain)),
