@@ -1,6 +1,6 @@
 //! The control plane: high availability, restarts, its state and its certificates.
 
-mod backup;
+pub(crate) mod backup;
 mod ca_rotation;
 mod durability;
 mod encryption;

@@ -21,7 +21,7 @@ fn bireme(arguments: &[&str]) -> Output {
 }
 
 #[track_caller]
-fn check_output(output: &Output, success: bool, words: &str) {
+pub(crate) fn check_output(output: &Output, success: bool, words: &str) {
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() == success && stderr.contains(words), "{words:?} is not in {stderr}");
 }

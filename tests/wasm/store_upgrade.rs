@@ -5,9 +5,10 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use super::default_store::{Client, PORT, STORE, pod, pod_template, wait_for};
+use crate::control_plane::backup::check_output;
 use crate::support::cluster::Cluster;
 use crate::support::images::Images;
 use crate::support::kubectl::Kubectl;
@@ -84,6 +85,14 @@ impl Counters {
         String::from_utf8(output.stdout).unwrap()
     }
 
+    /// Takes a backup with volumes that replaces the earlier ones.
+    fn back_up(&self) -> Output {
+        let (folder, kubeconfig) = (self.cluster.folder(), self.cluster.kubeconfig());
+        fs::write(folder.join("passphrase"), "correct horse battery").unwrap();
+        let arguments = ["backup", "repository", "--volumes", "--keep=1", "--passphrase-file=passphrase"];
+        Command::new(BIREME).args(arguments).current_dir(folder).env("KUBECONFIG", kubeconfig).output().unwrap()
+    }
+
     /// Waits until the output of kubectl contains `part`, and returns it.
     #[track_caller]
     fn expect_output(&self, arguments: &[&str], part: &str) -> String {
@@ -119,11 +128,13 @@ fn rollouts_keep_their_data_and_its_loss_must_be_accepted() {
 
     // The volume is emptied, and the store starts again.
     counters.expect_output(&["describe", "secret", "bireme-store"], "bireme.dev/store-started-on");
+    check_output(&counters.back_up(), true, ": 1 volume and");
     fs::read_dir(&volume).unwrap().try_for_each(|entry| fs::remove_dir_all(entry?.path())).unwrap();
     kubectl.ok(&["delete", STORE, TIMEOUT]);
     counters.expect_output(&["get", "pods", "--field-selector=status.phase=Running"], "bireme-store-0");
     wait_for(kubectl, STORE, ".status.containerStatuses[0].ready", |ready| ready == "true");
     client.expect_error(&cart, "bireme volume accept-loss");
+    check_output(&counters.back_up(), false, "the volume of the default store has been emptied");
     counters.bireme(&["volume", "accept-loss", CLAIM]);
     assert_eq!(client.increment(&cart), "1");
 

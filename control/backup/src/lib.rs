@@ -6,6 +6,7 @@
 
 mod cluster;
 pub mod commands;
+mod default_store;
 mod destination;
 pub mod encryption;
 pub mod file;

@@ -14,9 +14,10 @@ use backup_repository::{Access, BackupWriter, Pass, ProgressCallback, Repository
 use cli::progress::{Progress, Step, format_bytes};
 use serde::{Deserialize, Serialize};
 use std_ext::CollectBTree;
-use volume_transfer::{CaptureReport, DockerVolume, Session};
+use volume_transfer::{CaptureReport, DockerVolume, Entry, Session};
 
 use super::cluster::{Cluster, StorageNode};
+use super::default_store;
 use super::encryption::{FileKey, Passphrase};
 use super::file::describe;
 use super::inventory::{self, CLUSTER_FILE, CLUSTER_KEY_FILE, Definition, INVENTORY_FILE, Outcome, Plan, SavedVolume};
@@ -189,7 +190,7 @@ fn save_group(
             // The end of the time looks like a broken connection.
             report.map_err(|error| limits.remaining(&first.name).err().unwrap_or_else(|| error.into()))
         };
-        let copied = node.and_then(|node| copy_volumes(&cluster.session(node)?, writer, &due, &mut capture, &step));
+        let copied = node.and_then(|node| copy_volumes(cluster, node, writer, &due, &mut capture, &step));
 
         let error = match copied {
             Ok(summary) => {
@@ -227,12 +228,17 @@ fn was_deleted(cluster: &Cluster, nodes: &[StorageNode], volume: &SavedVolume) -
 
 /// Copies volumes while they are in use, captures them together, and copies the last changes. Returns a summary.
 fn copy_volumes(
-    session: &Session,
+    cluster: &Cluster,
+    node: &StorageNode,
     writer: &mut BackupWriter<'_>,
     volumes: &[SavedVolume],
     capture: &mut dyn FnMut(&Session) -> anyhow::Result<CaptureReport>,
     step: &Step,
 ) -> anyhow::Result<String> {
+    let session = &cluster.session(node)?;
+    let checked = |position: usize, listing: Vec<Entry>| {
+        default_store::check(cluster, &volumes[position], &listing).map(|()| listing)
+    };
     session.open(volumes.iter().map(SavedVolume::id).collect())?;
     let begin =
         |(position, volume): (usize, &SavedVolume)| writer.begin_volume(&volume.name, position).with_uid(volume.uid());
@@ -241,7 +247,7 @@ fn copy_volumes(
     for _ in 0..LIVE_PASSES_MAX {
         let started = Instant::now();
         for (position, copy) in copies.iter_mut().enumerate() {
-            writer.copy(copy, session, session.scan(position)?, Pass::Live, report_to(step))?;
+            writer.copy(copy, session, checked(position, session.scan(position)?)?, Pass::Live, report_to(step))?;
         }
         if started.elapsed() < SHORT_PASS {
             break;
@@ -251,7 +257,7 @@ fn copy_volumes(
     let report = capture(session)?;
     for (position, copy) in copies.iter_mut().enumerate() {
         if report.has_changes.get(position) != Some(&false) {
-            writer.copy(copy, session, session.list(position)?, Pass::Captured, report_to(step))?;
+            writer.copy(copy, session, checked(position, session.list(position)?)?, Pass::Captured, report_to(step))?;
         }
     }
     writer.finish_volumes(&copies)?;

@@ -66,19 +66,23 @@ type Uids<'a> = HashMap<(&'a str, &'a str), &'a str>;
 fn predecessors<'a>(backups: &'a [Backup], uids: &Uids<'_>, later: &Backup, volume: &str) -> Vec<&'a Backup> {
     let uid = |backup: &Backup| uids.get(&(backup.id.as_str(), volume)).map(|uid| (*uid).to_owned());
     let is_other = |backup: &&Backup| uid(backup).zip(uid(later)).is_some_and(|(earlier, later)| earlier != later);
-    let has_data = |backup: &&Backup| backup.volumes.iter().any(|(name, size)| name == volume && *size > 0);
     backups
         .iter()
         .filter(|it| it.cluster == later.cluster && it.time < later.time)
         .filter(is_other)
-        .filter(has_data)
+        .filter(|backup| has_data(backup, volume))
         .collect()
+}
+
+fn has_data(backup: &Backup, volume: &str) -> bool {
+    backup.volumes.iter().any(|(name, size)| name == volume && *size > 0)
 }
 
 /// Returns the IDs of the expired backups that have the newest intact copy of a volume, each with those volumes.
 ///
 /// The backups are sorted with the newest first. If all copies of a volume are damaged, the newest one counts. A volume that
-/// has been deleted and created again does not replace its predecessor, but that replaces all earlier ones.
+/// has been deleted and created again does not replace its predecessor, but that replaces all earlier ones. An empty copy
+/// does not replace the last one with data.
 fn last_copies(
     backups: &[Backup],
     expired: &[&Backup],
@@ -93,8 +97,10 @@ fn last_copies(
         let copies: Vec<&Backup> =
             backups.iter().filter(|backup| backup.volumes.iter().any(|(name, _)| name == volume)).collect();
         let predecessors = copies.first().map(|newest| predecessors(backups, uids, newest, volume)).unwrap_or_default();
+        let is_emptied = copies.first().is_some_and(|newest| !has_data(newest, volume));
+        let with_data = copies.iter().copied().filter(|backup| is_emptied && has_data(backup, volume)).collect();
 
-        for copies in [copies, predecessors] {
+        for copies in [copies, predecessors, with_data] {
             let intact =
                 copies.iter().find_map(|backup| is_intact(backup, volume).map(|it| it.then_some(backup)).transpose());
             let last = intact.transpose()?.or(copies.first());
@@ -282,9 +288,8 @@ mod tests {
         assert_eq!(expired_positions(&[0, 1, 1, 1, 0, 0, 0], 2), ["3", "6"]);
     }
 
-    #[test]
-    fn a_volume_that_was_created_again_does_not_replace_its_last_predecessor_with_data() {
-        let history = [("4", "new", 0), ("3", "empty", 0), ("2", "old", 9), ("1", "old", 9), ("0", "oldest", 9)];
+    /// Returns the IDs that remain if all but the first backup expire. Each has an ID, and the UID and size of one volume.
+    fn kept<const N: usize>(history: [(&str, &str, u64); N]) -> Vec<String> {
         let backups = history.map(|(id, _, size)| Backup {
             id: id.to_owned(),
             time: Timestamp::from_second(id.parse().unwrap()).unwrap(),
@@ -295,6 +300,23 @@ mod tests {
         let uids = history.iter().map(|(id, uid, _)| ((*id, "data"), *uid)).collect();
 
         let kept = last_copies(&backups, &Vec::from_iter(&backups[1..]), &uids, &mut |_, _| Ok(true)).unwrap();
-        assert_eq!(Vec::from_iter(kept.keys()), ["2"]);
+        kept.into_keys().collect()
+    }
+
+    #[test]
+    fn a_volume_that_was_created_again_does_not_replace_its_last_predecessor_with_data() {
+        assert_eq!(
+            kept([("4", "new", 0), ("3", "empty", 0), ("2", "old", 9), ("1", "old", 9), ("0", "oldest", 9)]),
+            ["2"]
+        );
+    }
+
+    #[test]
+    fn an_emptied_volume_does_not_replace_its_last_copy_with_data() {
+        assert_eq!(
+            kept([("4", "new", 0), ("3", "new", 0), ("2", "new", 9), ("1", "new", 9), ("0", "old", 9)]),
+            ["0", "2"]
+        );
+        assert_eq!(kept([("2", "new", 1), ("1", "new", 0), ("0", "new", 9)]), [""; 0]);
     }
 }
