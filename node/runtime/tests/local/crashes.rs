@@ -143,14 +143,21 @@ pub(crate) async fn an_ephemeral_node_leaves_no_processes() {
 }
 
 pub(crate) async fn cleanup_removes_a_running_node() {
-    let node = Node::start().await;
+    let mut node = Node::start().await;
     let image = node.pull("busybox").await;
     node.run_sandbox("pod").await;
     let id = node.start_container(shell_config("pod", &image, "exec /bin/busybox sleep 1000")).await;
-    let pid = node.pid(&id).await;
-    let first = runtime::cleanup::cleanup(&node.config).unwrap();
-    assert!(first.killed >= 3, "{first:?}");
-    assert!(!node.config.run.exists());
-    // A process leaves its cgroup shortly before it ends.
-    wait_until("end of the container", || !is_running(pid)).await;
+    let pids = [node.pid(&id).await, shim(&node).await];
+    let config = node.config.clone();
+
+    // A running agent would start a new zygote in the cgroup that is being removed.
+    node.restart(async {
+        let report = runtime::cleanup::cleanup(&config).unwrap();
+        assert!(report.killed >= pids.len(), "{report:?}");
+        assert!(!config.run.exists());
+        // A process leaves its cgroup shortly before it ends.
+        wait_until("end of the container and its shim", || pids.iter().all(|pid| !is_running(*pid))).await;
+    })
+    .await;
+    assert!(node.runtime.list_pod_sandboxes().await.unwrap().is_empty());
 }
