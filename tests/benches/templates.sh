@@ -112,7 +112,10 @@ measure_turns() {
     start_pod "$language-hello" '' 128Mi
     addresses[pod]=$address:8080
     if command -v wasmtime > /dev/null; then
-        wasmtime serve -S cli --max-instance-reuse-count 1 --addr 127.0.0.1:8081 "$guests/$language-hello.wasm" > wasmtime.log 2>&1 &
+        # Like a pod, it resets instances in place. Its defaults are much slower.
+        wasmtime serve -O pooling-allocator=y,pooling-pagemap-scan=auto \
+            -O pooling-memory-keep-resident=16777216,pooling-table-keep-resident=1048576 \
+            -S cli --max-instance-reuse-count 1 --addr 127.0.0.1:8081 "$guests/$language-hello.wasm" > wasmtime.log 2>&1 &
         peer=$! addresses[wasmtime]=127.0.0.1:8081
     fi
     for server in "${addresses[@]}"; do wait_for "$server"; responses 1 32 "http://$server/you" > /dev/null; done
