@@ -226,11 +226,11 @@ pub(super) fn allow_list(profile: &str, allowed: &[&[&str]], further: Vec<Condit
 }
 
 #[cfg(test)]
+#[cfg(target_arch = "x86_64")]
 mod tests {
     use super::*;
 
     #[test]
-    #[cfg(target_arch = "x86_64")]
     fn all_listed_names_are_system_calls() {
         let listed = [PROCESS, DESCRIPTORS, FILES, SOCKETS]
             .concat()
