@@ -123,8 +123,7 @@ pub(crate) fn ensure_no_remote_runtime(instance: &Instance) -> anyhow::Result<()
 /// Removes the pods from the other runtime, if there is one, and uninstalls the CNI plugin.
 pub(crate) fn clean(instance: &Instance) -> anyhow::Result<()> {
     let Some(settings) = read_record(instance)? else { return Ok(()) };
-    cri::remote::remove_node_pods(&settings.endpoint, &instance.cgroup())
-        .with_context(|| format!("cannot remove the pods of {}: start it and try again", settings.endpoint))?;
+    cri::remote::remove_node_pods(&settings.endpoint, &instance.cgroup())?;
     cni::uninstall(&settings.dirs())?;
     remove(&record(instance))
 }

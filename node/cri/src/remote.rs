@@ -42,7 +42,7 @@ use runtime_contract::{
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-pub use cleanup::remove_node_pods;
+pub use cleanup::{CleanupError, remove_node_pods};
 pub use client::{Endpoint, EndpointError};
 
 use self::client::CriClient;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use crate::v1::{ListPodSandboxRequest, PodSandboxFilter, RemovePodSandboxRequest, StopPodSandboxRequest};
 use tonic::{Code, Status};
 
-use super::client::{CriClient, Endpoint, REQUEST_TIMEOUT, call_with_timeout, ignore_not_found, to_runtime_error};
+use super::client::{CriClient, Endpoint, REQUEST_TIMEOUT, call_with_timeout, error_text, ignore_not_found};
 use super::metadata;
 
 /// Longest wait for the runtime to finish what the agent requested before it exited.
@@ -15,25 +15,48 @@ const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 /// Wait between two attempts to remove the pods.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A failure to remove the pods.
+#[derive(Debug, thiserror::Error)]
+pub enum CleanupError {
+    /// The runtime does not accept connections.
+    #[error("cannot remove the pods of {0}: start it and try again")]
+    Unavailable(Endpoint, #[source] io::Error),
+    /// The runtime returned an error, or no response.
+    #[error("cannot remove the pods of {0}: check its log and try again")]
+    Failed(Endpoint, #[source] io::Error),
+    /// The thread that sends the requests failed.
+    #[error("cannot run the thread that removes the pods")]
+    Thread(#[from] io::Error),
+}
+
+impl CleanupError {
+    fn of(endpoint: Endpoint, status: &Status) -> Self {
+        let cause = io::Error::other(error_text(status));
+        match status.code() {
+            Code::Unavailable => Self::Unavailable(endpoint, cause),
+            _ => Self::Failed(endpoint, cause),
+        }
+    }
+}
+
 /// Stops and removes all pods of the node with this cgroup. Idempotent.
 ///
 /// # Errors
 /// The runtime does not answer, or refuses.
-pub fn remove_node_pods(endpoint: &Endpoint, cgroup: &str) -> io::Result<()> {
+pub fn remove_node_pods(endpoint: &Endpoint, cgroup: &str) -> Result<(), CleanupError> {
     let endpoint = endpoint.clone();
     let cgroup = cgroup.to_owned();
     // A thread of its own, because the caller may be inside a tokio runtime.
     let worker = thread::Builder::new().name("foreign-cleanup".to_owned()).spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let attempt = format!("remove the pods of this cluster from {endpoint}");
         // A connection spawns tasks of its own.
         let result = runtime.block_on(async {
-            let client = CriClient::new(endpoint);
+            let client = CriClient::new(endpoint.clone());
             retry_while_refused(PENDING_TIMEOUT, || remove_all(&client, &cgroup)).await
         });
-        result.map_err(|status| io::Error::other(to_runtime_error(attempt, &status)))
+        result.map_err(|status| CleanupError::of(endpoint, &status))
     })?;
-    worker.join().unwrap_or_else(|_| Err(io::Error::other("the cleanup thread panicked")))
+    worker.join().unwrap_or_else(|_| Err(io::Error::other("it panicked").into()))
 }
 
 /// Repeats a request that the runtime refuses, for at most `timeout`. A runtime that does not answer fails at once.
@@ -100,5 +123,15 @@ mod tests {
     async fn a_removal_does_not_wait_for_a_stopped_runtime() {
         let error = Status::unavailable("connection refused");
         assert_eq!(remove(PENDING_TIMEOUT, &[error]).await, (Err(Code::Unavailable), 1));
+    }
+
+    #[test]
+    fn only_a_stopped_runtime_is_reported_as_stopped() {
+        let endpoint = Endpoint::try_from("unix:///nonexistent/containerd.sock".to_owned()).unwrap();
+
+        let stopped = remove_node_pods(&endpoint, "node").unwrap_err().to_string();
+        assert!(stopped.ends_with("start it and try again"), "{stopped}");
+        let refused = CleanupError::of(endpoint, &Status::unknown("container is in starting state")).to_string();
+        assert!(refused.ends_with("check its log and try again"), "{refused}");
     }
 }
