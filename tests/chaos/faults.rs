@@ -79,9 +79,10 @@ const SIMULTANEOUS: [(Fault, Victim); 3] = [
     (Fault::NewAddress, Victim::AllMachines),
 ];
 /// The faults of the short run. The clocks come first, so that they are wrong during all others.
-const SHORT_RUN: [(Fault, Victim); 7] = [
+const SHORT_RUN: [(Fault, Victim); 8] = [
     (Fault::ClockAhead, Victim::Leader),
     (Fault::ClockBehind, Victim::Worker),
+    (Fault::Disk(DiskFault::MissingForNewContainers), Victim::Worker),
     (Fault::Disk(DiskFault::Full), Victim::Worker),
     (Fault::Disk(DiskFault::MissingAtBoot), Victim::Worker),
     (Fault::NewAddress, Victim::Leader),

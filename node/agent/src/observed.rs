@@ -9,12 +9,12 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::Pod;
 use node_client::pod::{self, ContainerRole};
-use node_client::time::{from_nanoseconds, later, to_nanoseconds};
+use node_client::time::{from_nanoseconds, to_nanoseconds};
 use runtime_contract::{Container, ContainerId, ContainerState, Exit, Image, Limits};
 use seam::Timestamp;
 
 use crate::admission::Rejection;
-use crate::backoff::{Backoff, BackoffPolicy};
+use crate::backoff::{Backoff, BackoffPolicy, wait_end};
 use crate::resize::ResizeStatus;
 use crate::resources::Resources;
 use crate::termination::Termination;
@@ -48,8 +48,8 @@ pub(crate) struct Failure {
 
 impl Failure {
     /// Time at which the next attempt is due.
-    pub(crate) fn retry_at(&self) -> Timestamp {
-        later(self.at, self.backoff.delay())
+    pub(crate) fn retry_at(&self, now: Timestamp) -> Timestamp {
+        wait_end(self.at, self.backoff.delay(), now)
     }
 }
 

@@ -31,7 +31,7 @@ pub(super) fn plan(pod: &Pod, spec: &PodSpec, observed: &ObservedPod, now: Times
     }
     let state = observed.container(&trigger.name);
     let Some(exit) = state.exit().filter(|_| !alive) else { return true };
-    let due = Backoff::due(state.restart_backoff, from_nanoseconds(exit.finished_at));
+    let due = Backoff::due(state.restart_backoff, from_nanoseconds(exit.finished_at), now);
     if due <= now {
         plan.add_step(Step::RestartAllContainers { trigger: trigger.name.clone() });
         // Plan again at once: this step changes the observed state.

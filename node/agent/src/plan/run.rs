@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, Volume};
 use node_client::pod::{self, ContainerRole, RestartPolicy};
-use node_client::time::later;
+use node_client::time::from_nanoseconds;
 use runtime_contract::{ContainerState, SandboxKind};
 use seam::Timestamp;
 
-use crate::backoff::Backoff;
+use crate::backoff::{Backoff, wait_end};
 use crate::observed::{Attempt, Failure, ObservedContainer, ObservedPod, SandboxState};
 use crate::plan::{Plan, Step, resize};
 use crate::resources::Resources;
@@ -39,7 +39,7 @@ fn attempt_state<T>(attempt: &Attempt<T>, now: Timestamp) -> AttemptState<'_, T>
     match attempt {
         Attempt { done: Some(done), .. } => AttemptState::Done(done),
         Attempt { busy: true, .. } => AttemptState::InProgress,
-        Attempt { failure: Some(failure), .. } if failure.retry_at() > now => AttemptState::BackingOff(failure),
+        Attempt { failure: Some(failure), .. } if failure.retry_at(now) > now => AttemptState::BackingOff(failure),
         _ => AttemptState::Due,
     }
 }
@@ -87,7 +87,8 @@ fn plan_volumes(spec: &PodSpec, observed: &ObservedPod, now: Timestamp, plan: &m
     match attempt_state(&observed.volumes, now) {
         AttemptState::Done(&at) => {
             let interval = if has_only_token_volume(spec) { TOKEN_REFRESH_INTERVAL } else { VOLUME_REFRESH_INTERVAL };
-            let refresh = observed.volumes.failure.as_ref().map_or_else(|| later(at, interval), Failure::retry_at);
+            let failure = observed.volumes.failure.as_ref();
+            let refresh = failure.map_or_else(|| wait_end(at, interval, now), |failure| failure.retry_at(now));
             if (refresh <= now || observed.volumes_stale) && !observed.volumes.busy {
                 plan.add_step(Step::PrepareVolumes);
             } else {
@@ -101,7 +102,7 @@ fn plan_volumes(spec: &PodSpec, observed: &ObservedPod, now: Timestamp, plan: &m
         }
         AttemptState::InProgress => false,
         AttemptState::BackingOff(failure) => {
-            plan.check_at(failure.retry_at());
+            plan.check_at(failure.retry_at(now));
             false
         }
     }
@@ -124,7 +125,7 @@ fn plan_sandbox(observed: &ObservedPod, now: Timestamp, plan: &mut Plan) -> bool
 pub(super) fn step_if_due(attempt: &Attempt<()>, now: Timestamp, step: Step, plan: &mut Plan) {
     match attempt_state(attempt, now) {
         AttemptState::Due => plan.add_step(step),
-        AttemptState::BackingOff(failure) => plan.check_at(failure.retry_at()),
+        AttemptState::BackingOff(failure) => plan.check_at(failure.retry_at(now)),
         AttemptState::Done(()) | AttemptState::InProgress => {}
     }
 }
@@ -197,7 +198,7 @@ impl ContainerPlanner<'_> {
                 if !state.replaced && !pod::should_restart(self.spec, role, container, exit.code) {
                     return;
                 }
-                let due = Backoff::due(state.restart_backoff, node_client::time::from_nanoseconds(exit.finished_at));
+                let due = Backoff::due(state.restart_backoff, from_nanoseconds(exit.finished_at), self.now);
                 // As in the kubelet, a changed container does not back off: a new image or more memory may be the fix.
                 let is_changed = state.replaced || state.resources != Resources::effective(self.spec, container);
                 if due <= self.now || is_changed || state.waits_for_volume() {
@@ -287,7 +288,7 @@ impl ContainerPlanner<'_> {
             return self.show_failure(name, state.creating.failure.as_ref());
         }
         if let AttemptState::BackingOff(failure) = attempt_state(&state.creating, self.now) {
-            self.plan.check_at(failure.retry_at());
+            self.plan.check_at(failure.retry_at(self.now));
             return self.show_failure(name, Some(failure));
         }
         match attempt_state(&state.image, self.now) {
@@ -297,7 +298,7 @@ impl ContainerPlanner<'_> {
             }
             AttemptState::InProgress => self.show_image_failure(container, state.image.failure.as_ref()),
             AttemptState::BackingOff(failure) => {
-                self.plan.check_at(failure.retry_at());
+                self.plan.check_at(failure.retry_at(self.now));
                 self.show_image_failure(container, Some(failure));
             }
             AttemptState::Done(_) if !self.has_room => self.show_failure(name, self.observed.resizing.failure.as_ref()),
@@ -328,7 +329,7 @@ impl ContainerPlanner<'_> {
 
 /// Shows a failed pull first as the failure, then as back-off, as users of `kubectl get pods` know it.
 fn show_pull_failure(container: &str, image: &str, failure: &Failure, now: Timestamp, plan: &mut Plan) {
-    let shown_until = later(failure.at, PULL_FAILURE_SHOWN);
+    let shown_until = wait_end(failure.at, PULL_FAILURE_SHOWN, now);
     let is_pull_failure = failure.reason == "ErrImagePull" || failure.reason == "RegistryUnavailable";
     if !is_pull_failure || now < shown_until {
         if is_pull_failure {

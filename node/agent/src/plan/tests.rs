@@ -13,6 +13,7 @@ use crate::backoff::{Backoff, BackoffPolicy};
 use crate::observed::{Attempt, ObservedContainer, ObservedPod, PreStop, ProbeStatus, SandboxState};
 
 mod cgroups;
+mod clock_jumps;
 mod combinations;
 mod outdated_sandbox;
 mod reboot;

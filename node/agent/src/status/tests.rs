@@ -6,6 +6,7 @@ use runtime_contract::{Container, ContainerId, ContainerState, Exit, SandboxId, 
 use serde_json::json;
 
 use super::*;
+use crate::backoff::{Backoff, BackoffPolicy};
 use crate::observed::{Attempt, SandboxState};
 use crate::plan;
 
@@ -48,7 +49,11 @@ fn check(policy: &str, containers: Vec<Container>, expected: &Expect) {
         addresses: vec!["10.1.0.5".parse().unwrap()],
         ..ObservedPod::default()
     };
-    containers.into_iter().for_each(|container| observed.update_container(container));
+    for container in containers {
+        let backoff = Backoff::next(None, BackoffPolicy::CRASH_LOOP, now, now);
+        observed.container_mut(&container.name).restart_backoff = Some(backoff);
+        observed.update_container(container);
+    }
     let plan = plan::plan(&pod, &observed, now);
     let node = ["192.0.2.1".parse().unwrap()];
     let before = pod.status.clone().unwrap();
@@ -154,7 +159,7 @@ fn a_container_that_ran_out_of_memory_backs_off() {
         Ready=False ContainersNotReady: containers with unready status: [a]
         ContainersReady=False ContainersNotReady: containers with unready status: [a]
         PodScheduled=True 
-        [{"containerID":"bireme://x1","image":"r/i","imageID":"r/i@sha256:0","lastState":{"terminated":{"containerID":"bireme://x1","exitCode":137,"finishedAt":"2026-11-23T10:00:01Z","reason":"OOMKilled","startedAt":"2026-11-23T10:00:00Z"}},"name":"a","ready":false,"resources":{},"restartCount":0,"started":false,"state":{"waiting":{"message":"back-off 0s restarting failed container=a pod=p_ns(u)","reason":"CrashLoopBackOff"}}}]
+        [{"containerID":"bireme://x1","image":"r/i","imageID":"r/i@sha256:0","lastState":{"terminated":{"containerID":"bireme://x1","exitCode":137,"finishedAt":"2026-11-23T10:00:01Z","reason":"OOMKilled","startedAt":"2026-11-23T10:00:00Z"}},"name":"a","ready":false,"resources":{},"restartCount":0,"started":false,"state":{"waiting":{"message":"back-off 10s restarting failed container=a pod=p_ns(u)","reason":"CrashLoopBackOff"}}}]
     "#]],
     );
 }

@@ -13,12 +13,12 @@ use k8s_openapi::api::core::v1::{Container, Pod};
 use node_client::events::EventType;
 use node_client::pod;
 use node_client::pod_conditions::{CRON_TRIGGER, default_store_requested_at};
-use node_client::time::later;
 use runtime_contract::default_store::{Credential, Location, ServerLocation, protocol};
 use runtime_contract::{Image, STORE_IMAGE, WasmConfig};
 use seam::Timestamp;
 
 use super::{StepFailure, StepRunner, step_failure};
+use crate::backoff::wait_end;
 use crate::spec::default_store;
 
 /// Port of the store's Service.
@@ -96,7 +96,8 @@ impl StepRunner {
         let requested_at = self.request_store(pod, reason).await?;
         let key = self.store_key(namespace).await?;
         let (hosts, is_ready) = self.store_hosts(namespace);
-        if !is_ready && self.context.seam.now() < later(requested_at, READY_WAIT) {
+        let now = self.context.seam.now();
+        if !is_ready && now < wait_end(requested_at, READY_WAIT, now) {
             return Err(step_failure(WAITING, format!("waiting for the default store: pod {NAME}-0 is not ready")));
         }
 
