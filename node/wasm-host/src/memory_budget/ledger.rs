@@ -27,8 +27,11 @@ const STALL_TIME: Duration = Duration::from_secs(10);
 /// The same for an instance that holds most of the memory, and so keeps other requests from starting.
 const LARGE_STALL_TIME: Duration = Duration::from_secs(2);
 
-/// The same if all running instances are blocked. Memory of an instance that has just ended may still become free.
+/// The same if all running instances are blocked.
 const DEADLOCK_TIME: Duration = Duration::from_millis(100);
+
+/// Maximum time for which the memory of a finished instance is expected to become free.
+const RELEASE_TIME: Duration = Duration::from_secs(2);
 
 /// Memory of a request that waits for its instance, together with its connection.
 const WAITING_REQUEST_BYTES: usize = 32 << 10;
@@ -116,6 +119,7 @@ struct Entry {
     /// Bytes that its current turn holds.
     turn: usize,
     waiting_since: Option<Instant>,
+    finished_at: Option<Instant>,
 }
 
 impl Entry {
@@ -255,6 +259,7 @@ impl Ledger {
             answer: None,
             turn: 0,
             waiting_since: None,
+            finished_at: None,
         };
         self.entries.insert(self.next_id, entry);
         self.next_id
@@ -274,6 +279,7 @@ impl Ledger {
     pub(super) fn finish(&mut self, id: AccountId, now: Instant) {
         let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.phase == Phase::Running) else { return };
         entry.phase = Phase::Idle;
+        entry.finished_at = Some(now);
         self.running -= 1;
         if entry.priority != Priority::Probe {
             self.last_progress = Some(now);
@@ -361,11 +367,16 @@ impl Ledger {
     }
 
     /// Whether an instance is the last that could run, and lacks only a little of its exposure. That happens when the
-    /// host's memory has grown, and is no reason to abort a response.
+    /// host's memory has grown, or its allocator wants a few more pages, and is no reason to abort a response.
     fn nearly_fits(&self, id: AccountId, entry: &Entry, now: Instant) -> bool {
-        let available = self.capacity.saturating_add(self.capacity / 32).saturating_sub(self.used());
+        let margin = self.capacity / 32;
+        let available = self.capacity.saturating_add(margin).saturating_sub(self.used());
         let is_last = entry.phase == Phase::Running && self.are_others_blocked(entry);
-        is_last && entry.wanted.is_none() && self.need(id, entry, now) <= available
+        let grows_little = match entry.wanted {
+            Some(Growth::Later(bytes)) => (entry.size - entry.initial).saturating_add(bytes) <= margin,
+            wanted => wanted.is_none(),
+        };
+        is_last && grows_little && self.need(id, entry, now) <= available
     }
 
     /// Begins the turn of an instance that is alone. Only its growth has to fit.
@@ -561,6 +572,13 @@ impl Ledger {
         nested.all(|entry| entry.waiting_since.is_some()) && self.running - self.running_blocked <= count
     }
 
+    /// Returns the bytes of instances that have just finished, and that their threads have not dropped yet.
+    fn about_to_be_released(&self, now: Instant) -> usize {
+        let is_unused = |entry: &&Entry| entry.phase == Phase::Idle && entry.waiting_since.is_none();
+        let is_recent = |entry: &&Entry| entry.finished_at.is_some_and(|at| now < at + RELEASE_TIME);
+        self.entries.values().filter(is_unused).filter(is_recent).map(Entry::charge).sum()
+    }
+
     /// Returns the instance to evict, if `asking` has been blocked for long and blocked instances hold what others lack.
     fn victim(&self, asking: AccountId, now: Instant) -> Option<AccountId> {
         let is_deadlock = self.running_blocked == self.running || self.are_only_callers_running(asking);
@@ -583,7 +601,11 @@ impl Ledger {
         if !is_deadlock && self.free().saturating_add(self.blocked) < smallest_need {
             return None;
         }
-        if smallest_need <= self.free() {
+        if smallest_need <= self.free().saturating_add(self.about_to_be_released(now)) {
+            return None;
+        }
+        // Such an instance goes on at its next check.
+        if blocked().any(|(id, entry)| self.nearly_fits(id, entry, now)) {
             return None;
         }
 

@@ -13,6 +13,16 @@ fn start(ledger: &mut Ledger, priority: Priority, [initial, touched]: [usize; 2]
     id
 }
 
+/// Opens all accounts before any of them touches its memory, as happens to the first requests of a server.
+fn start_together<const N: usize>(ledger: &mut Ledger, memories: [[usize; 2]; N], now: Instant) -> [AccountId; N] {
+    let ids = memories.map(|[initial, _]| start(ledger, Priority::Normal, [initial, 0], now));
+    for (id, [_, touched]) in ids.into_iter().zip(memories) {
+        assert!(ledger.try_turn(id, now));
+        ledger.end_turn(id, touched * MIB).unwrap();
+    }
+    ids
+}
+
 /// Lets an instance ask for growth that does not fit.
 fn block(ledger: &mut Ledger, id: AccountId, mebibytes: usize, now: Instant) {
     assert!(ledger.try_turn(id, now));
@@ -63,6 +73,48 @@ fn instances_that_block_each_other_lose_the_youngest() {
     ledger.close(ids[2]);
     assert!(ledger.try_turn(ids[0], later));
     assert_eq!(ledger.take_answer(ids[0]), Some(true));
+}
+
+#[test]
+fn nobody_is_evicted_while_a_finished_instance_releases_its_memory() {
+    let (mut ledger, now) = (Ledger::for_shared_process(100 * MIB), Instant::now());
+    let [first, second, third] = [(); 3].map(|()| start(&mut ledger, Priority::Normal, [30, 30], now));
+    block(&mut ledger, second, 20, now);
+    block(&mut ledger, third, 20, now);
+
+    let finished_at = now + 2 * DEADLOCK_TIME;
+    ledger.finish(first, finished_at);
+    assert_eq!(ledger.wait(third, Waker::noop(), finished_at), Ok(false));
+    assert_eq!(ledger.wait(third, Waker::noop(), finished_at + RELEASE_TIME), Err(MemoryError::Evicted));
+}
+
+#[test]
+fn nobody_is_evicted_while_another_instance_nearly_fits() {
+    let (mut ledger, now) = (Ledger::for_shared_process(100 * MIB), Instant::now());
+    let [second, first, third] = start_together(&mut ledger, [[40, 30], [30, 30], [30, 30]], now);
+    block(&mut ledger, first, 20, now);
+    assert!(!ledger.try_turn(second, now));
+    assert_eq!(ledger.wait(second, Waker::noop(), now), Ok(false));
+    block(&mut ledger, third, 20, now);
+
+    let later = now + DEADLOCK_TIME;
+    assert_eq!([third, second].map(|id| ledger.wait(id, Waker::noop(), later)), [Ok(false), Ok(true)]);
+}
+
+#[test]
+fn the_last_instance_that_can_run_may_grow_a_little_beyond_the_capacity() {
+    for (mebibytes, may_grow) in [(1, true), (5, false)] {
+        let (mut ledger, now) = (Ledger::for_shared_process(100 * MIB), Instant::now());
+        let [last, first] = start_together(&mut ledger, [[40, 30], [59, 59]], now);
+        block(&mut ledger, first, 30, now);
+
+        let later = now + HEAD_START_TIME;
+        assert!(ledger.try_turn(last, later));
+        assert_eq!(ledger.grow(last, Growth::Later(mebibytes * MIB), later), None);
+        ledger.end_turn(last, 0).unwrap();
+        assert_eq!(ledger.wait(last, Waker::noop(), later), Ok(may_grow));
+        assert_eq!(ledger.take_answer(last), may_grow.then_some(true));
+    }
 }
 
 #[test]
