@@ -1,5 +1,6 @@
 //! Decisions of the ledger at given times, without instances.
 
+use super::eviction::{DEADLOCK_TIME, RELEASE_TIME, STALL_TIME};
 use super::*;
 
 const MIB: usize = 1 << 20;
