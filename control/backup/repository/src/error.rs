@@ -75,7 +75,13 @@ pub enum RepositoryError {
 /// Returns the first line of the library's message, without its causes and its advice to file a bug.
 fn summary(error: &RusticError) -> String {
     let message = error.display_log();
-    let line = message.lines().next().unwrap_or_default();
+    let line = message.lines().next().unwrap_or_default().trim_start_matches("Error: ");
+    // The library describes the position of such a blob with the debug output of a struct.
+    if let Some((pack, _)) =
+        line.strip_prefix("error processing Pack:").and_then(|rest| rest.split_once(" at BlobLocation"))
+    {
+        return format!("a part of the pack {pack} is unreadable");
+    }
     line.split_once(" (kind: ").map_or(line, |(text, _)| text).trim_end_matches('.').to_owned()
 }
 

@@ -1,6 +1,7 @@
 //! Backups, restores and checks of a damaged repository.
 
 use std::fs;
+use std::sync::Arc;
 
 use rustic_core::repofile::BlobType;
 
@@ -125,6 +126,21 @@ fn damaged_content_is_found_by_reading_and_stored_again_after_a_repair() {
     site.back_up("a b");
     assert_eq!(site.contents(), "a1+ b1 | a1+ b1");
     site.assert_intact();
+}
+
+#[test]
+fn a_restore_names_the_pack_with_damaged_content() {
+    let site = Site::new();
+    site.back_up("a");
+    let pack = site.pack_of("a", BlobType::Data);
+    site.corrupt(&pack);
+
+    let mut repository = site.open();
+    let backup = repository.backups().remove(0);
+    let error = repository.read_volume(&backup, "a", &mut |_| Ok(()), &(Arc::new(|_, _| ()) as _)).unwrap_err();
+    let id = &pack.rsplit('/').next().unwrap()[..8];
+    let expected = format!("cannot read a file of the backup: a part of the pack {id} is unreadable; ");
+    assert!(error.to_string().starts_with(&expected), "{error}");
 }
 
 #[test]
