@@ -40,6 +40,8 @@ jobs:
         apt-get update
         apt-get install --yes --no-install-recommends iproute2 zstd
         rustup toolchain install
+    - uses: actions/setup-node@v6
+      with: {node-version: 26}
     - uses: mamba-org/setup-micromamba@v2
       with: {init-shell: none, micromamba-binary-path: /usr/local/bin/micromamba}
     # All suites share the debug build, and the gate compiles all of its dependencies.

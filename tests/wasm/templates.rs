@@ -226,7 +226,7 @@ fn a_missing_toolchain_is_named_with_its_install_command() {
         ("c", "apt-get install clang lld wasi-libc"),
         ("go", "Go is missing: see https://go.dev/dl"),
         ("python", "pip install componentize-py=="),
-        ("javascript", "apt-get install nodejs npm"),
+        ("javascript", "Node.js is missing: see https://nodejs.org"),
     ] {
         let project = empty.path().join(language);
         let project = project.to_str().unwrap();

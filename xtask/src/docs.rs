@@ -10,7 +10,7 @@ use anyhow::Context;
 
 use crate::package::{copy, write};
 use crate::workspace::Workspace;
-use crate::{conda, guests, notices, packages, process, report, tools};
+use crate::{conda, guests, notices, process, report, tools};
 
 /// The site generator and the link checker.
 const PROGRAMS: [&str; 2] = ["mdbook=0.5.2", "lychee=0.23.0"];
@@ -40,7 +40,7 @@ pub(crate) fn run(workspace: &Workspace) -> anyhow::Result<()> {
     if !programs.join("bin/mdbook").is_file() {
         conda::install(&programs, &PROGRAMS).context("cannot fetch mdBook, which needs micromamba")?;
     }
-    packages::install_missing(&[guests::NPM])?;
+    guests::require_node()?;
     tools::fetch_npm_packages(workspace, "mermaid", "xtask/tools/mermaid.json", "mermaid-lock.json")?;
 
     let book = workspace.target.join("manual");

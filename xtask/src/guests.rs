@@ -6,8 +6,8 @@ use std::process::Command;
 use crate::packages::{Requirement, is_program};
 use crate::process;
 
-/// Debian's packages for guests in Rust, C and JavaScript.
-pub(crate) const REQUIREMENTS: [Requirement; 8] = [
+/// Debian's packages for guests in Rust and C.
+pub(crate) const REQUIREMENTS: [Requirement; 6] = [
     Requirement {
         package: "rustc-web",
         purpose: "builds Rust's standard library for guests; not needed after `rustup target add wasm32-wasip2`",
@@ -30,15 +30,27 @@ pub(crate) const REQUIREMENTS: [Requirement; 8] = [
         purpose: "clang's runtime library for guests",
         is_installed: has_runtime,
     },
-    Requirement { package: "nodejs", purpose: "builds guests in JavaScript", is_installed: || is_program("node") },
-    NPM,
 ];
 
-pub(crate) const NPM: Requirement = Requirement {
-    package: "npm",
-    purpose: "installs componentize-js, prettier and Mermaid",
-    is_installed: || is_program("npm"),
-};
+/// The oldest supported major version of Node.js. Debian's package is older, so it cannot be installed like the others.
+const NODE_MAJOR: u32 = 26;
+
+/// Fails unless Node.js and npm are installed. They build guests, check the dashboard and fetch Mermaid.
+pub(crate) fn require_node() -> anyhow::Result<()> {
+    let version = process::output(Command::new("node").arg("--version"));
+    anyhow::ensure!(
+        version.as_deref().is_some_and(is_supported_node) && is_program("npm"),
+        "Node.js {NODE_MAJOR} or later with npm is required (found {}): see https://nodejs.org/en/download",
+        version.as_deref().unwrap_or("none")
+    );
+    Ok(())
+}
+
+/// Whether the output of `node --version` names a supported version.
+fn is_supported_node(version: &str) -> bool {
+    let major = version.trim_start_matches('v').split('.').next();
+    major.and_then(|major| major.parse::<u32>().ok()).is_some_and(|major| major >= NODE_MAJOR)
+}
 
 /// Path where a compiler expects the standard library of guests; `None` if it does not know their target.
 fn library(compiler: &str) -> Option<PathBuf> {
@@ -54,4 +66,15 @@ fn has_library() -> bool {
 fn has_runtime() -> bool {
     let file = process::output(Command::new("clang").args(["--target=wasm32-wasi", "-print-libgcc-file-name"]));
     file.is_some_and(|file| Path::new(&file).is_file())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_versions_of_node_are_refused() {
+        let versions = ["v26.0.0", "v100.1.0", "v25.9.0", "v8.17.0", ""];
+        assert_eq!(versions.map(is_supported_node), [true, true, false, false, false]);
+    }
 }

@@ -21,8 +21,9 @@ pub(crate) fn for_tests(workspace: &Workspace) -> anyhow::Result<()> {
     tools_for_tests(workspace)
 }
 
-/// Installs the Debian packages that the tests need.
+/// Installs the Debian packages that the tests need, and checks for Node.js.
 pub(crate) fn packages_for_tests() -> anyhow::Result<()> {
+    guests::require_node()?;
     let programs =
         [NFTABLES, IPTABLES, BUSYBOX, PIP, QEMU, E2FSPROGS, CHROMIUM, SKOPEO, UMOCI, RUNC, CURL, JQ, FAKETIME];
     packages::install_missing(

@@ -25,7 +25,7 @@ struct Package {
 
 impl ComponentizeJs {
     pub(super) fn find(project: &Path) -> Result<Self, MissingTool> {
-        tools::find("node", None).ok_or(MissingTool { what: "Node.js", install: "apt-get install nodejs npm" })?;
+        tools::find("node", None).ok_or(MissingTool { what: "Node.js", install: "see https://nodejs.org" })?;
         let program = tools::find("componentize-js", Some(project.join("node_modules/.bin")));
         program.map(Self).ok_or(MissingTool { what: "componentize-js", install: INSTALLATION })
     }
