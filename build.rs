@@ -4,6 +4,9 @@ use std::error::Error;
 use std::path::Path;
 use std::process::Command;
 
+// These are dependencies only for their features; see the manifest.
+use {indexmap as _, semver as _, serde as _, serde_core as _, serde_json as _};
+
 /// One static executable, the only file of its image. `samples/hello/backend/image.sh` has these options, too.
 const OPTIONS: [&str; 10] = [
     "--edition=2024",

@@ -150,7 +150,7 @@ mod tests {
     use crate::{BlobStore, Client, ClientConfig, PullError};
 
     async fn registry() -> (tempfile::TempDir, Registry, Arc<RepositoryStore>) {
-        drop(rustls::crypto::ring::default_provider().install_default());
+        drop(crypto::provider().install_default());
         let dir = tempfile::tempdir().unwrap();
         let blobs = Arc::new(BlobStore::open(&dir.path().join("blobs")).unwrap());
         let store = Arc::new(RepositoryStore::open(&dir.path().join("shelf"), blobs).unwrap());

@@ -216,7 +216,7 @@ fn clients_exchange_their_password_for_a_token_if_anybody_may_pull() {
     let server = serve(|config| {
         config.access = Access::from_htpasswd(users, None, Rights::Pull).unwrap();
         let key = rustls::pki_types::PrivatePkcs8KeyDer::from(certificate.signing_key.serialize_der());
-        let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let tls = rustls::ServerConfig::builder_with_provider(Arc::new(crypto::provider()));
         let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         config.tls = Some(Arc::new(tls.with_single_cert(vec![certificate.cert.der().clone()], key.into()).unwrap()));
     });

@@ -25,7 +25,7 @@ use rustls::server::WebPkiClientVerifier;
 use serde_json::json;
 
 fn client(config: &str) -> Client {
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(crypto::provider().install_default());
     Client::new(serde_json::from_str::<ClientConfig>(config).unwrap())
 }
 
@@ -196,14 +196,19 @@ fn a_push_presents_the_client_certificate() {
         path.join(name).display().to_string()
     };
     let (cert_file, key_file) = (write("cert.pem", &certificate), write("key.pem", &key));
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(crypto::provider().install_default());
     let mut roots = rustls::RootCertStore::empty();
     roots.add(identity.cert.der().clone()).unwrap();
-    let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build().unwrap();
-    let tls = rustls::ServerConfig::builder().with_client_cert_verifier(verifier).with_single_cert(
-        vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()],
-        PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap(),
-    );
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto::provider().into()).build().unwrap();
+    let tls = rustls::ServerConfig::builder_with_provider(crypto::provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(verifier)
+        .with_single_cert(
+            vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()],
+            PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap(),
+        );
     let registry = MockRegistry::start(Some(tls.unwrap()), |request, address| match request.line.split(' ').next() {
         Some("HEAD") => Response::new(404, ""),
         // Behind a proxy that ends TLS, registries may name this scheme.

@@ -34,6 +34,7 @@ struct Context {
 }
 
 #[tokio::main]
+#[expect(deprecated, reason = "ring lacks post-quantum key exchange, which the API server does not offer either")]
 async fn main() -> anyhow::Result<()> {
     rustls::crypto::ring::default_provider().install_default().ok().context("a TLS provider exists already")?;
     // In a pod, this reads the address of the API and the token of the pod's account.

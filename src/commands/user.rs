@@ -121,7 +121,7 @@ async fn request_certificate(
 ) -> Result<CertificateKeyPair, CommandError> {
     let failed =
         |error: rcgen::Error| CommandError::Usage(format!("cannot generate a key for {}: {error}", options.name));
-    let key = KeyPair::generate().map_err(failed)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
     let request = client_request(&options.name, &options.groups, &key).map_err(failed)?;
     let request = json!({
         "apiVersion": "certificates.k8s.io/v1",

@@ -243,11 +243,15 @@ impl TcpSettings {
 
         let mut roots = RootCertStore::empty();
         certificates("clientCA", &self.client_ca)?.into_iter().try_for_each(|ca| roots.add(ca)).context("clientCA")?;
-        let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build().context("clientCA")?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto::provider().into())
+            .build()
+            .context("clientCA")?;
 
         let key = PrivateKeyDer::from_pem_file(&self.key)
             .with_context(|| format!("key: cannot read {}", self.key.display()))?;
-        let tls = ServerConfig::builder().with_client_cert_verifier(verifier);
+        let tls = ServerConfig::builder_with_provider(crypto::provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_client_cert_verifier(verifier);
         Ok(Arc::new(
             tls.with_single_cert(certificates("certificate", &self.certificate)?, key)
                 .context("certificate and key")?,

@@ -210,7 +210,7 @@ impl Identity {
             &identity.connect(&identity.server).await?,
             &identity.node,
             CertificatePurpose::Serving,
-            &KeyPair::generate()?,
+            &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
         )
         .await?;
         Ok(identity)
@@ -257,8 +257,13 @@ impl Identity {
                 if !is_due(&about) {
                     return Ok(None);
                 }
-                let client =
-                    request_certificate(&client, &self.node, CertificatePurpose::Client, &KeyPair::generate()?).await?;
+                let client = request_certificate(
+                    &client,
+                    &self.node,
+                    CertificatePurpose::Client,
+                    &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+                )
+                .await?;
                 Self::with_serving_certificate(&self.node, server, about, client).await.map(Some)
             };
             match renewed.await {
@@ -331,7 +336,8 @@ enum CertificatePurpose {
 
 /// Asks whether a machine may join under a node name, with a dry run of its certificate request.
 pub(super) async fn check_name(client: &JoinClient, node: &str, machine_id: &str) -> anyhow::Result<()> {
-    let mut request = signing_request(node, CertificatePurpose::Client, &KeyPair::generate()?)?;
+    let mut request =
+        signing_request(node, CertificatePurpose::Client, &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)?;
     request["metadata"]["annotations"] = json!({api::node_owner::ANNOTATION: machine_id});
 
     let path = format!("{REQUESTS}?dryRun=All");

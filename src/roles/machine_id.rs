@@ -50,7 +50,7 @@ pub(super) fn join_key(data: &Path) -> anyhow::Result<KeyPair> {
             format!("{} is damaged: restore it from a copy, or delete it and the Node object", file.display())
         }),
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            let key = KeyPair::generate()?;
+            let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
             write_private_durably(&file, &key.serialize_pem())?;
             Ok(key)
         }

@@ -10,13 +10,12 @@ use crate::support::cluster::Cluster;
 use crate::support::images::Images;
 use crate::support::kubectl::{Kubectl, KubectlOutput};
 use crate::support::objects::{TIMEOUT, field, wait_for_field, wait_for_field_where};
-use crate::support::repository;
 use crate::support::wait::{self, LIMIT};
+use crate::support::{BIREME, repository};
 
 /// The program, which Cargo compiles with the tests.
 fn program() -> PathBuf {
-    let tests = std::env::current_exe().unwrap();
-    let program = tests.parent().unwrap().parent().unwrap().join("examples/operator");
+    let program = PathBuf::from(BIREME).with_file_name("examples/operator");
     assert!(program.exists(), "{} is missing: run this test with `cargo xtask test`", program.display());
     program
 }

@@ -67,9 +67,7 @@ fn main() -> anyhow::Result<()> {
         anyhow::bail!("usage: cargo xtask bench NAME [OPTIONS], where NAME is one of {names}");
     };
 
-    rustls::crypto::ring::default_provider()
-        .install_default()
-        .map_err(|_| anyhow::anyhow!("a TLS provider was installed twice"))?;
+    crypto::provider().install_default().map_err(|_| anyhow::anyhow!("a TLS provider was installed twice"))?;
     benchmark(&arguments[1..])
 }
 

@@ -177,7 +177,7 @@ fn repeated_starts(starts: &str) -> Vec<String> {
 /// Creates pods for ever, so that faults hit pods in all stages, and deletes the oldest ones.
 async fn create_short_lived(api: Arc<Api>, template: PodTemplate, load: Load, random: Random) {
     let mut names = VecDeque::new();
-    for number in 0.. {
+    for number in 0..usize::MAX {
         tokio::time::sleep(random.between(Duration::ZERO, load.pod_pause_max)).await;
         // A name is never sent again: a second pod with it would rightly start again.
         let name = format!("short-{number}");

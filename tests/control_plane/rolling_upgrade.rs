@@ -171,13 +171,11 @@ mod extended {
         let clients: Vec<_> = pods.iter().cloned().chain(api).chain([project]).map(Client::start).collect();
         clients.iter().for_each(Client::check);
 
-        for nth in 0..NODES {
-            let member = &mut testbed.control_plane.members[nth];
+        for member in &mut testbed.control_plane.members[..NODES] {
             member.stop();
             // The applications with PVCs need neither their node's agent nor its API server.
             clients[..NODES].iter().for_each(Client::check);
 
-            let member = &mut testbed.control_plane.members[nth];
             member.release = BIREME.into();
             member.start(&[]);
             clients.iter().for_each(Client::check);

@@ -397,7 +397,7 @@ fn pull(reference: &str, credentials: Option<&Credentials>) -> Result<PulledImag
 }
 
 fn pull_into(folder: &Path, reference: &str, credentials: Option<&Credentials>) -> Result<PulledImage, PullError> {
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(crypto::provider().install_default());
     let (client, blobs) = (Client::new(ClientConfig::default()), Arc::new(BlobStore::open(folder).unwrap()));
     let tasks = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tasks.block_on(client.pull(&reference.parse().unwrap(), credentials, &blobs, None))

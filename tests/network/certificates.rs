@@ -16,7 +16,7 @@ use crate::support::wait::LIMIT;
 fn create_secret(cluster: &Cluster, namespace: &str, names: &[&str], expiry: i32) -> Vec<u8> {
     let mut params = rcgen::CertificateParams::new(Vec::from_iter(names.iter().map(|it| (*it).to_owned()))).unwrap();
     params.not_after = rcgen::date_time_ymd(expiry, 1, 1);
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = params.self_signed(&key).unwrap();
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "cert", "namespace": namespace},
         "data": {"tls.crt": STANDARD.encode(certificate.pem()), "tls.key": STANDARD.encode(key.serialize_pem())}});

@@ -380,7 +380,7 @@ async fn call_method(path: &str) -> (u16, String) {
 fn get(certificate: &[u8], path: &str) -> std::io::Result<String> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(certificate.to_vec().into()).unwrap();
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = crypto::provider();
     let builder = rustls::ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions();
     let config = builder.unwrap().with_root_certificates(roots).with_no_client_auth();
     let tls = rustls::ClientConnection::new(Arc::new(config), HOST.try_into().unwrap()).unwrap();

@@ -73,7 +73,7 @@ is open/app docker start --attach open
 #[test]
 fn signatures_are_required_on_every_path_to_a_container() {
     let mut cluster = docker::start(|folder| format!("cri: {{listen: {}/cri.sock}}\n", folder.display()));
-    let (images, key) = (Images::serve(), rcgen::KeyPair::generate().unwrap());
+    let (images, key) = (Images::serve(), rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let [early, _, _, signed, mirrored, in_signed_index, in_unsigned_index] =
         ["early", "unsigned", "open/app", "signed", "mirrored", "signed-index", "unsigned-index"]
             .map(|name| publish_echo(&images, name));
@@ -105,7 +105,8 @@ fn signatures_are_required_on_every_path_to_a_container() {
     client.expect_failure("RuntimeService/CreateContainer", create, "UNKNOWN", "a signature is required");
     client.remove_pod(&pod);
 
-    std::fs::write(&key_file, rcgen::KeyPair::generate().unwrap().public_key_pem()).unwrap();
+    std::fs::write(&key_file, rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().public_key_pem())
+        .unwrap();
     reconfigure(&mut cluster, &settings);
     docker::run(&mut cluster, AFTER_KEY_ROTATION, &variables);
 }
@@ -113,7 +114,7 @@ fn signatures_are_required_on_every_path_to_a_container() {
 #[test]
 fn only_what_a_trusted_key_has_signed_is_run() {
     let images = Images::serve();
-    let [trusted, foreign] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
+    let [trusted, foreign] = [(); 2].map(|()| rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let cluster = Cluster::configured(|folder| {
         let file = folder.join("cosign.pub");
         std::fs::write(&file, trusted.public_key_pem()).unwrap();
@@ -168,7 +169,9 @@ fn only_what_a_trusted_key_has_signed_is_run() {
 fn the_signatures_of_the_real_cosign_are_verified() {
     let recorded: Value = serde_json::from_str(include_str!("cosign.json")).unwrap();
     let trusted = PublicKey::from_pem(text(&recorded, "/key")).unwrap();
-    let foreign = PublicKey::from_pem(&rcgen::KeyPair::generate().unwrap().public_key_pem()).unwrap();
+    let foreign =
+        PublicKey::from_pem(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().public_key_pem())
+            .unwrap();
     let (images, tasks) = (Images::serve(), tokio::runtime::Runtime::new().unwrap());
     let put = |content: &Value| images.blobs.put(content.as_str().unwrap().as_bytes()).unwrap();
     // Another test may have installed it.

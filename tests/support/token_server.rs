@@ -38,10 +38,11 @@ struct Signer {
 
 impl TokenServer {
     pub(crate) fn start() -> Self {
-        let identity = rcgen::generate_simple_self_signed([ISSUER.to_owned()]).unwrap();
-        let pkcs8 = identity.signing_key.serialize_der();
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        let certificate = rcgen::CertificateParams::new([ISSUER.to_owned()]).unwrap().self_signed(&pair).unwrap();
+        let pkcs8 = pair.serialize_der();
         let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &pkcs8, &SystemRandom::new()).unwrap();
-        let signer = Signer { key, certificate: identity.cert.der().to_vec() };
+        let signer = Signer { key, certificate: certificate.der().to_vec() };
         let router = Router::new()
             .route("/token", get(exchange_password).post(exchange_identity))
             .with_state(std::sync::Arc::new(signer));
@@ -49,7 +50,7 @@ impl TokenServer {
         let listener = tasks.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
         let realm = format!("http://{}/token", listener.local_addr().unwrap());
         drop(tasks.spawn(async { axum::serve(listener, router).await }));
-        Self { realm, certificate: identity.cert.pem(), _tasks: tasks }
+        Self { realm, certificate: certificate.pem(), _tasks: tasks }
     }
 }
 

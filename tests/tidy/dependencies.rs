@@ -23,7 +23,6 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("crypto", &[]),
     ("processes", &[]),
     ("file-io", &[]),
-    ("base2histogram", &[]),
     ("dirs", &[]),
     ("registry-client", &["file-io", "crypto", "http-util", "wasm-primitives"]),
     ("api-client", &["streams", "api-wire", "crypto", "http-util"]),

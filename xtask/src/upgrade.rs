@@ -84,7 +84,7 @@ fn build(workspace: &Workspace, source: &Path) -> anyhow::Result<PathBuf> {
     // Only the intermediate artifacts are shared, so `target/debug/bireme` stays the current binary.
     cargo.env("CARGO_BUILD_BUILD_DIR", &workspace.target).arg("--target-dir=target");
     // Cargo hashes the wrapper into the file names of workspace members. One that does nothing keeps the two trees apart
-    // even where versions are equal, as that of the patched base2histogram always is.
+    // even where versions are equal, as that of the patched dirs always is.
     cargo.env("RUSTC_WORKSPACE_WRAPPER", "env");
 
     process::run(&mut cargo)?;

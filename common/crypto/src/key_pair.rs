@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_certificate_of_version_1_needs_its_own_key() {
-        let [key, other] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
+        let [key, other] = [(); 2].map(|()| rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         let sequence = |parts: &[&[u8]]| {
             yasna::construct_der(|writer| {
                 writer.write_sequence(|writer| parts.iter().for_each(|part| writer.next().write_der(part)));

@@ -20,8 +20,14 @@ static ADDED: [(SignatureScheme, Algorithm); 5] = [
     (SignatureScheme::ECDSA_NISTP256_SHA256, &P521_SHA256),
 ];
 
+/// ring's own provider.
+#[expect(deprecated, reason = "ring lacks post-quantum key exchange, but all other cryptography here is built on it")]
+fn ring_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let ring = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+    let ring = ring_provider().signature_verification_algorithms;
     let all: Vec<Algorithm> = ring.all.iter().copied().chain(ADDED.iter().map(|(_, added)| *added)).collect();
 
     // The new scheme comes last, so that a peer that has a choice keeps using ring's faster ones.
@@ -38,7 +44,7 @@ static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
 /// ring's provider, which also verifies the ECDSA signatures of Go and OpenSSL that ring cannot: on P-521, or with SHA-512.
 #[must_use]
 pub fn provider() -> CryptoProvider {
-    CryptoProvider { signature_verification_algorithms: *ALGORITHMS, ..rustls::crypto::ring::default_provider() }
+    CryptoProvider { signature_verification_algorithms: *ALGORITHMS, ..ring_provider() }
 }
 
 /// The provider for certificates of the cluster's own CAs, whose signatures ring alone verifies.
@@ -46,7 +52,7 @@ pub fn provider() -> CryptoProvider {
 /// The handshake has all algorithms of [`provider`], because a CertificateSigningRequest may have a key on P-521.
 #[must_use]
 pub fn cluster_provider() -> CryptoProvider {
-    let mut provider = rustls::crypto::ring::default_provider();
+    let mut provider = ring_provider();
     provider.signature_verification_algorithms.mapping = ALGORITHMS.mapping;
     provider
 }

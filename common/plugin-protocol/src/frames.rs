@@ -24,7 +24,10 @@ pub enum FrameError {
     Io(#[from] io::Error),
     /// The message is invalid.
     #[error("an invalid message: {0}")]
-    Content(#[from] postcard::Error),
+    Content(#[from] postcard::DeserializerError<postcard::UnexpectedEnd, !>),
+    /// The message has a value that the format cannot represent.
+    #[error("cannot encode a message: {0}")]
+    Encoding(#[from] postcard::SerializerError<!, !>),
     /// The message is too long.
     #[error("a message of {0} bytes, the limit is {LENGTH_MAX}")]
     TooLong(usize),
@@ -35,7 +38,8 @@ pub enum FrameError {
 /// # Errors
 /// It is too long.
 pub fn encode_frame(message: &impl Serialize) -> Result<Vec<u8>, FrameError> {
-    let mut frame = postcard::to_extend(message, vec![0; 4])?;
+    let mut frame = vec![0; 4];
+    postcard::to_extend(message, &mut frame)?;
     let length = frame.len() - 4;
     let prefix = u32::try_from(length).ok().filter(|_| length <= LENGTH_MAX).ok_or(FrameError::TooLong(length))?;
     frame[..4].copy_from_slice(&prefix.to_le_bytes());

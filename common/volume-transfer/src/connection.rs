@@ -76,7 +76,7 @@ impl Connection {
     /// # Errors
     /// If the connection is broken, or the message is too long.
     pub fn send(&mut self, message: &impl Serialize) -> Result<()> {
-        let bytes = postcard::to_stdvec(message).map_err(|_| TransferError::Protocol("a message cannot be encoded"))?;
+        let bytes = postcard::to_vec(message).map_err(|_| TransferError::Protocol("a message cannot be encoded"))?;
         let length = u32::try_from(bytes.len()).ok().filter(|length| *length <= MESSAGE_MAX);
         let length = length.ok_or(TransferError::Protocol("a message is too long"))?;
 

@@ -171,7 +171,7 @@ impl Attempt<'_> {
         self.counted_at = self.counted_at.or(count);
 
         let order = self.new_order(account).await?;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         self.has_ordered = true;
         self.attempts.order = Some(OpenOrder { url: order.url().to_owned(), key: key.serialize_pem(), created: now });
         (self.attempts.last, self.attempts.next) = (now, now);

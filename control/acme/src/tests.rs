@@ -63,7 +63,7 @@ impl World {
         let mut parameters = rcgen::CertificateParams::new([host.to_owned()]).unwrap();
         (parameters.not_before, parameters.not_after) =
             (rcgen::date_time_ymd(2027, 1, 1), rcgen::date_time_ymd(2027, 4, 1));
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let chain = parameters.self_signed(&key).unwrap().pem();
         let (secret, digest) = tls_secret(&chain, &key.serialize_pem(), &self.config.directory);
         self.create(secret.write((namespace, name), "kubernetes.io/tls", None));

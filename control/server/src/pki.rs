@@ -306,8 +306,8 @@ fn shared_file<'a>(files: &'a KeyFiles, name: &str) -> Result<&'a String, PkiErr
 
 /// Generates the key of service accounts.
 fn generate_service_account_key() -> Result<String, PkiError> {
-    let key =
-        rcgen::KeyPair::generate().map_err(|source| PkiError::Issue { name: "service accounts".into(), source })?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .map_err(|source| PkiError::Issue { name: "service accounts".into(), source })?;
     Ok(key.serialize_pem())
 }
 

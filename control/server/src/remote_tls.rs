@@ -145,7 +145,7 @@ mod tests {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.not_before = rcgen::date_time_ymd(2024, 10, 1);
         params.not_after = rcgen::date_time_ymd(2024, 10, 9);
-        params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
+        params.self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap().der().clone()
     }
 
     #[test]

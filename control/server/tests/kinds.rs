@@ -77,7 +77,8 @@ async fn a_new_ingress_names_its_class_once_and_has_a_separate_status() {
 pub fn request(organization: &str) -> String {
     let mut params = rcgen::CertificateParams::default();
     params.distinguished_name.push(rcgen::DnType::OrganizationName, organization);
-    let request = params.serialize_request(&rcgen::KeyPair::generate().unwrap()).unwrap();
+    let request =
+        params.serialize_request(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap();
     STANDARD.encode(request.pem().unwrap())
 }
 
@@ -270,7 +271,7 @@ async fn a_pod_has_the_priority_of_its_class() {
 async fn an_approved_request_gets_a_certificate_that_the_server_accepts() {
     let cluster = Cluster::start().await;
     let requests = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let approve_request = async |name: &str, usages: Value| {
         let mut params = rcgen::CertificateParams::default();
         params.distinguished_name = rcgen::DistinguishedName::new();

@@ -83,7 +83,7 @@ async fn a_replacement_creates_a_deleted_object_again_whatever_its_revision() {
 #[tokio::test]
 async fn an_approval_can_label_the_request() {
     let cluster = Cluster::start().await;
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let request = rcgen::CertificateParams::default().serialize_request(&key).unwrap().pem().unwrap();
     let spec = json!({"request": STANDARD.encode(request), "signerName": "a.b/c", "usages": ["digital signature"]});
     let requests = "/apis/certificates.k8s.io/v1/certificatesigningrequests";

@@ -35,7 +35,7 @@ fn name() -> String {
 }
 
 fn rows() -> Vec<Row> {
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let request = rcgen::CertificateParams::default().serialize_request(&key).unwrap();
     let table = include_str!("statuses/kinds.yaml")
         .replace("$REQUEST", &STANDARD.encode(request.pem().unwrap()))

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use redb::{Builder, Database, StorageBackend};
+use redb::{BackendError, Builder, Database, StorageBackend};
 use seam::Disk;
 
 use file_backend::FileBackend;
@@ -30,30 +30,30 @@ fn range(offset: u64, length: usize) -> io::Result<Range<usize>> {
 }
 
 impl StorageBackend for MemoryBackend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.with(|bytes| bytes.len() as u64))
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let range = range(offset, out.len())?;
         self.with(|bytes| bytes.get(range).map(|part| out.copy_from_slice(part)))
-            .ok_or(io::ErrorKind::UnexpectedEof.into())
+            .ok_or(io::Error::from(io::ErrorKind::UnexpectedEof).into())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let len = range(len, 0)?.start;
         self.with(|bytes| bytes.resize(len, 0));
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let range = range(offset, data.len())?;
         self.with(|bytes| bytes.get_mut(range).map(|part| part.copy_from_slice(data)))
-            .ok_or(io::ErrorKind::UnexpectedEof.into())
+            .ok_or(io::Error::from(io::ErrorKind::UnexpectedEof).into())
     }
 }
 

@@ -73,7 +73,10 @@ pub(crate) enum FormatError {
     Checksum { format: &'static str },
     /// The checksum is right, but the content can't be decoded.
     #[error("a {format} that cannot be decoded: {source}")]
-    Content { format: &'static str, source: postcard::Error },
+    Content { format: &'static str, source: postcard::DeserializerError<postcard::UnexpectedEnd, !> },
+    /// The value has a part that the format cannot represent.
+    #[error("a {format} that cannot be encoded: {source}")]
+    Encoding { format: &'static str, source: postcard::SerializerError<!, !> },
     /// The decoded membership is invalid.
     #[error("an invalid membership: {why}")]
     Members { why: String },
@@ -100,11 +103,12 @@ pub(crate) fn seal_at<T: Serialize>(format: StoredFormat, row_key: &[u8], value:
 
 /// Encodes a value behind a header. Counting first is faster than growing, and leaves no spare room in what the log keeps.
 fn encode_after<T: Serialize>(header: &[u8], value: &T, format: &'static str) -> Result<Vec<u8>, FormatError> {
-    let error = |source| FormatError::Content { format, source };
-    let length = postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default()).map_err(error)?;
+    let error = |source| FormatError::Encoding { format, source };
+    let length = postcard::serialized_size(value).map_err(error)?;
     let mut bytes = Vec::with_capacity(header.len() + length);
     bytes.extend_from_slice(header);
-    postcard::to_extend(value, bytes).map_err(error)
+    postcard::to_extend(value, &mut bytes).map_err(error)?;
+    Ok(bytes)
 }
 
 /// Decodes a value in any version that this release reads.

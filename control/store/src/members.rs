@@ -288,7 +288,8 @@ impl Replica {
     }
 
     /// While this member leads, ends a change of voters whose second half is missing, because leadership changed or was
-    /// uncertain in between. Until then, writes need a majority of the earlier voters too.
+    /// uncertain in between. Until then, writes need a majority of the earlier voters too. A change of one voter has two
+    /// halves only if a leader of release 0.2.0 began it.
     async fn finish_membership_change(&self) -> Result<(), LeaderError> {
         let is_unfinished = || voters::has_unfinished_change(&self.raft.server_metrics().borrow_watched());
         while is_unfinished() {
@@ -353,7 +354,7 @@ pub(crate) async fn promote_learners(replica: Arc<Replica>) {
             let members = metrics.membership_config.nodes();
             replica.peers.set_addresses(members.map(|(id, member)| (*id, member.address.clone())));
             metrics.state == ServerState::Leader
-                && metrics.membership_config.membership().learner_ids().next().is_some()
+                && metrics.membership_config.membership().non_write_voter_ids().next().is_some()
         };
         if !has_learners {
             if metrics.changed().await.is_err() {

@@ -45,7 +45,7 @@ async fn child(dir: &Path) {
     let writers = (0..WRITERS).map(|writer| {
         let store = store.clone();
         async move {
-            for nth in 0.. {
+            for nth in 0..u64::MAX {
                 let name = format!("r{run}-w{writer}-{nth}");
                 let revision = write(&store, &name).await;
                 let mut out = std::io::stdout().lock();

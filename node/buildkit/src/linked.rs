@@ -16,7 +16,7 @@ const SCHEME: &str = "bireme-result://";
 pub(crate) fn reference(id: String) -> Ref {
     let source = Op { source: Some(SourceOp { identifier: format!("{SCHEME}{id}") }), inputs: Vec::new() };
     let source = Bytes::from(source.encode_to_vec());
-    let digest = format!("sha256:{:x}", Sha256::digest(&source));
+    let digest = format!("sha256:{}", hex::encode(Sha256::digest(&source)));
 
     // The last operation of a definition only points to its output.
     let terminal = Op { source: None, inputs: vec![OpInput { digest: digest.clone() }] };

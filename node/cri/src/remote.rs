@@ -178,7 +178,7 @@ impl Runtime for RemoteRuntime {
     }
 
     async fn run_pod_sandbox(&self, config: SandboxConfig) -> Result<()> {
-        sandboxes::run(&self.inner, config).await
+        Box::pin(sandboxes::run(&self.inner, config)).await
     }
 
     async fn stop_pod_sandbox(&self, id: &SandboxId) -> Result<()> {

@@ -26,7 +26,10 @@ pub enum FormatError {
     Version(u8),
     /// It does not have the structure of its version.
     #[error("the message is malformed")]
-    Malformed(#[from] postcard::Error),
+    Malformed(#[from] postcard::DeserializerError<postcard::UnexpectedEnd, !>),
+    /// It has a value that the format cannot represent.
+    #[error("the message cannot be encoded")]
+    Encoding(#[from] postcard::SerializerError<!, !>),
 }
 
 /// Everything from which the cluster's DNS server answers.
@@ -84,7 +87,7 @@ impl Configuration {
         if self.custom == CustomSettings::default() {
             return encode(self);
         }
-        Ok(postcard::to_extend(&(self, &self.custom), vec![CUSTOM_VERSION])?)
+        Ok(postcard::to_vec(&(CUSTOM_VERSION, self, &self.custom))?)
     }
 
     /// Reads a message.
@@ -142,14 +145,13 @@ impl ConfiguredService {
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, FormatError> {
-    Ok(postcard::to_extend(value, vec![VERSION])?)
+    Ok(postcard::to_vec(&(VERSION, value))?)
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(message: &[u8]) -> Result<T, FormatError> {
-    match message.split_first() {
-        Some((&VERSION, content)) => Ok(postcard::from_bytes(content)?),
-        Some((&version, _)) => Err(FormatError::Version(version)),
-        None => Err(postcard::Error::DeserializeUnexpectedEnd.into()),
+    match postcard::take_from_bytes(message)? {
+        (VERSION, content) => Ok(postcard::from_bytes(content)?),
+        (version, _) => Err(FormatError::Version(version)),
     }
 }
 

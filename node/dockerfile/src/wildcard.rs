@@ -27,7 +27,7 @@ pub(crate) fn parse_path_pattern(pattern: &str) -> Option<Vec<Token>> {
     while let Some(character) = rest.next() {
         tokens.push(match character {
             '*' => Token::Name,
-            '?' => Token::Class { ranges: vec!['/'..='/'], is_negated: true },
+            '?' => Token::Class { ranges: std::iter::once('/'..='/').collect(), is_negated: true },
             '[' => parse_class(&mut rest)?,
             '\\' => Token::Literal(rest.next()?),
             _ => Token::Literal(character),

@@ -58,7 +58,6 @@ impl AccessLog {
     }
 
     /// Waits, for a limited time, until all lines are written.
-    #[must_use]
     pub fn flush(&self) -> BoxFuture<'static, ()> {
         let writer = Arc::clone(&self.writer);
         Box::pin(async move { writer.flush().await })

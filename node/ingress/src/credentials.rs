@@ -106,7 +106,7 @@ fn ca_certificates(data: &BTreeMap<String, Vec<u8>>) -> Arc<[CertificateDer<'sta
 pub(crate) fn self_signed() -> Option<Arc<CertifiedKey>> {
     let mut params = rcgen::CertificateParams::new(["ingress.bireme.dev".to_owned()]).ok()?;
     params.distinguished_name.push(rcgen::DnType::CommonName, "Bireme Ingress fallback certificate");
-    let key = rcgen::KeyPair::generate().ok()?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok()?;
     let certificate = params.self_signed(&key).ok()?;
     let key = PrivateKeyDer::try_from(key.serialize_der()).ok()?;
     key_pair::from_der(vec![certificate.der().clone()], &key).ok().map(Arc::new)

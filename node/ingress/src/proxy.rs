@@ -199,7 +199,6 @@ impl Proxy {
     ///
     /// HTTP/2 clients get a GOAWAY frame. An HTTP/1 connection is closed only after its next response or the usual idle
     /// time, because a request may be on its way. Responses and upgraded connections run to their end.
-    #[must_use]
     pub fn drain(&self) -> BoxFuture<'static, ()> {
         let drain = Arc::clone(&self.drain);
         drain.begin();

@@ -200,6 +200,7 @@ impl Upstreams {
 
 impl Connection {
     /// Sends a request. An error contains the request if nothing of it was sent.
+    #[expect(clippy::result_large_err, reason = "the error returns the request, for another attempt")]
     pub(crate) async fn send(
         &mut self,
         request: Request<RequestBody>,

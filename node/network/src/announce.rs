@@ -10,8 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsRawFd;
 
 use api::ip_range::IpRange;
-use futures::TryStreamExt;
-use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage, CacheInfo};
+use netlink_packet_route::address::{AddressAttribute, AddressCacheInfo, AddressHeaderFlags, AddressMessage};
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, bind, send, socket};
 use rtnetlink::Handle;
@@ -47,11 +46,11 @@ impl Announcements {
         }
         for &address in wanted {
             let Some(link) = find_link(&existing, address) else { continue };
-            let mut request = handle.address().add(link, address, host_length(address)).replace();
+            let mut request = handle.address().replace_ip(link, address, host_length(address));
             let message = request.message_mut();
-            message.header.flags |= AddressHeaderFlags::Nodad;
+            message.header.flags |= AddressHeaderFlags::NoDad;
             // "Not preferred": the machine's own connections do not get this source.
-            let mut lifetime = CacheInfo::default();
+            let mut lifetime = AddressCacheInfo::default();
             (lifetime.ifa_preferred, lifetime.ifa_valid) = (0, LIFETIME);
             message.attributes.push(AddressAttribute::CacheInfo(lifetime));
             request.execute().await.map_err(NetworkError::netlink(format!("add address {address} to link {link}")))?;
@@ -99,7 +98,7 @@ async fn remove_from(handle: &Handle, existing: &[AddressMessage], address: IpAd
 }
 
 async fn list(handle: &Handle) -> Result<Vec<AddressMessage>, NetworkError> {
-    handle.address().get().execute().try_collect().await.map_err(NetworkError::netlink("list addresses"))
+    crate::links::dump(|| handle.address().dump().execute()).await.map_err(NetworkError::netlink("list addresses"))
 }
 
 fn address_of(message: &AddressMessage) -> Option<IpAddr> {
@@ -168,7 +167,7 @@ fn neighbour_frame(hardware: [u8; 6], address: Ipv6Addr) -> Vec<u8> {
 
 /// The checksum of RFC 1071 over an even number of bytes.
 fn internet_checksum(bytes: &[u8]) -> u16 {
-    let sum: u32 = bytes.chunks_exact(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
+    let sum: u32 = bytes.as_chunks().0.iter().map(|pair| u32::from(u16::from_be_bytes(*pair))).sum();
     let folded = (sum & 0xffff) + (sum >> 16);
     !u16::try_from((folded & 0xffff) + (folded >> 16)).unwrap_or_default()
 }

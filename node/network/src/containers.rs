@@ -83,7 +83,7 @@ fn link_group(node: &str) -> u32 {
 /// Deletes all links of a node's containers.
 pub(crate) async fn remove_links(handle: &Handle, node: &str) -> Result<(), NetworkError> {
     let message = rtnetlink::LinkMessageBuilder::<rtnetlink::LinkUnspec>::new().link_group(link_group(node)).build();
-    match handle.link().del_with_message(message).execute().await {
+    match handle.link().del(message).execute().await {
         Err(error) if links::errno(&error) != -libc::ENODEV => {
             Err(NetworkError::netlink("delete the bridges and interfaces of containers")(error))
         }

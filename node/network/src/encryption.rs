@@ -121,7 +121,12 @@ impl Encryption {
         }
 
         let index = links::index(handle, &name).await?.ok_or_else(|| attempt()(rtnetlink::Error::RequestFailed))?;
-        handle.link().set(LinkUnspec::new_with_index(index).mtu(mtu).up().build()).execute().await.map_err(attempt())?;
+        handle
+            .link()
+            .set(LinkUnspec::new_with_ifindex(index).mtu(mtu).up().build())
+            .execute()
+            .await
+            .map_err(attempt())?;
         Ok(index)
     }
 }

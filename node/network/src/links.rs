@@ -36,10 +36,38 @@ pub(crate) fn connect() -> Result<Handle, NetworkError> {
 
 /// Returns a link, if it exists.
 pub(crate) async fn find(handle: &Handle, name: &str) -> Result<Option<LinkMessage>, NetworkError> {
-    match handle.link().get().match_name(name.to_owned()).execute().try_next().await {
+    match handle.link().dump().match_name(name.to_owned()).execute().try_next().await {
         Err(error) if errno(&error) == -libc::ENODEV => Ok(None),
         found => found.map_err(NetworkError::netlink(format!("look for link {name}"))),
     }
+}
+
+/// Returns the link with this index, if it exists.
+pub(crate) async fn find_by_index(handle: &Handle, index: u32) -> Result<Option<LinkMessage>, NetworkError> {
+    match handle.link().dump().match_ifindex(index).execute().try_next().await {
+        Err(error) if errno(&error) == -libc::ENODEV => Ok(None),
+        found => found.map_err(NetworkError::netlink(format!("look for link {index}"))),
+    }
+}
+
+/// Maximum number of attempts at a dump.
+const DUMP_ATTEMPTS_MAX: usize = 50;
+/// Delay between these attempts.
+const DUMP_PAUSE: std::time::Duration = std::time::Duration::from_millis(10);
+
+/// Collects a dump. It starts again if a change interrupts it, or if the socket is still sending an earlier one.
+pub(crate) async fn dump<T, S>(request: impl Fn() -> S) -> Result<Vec<T>, Error>
+where
+    S: futures::Stream<Item = Result<T, Error>>,
+{
+    for _ in 1..DUMP_ATTEMPTS_MAX {
+        match request().try_collect().await {
+            Err(error) if matches!(error, Error::IncompleteDump) || errno(&error) == -libc::EBUSY => {}
+            result => return result,
+        }
+        tokio::time::sleep(DUMP_PAUSE).await;
+    }
+    request().try_collect().await
 }
 
 /// Returns a link that must exist.
@@ -119,7 +147,7 @@ pub(crate) fn route_loopback(name: &str) -> Result<(), NetworkError> {
 /// Deletes a link, if it exists.
 pub(crate) async fn delete(handle: &Handle, name: &str) -> Result<(), NetworkError> {
     let Some(index) = index(handle, name).await? else { return Ok(()) };
-    match handle.link().del(index).execute().await {
+    match handle.link().del_ifindex(index).execute().await {
         Err(error) if errno(&error) != -libc::ENODEV => {
             Err(NetworkError::netlink(format!("delete link {name}"))(error))
         }
@@ -146,8 +174,7 @@ pub(crate) async fn remove_node_addresses(handle: &Handle, own: &[IpAddr]) -> Re
 
 /// Removes a single address from a link, if it has it.
 async fn remove_address(handle: &Handle, index: u32, address: IpAddr) -> Result<(), NetworkError> {
-    let message = handle.address().add(index, address, host_length(address)).message_mut().clone();
-    match handle.address().del(message).execute().await {
+    match handle.address().del_ip(index, address, host_length(address)).execute().await {
         Err(error) if errno(&error) != -libc::EADDRNOTAVAIL => {
             Err(NetworkError::netlink(format!("delete address {address}"))(error))
         }
@@ -174,7 +201,7 @@ async fn make_pair(
         .up()
         .address(neighbours::GATEWAY.to_vec())
         .mtu(mtu)
-        .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
+        .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer)]))
         .build();
     handle.link().add(message).execute().await.map_err(NetworkError::netlink(format!("create link {name}")))
 }
@@ -208,7 +235,7 @@ pub(crate) async fn connect_node(
     set_up(&handle, LOOPBACK).await?;
     set_up(&handle, link).await?;
     add_address(&handle, link, address.into(), length).await?;
-    let route = RouteMessageBuilder::<Ipv4Addr>::new().gateway(router).output_interface(link).build();
+    let route = RouteMessageBuilder::<Ipv4Addr>::new_static().gateway(router).output_interface(link).build();
     let added = handle.route().add(route).execute().await;
     added.map_err(NetworkError::netlink("add the default route of a node"))
 }
@@ -222,17 +249,20 @@ async fn configure_pod(handle: &Handle, addresses: &[IpAddr]) -> Result<(), Netw
     for address in addresses {
         neighbours::add(handle, POD_LINK, gateway(*address), neighbours::GATEWAY).await?;
         let message = match gateway(*address) {
-            IpAddr::V4(gateway) => {
-                RouteMessageBuilder::<Ipv4Addr>::new().gateway(gateway).output_interface(POD_LINK).onlink().build()
-            }
-            IpAddr::V6(gateway) => {
-                RouteMessageBuilder::<Ipv6Addr>::new().gateway(gateway).output_interface(POD_LINK).onlink().build()
-            }
+            IpAddr::V4(gateway) => RouteMessageBuilder::<Ipv4Addr>::new_static()
+                .gateway(gateway)
+                .output_interface(POD_LINK)
+                .onlink()
+                .build(),
+            IpAddr::V6(gateway) => RouteMessageBuilder::<Ipv6Addr>::new_static()
+                .gateway(gateway)
+                .output_interface(POD_LINK)
+                .onlink()
+                .build(),
         };
         handle
             .route()
-            .add(message)
-            .replace()
+            .replace(message)
             .execute()
             .await
             .map_err(NetworkError::netlink("add the pod's default route"))?;
@@ -241,15 +271,15 @@ async fn configure_pod(handle: &Handle, addresses: &[IpAddr]) -> Result<(), Netw
 }
 
 pub(crate) async fn set_up(handle: &Handle, index: u32) -> Result<(), NetworkError> {
-    let message = LinkUnspec::new_with_index(index).up().build();
+    let message = LinkUnspec::new_with_ifindex(index).up().build();
     handle.link().set(message).execute().await.map_err(NetworkError::netlink(format!("bring link {index} up")))
 }
 
 pub(crate) async fn add_address(handle: &Handle, index: u32, address: IpAddr, length: u8) -> Result<(), NetworkError> {
-    let mut request = handle.address().add(index, address, length).replace();
+    let mut request = handle.address().replace_ip(index, address, length);
     // Nobody else can have the address, so duplicate detection is switched off. Without this flag IPv6 sends nothing
     // for a second.
-    request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
+    request.message_mut().header.flags |= AddressHeaderFlags::NoDad;
     request.execute().await.map_err(NetworkError::netlink(format!("add address {address} to link {index}")))
 }
 
@@ -260,9 +290,9 @@ async fn route_to_link(
     length: u8,
     source: Option<IpAddr>,
 ) -> Result<(), NetworkError> {
-    let message = link_route(index, base, length, source)?;
+    let message = link_route(index, base, length, source);
     let attempt = format!("route {base}/{length} to link {index}");
-    handle.route().add(message).replace().execute().await.map_err(NetworkError::netlink(attempt))
+    handle.route().replace(message).execute().await.map_err(NetworkError::netlink(attempt))
 }
 
 pub(crate) fn link_route(
@@ -270,15 +300,14 @@ pub(crate) fn link_route(
     base: IpAddr,
     length: u8,
     source: Option<IpAddr>,
-) -> Result<netlink_packet_route::route::RouteMessage, NetworkError> {
-    let invalid = |_| NetworkError::Invalid(format!("{base}/{length} is not a valid destination"));
-    let mut builder = RouteMessageBuilder::<IpAddr>::new().destination_prefix(base, length).map_err(invalid)?;
+) -> netlink_packet_route::route::RouteMessage {
+    let mut builder = RouteMessageBuilder::<IpAddr>::new_static().destination_prefix(base, length);
     if let Some(source) = source {
-        builder = builder.pref_source(source).map_err(invalid)?;
+        builder = builder.pref_source(source);
     }
     // IPv6 routes have no scopes.
     let scope = if base.is_ipv4() { RouteScope::Link } else { RouteScope::Universe };
-    Ok(builder.output_interface(index).scope(scope).kind(RouteType::Unicast).build())
+    builder.output_interface(index).scope(scope).kind(RouteType::Unicast).build()
 }
 
 fn gateway(family_of: IpAddr) -> IpAddr {
@@ -293,7 +322,25 @@ pub(crate) fn host_length(address: IpAddr) -> u8 {
 /// Returns the negative error number of a refused request, or 0 for other failures.
 pub(crate) fn errno(error: &Error) -> i32 {
     match error {
-        Error::NetlinkError(message) => message.raw_code(),
+        Error::NetlinkError(message) => message.code,
         _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_interrupted_dump_starts_again() {
+        let attempts = Cell::new(0);
+        let replies = || {
+            attempts.set(attempts.get() + 1);
+            futures::stream::iter([Ok(1), if attempts.get() < 3 { Err(Error::IncompleteDump) } else { Ok(2) }])
+        };
+
+        assert_eq!(dump(replies).await.unwrap(), [1, 2]);
     }
 }

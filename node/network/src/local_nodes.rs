@@ -38,7 +38,7 @@ impl NodeBridge {
             let attempt = format!("create bridge {name}");
             handle
                 .link()
-                .add(LinkBridge::new(&name).build())
+                .add(LinkBridge::new(&name).up().build())
                 .execute()
                 .await
                 .map_err(NetworkError::netlink(&attempt))?;
@@ -76,7 +76,7 @@ impl NodeBridge {
             let message = LinkMessageBuilder::<LinkVeth>::new(&name, "eth0")
                 .up()
                 .controller(self.link)
-                .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
+                .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer)]))
                 .build();
             self.handle
                 .link()

@@ -37,7 +37,7 @@ pub(crate) fn with_wireguard(pod_mtu: Option<u32>, carries_ipv6: bool) -> u32 {
 pub fn of_interface(name: &str) -> LocalBoxFuture<'_, Result<Option<u32>, NetworkError>> {
     Box::pin(async move {
         let handle = links::connect()?;
-        let link = handle.link().get().match_name(name.to_owned()).execute().try_next().await;
+        let link = handle.link().dump().match_name(name.to_owned()).execute().try_next().await;
         Ok(link.map_err(NetworkError::netlink(format!("read the MTU of {name}")))?.as_ref().and_then(of_link))
     })
 }

@@ -5,7 +5,7 @@
 
 use std::net::IpAddr;
 
-use rtnetlink::Handle;
+use rtnetlink::{Handle, NeighbourMessageBuilder};
 
 use super::error::NetworkError;
 
@@ -34,6 +34,7 @@ pub(crate) async fn add(
     address: IpAddr,
     link_address: LinkAddress,
 ) -> Result<(), NetworkError> {
-    let request = handle.neighbours().add(link, address).link_layer_address(&link_address).replace();
+    let entry = NeighbourMessageBuilder::new().ifindex(link).link_layer_address(&link_address).destination(address);
+    let request = handle.neighbour().replace(entry.build());
     request.execute().await.map_err(NetworkError::netlink(format!("add neighbour {address} on link {link}")))
 }

@@ -13,7 +13,7 @@ use api::ip_range::IpRange;
 use futures::TryStreamExt;
 use netlink_packet_route::neighbour::{NeighbourAttribute, NeighbourFlags};
 use netlink_packet_route::route::{RouteAttribute, RouteMessage, RouteType};
-use rtnetlink::{Handle, LinkUnspec, LinkVxlan, RouteMessageBuilder};
+use rtnetlink::{Handle, LinkUnspec, LinkVxlan, NeighbourMessageBuilder, RouteMessageBuilder};
 
 use super::allocation::fnv;
 use super::config::{NetworkConfig, nth};
@@ -179,9 +179,8 @@ async fn prepare_route(
 /// Asks the kernel for its route to a machine.
 async fn look_up_node(handle: &Handle, machine: IpAddr) -> Result<Reachability, NetworkError> {
     let attempt = format!("find the route to node {machine}");
-    let invalid = |_| NetworkError::Invalid(format!("{machine} is not a valid destination"));
     let query = RouteMessageBuilder::<IpAddr>::new().destination_prefix(machine, host_length(machine));
-    let mut replies = handle.route().get(query.map_err(invalid)?.build()).execute();
+    let mut replies = handle.route().lookup(query.build()).map_err(NetworkError::netlink(&attempt))?.execute();
     let route = replies.try_next().await.map_err(NetworkError::netlink(&attempt))?;
 
     let link = route.as_ref().and_then(output_link);
@@ -219,7 +218,7 @@ async fn ensure_tunnel(
         // The link may have been reconfigured, or be another one than that to the first node.
         let current = link_mtu(handle, index).await?;
         if let Some(mtu) = mtu.filter(|mtu| Some(*mtu) < current) {
-            let lowered = handle.link().set(LinkUnspec::new_with_index(index).mtu(mtu).build()).execute().await;
+            let lowered = handle.link().set(LinkUnspec::new_with_ifindex(index).mtu(mtu).build()).execute().await;
             lowered.map_err(NetworkError::netlink(format!("set the MTU of {name} to {mtu}")))?;
         }
         return Ok(index);
@@ -247,7 +246,7 @@ async fn ensure_tunnel(
 }
 
 async fn link_mtu(handle: &Handle, index: u32) -> Result<Option<u32>, NetworkError> {
-    let link = handle.link().get().match_index(index).execute().try_next().await;
+    let link = handle.link().dump().match_ifindex(index).execute().try_next().await;
     Ok(link.map_err(NetworkError::netlink(format!("read the MTU of link {index}")))?.as_ref().and_then(mtu::of_link))
 }
 
@@ -260,14 +259,20 @@ async fn add_tunnel_peer(
     machine: IpAddr,
 ) -> Result<(), NetworkError> {
     let attempt = format!("set up the tunnel to node {machine}");
-    let neighbours = handle.neighbours();
-    let added = neighbours.add(link, node).link_layer_address(&endpoint.mac).replace().execute().await;
-    added.map_err(NetworkError::netlink(&attempt))?;
+    let neighbour = NeighbourMessageBuilder::new().ifindex(link).link_layer_address(&endpoint.mac).destination(node);
+    handle.neighbour().replace(neighbour.build()).execute().await.map_err(NetworkError::netlink(&attempt))?;
 
-    let mut forwarding_entry =
-        neighbours.add_bridge(link, &endpoint.mac).destination(machine).flags(NeighbourFlags::Own).replace();
-    forwarding_entry.message_mut().attributes.push(NeighbourAttribute::Vni(endpoint.vni));
-    forwarding_entry.execute().await.map_err(NetworkError::netlink(attempt))
+    let entry =
+        forwarding_entry(link, endpoint).destination(machine).append_attribute(NeighbourAttribute::Vni(endpoint.vni));
+    handle.neighbour().replace(entry.build()).execute().await.map_err(NetworkError::netlink(attempt))
+}
+
+fn forwarding_entry(link: u32, endpoint: TunnelEndpoint) -> NeighbourMessageBuilder {
+    NeighbourMessageBuilder::new()
+        .family(netlink_packet_route::AddressFamily::Bridge)
+        .ifindex(link)
+        .link_layer_address(&endpoint.mac)
+        .flags(NeighbourFlags::Own)
 }
 
 async fn replace_route(
@@ -281,7 +286,7 @@ async fn replace_route(
     if let Some(earlier) = earlier.filter(|_| route.gateway.is_ipv6() && route.range.contains(route.gateway)) {
         handle.route().del(message(earlier, node_addresses)?).execute().await.map_err(failed())?;
     }
-    handle.route().add(message(route, node_addresses)?).replace().execute().await.map_err(failed())
+    handle.route().replace(message(route, node_addresses)?).execute().await.map_err(failed())
 }
 
 /// Removes a route, and the tunnel entries of its node.
@@ -299,31 +304,30 @@ async fn delete_route(
     };
     ignore_missing(handle.route().del(message(route, node_addresses)?).execute().await)?;
 
-    let neighbours = handle.neighbours();
+    let neighbours = handle.neighbour();
     // The forwarding entry goes with the node's first range, even if only the second one took the tunnel.
     if let Some(tunnel) = tunnel {
         let endpoint = TunnelEndpoint::of(nth(route.range, 1));
-        let mut forwarding_entry = neighbours.add_bridge(tunnel, &endpoint.mac).flags(NeighbourFlags::Own);
-        ignore_missing(neighbours.del(forwarding_entry.message_mut().clone()).execute().await)?;
+        ignore_missing(neighbours.del(forwarding_entry(tunnel, endpoint).build()).execute().await)?;
     }
 
     if Some(route.link) == tunnel {
-        ignore_missing(
-            neighbours.del(neighbours.add(route.link, route.gateway).message_mut().clone()).execute().await,
-        )?;
+        ignore_missing(neighbours.del_neigh(route.link, route.gateway).execute().await)?;
     }
     Ok(())
 }
 
 fn message(route: &PodRoute, node_addresses: &[IpAddr]) -> Result<RouteMessage, NetworkError> {
     let IpRange { address: base, prefix_length: length } = route.range;
-    let invalid = |_| NetworkError::Invalid(format!("{base}/{length} cannot be routed over {}", route.gateway));
-    let mut builder = RouteMessageBuilder::<IpAddr>::new().destination_prefix(base, length).map_err(invalid)?;
+    if base.is_ipv4() != route.gateway.is_ipv4() {
+        return Err(NetworkError::Invalid(format!("{base}/{length} cannot be routed over {}", route.gateway)));
+    }
+    let mut builder = RouteMessageBuilder::<IpAddr>::new_static().destination_prefix(base, length);
     if let Some(source) = node_addresses.iter().find(|source| source.is_ipv4() == base.is_ipv4()) {
-        builder = builder.pref_source(*source).map_err(invalid)?;
+        builder = builder.pref_source(*source);
     }
     // `onlink`, because the address of a tunnel endpoint is in no network of this machine.
-    Ok(builder.gateway(route.gateway).map_err(invalid)?.output_interface(route.link).onlink().build())
+    Ok(builder.gateway(route.gateway).output_interface(route.link).onlink().build())
 }
 
 /// Returns the routes to pods that the kernel has.

@@ -8,9 +8,9 @@
 use std::net::IpAddr;
 
 use api::ip_range::IpRange;
-use futures::TryStreamExt;
+use netlink_packet_route::AddressFamily;
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteType};
-use rtnetlink::{Error, Handle, RouteMessageBuilder};
+use rtnetlink::Handle;
 
 use super::error::NetworkError;
 use super::links::{LOOPBACK, errno, link_route};
@@ -26,7 +26,7 @@ pub(crate) async fn set(handle: &Handle, node_addresses: &[IpAddr], ranges: &[Ip
         add(handle, node_addresses, range).await?;
     }
     for &range in existing.iter().filter(|range| !ranges.contains(range)) {
-        let message = link_route(LOOPBACK, range.address, range.prefix_length, source(node_addresses, range.address))?;
+        let message = link_route(LOOPBACK, range.address, range.prefix_length, source(node_addresses, range.address));
         match handle.route().del(message).execute().await {
             Err(error) if errno(&error) != -libc::ESRCH => {
                 return Err(NetworkError::netlink(format!("delete the route to {range}"))(error));
@@ -49,10 +49,10 @@ pub(crate) async fn extend(handle: &Handle, node_addresses: &[IpAddr], ranges: &
 async fn add(handle: &Handle, node_addresses: &[IpAddr], range: IpRange) -> Result<(), NetworkError> {
     // Without an address of this family there are no rules for it either.
     let Some(source) = source(node_addresses, range.address) else { return Ok(()) };
-    let mut message = link_route(LOOPBACK, range.address, range.prefix_length, Some(source))?;
+    let mut message = link_route(LOOPBACK, range.address, range.prefix_length, Some(source));
     message.attributes.push(RouteAttribute::Priority(METRIC));
     let attempt = format!("route {range} to the loopback");
-    handle.route().add(message).replace().execute().await.map_err(NetworkError::netlink(attempt))
+    handle.route().replace(message).execute().await.map_err(NetworkError::netlink(attempt))
 }
 
 fn source(node_addresses: &[IpAddr], base: IpAddr) -> Option<IpAddr> {
@@ -75,13 +75,9 @@ pub(crate) async fn list_own_routes(
 ) -> Result<Vec<(IpRange, RouteMessage)>, NetworkError> {
     let mut own_routes = Vec::new();
     for source in node_addresses {
-        let query = match source {
-            IpAddr::V4(_) => RouteMessageBuilder::<std::net::Ipv4Addr>::new().build(),
-            IpAddr::V6(_) => RouteMessageBuilder::<std::net::Ipv6Addr>::new().build(),
-        };
-        let failed = |error: Error| NetworkError::netlink("list routes")(error);
-        let mut routes = handle.route().get(query).execute();
-        while let Some(route) = routes.try_next().await.map_err(failed)? {
+        let family = if source.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
+        let routes = crate::links::dump(|| handle.route().dump().match_family(family).execute()).await;
+        for route in routes.map_err(NetworkError::netlink("list routes"))? {
             own_routes.extend(range_of(&route, *source).map(|range| (range, route)));
         }
     }

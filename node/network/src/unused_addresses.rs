@@ -14,7 +14,7 @@ use super::links::errno;
 pub(crate) async fn refuse(handle: &Handle, ranges: &[IpRange]) -> Result<(), NetworkError> {
     for &range in ranges {
         let failed = NetworkError::netlink(format!("refuse unused addresses of {range}"));
-        handle.route().add(route(range)?).replace().execute().await.map_err(failed)?;
+        handle.route().replace(route(range)).execute().await.map_err(failed)?;
     }
     Ok(())
 }
@@ -22,7 +22,7 @@ pub(crate) async fn refuse(handle: &Handle, ranges: &[IpRange]) -> Result<(), Ne
 /// Removes the routes, if they exist.
 pub(crate) async fn accept(handle: &Handle, ranges: &[IpRange]) -> Result<(), NetworkError> {
     for &range in ranges {
-        match handle.route().del(route(range)?).execute().await {
+        match handle.route().del(route(range)).execute().await {
             Err(error) if errno(&error) != -libc::ESRCH => {
                 return Err(NetworkError::netlink(format!("remove the route of {range}"))(error));
             }
@@ -32,8 +32,7 @@ pub(crate) async fn accept(handle: &Handle, ranges: &[IpRange]) -> Result<(), Ne
     Ok(())
 }
 
-fn route(range: IpRange) -> Result<RouteMessage, NetworkError> {
-    let invalid = |_| NetworkError::Invalid(format!("{range} is not a valid destination"));
-    let route = RouteMessageBuilder::<IpAddr>::new().destination_prefix(range.first(), range.prefix_length);
-    Ok(route.map_err(invalid)?.kind(RouteType::Unreachable).build())
+fn route(range: IpRange) -> RouteMessage {
+    let route = RouteMessageBuilder::<IpAddr>::new_static().destination_prefix(range.first(), range.prefix_length);
+    route.kind(RouteType::Unreachable).build()
 }

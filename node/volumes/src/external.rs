@@ -70,7 +70,7 @@ impl ExternalVolume {
         if let Some(nfs) = &volume.nfs {
             let source = NfsSource { read_only: read_only || nfs.read_only, ..nfs.clone() };
             let mounted = Self::nfs(context, pod, &volume.name, source, volume.mount_options.clone());
-            return Some(mounted).filter(|_| !volume.block);
+            return (!volume.block).then_some(mounted);
         }
         if let storage::VolumeSource::Local(path) = &volume.source {
             return volume.block.then(|| Self {

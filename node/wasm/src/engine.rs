@@ -259,6 +259,16 @@ mod tests {
         assert!(load(&other, &own).unwrap_err().contains("incompatible version"));
     }
 
+    /// The component model has since dropped this flag, and wasmtime 50 refuses it.
+    #[test]
+    fn components_with_cancellable_built_ins_keep_compiling() {
+        let mut component = wasm_encoder::Component::new();
+        component.section(wasm_encoder::CanonicalFunctionSection::new().thread_yield(true));
+
+        let engine = Engine::new(&config(EngineKind::Single, Abi::Async)).unwrap();
+        Component::new(&engine, component.finish()).unwrap();
+    }
+
     #[test]
     fn capacity_leaves_room_for_calls_and_gc_heaps() {
         assert_eq!(capacity(0, 0, 0), Some(64));

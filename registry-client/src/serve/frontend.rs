@@ -59,7 +59,6 @@ impl Frontend {
     }
 
     /// Serves clients until the backend has stopped.
-    #[must_use]
     pub fn run(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             tokio::select! {

@@ -135,7 +135,10 @@ mod tests {
     fn key_file(folder: &tempfile::TempDir) -> PathBuf {
         let path = folder.path().join("cosign.pub");
         // As editors on Windows save it.
-        let pem = rcgen::KeyPair::generate().unwrap().public_key_pem().replace('\n', "\r\n");
+        let pem = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .unwrap()
+            .public_key_pem()
+            .replace('\n', "\r\n");
         std::fs::write(&path, format!("\u{feff}{pem}")).unwrap();
         path
     }

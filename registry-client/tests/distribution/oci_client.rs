@@ -23,7 +23,7 @@ const COMPONENT: &[u8] = b"\0asm\x0d\0\x01\0";
 
 /// Creates a client. It keeps the first credentials that it is given.
 fn client(server: &TestRegistry, use_monolithic_push: bool) -> Client {
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(crypto::provider().install_default());
     let address = server.registry.address();
     let config = ClientConfig {
         protocol: ClientProtocol::Http,

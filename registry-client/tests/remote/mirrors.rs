@@ -94,18 +94,22 @@ fn an_error_names_each_host() {
 
 #[test]
 fn a_self_signed_certificate_needs_trust_and_the_right_name_unless_verification_is_off() {
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(crypto::provider().install_default());
     let file = tempfile::NamedTempFile::new().unwrap();
     for (name, is_right) in [("127.0.0.1", true), ("other.example.com", false)] {
         // `openssl req -x509` marks its certificates as CAs.
         let mut parameters = CertificateParams::new([name.to_owned()]).unwrap();
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate = parameters.self_signed(&key).unwrap();
         std::fs::write(file.path(), certificate.pem()).unwrap();
 
         let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-        let tls = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate.der().clone()], key);
+        let tls = ServerConfig::builder_with_provider(crypto::provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate.der().clone()], key);
         let mirror = MockRegistry::start(Some(tls.unwrap()), |_, _| tags());
         let registry = MockRegistry::start(None, |_, _| Response::new(404, ""));
         let is_accepted = |tls: Value| {

@@ -119,7 +119,7 @@ fn a_token_server_cannot_pass_credentials_on() {
 
 #[test]
 fn a_client_certificate_stays_with_its_host_and_a_password_with_https() {
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(crypto::provider().install_default());
     let dir = tempfile::tempdir().unwrap();
     let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let [certificate, key] = ["cert.pem", "key.pem"].map(|name| dir.path().join(name));
@@ -128,9 +128,13 @@ fn a_client_certificate_stays_with_its_host_and_a_password_with_https() {
     let mutual_tls = || {
         let mut roots = RootCertStore::empty();
         roots.add(identity.cert.der().clone()).unwrap();
-        let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build().unwrap();
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crypto::provider().into()).build().unwrap();
         let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
-        let builder = ServerConfig::builder().with_client_cert_verifier(verifier);
+        let builder = ServerConfig::builder_with_provider(crypto::provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_client_cert_verifier(verifier);
         builder.with_single_cert(vec![identity.cert.der().clone()], key).unwrap()
     };
     let settings = json!({"caFile": certificate, "certFile": certificate, "keyFile": key});

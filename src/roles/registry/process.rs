@@ -53,7 +53,8 @@ impl KeyPair {
     pub(super) fn server_config(&self) -> anyhow::Result<Arc<ServerConfig>> {
         let chain = CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect::<Result<Vec<_>, _>>();
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).context("key: no private key in PEM")?;
-        let mut tls = ServerConfig::builder()
+        let mut tls = ServerConfig::builder_with_provider(crypto::provider().into())
+            .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_single_cert(chain.context("certificate: no certificate in PEM")?, key)
             .context("certificate and key")?;

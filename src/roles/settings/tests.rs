@@ -69,7 +69,8 @@ fn an_error_names_the_setting_and_a_remedy() {
     check("ingress: {proxyProtocolSources: [10.0.0.0/33]}", "ingress.proxyProtocolSources");
     check("runtime: {endpoint: /run/x.sock}", "use a value such as unix:///run/containerd/containerd.sock");
     let key = dir.path().join("cosign.pub");
-    std::fs::write(&key, rcgen::KeyPair::generate().unwrap().public_key_pem()).unwrap();
+    std::fs::write(&key, rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().public_key_pem())
+        .unwrap();
     let signatures = format!("signatures: {{images: {{'*': {{keyFiles: [{}]}}}}}}", key.display());
     check(&format!("{signatures}\nruntime: {{endpoint: 'unix:///run/x.sock'}}"), "cannot be enforced with `runtime`");
     check("signatures: {image: {}}", "unknown field `image`");

@@ -147,7 +147,10 @@ async fn serve(folder: &Path) -> anyhow::Result<(JoinHandle<()>, String, String)
     let credentials = Credentials::create(folder.path(), address)?;
     let chain = CertificateDer::pem_file_iter(&credentials.certificate)?.collect::<Result<_, _>>()?;
     let key = PrivateKeyDer::from_pem_file(&credentials.key)?;
-    let config = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key)?;
+    let config = rustls::ServerConfig::builder_with_provider(crypto::provider().into())
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(chain, key)?;
     let acceptor = TlsAcceptor::from(Arc::new(config));
     let routes =
         Router::new().route("/mutating", routing::post(annotate)).route("/validating", routing::post(check_name));

@@ -33,18 +33,18 @@ impl Credentials {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, "bench");
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let authority = write("authority.pem", params.self_signed(&key)?.pem())?;
         let issuer = Issuer::new(params, key);
 
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::new([address.ip().to_string()])?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         let certificate = write("server.pem", params.signed_by(&key, &issuer)?.pem())?;
         let public = write("server.pub", key.public_key_pem())?;
         let server = write("server.key", key.serialize_pem())?;
 
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "bench");
         params.distinguished_name.push(DnType::OrganizationName, "system:masters");

@@ -5,13 +5,11 @@ use std::process::Command;
 
 use anyhow::Context;
 
-use crate::support::repository;
+use crate::support::{BIREME, repository};
 
 /// Builds an example of a package, and returns its path.
 pub(crate) fn build(package: &str, name: &str) -> anyhow::Result<PathBuf> {
-    // The path of the benchmark is `TARGET/PROFILE/deps/benchmarks-HASH`.
-    let exe = std::env::current_exe()?;
-    let directory = exe.ancestors().nth(2).context("the benchmark is not in a target directory")?;
+    let directory = std::path::Path::new(BIREME).parent().context("the binary is not in a target directory")?;
     let profile = directory.file_name().filter(|name| *name != "debug").unwrap_or("dev".as_ref());
 
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());

@@ -76,7 +76,7 @@ impl Endpoint {
     fn connect_tls(&self, protocol: &str) -> anyhow::Result<TlsStream> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(self.trusted.iter().cloned());
-        let builder = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let builder = ClientConfig::builder_with_provider(crypto::provider().into());
         let mut config =
             builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![protocol.into()];

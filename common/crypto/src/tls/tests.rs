@@ -23,7 +23,7 @@ fn ca_parameters() -> CertificateParams {
 
 impl Server {
     fn self_signed(parameters: &CertificateParams) -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         Self { certificate: parameters.self_signed(&key).unwrap().into(), key }
     }
 
@@ -114,7 +114,8 @@ fn a_trusted_certificate_still_needs_the_name_and_must_be_current() {
 
 #[test]
 fn an_issued_certificate_is_trusted_through_its_ca_or_by_itself() {
-    let (ca, key) = (Server::self_signed(&ca_parameters()), KeyPair::generate().unwrap());
+    let (ca, key) =
+        (Server::self_signed(&ca_parameters()), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let mut parameters = CertificateParams::new([NAME.to_owned()]).unwrap();
     parameters.distinguished_name.push(DnType::CommonName, "server");
     let certificate = parameters.signed_by(&key, &Issuer::new(ca_parameters(), &ca.key)).unwrap().into();
@@ -139,7 +140,10 @@ fn version_1_is_accepted_unless_a_name_is_required() {
 #[test]
 fn a_copy_of_a_certificate_is_useless_without_its_key() {
     for original in [Server::self_signed(&ca_parameters()), Server::version_1()] {
-        let copy = Server { certificate: original.certificate, key: KeyPair::generate().unwrap() };
+        let copy = Server {
+            certificate: original.certificate,
+            key: KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        };
         for verifier in
             [ServerVerifier::any_certificate(), ServerVerifier::with_name_policy(copy.roots(), Box::new(AnyName))]
         {

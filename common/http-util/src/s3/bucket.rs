@@ -9,6 +9,7 @@ use rusty_s3::{BucketError, Credentials, S3Action, UrlStyle};
 use tokio::sync::Notify;
 use url::Url;
 
+use super::error::RequestError;
 use super::transport::Request;
 use super::upload::{Content, Upload};
 
@@ -121,7 +122,7 @@ impl Bucket {
         action: &Action<'_>,
         credentials: &Credentials,
         progress: &Arc<Notify>,
-    ) -> Request {
+    ) -> Result<Request, RequestError> {
         let (bucket, credentials) = (&self.0, Some(credentials));
         let request = |method, url| Request::new(method, url, Arc::clone(progress));
         let put = |url, upload: &Upload| {
@@ -130,11 +131,11 @@ impl Bucket {
                 .with_content(upload.content.clone())
         };
 
-        match action {
+        Ok(match action {
             Action::Head => request(Method::HEAD, bucket.head_object(credentials, key).sign(SIGNATURE_LIFETIME)),
             Action::Get(range) => {
                 let get = request(Method::GET, bucket.get_object(credentials, key).sign(SIGNATURE_LIFETIME));
-                let Some(range) = range else { return get };
+                let Some(range) = range else { return Ok(get) };
                 get.with_header("range", format!("bytes={}-{}", range.start, range.end.saturating_sub(1)))
             }
             Action::Put(upload) => put(sign_upload(bucket.put_object(credentials, key), upload), upload),
@@ -150,12 +151,13 @@ impl Bucket {
             Action::CompleteUpload { id, tags } => {
                 let action = bucket.complete_multipart_upload(credentials, key, id, tags.iter().map(String::as_str));
                 let post = request(Method::POST, action.sign(SIGNATURE_LIFETIME));
-                Request { is_slow: true, ..post.with_content(Content::Memory(action.body().into())) }
+                let body = action.body().map_err(|cause| RequestError::Permanent(cause.into()))?;
+                Request { is_slow: true, ..post.with_content(Content::Memory(body.into())) }
             }
             Action::AbortUpload { id } => {
                 request(Method::DELETE, bucket.abort_multipart_upload(credentials, key, id).sign(SIGNATURE_LIFETIME))
             }
-        }
+        })
     }
 
     fn sign_listing(&self, directory: &str, query: &ListQuery<'_>, credentials: Option<&Credentials>) -> Url {

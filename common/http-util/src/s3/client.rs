@@ -160,7 +160,7 @@ impl Client {
     async fn attempt(&self, key: &str, action: &Action<'_>, progress: &Arc<Notify>) -> Result<Response, RequestError> {
         // Each attempt is signed anew, because signatures and credentials expire.
         let credentials = self.credentials.current().await?;
-        let request = self.bucket.sign(key, action, &credentials, progress);
+        let request = self.bucket.sign(key, action, &credentials, progress)?;
         let response = self.transport.send(&request).await?;
         self.retrier.record_response();
         progress.notify_one();

@@ -206,7 +206,7 @@ impl Cipher {
     /// Regions that were never written read as zeros, as in any file.
     fn decrypt(&self, offset: u64, sectors: &mut [u8]) {
         let first = u128::from(offset / SECTOR as u64);
-        for (nth, sector) in (first..).zip(sectors.chunks_exact_mut(SECTOR)) {
+        for (nth, sector) in (first..).zip(sectors.as_chunks_mut::<SECTOR>().0) {
             if sector.iter().any(|byte| *byte != 0) {
                 self.xts.decrypt_sector(sector, get_tweak_default(nth));
             }

@@ -383,12 +383,14 @@ fn expressions_that_are_too_deep_or_too_long_are_refused() {
         assert_eq!(error_message(&text, &environment()).unwrap(), deep, "{}", text.len());
     }
     for chain in [".a", "[0]", "+1"] {
-        assert_eq!(error_message(&format!("object{} == 1", chain.repeat(7_900)), &environment()), None, "{chain}");
+        let error = |links| error_message(&format!("object{}", chain.repeat(links)), &environment());
+        assert_ne!(error(250).as_deref(), Some(deep), "{chain}");
+        assert_eq!(error(251).as_deref(), Some(deep), "{chain}");
+        assert_eq!(error(7_900).as_deref(), Some(deep), "{chain}");
     }
-    for chain in [" < 1", ".f()"] {
-        let error = error_message(&format!("object{} == 1", chain.repeat(7_900)), &environment()).unwrap();
-        assert!(error.ends_with("errors were truncated") && error.len() < 100_000, "{chain}: {} bytes", error.len());
-    }
+    assert_eq!(error_message(&format!("true{}", " || true".repeat(7_900)), &environment()), None);
+    let error = error_message(&format!("true{}", " || unknown".repeat(7_900)), &environment()).unwrap();
+    assert!(error.ends_with("errors were truncated") && error.len() < 100_000, "{} bytes", error.len());
     let detail =
         "compilation failed: ERROR: <input>:-1:0: expression code point size exceeds limit: size: 100001, limit 100000";
     assert_eq!(error_message(&"x".repeat(100_001), &environment()).unwrap(), detail);

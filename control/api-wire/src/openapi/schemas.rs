@@ -95,7 +95,7 @@ fn schema(ty: Type, descriptions: &Descriptions) -> Value {
         }
     }
     let kinds: Vec<_> = ty.kinds().iter().map(|kind| gvk(kind.group, kind.version, kind.kind)).collect();
-    add_extension(&mut schema, "group-version-kind", Some(kinds.into()).filter(|_| !ty.kinds().is_empty()));
+    add_extension(&mut schema, "group-version-kind", (!kinds.is_empty()).then(|| kinds.into()));
     add_extension(&mut schema, "map-type", ty.map_type().map(|map| map.as_str().into()));
     Value::Object(schema)
 }

@@ -43,11 +43,11 @@ pub(crate) fn occurrences<'a>(
 
     for (order, (event, span)) in Parser::new_from_str(text).map_while(Result::ok).enumerate() {
         let (scalar, opened) = match &event {
-            Event::SequenceStart(..) => ("", Some(Expected::Item(0))),
-            Event::MappingStart(..) => ("", Some(Expected::Key)),
-            Event::Scalar(scalar, ..) => (&**scalar, None),
-            Event::Alias(_) => ("", None),
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceStart { .. } => ("", Some(Expected::Item(0))),
+            Event::MappingStart { .. } => ("", Some(Expected::Key)),
+            Event::Scalar { value: scalar, .. } => (&**scalar, None),
+            Event::Alias { .. } => ("", None),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 open.pop();
                 continue;
             }

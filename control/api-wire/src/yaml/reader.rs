@@ -78,8 +78,8 @@ impl<'t, I: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Reader<I> {
     fn read_document(&mut self) -> Result<Option<Document>, SyntaxError> {
         loop {
             match self.next_event()? {
-                Some((Event::DocumentStart(..), _)) => break,
-                Some((Event::StreamEnd, _)) | None => return Ok(None),
+                Some((Event::DocumentStart { .. }, _)) => break,
+                Some((Event::StreamEnd { .. }, _)) | None => return Ok(None),
                 Some(_) => {}
             }
         }
@@ -113,7 +113,7 @@ impl<'t, I: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Reader<I> {
     /// Returns the next event of a list or map; `None` at its end.
     fn next_item(&mut self) -> Result<Option<(Event<'t>, Span)>, SyntaxError> {
         let next = self.next_event()?;
-        Ok(next.filter(|(event, _)| !matches!(event, Event::SequenceEnd | Event::MappingEnd)))
+        Ok(next.filter(|(event, _)| !matches!(event, Event::SequenceEnd { .. } | Event::MappingEnd { .. })))
     }
 
     fn error(&self, cause: SyntaxErrorCause) -> SyntaxError {
@@ -123,12 +123,14 @@ impl<'t, I: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Reader<I> {
     /// Reads the value that begins with `event`, inside `depth` lists and maps.
     fn read_value(&mut self, event: Event<'t>, depth: usize) -> Result<Value, SyntaxError> {
         let (value, anchor) = match event {
-            Event::Scalar(text, ScalarStyle::Plain, anchor, None) if self.scalars == Scalars::Marked => {
+            Event::Scalar { value: text, style: ScalarStyle::Plain { .. }, anchor_id: anchor, tag: None, .. }
+                if self.scalars == Scalars::Marked =>
+            {
                 // An empty document has no value.
                 let value = if depth == 0 && text.is_empty() { Value::Null } else { format!("{PLAIN}{text}").into() };
                 (value, anchor)
             }
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
                 let scalar = self.resolve(text, style, tag.as_deref())?;
                 match scalar.into_value().map_err(|cause| self.error(cause))? {
                     Value::String(text) if self.scalars == Scalars::Marked => {
@@ -137,9 +139,9 @@ impl<'t, I: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Reader<I> {
                     value => (value, anchor),
                 }
             }
-            Event::SequenceStart(_, anchor, _) => (self.read_sequence(depth + 1)?, anchor),
-            Event::MappingStart(_, anchor, _) => (self.read_mapping(depth + 1)?, anchor),
-            Event::Alias(anchor) => (self.expand(anchor, depth)?, 0),
+            Event::SequenceStart { anchor_id: anchor, .. } => (self.read_sequence(depth + 1)?, anchor),
+            Event::MappingStart { anchor_id: anchor, .. } => (self.read_mapping(depth + 1)?, anchor),
+            Event::Alias { anchor_id: anchor, .. } => (self.expand(anchor, depth)?, 0),
             _ => (Value::Null, 0),
         };
         if anchor != 0 {
@@ -153,7 +155,7 @@ impl<'t, I: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Reader<I> {
         if self.has_replacements && text.contains(char::REPLACEMENT_CHARACTER) {
             return Err(self.error(SyntaxErrorCause::Encoding));
         }
-        Scalar::resolve(text, style == ScalarStyle::Plain, tag).map_err(|cause| self.error(cause))
+        Scalar::resolve(text, matches!(style, ScalarStyle::Plain { .. }), tag).map_err(|cause| self.error(cause))
     }
 
     fn expand(&mut self, anchor: usize, depth: usize) -> Result<Value, SyntaxError> {
@@ -209,10 +211,12 @@ impl<'t, I: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Reader<I> {
 
     fn read_key(&mut self, event: Event<'t>, span: &Span) -> Result<String, SyntaxError> {
         let cause = match event {
-            Event::Scalar(text, ScalarStyle::Plain, ..) if span.start.col() == 0 && text.starts_with("---") => {
+            Event::Scalar { value: text, style: ScalarStyle::Plain { .. }, .. }
+                if span.start.col() == 0 && text.starts_with("---") =>
+            {
                 SyntaxErrorCause::Separator(text.into_owned())
             }
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
                 let scalar = self.resolve(text, style, tag.as_deref())?;
                 if anchor != 0
                     && let Ok(value) = scalar.clone().into_value()
@@ -222,12 +226,12 @@ impl<'t, I: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Reader<I> {
                 }
                 return scalar.into_key().map_err(|cause| self.error(cause));
             }
-            Event::Alias(anchor) => match self.expand(anchor, 0)? {
+            Event::Alias { anchor_id: anchor, .. } => match self.expand(anchor, 0)? {
                 Value::String(text) => return Ok(text),
                 value @ (Value::Bool(_) | Value::Number(_)) => return Ok(value.to_string()),
                 _ => SyntaxErrorCause::Key("an alias of a list, a map or null"),
             },
-            Event::SequenceStart(..) => SyntaxErrorCause::Key("a list"),
+            Event::SequenceStart { .. } => SyntaxErrorCause::Key("a list"),
             _ => SyntaxErrorCause::Key("a map"),
         };
         Err(self.error(cause))
@@ -253,8 +257,8 @@ impl Mapping {
 
 fn is_merge(event: &Event<'_>) -> bool {
     match event {
-        Event::Scalar(text, style, _, None) => text == "<<" && *style == ScalarStyle::Plain,
-        Event::Scalar(text, _, _, Some(tag)) => text == "<<" && core_name(tag).as_deref() == Some("merge"),
+        Event::Scalar { value, style: ScalarStyle::Plain { .. }, tag: None, .. } => value == "<<",
+        Event::Scalar { value, tag: Some(tag), .. } => value == "<<" && core_name(tag).as_deref() == Some("merge"),
         _ => false,
     }
 }

@@ -93,7 +93,7 @@ impl<'t> Scalar<'t> {
             Self::Text(text) => text.into(),
             Self::Float(float) => {
                 // Go writes whole numbers without a fraction, so they become integers.
-                let whole = Some(format!("{float:.0}")).filter(|_| float.fract() == 0.0);
+                let whole = (float.fract() == 0.0).then(|| format!("{float:.0}"));
                 let integer = whole.and_then(|digits| parse_integer(&digits));
                 let number = integer.or_else(|| Number::from_f64(float));
                 number.ok_or_else(|| SyntaxErrorCause::NotFinite(float.to_string()))?.into()

@@ -14,7 +14,11 @@ fn request(signer: &str, requester: (&str, &str), subject: (&str, &str), names: 
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, subject.0);
     params.distinguished_name.push(DnType::OrganizationName, subject.1);
-    let pem = params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap();
+    let pem = params
+        .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap()
+        .pem()
+        .unwrap();
     let usage = if signer == SERVING { "server auth" } else { "client auth" };
     json!({"spec": {
         "signerName": signer, "request": STANDARD.encode(pem), "usages": [DIGITAL_SIGNATURE, usage],
@@ -63,7 +67,11 @@ fn a_signer_explains_a_refusal() {
 fn other_types_of_alternative_names_are_detected() {
     let mut params = CertificateParams::default();
     params.subject_alt_names = vec![SanType::Rfc822Name("a@example.org".try_into().unwrap())];
-    let pem = params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap();
+    let pem = params
+        .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap()
+        .pem()
+        .unwrap();
     let content = RequestedCertificate::of(&json!({"spec": {"request": STANDARD.encode(pem)}})).unwrap();
     assert!(content.has_other_names && content.names.is_empty() && !content.key.is_empty());
     assert_eq!(RequestedCertificate::of(&json!({"spec": {"request": STANDARD.encode("x")}})), None);

@@ -21,7 +21,7 @@ impl StructuralSchema {
         set("nullable", flag(self.nullable));
         set("default", self.default.as_deref().cloned());
         set("items", self.items.as_deref().map(Self::to_json));
-        set("properties", Some(self.properties_json()).filter(|_| !self.properties.is_empty()));
+        set("properties", (!self.properties.is_empty()).then(|| self.properties_json()));
         set(
             "additionalProperties",
             match &self.additional_properties {
@@ -44,7 +44,7 @@ impl StructuralSchema {
         set("x-kubernetes-list-type", list_type.map(Value::from));
         set("x-kubernetes-list-map-keys", keys);
         let rules = self.rules.iter().map(rule_json).collect();
-        set("x-kubernetes-validations", Some(rules).filter(|_| !self.rules.is_empty()));
+        set("x-kubernetes-validations", (!self.rules.is_empty()).then_some(rules));
         if let Some(restrictions) = &self.restrictions {
             restrictions.write(&mut out);
         }

@@ -200,7 +200,11 @@ mod tests {
     fn request_pem(organization: &str) -> String {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::OrganizationName, organization);
-        params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap()
+        params
+            .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap()
+            .pem()
+            .unwrap()
     }
 
     fn request_object(pem: &str) -> Value {
@@ -249,7 +253,10 @@ mod tests {
     #[test]
     fn a_certificate_field_holds_one_or_more_certificates() {
         let check = |pem: &str| check_certificate(&json!({"status": {"certificate": STANDARD.encode(pem)}}));
-        let certificate = CertificateParams::default().self_signed(&KeyPair::generate().unwrap()).unwrap().pem();
+        let certificate = CertificateParams::default()
+            .self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap()
+            .pem();
         assert_eq!(check(""), Ok(()));
         assert_eq!(check(&format!("{certificate}\n{certificate}")), Ok(()));
         assert_eq!(check("x").unwrap_err(), "must contain at least one CERTIFICATE PEM block");

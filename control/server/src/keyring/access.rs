@@ -116,7 +116,11 @@ mod tests {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, subject.0);
         params.distinguished_name.push(DnType::OrganizationName, subject.1);
-        let pem = params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap();
+        let pem = params
+            .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap()
+            .pem()
+            .unwrap();
         json!({"spec": {
             "request": STANDARD.encode(pem), "signerName": format!("kubernetes.io/{signer}"),
             "usages": ["digital signature", "client auth"], "username": requester.0, "groups": [requester.1],

@@ -87,7 +87,7 @@ impl Authority {
 
     pub(super) fn issue(&self, purpose: &Purpose, now: Timestamp) -> Result<CertificateKeyPair, PkiError> {
         let issue = || -> Result<CertificateKeyPair, rcgen::Error> {
-            let key = KeyPair::generate()?;
+            let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
             let certificate = leaf_params(purpose, now)?.signed_by(&key, &self.issuer)?;
             Ok(CertificateKeyPair { certificate: self.finish(&certificate, purpose)?, key: key.serialize_pem() })
         };
@@ -152,7 +152,7 @@ fn authority_params(name: &str, now: Timestamp) -> CertificateParams {
 }
 
 pub(super) fn make_authority(name: &str, now: Timestamp) -> Result<CertificateKeyPair, rcgen::Error> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = authority_params(name, now).self_signed(&key)?;
     Ok(CertificateKeyPair { certificate: certificate.pem(), key: key.serialize_pem() })
 }

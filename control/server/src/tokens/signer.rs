@@ -143,7 +143,8 @@ mod tests {
 
     #[test]
     fn others_can_verify_tokens_with_the_published_key() {
-        let [key, other] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap().serialize_pem());
+        let [key, other] =
+            [(); 2].map(|()| rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem());
         let other = TokenSigner::of(&other, &[Es256]).unwrap();
         for algorithm in [Es256, Rs256] {
             let signer = TokenSigner::of(&key, &[algorithm]).unwrap();

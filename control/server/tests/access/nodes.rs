@@ -185,7 +185,11 @@ async fn a_node_requests_certificates_only_for_itself() {
     for (name, expected) in [("n1", Ok(201)), ("n2", Err("can only create a node CSR with CN=system:node:n1"))] {
         let mut params = rcgen::CertificateParams::default();
         params.distinguished_name.push(rcgen::DnType::CommonName, format!("system:node:{name}"));
-        let pem = params.serialize_request(&rcgen::KeyPair::generate().unwrap()).unwrap().pem().unwrap();
+        let pem = params
+            .serialize_request(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap()
+            .pem()
+            .unwrap();
         let request = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, pem);
         let spec =
             json!({"request": request, "signerName": "kubernetes.io/kubelet-serving", "usages": ["server auth"]});

@@ -32,7 +32,7 @@ fn assert_response(response: &(u16, Value), code: u16, words: &str) {
 #[tokio::test]
 async fn a_trust_bundle_needs_ca_certificates_and_the_permission_to_attest() {
     let cluster = Cluster::start().await;
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     let leaf = params.self_signed(&key).unwrap().pem();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -91,7 +91,7 @@ async fn request_of_pod(cluster: &Cluster, key: &KeyPair) -> Value {
 #[tokio::test]
 async fn a_node_requests_certificates_only_as_its_own_pods_specify() {
     let cluster = Cluster::start().await;
-    let request = request_of_pod(&cluster, &KeyPair::generate().unwrap()).await;
+    let request = request_of_pod(&cluster, &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).await;
     let [node, other] = ["n1", "n2"].map(|name| Client::of(&cluster.running.node_bundle(name).unwrap().kubeconfig));
     let with = |field: &str, value: Value| {
         let mut changed = request.clone();
@@ -140,7 +140,7 @@ fn issued(key: &KeyPair, times: [i64; 3]) -> Value {
 #[tokio::test]
 async fn only_the_signer_issues_a_certificate_once_and_for_the_requested_key() {
     let cluster = Cluster::start().await;
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     assert_response(&cluster.admin.post(REQUESTS, &request_of_pod(&cluster, &key).await).await, 201, "");
     let (bob, status) = (user(&cluster, "bob", "people"), format!("{REQUESTS}/r/status"));
     allow(&cluster, "patch", "podcertificaterequests/status", &[]).await;
@@ -148,7 +148,11 @@ async fn only_the_signer_issues_a_certificate_once_and_for_the_requested_key() {
 
     allow(&cluster, "sign", "signers", &["a.b/c"]).await;
     for (patch, code, words) in [
-        (issued(&KeyPair::generate().unwrap(), [0, 600, 3600]), 422, "not issued to the requested public key"),
+        (
+            issued(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), [0, 600, 3600]),
+            422,
+            "not issued to the requested public key",
+        ),
         (issued(&key, [-600, 600, 3600]), 422, "within 5 minutes"),
         (issued(&key, [0, 600, 3599]), 422, ">= 1 hour"),
         (issued(&key, [0, 600, 86_401]), 422, "<= spec.maxExpirationSeconds"),

@@ -37,7 +37,7 @@ impl Issuer {
         let url = format!("https://localhost:{}", listener.local_addr().unwrap().port());
         let own = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
         let key = PrivateKeyDer::from_pem_slice(own.signing_key.serialize_pem().as_bytes()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(crypto::provider());
         let tls = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
         let tls = tls.with_no_client_auth().with_single_cert(vec![CertificateDer::from(own.cert.der().to_vec())], key);
         let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(tls.unwrap()));
@@ -66,7 +66,7 @@ impl Issuer {
 
     /// Adds a key, and returns it.
     fn add_key(&self, id: &str) -> String {
-        let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
         self.keys.lock().unwrap().push((id.to_owned(), key.clone()));
         key
     }
@@ -121,7 +121,10 @@ async fn tokens_of_an_outside_issuer_are_accepted() {
         assert_eq!(code_with(&anonymous, &token).await, 401, "{}", super::claims(&token));
     }
     assert_eq!(issuer.requests.lock().unwrap().len(), 2, "refused tokens do not reach the issuer");
-    let forged = sign(&rcgen::KeyPair::generate().unwrap().serialize_pem(), &claims(json!({})));
+    let forged = sign(
+        &rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(),
+        &claims(json!({})),
+    );
     assert_eq!(code_with(&anonymous, &forged).await, 401);
     running.shutdown().await;
     store.close().await.unwrap();

@@ -66,7 +66,7 @@ async fn expired_forged_foreign_and_early_tokens_are_refused() {
         assert_eq!(review(&cluster.admin, json!({"token": token})).await["error"], why);
     };
     let own_key = cluster.running.pki().service_account_key().to_owned();
-    let other_key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+    let other_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
     assert_eq!(code_with(&anonymous, &sign(&own_key, &claims(&token))).await, 200);
     let signature = "[invalid bearer token, go-jose/go-jose: error in cryptographic primitive]";
     check(&sign(&other_key, &claims(&token)), signature).await;

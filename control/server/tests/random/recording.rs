@@ -51,8 +51,8 @@ impl Recording {
     pub fn read() -> Self {
         let text = std::fs::read_to_string(path()).unwrap();
         let lines: Vec<&str> = text.lines().collect();
-        let pair = |pair: &[&str]| (Request::parse(pair[0]).unwrap(), pair[1].to_owned());
-        Self(lines.chunks_exact(2).map(pair).collect())
+        let pair = |pair: &[&str; 2]| (Request::parse(pair[0]).unwrap(), pair[1].to_owned());
+        Self(lines.as_chunks().0.iter().map(pair).collect())
     }
 
     pub fn write(&self) {

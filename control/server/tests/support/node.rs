@@ -28,7 +28,7 @@ where
 {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(bundle.client_ca.as_bytes()).unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crypto::provider());
     let verifier = rustls::server::WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
     let certificate = CertificateDer::from_pem_slice(bundle.serving.certificate.as_bytes()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(bundle.serving.key.as_bytes()).unwrap();

@@ -65,7 +65,7 @@ fn read_objects(transaction: &ReadTransaction) -> io::Result<View> {
 
 /// The rows of the history, newest first.
 fn read_history(transaction: &ReadTransaction) -> io::Result<impl Iterator<Item = io::Result<(Revision, StoredPast)>>> {
-    let rows = transaction.open_table(HISTORY).map_err(redb_error)?.range::<(u64, u32)>(..).map_err(redb_error)?.rev();
+    let rows = transaction.open_table(HISTORY).map_err(redb_error)?.range_owned(..).map_err(redb_error)?.rev();
     Ok(rows.map(|row| {
         let (row, sealed) = row.map_err(redb_error)?;
         let past = format::unseal_at(format::PAST, &row_key(row.value()), sealed.value())?;

@@ -91,7 +91,7 @@ fn encode(events: &[Event]) -> io::Result<Vec<u8>> {
     };
     let rows: Vec<Row> = events.iter().filter_map(to_row).collect();
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::new(LEVEL));
-    encoder.write_all(&postcard::to_extend(&rows, Vec::new()).map_err(io::Error::other)?)?;
+    encoder.write_all(&postcard::to_vec(&rows).map_err(io::Error::other)?)?;
     encoder.finish()
 }
 

@@ -38,7 +38,7 @@ pub(super) fn caught_up_learners(metrics: &RaftMetrics<Types>) -> BTreeSet<Membe
         return BTreeSet::new();
     };
     let last = metrics.last_log_index.unwrap_or(0);
-    let learners = metrics.membership_config.membership().learner_ids();
+    let learners = metrics.membership_config.membership().non_write_voter_ids();
     let is_near = |id: &MemberId| matched.get(id).copied().flatten().is_some_and(|at| at.index + LAG_MAX >= last);
     learners.filter(is_near).collect_btree()
 }

@@ -13,8 +13,8 @@ use futures::{Stream, StreamExt};
 use openraft::error::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{OptionalSend, RaftNetworkFactory};
@@ -69,7 +69,7 @@ impl MemberClient {
         let message = RequestVote {
             ballot: (&request.vote).into(),
             last: request.last_log_id.map(Position::from),
-            handover: request.leadership_transfer,
+            handover: request.leadership_transfer_from.is_some(),
         };
         match self.call(to_request(message), option.hard_ttl()).await? {
             Response::Vote { ballot, granted, last } => {
@@ -103,12 +103,17 @@ impl NetStreamAppend<Types> for MemberClient {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        Box::pin(async move { Ok(appends::send(self, input).boxed()) })
+        // A stream of one request is a heartbeat. openraft sends no further one until it ends, so it must end in time.
+        let is_heartbeat = input.size_hint().1 == Some(1);
+        Box::pin(async move {
+            let responses = appends::send(self, input).boxed();
+            Ok(if is_heartbeat { appends::with_timeout(self, responses, option.hard_ttl()).boxed() } else { responses })
+        })
     }
 }
 

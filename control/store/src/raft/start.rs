@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use openraft::errors::Fatal;
+use openraft::errors::RaftError;
 use openraft::metrics::WaitError;
-use openraft::{Config, SnapshotPolicy};
+use openraft::{Config, ConfigError, SnapshotPolicy};
 use std_ext::CollectBTree;
 
 use super::apply::StateMachine;
@@ -54,7 +54,7 @@ pub(crate) async fn start(
         election_timeout_min: ELECTION_MIN,
         election_timeout_max: ELECTION_MAX,
         enable_pre_vote: Some(true),
-        // A single member resumes leadership at once. With other voters, one of them may lead by now.
+        // A single member elects itself again at once. With other voters, one of them may lead by now.
         enable_leader_restore: Some(single),
         // Snapshots and purges depend on bytes and are triggered in [`crate::compaction`].
         snapshot_policy: SnapshotPolicy::Never,
@@ -72,7 +72,7 @@ fn spawn_core(
     peers: Arc<Peers>,
     log: LogStore,
     machine: StateMachine,
-) -> BoxFuture<'static, Result<Raft, Fatal<Types>>> {
+) -> BoxFuture<'static, Result<Raft, RaftError<Types, ConfigError>>> {
     Box::pin(Raft::new(peers.member_id(), config, Network(peers), log, machine))
 }
 

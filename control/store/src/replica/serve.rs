@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::{Either, select};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -157,8 +157,8 @@ async fn serve_appends(replica: &Replica, mut reader: MessageReader, mut writer:
         while let Some(response) = responses.next().await {
             let appended = match response.map_err(io::Error::other)? {
                 Ok(last) => AppendResponse::UpTo(last.map(Position::from)),
-                Err(StreamAppendError::Conflict(at)) => AppendResponse::Conflict(at.into()),
-                Err(StreamAppendError::HigherVote(vote)) => AppendResponse::Outvoted((&vote).into()),
+                Err(AppendError::Conflict { log_id, hint: _ }) => AppendResponse::Conflict(log_id.into()),
+                Err(AppendError::HigherVote(vote)) => AppendResponse::Outvoted((&vote).into()),
             };
             send_message(&mut writer, MEMBER_RESPONSE, &appended).await?;
         }
@@ -172,12 +172,12 @@ async fn serve_appends(replica: &Replica, mut reader: MessageReader, mut writer:
 impl Replica {
     async fn handle_request(&self, request: Request) -> io::Result<Response> {
         Ok(match request {
-            Request::Vote(request_vote) => {
-                vote_response(&self.raft.vote(vote_request(request_vote)).await.map_err(io::Error::other)?)
-            }
-            Request::PreVote(request_vote) => {
-                vote_response(&self.raft.pre_vote(vote_request(request_vote)).await.map_err(io::Error::other)?)
-            }
+            Request::Vote(request_vote) => vote_response(
+                &self.raft.vote(vote_request(request_vote, self.ballot())).await.map_err(io::Error::other)?,
+            ),
+            Request::PreVote(request_vote) => vote_response(
+                &self.raft.pre_vote(vote_request(request_vote, self.ballot())).await.map_err(io::Error::other)?,
+            ),
             Request::HandOver { ballot, to, last } => {
                 let request = TransferLeaderRequest::new(Vote::from(ballot), to, last.map(Into::into));
                 let result = self.raft.handle_transfer_leader(request).await.map_err(io::Error::other)?;
@@ -247,9 +247,13 @@ impl Replica {
     }
 }
 
-fn vote_request(message: RequestVote) -> VoteRequest<Types> {
+/// Converts a request for the vote of a member that has cast `own`.
+fn vote_request(message: RequestVote, own: Ballot) -> VoteRequest<Types> {
     let request = VoteRequest::new(Vote::from(message.ballot), message.last.map(Into::into));
-    VoteRequest { leadership_transfer: message.handover, ..request }
+    // The message does not name the leader that hands over, but it is the only one of the term before the candidate's.
+    let follows_that_leader = own.elected && own.term.checked_add(1) == Some(message.ballot.term);
+    let leadership_transfer_from = (message.handover && follows_that_leader).then(|| Vote::from(own));
+    VoteRequest { leadership_transfer_from, ..request }
 }
 
 fn vote_response(response: &VoteResponse<Types>) -> Response {
@@ -267,5 +271,23 @@ pub(crate) fn to_response<T>(
         Ok(LeaderAttempt::NotLeader(_)) | Err(LeaderError::NoLeader) => Response::NotLeading,
         Err(LeaderError::Full(reason)) => Response::Full(reason),
         Err(LeaderError::Stopped(reason)) => Response::Failed(reason),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_handover_from_the_current_leader_overrides_its_lease() {
+        let overrides = |handover, term, elected| {
+            let request = RequestVote { ballot: Ballot { term: 8, member: 2, elected: false }, last: None, handover };
+            vote_request(request, Ballot { term, member: 1, elected }).leadership_transfer_from.is_some()
+        };
+
+        assert!(overrides(true, 7, true));
+        assert!(!overrides(false, 7, true));
+        assert!(!overrides(true, 7, false));
+        assert!(!overrides(true, 6, true) && !overrides(true, 8, true));
     }
 }

@@ -1,9 +1,10 @@
 //! Members join, leave, return without their disks, and catch up.
 
 use std::io::Cursor;
+use std::pin::pin;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{Either, join_all, select};
 use seam::sim::Simulation;
 
 use super::member::Machine;
@@ -74,36 +75,31 @@ fn a_member_without_its_disk_rejoins_with_a_new_id() {
     });
 }
 
-/// A change of voters has two halves, and between them writes need a majority of the old and of the new voters.
+/// A change of several voters has two halves, and between them writes need a majority of the old and of the new voters.
+/// In release 0.2.0, every change has them.
 #[test]
 fn an_interrupted_change_of_voters_is_finished() {
-    let world = Simulation::new(12);
-    let machines = [1, 2, 3].map(|nth| Machine::new(&world, nth));
-    let test = async {
-        machines[0].start().await.unwrap();
-        machines[1].start().await.unwrap();
-        settled(&world, &machines[0], 2).await;
-        let join = machines[2].start();
-        let interrupt = async {
+    simulate(12, async |world, machines| {
+        settled(world, &machines[0], 3).await;
+        let (first, _) = leader(world, &machines).await;
+        let store = first.store();
+        let until = async |is_changing| {
             // The first half may take less than a millisecond.
-            let changing = async {
-                while !machines[0].store().changes_voters() {
-                    world.seam().sleep(Duration::from_micros(20)).await;
-                }
-            };
-            world.seam().timeout(Duration::from_secs(10), changing).await.expect("the change of voters was not seen");
-            cut_off(&world, &machines[0], &machines);
-            machines[0].host.seam().sleep(Duration::from_secs(2)).await;
-            world.net().heal();
+            while store.changes_voters() != is_changing {
+                world.seam().sleep(Duration::from_micros(20)).await;
+            }
         };
-        futures::future::join(join, interrupt).await.0.unwrap();
-        settled(&world, &machines[1], 3).await;
-        leader(&world, &machines).await.0.kill();
-        let running = machines.iter().find_map(Machine::running).unwrap();
-        write(&running, "a", "1").await;
-    };
-    world.run(test).unwrap();
-    world.kill();
+
+        // Dropping the request leaves the second half undone.
+        let is_interrupted =
+            matches!(select(pin!(store.remove_other_voters()), pin!(until(true))).await, Either::Right(_));
+        assert!(is_interrupted, "the change of voters was not seen");
+        world.seam().timeout(Duration::from_secs(2), until(false)).await.expect("the change was not finished");
+
+        settled(world, &first, 1).await;
+        cut_off(world, &first, &machines);
+        write(&store, "a", "1").await;
+    });
 }
 
 #[test]

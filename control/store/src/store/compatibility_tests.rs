@@ -90,7 +90,7 @@ pub(crate) async fn check_sample(store: &Store) {
     }
     assert_eq!((view.len(), view.revision()), (3 + FILLERS, Revision(15)));
     assert_eq!(store.events(Revision::ZERO).await.unwrap().len(), 16, "the history is complete");
-    assert_eq!(*store.leadership().borrow(), Some(Epoch(1)), "the vote is restored");
+    assert_eq!(*store.leadership().borrow(), Some(Epoch(2)), "the election follows the stored vote");
     assert_eq!(store.propose(retried()).await.unwrap().revision, Revision(4), "the retry is recognised");
 }
 

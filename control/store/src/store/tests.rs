@@ -19,6 +19,12 @@ impl Store {
         let metrics = self.member.replica.raft.server_metrics();
         metrics.borrow_watched().membership_config.membership().get_joint_config().len() > 1
     }
+
+    /// Makes this leader the only member.
+    pub(crate) async fn remove_other_voters(&self) {
+        let voters = BTreeSet::from([self.id()]);
+        Box::pin(self.member.replica.raft.change_membership(voters, false)).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -199,7 +199,7 @@ impl From<Failure> for Error {
 /// # Errors
 /// The message cannot be serialized.
 pub fn encode(message: &impl Serialize) -> io::Result<Vec<u8>> {
-    postcard::to_stdvec(message).map_err(io::Error::other)
+    postcard::to_vec(message).map_err(io::Error::other)
 }
 
 /// Decodes a message, without its length.

@@ -4,9 +4,10 @@ use std::io;
 use std::sync::Arc;
 
 use crypto::tls::ServerVerifier;
+use mysql_common::auth::plugins::caching_sha2_password::scramble_sha256;
+use mysql_common::auth::plugins::mysql_native_password::scramble_native;
 use mysql_common::constants::{CapabilityFlags, Command};
 use mysql_common::packets::{AuthPlugin, AuthSwitchRequest, HandshakePacket, HandshakeResponse, SslRequest};
-use mysql_common::scramble::{scramble_native, scramble_sha256};
 
 use super::wire::{OK, Wire, decode, encode, unexpected_packet, without_panic};
 use super::{Address, Error};
@@ -126,7 +127,10 @@ impl Challenge {
     fn proof(&self, address: &Address) -> io::Result<Vec<u8>> {
         let proof = match &self.method {
             AuthPlugin::MysqlNativePassword => scramble_native(&self.nonce, address.password()).map(Vec::from),
-            AuthPlugin::CachingSha2Password => scramble_sha256(&self.nonce, address.password()).map(Vec::from),
+            AuthPlugin::CachingSha2Password => {
+                let nonce = self.nonce.as_slice().try_into().map_err(|_| unexpected_packet())?;
+                scramble_sha256(nonce, address.password()).map(Vec::from)
+            }
             other => {
                 let name = String::from_utf8_lossy(other.as_bytes());
                 let remedy = "use caching_sha2_password or mysql_native_password";
@@ -168,7 +172,7 @@ impl Challenge {
             packet.strip_prefix(&[MORE_DATA]).filter(|key| key.len() <= MAX_KEY_SIZE).ok_or_else(unexpected_packet)?;
 
         let masked: Vec<u8> = password.iter().zip(self.nonce.iter().cycle()).map(|(byte, mask)| byte ^ mask).collect();
-        let encrypted = without_panic(|| mysql_common::crypto::encrypt(&masked, key))?;
+        let encrypted = without_panic(|| mysql_common::crypto::encrypt(&masked, key))?.map_err(io::Error::other)?;
         Ok(wire.send(&encrypted).await?)
     }
 }

@@ -30,7 +30,7 @@ impl Network for Loopback {
     }
 
     async fn tls(&self) -> io::Result<Arc<ClientConfig>> {
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(Arc::new(crypto::provider()));
         let builder = builder.with_safe_default_protocol_versions().unwrap();
         Ok(Arc::new(builder.with_root_certificates(self.roots.clone()).with_no_client_auth()))
     }

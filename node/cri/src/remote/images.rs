@@ -96,7 +96,7 @@ pub(super) async fn pull(
         auth: credentials.map(auth_config),
         sandbox_config: None,
     };
-    let pulled_image = call_with_timeout(PULL_LIMIT, inner.client.images().pull_image(request)).await;
+    let pulled_image = Box::pin(call_with_timeout(PULL_LIMIT, inner.client.images().pull_image(request))).await;
     let pulled_image = pulled_image.map_err(|status| pull_error(error_text(&status)))?.image_ref;
     let image = status(inner, &pulled_image, None).await?;
     let image = image.ok_or_else(|| pull_error(format!("image {reference} was removed right after the pull")))?;

@@ -123,9 +123,7 @@ impl Health {
 impl Engine {
     /// Runs the health check of a container at its intervals, if it has one.
     pub(super) async fn monitor_health(&self, container: &Container, id: &ContainerId) -> Infallible {
-        let Some(check) = container.read(|record| Check::of(&record.config)) else {
-            return std::future::pending().await;
-        };
+        let Some(check) = container.read(|record| Check::of(&record.config)) else { std::future::pending::<!>().await };
         let status =
             || container.read(|record| record.state.health.as_ref().map(|health| health.status).unwrap_or_default());
         let is_in_start_period = || {

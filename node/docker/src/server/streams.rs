@@ -100,7 +100,7 @@ pub(super) async fn attach(engine: &Arc<Engine>, container: Arc<Container>, requ
         stderr: request.flag("stderr"),
         tty,
     };
-    let detach_keys = Some(DetachKeys::parse(request.text("detachKeys"))?).filter(|_| tty);
+    let detach_keys = tty.then_some(DetachKeys::parse(request.text("detachKeys"))?);
     let relay = Relay { framing: Framing::of(tty), detach_keys, forwards_eof: stdin_once && !tty };
 
     let query = LogQuery::all(streams.stdout, streams.stderr, relay.framing);
@@ -152,7 +152,7 @@ pub(super) async fn create_exec(engine: &Engine, container: Arc<Container>, mut 
 
 pub(super) async fn start_exec(engine: &Arc<Engine>, exec: Arc<Exec>, mut request: Request) -> Result<Response> {
     let start: ExecConfig = request.decode().await?;
-    let detach_keys = Some(DetachKeys::parse(&exec.config.detach_keys)?).filter(|_| exec.config.tty);
+    let detach_keys = exec.config.tty.then_some(DetachKeys::parse(&exec.config.detach_keys)?);
     let relay = Relay { framing: Framing::of(start.tty), detach_keys, forwards_eof: true };
     let (api_minor, shared) = (request.api_minor, Arc::clone(engine));
 

@@ -25,14 +25,17 @@ impl Authority {
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
         params.distinguished_name.push(rcgen::DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+        Self(
+            CertifiedIssuer::self_signed(params, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+                .unwrap(),
+        )
     }
 
     /// A Secret with a certificate for some hostnames and for the URI `spiffe://shop/web`.
     fn issue(&self, hosts: &[&str]) -> Credentials {
         let mut params = CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
         params.subject_alt_names.push(SanType::URI("spiffe://shop/web".try_into().unwrap()));
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         data(&[("tls.crt", &params.signed_by(&key, &self.0).unwrap().pem()), ("tls.key", &key.serialize_pem())])
     }
 
@@ -243,7 +246,7 @@ async fn a_listener_presents_the_certificate_that_has_the_server_name() {
 
 /// An endpoint with TLS that requires a client certificate of a CA.
 async fn secure_echo(own: &Credentials, clients: &Authority) -> SocketAddr {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crypto::provider());
     let mut roots = rustls::RootCertStore::empty();
     roots.add(clients.0.der().clone()).unwrap();
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider)).build().unwrap();

@@ -208,7 +208,7 @@ pub(crate) fn client_config(certificates: &[&[u8]]) -> rustls::ClientConfig {
     for certificate in certificates {
         roots.add(certificate.to_vec().into()).unwrap();
     }
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = crypto::provider();
     let builder = rustls::ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions();
     builder.unwrap().with_root_certificates(roots).with_no_client_auth()
 }

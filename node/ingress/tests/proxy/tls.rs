@@ -105,7 +105,7 @@ async fn clients_get_http2_if_they_offer_it() {
 async fn endpoints_are_spoken_to_with_tls_and_hear_the_host() {
     // The proxy of this test checks the certificate, so a request gets through only with the right server name.
     let (credentials, trusted) = certificate("h");
-    let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let config = rustls::ServerConfig::builder_with_provider(crypto::provider().into());
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let mut config = config.with_cert_resolver(Arc::new(SingleCertAndKey::from(credentials.certificate.unwrap())));
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];

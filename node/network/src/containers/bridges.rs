@@ -1,13 +1,13 @@
 //! The node's side of networks: bridges, the parents of macvlan and ipvlan, and the routes that subnets must avoid.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use api::ip_range::IpRange;
-use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use netlink_packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteType};
-use rtnetlink::{LinkBridge, LinkUnspec, LinkVlan, RouteMessageBuilder};
+use rtnetlink::{LinkBridge, LinkUnspec, LinkVlan};
 
 use super::ContainerLinks;
 use super::interfaces::link_address_of;
@@ -87,7 +87,7 @@ impl ContainerLinks {
 
             // An MTU that is set at the creation would return to the default with the last port.
             let mtu = mtu.or(self.network.config().pod_mtu).unwrap_or(mtu::ETHERNET);
-            let message = LinkUnspec::new_with_index(index).mtu(mtu).up().build();
+            let message = LinkUnspec::new_with_ifindex(index).mtu(mtu).up().build();
             self.handle.link().set(message).execute().await.map_err(failed())
         })
     }
@@ -130,11 +130,14 @@ impl ContainerLinks {
     /// When the kernel does not answer.
     pub fn host_routes(&self) -> BoxFuture<'_, Result<Vec<HostRoute>, NetworkError>> {
         Box::pin(async move {
-            let failed = || NetworkError::netlink("list the routes of the machine");
-            let all_links: Vec<LinkMessage> =
-                self.handle.link().get().execute().try_collect().await.map_err(failed())?;
-            let routes = self.handle.route().get(RouteMessageBuilder::<IpAddr>::new().build()).execute();
-            let routes: Vec<RouteMessage> = routes.try_collect().await.map_err(failed())?;
+            let routes = links::dump(|| self.handle.route().dump().execute()).await;
+            let routes = routes.map_err(NetworkError::netlink("list the routes of the machine"))?;
+
+            // Each pod that starts would interrupt a dump of the links.
+            let mut all_links = Vec::new();
+            for index in routes.iter().filter_map(|route| read_route(route)?.1).collect::<BTreeSet<_>>() {
+                all_links.extend(links::find_by_index(&self.handle, index).await?);
+            }
 
             let prefix = &self.network.config().name;
             let host_route = |route: &RouteMessage| {

@@ -150,7 +150,7 @@ impl ContainerLinks {
             let has_peer = matches!(options.uplink, Uplink::Bridge { .. });
             let index = links::existing(&inside, if has_peer { name } else { peer }).await?.header.index;
             if !has_peer {
-                let renamed = LinkUnspec::new_with_index(index).name(name).build();
+                let renamed = LinkUnspec::new_with_ifindex(index).name(name).build();
                 inside.link().set(renamed).execute().await.map_err(failed())?;
             }
 
@@ -167,7 +167,7 @@ impl ContainerLinks {
             // This sends a gratuitous ARP request, for neighbours that know the address from another container.
             match interface.mac().filter(|_| !matches!(options.uplink, Uplink::Ipvlan(..))) {
                 Some(mac) => {
-                    let message = LinkUnspec::new_with_index(index).address(mac.to_vec()).build();
+                    let message = LinkUnspec::new_with_ifindex(index).address(mac.to_vec()).build();
                     inside.link().set(message).execute().await.map_err(failed())
                 }
                 None => Ok(()),
@@ -191,7 +191,7 @@ impl ContainerLinks {
             Uplink::Bridge { .. } => {
                 let mtu = mtu::of_link(&uplink).unwrap_or(mtu::ETHERNET);
                 let inner = LinkMessageBuilder::<LinkUnspec>::new().name(name).address(mac).mtu(mtu);
-                let inner = InfoData::Veth(InfoVeth::Peer(inner.setns_by_fd(namespace.as_raw_fd()).build()));
+                let inner = InfoData::Veth(vec![InfoVeth::Peer(inner.setns_by_fd(namespace.as_raw_fd()).build())]);
                 let outer = LinkMessageBuilder::<LinkVeth>::new(peer, name).set_info_data(inner);
                 (outer.up().mtu(mtu).link_group(self.group()).controller(parent).build(), "veth")
             }
@@ -322,16 +322,18 @@ async fn change_route(inside: &Handle, route: &Route, is_added: bool) -> Result<
     let Some(index) = links::index(inside, interface).await? else { return Ok(()) };
 
     let message = match gateway {
-        None => links::link_route(index, destination.first(), destination.prefix_length, None)?,
-        Some(gateway) => {
-            let builder =
-                RouteMessageBuilder::<IpAddr>::new().destination_prefix(destination.first(), destination.prefix_length);
-            let invalid = |_| NetworkError::Invalid(format!("{gateway} is not a valid gateway to {destination}"));
-            builder.and_then(|builder| builder.gateway(*gateway)).map_err(invalid)?.output_interface(index).build()
+        None => links::link_route(index, destination.first(), destination.prefix_length, None),
+        Some(gateway) if gateway.is_ipv4() != destination.first().is_ipv4() => {
+            return Err(NetworkError::Invalid(format!("{gateway} is not a valid gateway to {destination}")));
         }
+        Some(gateway) => RouteMessageBuilder::<IpAddr>::new_static()
+            .destination_prefix(destination.first(), destination.prefix_length)
+            .gateway(*gateway)
+            .output_interface(index)
+            .build(),
     };
     let changed = match is_added {
-        true => inside.route().add(message).replace().execute().await,
+        true => inside.route().replace(message).execute().await,
         false => inside.route().del(message).execute().await,
     };
     match changed {

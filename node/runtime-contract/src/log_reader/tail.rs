@@ -118,7 +118,7 @@ impl<'a> ReverseEntries<'a> {
             }
             if !self.read()? {
                 self.start = self.from;
-                return Ok(Some(self.start).filter(|_| !self.bytes.is_empty()));
+                return Ok((!self.bytes.is_empty()).then_some(self.start));
             }
         }
     }

@@ -101,7 +101,7 @@ pub(super) async fn exec(
             let (ClientStreams { stdin, stdout, stderr }, process_ends) =
                 pipes::client_pipes(options).map_err(failed)?;
             let connection = target.start_command(command, false, &process_ends).await.map_err(request_failed)?;
-            let end = wait_for_exit_code(connection, Some(process_ends).filter(|_| kind == SandboxKind::Wasm));
+            let end = wait_for_exit_code(connection, (kind == SandboxKind::Wasm).then_some(process_ends));
             Ok(Session { stdin, stdout, stderr, terminal_size: None, exit_code: Box::pin(end) })
         }
     }

@@ -82,7 +82,7 @@ impl Terminal {
                 tracing::debug!(%error, "cannot resize a terminal");
             }
             if sizes.changed().await.is_err() {
-                return std::future::pending().await;
+                std::future::pending::<!>().await;
             }
         }
     }

@@ -131,7 +131,7 @@ fn main() -> ExitCode {
     }
     assert!(nix::unistd::geteuid().is_root(), "these checks create namespaces, mounts and cgroups: run them as root");
     assert!(std::path::Path::new("/bin/busybox").exists(), "these checks run busybox: install busybox-static");
-    rustls::crypto::ring::default_provider().install_default().expect("the first provider");
+    crypto::provider().install_default().expect("the first provider");
 
     // The checks count the resources of this process, so they run one at a time.
     let arguments = Arguments { test_threads: Some(1), ..Arguments::from_args() };

@@ -89,7 +89,7 @@ impl Follower {
 
         if *self.dns.0.settings.borrow().custom != files {
             // The file comes first, so that the next agent never takes a running process back to older settings.
-            saved::write_encoded(&self.seam, &path(&self.dns.0.file), postcard::to_extend(&files, vec![VERSION])).await;
+            saved::write_encoded(&self.seam, &path(&self.dns.0.file), postcard::to_vec(&(VERSION, &files))).await;
             self.dns.0.settings.send_modify(|settings| settings.custom = Arc::new(files));
         }
     }

@@ -32,9 +32,9 @@ pub(super) fn read_versioned<T: DeserializeOwned>(file: &Path, expected: u8) -> 
     if *version != expected {
         return None;
     }
-    let failed =
-        |error: &postcard::Error| tracing::warn!(file = %file.display(), %error, "cannot read the saved names");
-    postcard::from_bytes(content).inspect_err(failed).ok()
+    postcard::from_bytes(content)
+        .inspect_err(|error| tracing::warn!(file = %file.display(), %error, "cannot read the saved names"))
+        .ok()
 }
 
 /// Writes the file.
@@ -42,13 +42,13 @@ pub(super) async fn write(dns: &NodeDns, seam: &Seam) {
     let content = {
         let known = dns.known();
         let addresses = dns.0.wanted.borrow();
-        postcard::to_extend(&(&*addresses, &*known), vec![VERSION])
+        postcard::to_vec(&(VERSION, &*addresses, &*known))
     };
     write_encoded(seam, &dns.0.file, content).await;
 }
 
 /// Replaces a file with the result of an encoding, or logs why it cannot.
-pub(super) async fn write_encoded(seam: &Seam, path: &Path, content: postcard::Result<Vec<u8>>) {
+pub(super) async fn write_encoded(seam: &Seam, path: &Path, content: Result<Vec<u8>, postcard::SerializerError<!, !>>) {
     let (disk, file) = (seam.disk().clone(), path.to_owned());
     let written = tokio::task::spawn_blocking(move || {
         disk.write_durably(&file, &content.map_err(std::io::Error::other)?).map_err(std::io::Error::other)

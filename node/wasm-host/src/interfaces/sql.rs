@@ -10,6 +10,7 @@ mod postgres;
 mod postgres1;
 mod postgres2;
 mod postgres3;
+#[expect(clippy::result_large_err, reason = "the error type is generated from WIT")]
 mod postgres4;
 
 mod mysql;

@@ -102,7 +102,7 @@ impl Reservation {
     pub(super) fn grow_to(&mut self, bytes: usize) -> Result<()> {
         let more = bytes.saturating_add(OPERATION_COST).saturating_sub(self.bytes);
         let add = |used: usize| used.checked_add(more).filter(|total| *total <= MAX_BUFFERS);
-        self.budget.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).map_err(|_| StorageError::BuffersFull)?;
+        self.budget.0.try_update(Ordering::Relaxed, Ordering::Relaxed, add).map_err(|_| StorageError::BuffersFull)?;
         self.bytes += more;
         Ok(())
     }

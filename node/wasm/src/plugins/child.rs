@@ -32,7 +32,6 @@ const DESCRIPTORS_MAX: u64 = 1024;
 
 /// Main function of the role. Standard input is the first channel for messages ([`ToPlugins`]), and standard output a
 /// [`StdioChannel`] for what the plugins print. The process ends when the first channel is closed.
-#[must_use]
 pub fn child_main() -> ExitCode {
     match run() {
         Ok(()) => ExitCode::SUCCESS,

@@ -23,7 +23,7 @@ pub(crate) fn certificate() -> &'static (CertifiedKey<KeyPair>, NamedTempFile) {
         // Like the output of `openssl req -x509`, it is marked as a CA.
         let mut parameters = CertificateParams::new([NAME.to_owned()]).unwrap();
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let signing_key = KeyPair::generate().unwrap();
+        let signing_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate = CertifiedKey { cert: parameters.self_signed(&signing_key).unwrap(), signing_key };
 
         let mut file = NamedTempFile::new().unwrap();
@@ -40,7 +40,7 @@ pub(crate) fn authority() -> &'static Path {
 /// Starts a server in this process that answers one request per connection; returns its port.
 pub(crate) fn tls_server(certificate: &CertifiedKey<KeyPair>) -> u16 {
     let key = PrivateKeyDer::try_from(certificate.signing_key.serialize_der()).unwrap();
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(crypto::provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()

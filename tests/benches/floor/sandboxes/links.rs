@@ -7,11 +7,10 @@ use std::os::fd::AsRawFd;
 
 use anyhow::Context;
 use nix::sched::{CloneFlags, unshare};
-use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use rtnetlink::packet_core::{Emitable, NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::RouteNetlinkMessage::{self, NewAddress, NewLink, NewRoute, SetLink};
 use rtnetlink::packet_route::link::{InfoData, InfoVeth};
 use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::{AddressMessageBuilder, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder};
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
@@ -34,24 +33,24 @@ pub(super) fn disable_ipv6() -> anyhow::Result<()> {
 
 /// Moves the calling process to a new network namespace, with a route to and from the current one.
 pub(super) fn enter_connected_namespace(number: u32) -> anyhow::Result<()> {
-    let node = Socket::new(NETLINK_ROUTE)?;
+    let node = Socket::new(libc::NETLINK_ROUTE)?;
     unshare(CloneFlags::CLONE_NEWNET).context("cannot create a network namespace")?;
-    let pod = Socket::new(NETLINK_ROUTE)?;
+    let pod = Socket::new(libc::NETLINK_ROUTE)?;
     let namespace = File::open("/proc/self/ns/net")?;
 
     let (node_link, address) = (FIRST_NODE_LINK + number, Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + number));
-    let peer = LinkUnspec::new_with_index(POD_LINK).name("eth0".to_owned()).setns_by_fd(namespace.as_raw_fd());
-    let pair = LinkMessageBuilder::<LinkVeth>::new(&format!("floor{number}"), "eth0").index(node_link).up();
-    request(&node, NewLink(pair.set_info_data(InfoData::Veth(InfoVeth::Peer(peer.build()))).build()))?;
+    let peer = LinkUnspec::new_with_ifindex(POD_LINK).name("eth0".to_owned()).setns_by_fd(namespace.as_raw_fd());
+    let pair = LinkMessageBuilder::<LinkVeth>::new(format!("floor{number}"), "eth0").ifindex(node_link).up();
+    request(&node, NewLink(pair.set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer.build())])).build()))?;
 
     let add_address =
-        |link, address| NewAddress(AddressMessageBuilder::<Ipv4Addr>::new().index(link).address(address, 32).build());
-    let route = |link| RouteMessageBuilder::<Ipv4Addr>::new().output_interface(link);
+        |link, address| NewAddress(AddressMessageBuilder::<Ipv4Addr>::new().ifindex(link).address(address, 32).build());
+    let route = |link| RouteMessageBuilder::<Ipv4Addr>::new_static().output_interface(link);
     request(&node, add_address(node_link, GATEWAY))?;
     request(&node, NewRoute(route(node_link).destination_prefix(address, 32).build()))?;
 
-    request(&pod, SetLink(LinkUnspec::new_with_index(LOOPBACK).up().build()))?;
-    request(&pod, SetLink(LinkUnspec::new_with_index(POD_LINK).up().build()))?;
+    request(&pod, SetLink(LinkUnspec::new_with_ifindex(LOOPBACK).up().build()))?;
+    request(&pod, SetLink(LinkUnspec::new_with_ifindex(POD_LINK).up().build()))?;
     request(&pod, add_address(POD_LINK, address))?;
     request(&pod, NewRoute(route(POD_LINK).gateway(GATEWAY).onlink().build()))
 }
@@ -60,15 +59,14 @@ pub(super) fn enter_connected_namespace(number: u32) -> anyhow::Result<()> {
 fn request(socket: &Socket, payload: RouteNetlinkMessage) -> anyhow::Result<()> {
     let mut message = NetlinkMessage::from(payload);
     message.header.flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE;
-    message.finalize();
-    let mut bytes = vec![0; message.buffer_len()];
-    message.serialize(&mut bytes);
+    let mut bytes = Vec::new();
+    message.emit(&mut bytes)?;
     socket.send(&bytes, 0)?;
 
-    let mut reply = Vec::with_capacity(REPLY_MAX);
-    socket.recv(&mut reply, 0)?;
-    match NetlinkMessage::<RouteNetlinkMessage>::deserialize(&reply)?.payload {
-        NetlinkPayload::Error(status) if status.code.is_none() => Ok(()),
+    let mut reply = vec![0; REPLY_MAX];
+    let length = socket.recv(&mut reply, 0)?;
+    match NetlinkMessage::<RouteNetlinkMessage>::deserialize(&reply[..length])?.payload {
+        NetlinkPayload::Error(status) if status.is_ack() => Ok(()),
         reply => anyhow::bail!("the kernel replies {reply:?} to {:?}", message.payload),
     }
 }

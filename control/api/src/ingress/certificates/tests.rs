@@ -97,7 +97,8 @@ fn names_and_dates_are_read_from_a_secret() {
             rcgen::CertificateParams::new(Vec::from_iter(names.iter().map(|it| (*it).to_owned()))).unwrap();
         params.distinguished_name.push(rcgen::DnType::CommonName, "common.test");
         params.not_after = rcgen::date_time_ymd(9999, 12, 31);
-        let text = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
+        let text =
+            params.self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap().pem();
         CertificateInfo::of_secret(&json!({"data": {"tls.crt": STANDARD.encode(format!("\u{feff}{text}"))}})).unwrap()
     };
     let info = read(&["Shop.test", "*.shop.test", "192.0.2.1"]);

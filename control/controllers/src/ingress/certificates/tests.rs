@@ -13,7 +13,7 @@ const WARNING: i64 = EXPIRY - 92 * 24 * 360;
 fn secret(namespace: &str, host: &str) -> Value {
     let mut params = rcgen::CertificateParams::new([host.to_owned()]).unwrap();
     (params.not_before, params.not_after) = (rcgen::date_time_ymd(2026, 10, 1), rcgen::date_time_ymd(2027, 1, 1));
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = params.self_signed(&key).unwrap().pem();
     json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "cert", "namespace": namespace},
         "data": {"tls.crt": STANDARD.encode(certificate), "tls.key": STANDARD.encode(key.serialize_pem())}})

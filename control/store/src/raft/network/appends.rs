@@ -5,9 +5,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, select};
+use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, stream};
 use openraft::error::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use tokio::sync::mpsc;
 
 use super::MemberClient;
@@ -20,11 +21,10 @@ use crate::raft::types::{Types, encode_entry};
 /// Maximum number of requests in flight to one follower.
 const IN_FLIGHT_MAX: usize = 64;
 
-/// Timeout for a follower's response: longer than its disk's slowest syncs. openraft has a shorter timeout for
-/// heartbeats.
+/// Timeout for a follower's response: longer than its disk's slowest syncs. Heartbeats have a shorter one.
 const RESPONSE_MAX: Duration = Duration::from_secs(3);
 
-type AppendResult = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type AppendResult = Result<openraft::raft::AppendResult<Types>, RPCError<Types>>;
 
 /// Sends all requests and returns the responses, up to the first error.
 pub(super) fn send<'a, S>(client: &'a MemberClient, requests: S) -> impl Stream<Item = AppendResult> + Send + 'a
@@ -43,6 +43,21 @@ where
                 AppendStream::new(client, connection, stream::iter([first]).chain(requests)).next().await
             }
             StreamState::Running(appends) => appends.next().await,
+        }
+    })
+}
+
+/// Ends the responses with an error if one of them takes longer than `limit`.
+pub(super) fn with_timeout<'a>(
+    client: &'a MemberClient,
+    responses: BoxStream<'a, AppendResult>,
+    limit: Duration,
+) -> impl Stream<Item = AppendResult> + Send + 'a {
+    stream::unfold(Some(responses), move |responses| async move {
+        let mut responses = responses?;
+        match client.peers.seam.timeout(limit, responses.next()).await {
+            Ok(response) => Some((response?, Some(responses))),
+            Err(elapsed) => Some((Err(RPCError::Unreachable(client.unreachable(&timed_out(elapsed)))), None)),
         }
     })
 }
@@ -104,8 +119,8 @@ impl<'a> AppendStream<'a> {
             Ok(Some(AppendResponse::UpTo(last))) => {
                 return Some((Ok(Ok(last.map(Into::into))), Some(StreamState::Running(self))));
             }
-            Ok(Some(AppendResponse::Conflict(at))) => Ok(Err(StreamAppendError::Conflict(at.into()))),
-            Ok(Some(AppendResponse::Outvoted(by))) => Ok(Err(StreamAppendError::HigherVote(by.into()))),
+            Ok(Some(AppendResponse::Conflict(at))) => Ok(Err(AppendError::Conflict { log_id: at.into(), hint: None })),
+            Ok(Some(AppendResponse::Outvoted(by))) => Ok(Err(AppendError::HigherVote(by.into()))),
             Ok(Some(AppendResponse::Stranger(reason))) => Err(io::Error::other(reason)),
             Ok(None) => {
                 let Self { client, finished_writer, reader, .. } = self;

@@ -27,7 +27,7 @@ impl Network for CountingNetwork {
     async fn tls(&self) -> io::Result<Arc<rustls::ClientConfig>> {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(std::env::var("S3_CA_FILE").unwrap()).unwrap()).unwrap();
-        let builder = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = rustls::ClientConfig::builder_with_provider(Arc::new(crypto::provider()));
         let builder = builder.with_safe_default_protocol_versions().unwrap();
         Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
     }

@@ -231,7 +231,7 @@ impl Route {
             }
         });
 
-        let tls = rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let tls = rustls::ClientConfig::builder_with_provider(crypto::provider().into());
         let tls =
             tls.with_safe_default_protocol_versions().unwrap().with_root_certificates(rustls::RootCertStore::empty());
         let proxy = Proxy::start(1, 443, &tls.with_no_client_auth(), &Activity::default()).unwrap();

@@ -136,7 +136,7 @@ fn check(schema: &Field<'_>, place: &SchemaPosition, errors: &mut Errors) {
         if !properties.is_empty() && *additional.value != true {
             errors.push(additional.forbidden("additionalProperties and properties are mutual exclusive"));
         }
-        let no_default = Some("inside additionalProperties applying to object metadata").filter(|_| place.in_metadata);
+        let no_default = place.in_metadata.then_some("inside additionalProperties applying to object metadata");
         if additional.value.is_object() {
             check(&additional, &SchemaPosition { no_default: no_default.or(place.no_default), ..inner }, errors);
         }
@@ -144,7 +144,7 @@ fn check(schema: &Field<'_>, place: &SchemaPosition, errors: &mut Errors) {
     for (name, property) in properties.entries() {
         let is_resource = place.is_root || schema.at("x-kubernetes-embedded-resource").is_true();
         let in_metadata = inner.in_metadata || is_resource && META_FIELDS.contains(&name);
-        let no_default = Some(name).filter(|_| place.is_root).and_then(top_level).or(inner.no_default);
+        let no_default = place.is_root.then_some(name).and_then(top_level).or(inner.no_default);
         let place = SchemaPosition { in_metadata, no_default, ..inner };
         check(&property, &place, errors);
     }
