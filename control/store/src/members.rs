@@ -172,8 +172,12 @@ impl Replica {
         }
 
         let changed = self.change_membership_in_turn(change).await?;
-        if matches!(changed, LeaderAttempt::Done(Ok(()))) && id != self.identity.member {
-            self.notify_removed(Peer { id: Some(id), address: member.address.clone() });
+        if matches!(changed, LeaderAttempt::Done(Ok(()))) {
+            if id == self.identity.member {
+                self.removed.send_replace(true);
+            } else {
+                self.notify_removed(Peer { id: Some(id), address: member.address.clone() });
+            }
         }
         Ok(changed)
     }

@@ -188,6 +188,13 @@ fn the_last_voter_cannot_be_removed() {
         let (first, other) = leader(world, &machines).await;
         other.store().remove_member(first.store().id()).await.unwrap();
         write(&other.store(), "a", "1").await;
+        let former = first.store();
+        world
+            .seam()
+            .timeout(Duration::from_secs(1), former.wait_until_removed())
+            .await
+            .expect("it knows of its removal");
+        drop(former);
         first.kill();
         settled(world, &other, 2).await;
         let (leader, other) = leader(world, &machines).await;
