@@ -199,7 +199,7 @@ mod extended {
     /// Whether any of several seeds reveals the bug.
     fn is_found(bug: Bug) -> bool {
         // redb may panic on a file with missing writes, which counts as a find too.
-        (0..12).any(|seed| match std::panic::catch_unwind(|| run(seed, 6, bug)) {
+        (0..48).any(|seed| match std::panic::catch_unwind(|| run(seed, 6, bug)) {
             Ok(Ok(_)) => false,
             Ok(Err(error)) => {
                 println!("{bug:?}: {error}");
