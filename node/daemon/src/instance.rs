@@ -52,13 +52,31 @@ pub(crate) enum Request {
 }
 
 type Response = Result<Vec<u8>, DaemonError>;
-type Requests = mpsc::Receiver<(Request, oneshot::Sender<Response>)>;
+
+/// The requests that wait for a process.
+struct Requests {
+    queue: mpsc::Receiver<(Request, oneshot::Sender<Response>)>,
+    drain: Arc<Notify>,
+}
+
+impl Requests {
+    /// Returns the next request, or `None` if there can be no more. A drain comes first, because the configuration that
+    /// follows it has no sockets, and would close the ports of a process that still keeps its connections alive.
+    async fn next(&mut self) -> Option<(Request, oneshot::Sender<Response>)> {
+        tokio::select! {
+            biased;
+            () = self.drain.notified() => Some((Request::Drain, oneshot::channel().0)),
+            next = self.queue.recv() => next,
+        }
+    }
+}
 
 /// A process. It keeps running when this is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Instance {
     record: Arc<Record>,
     requests: mpsc::Sender<(Request, oneshot::Sender<Response>)>,
+    drain: Arc<Notify>,
 }
 
 impl Instance {
@@ -98,9 +116,10 @@ impl Instance {
                 return Err(error);
             }
         };
-        let (requests, queue) = mpsc::channel(QUEUE_MAX);
-        tokio::spawn(run(Arc::clone(context), number, Arc::clone(&record), (reader, writer), queue));
-        Ok((Self { record, requests }, configuration))
+        let ((requests, queue), drain) = (mpsc::channel(QUEUE_MAX), Arc::new(Notify::new()));
+        let waiting = Requests { queue, drain: Arc::clone(&drain) };
+        tokio::spawn(run(Arc::clone(context), number, Arc::clone(&record), (reader, writer), waiting));
+        Ok((Self { record, requests, drain }, configuration))
     }
 
     /// Sends a request, and waits for the response. A cancelled request may still be carried out.
@@ -117,9 +136,7 @@ impl Instance {
 
     /// Asks the process to finish its connections and exit. It is killed if that takes too long.
     pub(crate) fn drain(&self) {
-        let instance = self.clone();
-        // A process without connections may exit before it responds.
-        tokio::spawn(async move { drop(instance.request(Request::Drain).await) });
+        self.drain.notify_one();
     }
 
     pub(crate) fn process_id(&self) -> i32 {
@@ -272,9 +289,9 @@ async fn send_requests(
     loop {
         let next = match deadline {
             Some(end) => {
-                tokio::time::timeout_at(end, requests.recv()).await.map_err(|_| DaemonError::Timeout(limit))?
+                tokio::time::timeout_at(end, requests.next()).await.map_err(|_| DaemonError::Timeout(limit))?
             }
-            None => requests.recv().await,
+            None => requests.next().await,
         };
         let Some((request, caller)) = next else { return Ok(()) };
         let exchange = async {
@@ -305,5 +322,53 @@ async fn remove(context: &Context, number: u64, record: Arc<Record>) {
         Ok(Err(error)) => tracing::error!(daemon = context.spec.name, "cannot kill a process: {error:#}"),
         // The agent is shutting down, and the next one finds the record.
         Err(_) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use runtime_contract::privileges::Privileges;
+
+    use super::*;
+
+    fn context(run_dir: &std::path::Path) -> Arc<Context> {
+        let config = DaemonConfig {
+            run_dir: run_dir.to_owned(),
+            privileges: Privileges::Root,
+            cgroup: String::new(),
+            is_ephemeral: false,
+            environment: BTreeMap::new(),
+        };
+        let spec = DaemonSpec {
+            name: "ingress",
+            settings: serde_json::Value::Null,
+            metrics_prefix: "",
+            drain_timeout: Duration::from_secs(600),
+            has_output: false,
+        };
+        let records = Records::new(run_dir, spec.name);
+        Arc::new(Context { config, spec, records, reports: watch::Sender::default(), exited: Notify::new() })
+    }
+
+    #[tokio::test]
+    async fn a_replaced_process_drains_before_it_loses_its_sockets() {
+        let run_dir = tempfile::tempdir().unwrap();
+        let child = tokio::process::Command::new("sleep").arg("600").kill_on_drop(true).spawn().unwrap();
+        let process = Process::of(child.id().unwrap().cast_signed()).unwrap();
+        let record = Record { boot: boot_id(), process, identity: String::new() };
+        let (agent, daemon) = tokio::net::UnixStream::pair().unwrap();
+        let (mut reader, mut writer) = daemon.into_split();
+        frame::write(&mut writer, Kind::Hello, &[]).await.unwrap();
+        let (instance, _) = Instance::connect(&context(run_dir.path()), 1, record, agent.into_std()).await.unwrap();
+
+        instance.drain();
+        instance.notify(Request::Configure(Configuration::default()));
+
+        for expected in [Kind::Drain, Kind::Configuration] {
+            assert_eq!(frame::read(&mut reader).await.unwrap().kind, expected);
+            frame::write(&mut writer, Kind::Done, &[]).await.unwrap();
+        }
     }
 }

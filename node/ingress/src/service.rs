@@ -186,8 +186,10 @@ impl Service for ProxyService {
     }
 
     fn drain(&mut self) -> BoxFuture<'static, ()> {
+        // A client that has seen a port close must not be told afterwards that its connection stays open.
+        let drained = self.proxy.drain();
         self.listeners.clear();
-        self.proxy.drain()
+        drained
     }
 
     fn reports(&self) -> watch::Receiver<Vec<u8>> {
