@@ -133,6 +133,30 @@ fn a_member_without_its_disk_is_replaced_and_the_last_voter_cannot_be_removed() 
     assert!(unknown.contains("the cluster has no such member"), "{unknown}");
 }
 
+#[test]
+fn a_removed_leader_exits_and_stays_out_after_a_restart() {
+    let mut control_plane = ControlPlane::with_members(3);
+    // After this, the leader is a member that has joined.
+    control_plane.members[0].stop();
+    control_plane.members[0].start(&[]);
+    let leader = control_plane.leader();
+    let (address, other) = (control_plane.members[leader].address.clone(), (leader + 1) % 3);
+    let members = control_plane.wait_for_members(|members| members.len() == 3);
+    let id = members.iter().find(|member| member["address"] == *address).unwrap()["id"].to_string();
+
+    let removed = control_plane.members[other].bireme(&["members", "rm", &id]);
+    assert!(removed.status.success(), "{removed:?}");
+    let log = control_plane.members[leader].wait_for_exit();
+    assert!(log.contains("this member was removed from its cluster"), "{log}");
+
+    let join = control_plane.members[other].address.clone();
+    control_plane.members[leader].spawn(&["--join", &join]);
+    let log = control_plane.members[leader].wait_for_exit();
+    assert!(log.contains("this member was removed from its cluster, or"), "{log}");
+    control_plane.members[other].kubectl().create(&map("after"));
+    assert_eq!(control_plane.members[other].members().unwrap().len(), 2);
+}
+
 /// A file system that a test can fill.
 struct SmallDisk(tempfile::TempDir);
 

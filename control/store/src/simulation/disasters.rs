@@ -202,3 +202,27 @@ fn a_power_cut_during_a_reset_leaves_the_old_store_or_the_new_one() {
         }
     }
 }
+
+#[test]
+fn a_member_that_has_seen_its_removal_does_not_join_again_after_a_restart() {
+    for (seed, is_leader) in [(43, true), (44, false)] {
+        simulate(seed, async |world, machines| {
+            // The founder never joins, so another member must lead.
+            settled(world, &machines[0], 3).await;
+            machines[0].kill();
+            let (leader, follower) = leader(world, &machines).await;
+            machines[0].start().await.unwrap();
+            settled(world, &leader, 3).await;
+
+            let removed = if is_leader { leader } else { follower };
+            machines[0].store().remove_member(removed.store().id()).await.unwrap();
+            world.seam().sleep(Duration::from_secs(1)).await;
+            removed.kill();
+
+            let error = removed.start().await.unwrap_err().to_string();
+            assert!(error.contains("this member was removed from its cluster"), "{error}");
+            removed.kill();
+            settled(world, &machines[0], 2).await;
+        });
+    }
+}

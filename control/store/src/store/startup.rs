@@ -59,10 +59,18 @@ pub(super) async fn enter_cluster(
 
     let recovered = raft::wait_until_recovered(&replica.raft, single && config.start == Start::Bootstrap);
     if registered.is_none() && id != FIRST_MEMBER {
-        join(config, replica).await?;
-        let message = "waiting for the leader to send the cluster's state; it must be able to connect to";
-        let status = || WaitStatus { message: format!("{message} {}", config.address), state: None };
-        report_while(config, &replica.seam, Box::pin(recovered), status).await?;
+        // A member that knows others has joined before. It is behind or was removed, and joining would undo a removal.
+        if others.is_empty() {
+            join(config, replica).await?;
+        }
+        let status = |called: &str| WaitStatus {
+            message: format!(
+                "waiting for the leader to send the cluster's state; it must be able to connect to {}; calling {called}",
+                config.address
+            ),
+            state: None,
+        };
+        wait_for_cluster(config, replica, false, Box::pin(recovered), &status).await?;
     } else if others.is_empty() {
         if registered.is_none() && config.start != Start::Bootstrap {
             tracing::warn!("--join is ignored: this store was restored or reset, and starts a cluster of its own");
@@ -70,7 +78,15 @@ pub(super) async fn enter_cluster(
         raft::bootstrap(&replica.raft, &config.address).await?;
         recovered.await?;
     } else {
-        wait_for_majority(config, replica, log, old_address.is_some(), Box::pin(recovered)).await?;
+        let status = |called: &str| WaitStatus {
+            message: format!(
+                "waiting for a majority of the control-plane nodes; calling {called}. Start the others; if their addresses \
+                 have changed, pass one with --join; if they are lost, stop this one and run `bireme recover reset` (see \
+                 docs/operations/recovery.md)"
+            ),
+            state: Some(LocalState::new(replica, log.clone(), config.keys.clone())),
+        };
+        wait_for_cluster(config, replica, old_address.is_some(), Box::pin(recovered), &status).await?;
     }
     replica.recovered.send_replace(true);
 
@@ -95,13 +111,13 @@ fn check_reachable(old: &str, new: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Waits until `recovered` ends, and meanwhile announces this member's address.
-async fn wait_for_majority(
+/// Waits until `recovered` ends, and meanwhile announces this member's address. `status` gets the called addresses.
+async fn wait_for_cluster(
     config: &StoreConfig,
     replica: &Replica,
-    log: &LogReader,
     has_moved: bool,
     recovered: impl Future<Output = Result<(), String>>,
+    status: &(dyn Fn(&str) -> WaitStatus + Sync),
 ) -> Result<(), String> {
     let configured = join_addresses(config);
     let announcer = Announcer::new(replica, &config.address, &configured);
@@ -121,16 +137,7 @@ async fn wait_for_majority(
         }
     };
 
-    let status = || WaitStatus {
-        message: format!(
-            "waiting for a majority of the control-plane nodes; calling {}. Start the others; if their addresses have \
-             changed, pass one with --join; if they are lost, stop this one and run `bireme recover reset` (see \
-             docs/operations/recovery.md)",
-            announcer.describe()
-        ),
-        state: Some(LocalState::new(replica, log.clone(), config.keys.clone())),
-    };
-    report_while(config, &replica.seam, Box::pin(wait), status).await
+    report_while(config, &replica.seam, Box::pin(wait), || status(&announcer.describe())).await
 }
 
 /// Writes this member's new address to the log, unless another member has done so.
