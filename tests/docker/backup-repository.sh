@@ -3,6 +3,7 @@
 check() { bireme volume check repository --passphrase-file passphrase "$@"; }
 forget() { bireme volume forget repository --passphrase-file passphrase "$@"; }
 last_id() { back_up "$@" 2>&1 | sed -n 's/^backup \([0-9a-f]*\) in .*/\1/p'; }
+cluster_snapshot() { restic snapshots --json --tag "bireme-backup=$1" --path /cluster | grep -oP '"id":"\K[0-9a-f]+'; }
 
 repair_damage() {
     docker volume create files
@@ -39,6 +40,14 @@ repair_damage() {
     has "deleted backup $first" forget --backup "$first"
     refused "no backup $first" forget --backup "$first"
     has 'no errors were found' restic check --read-data
+
+    echo earlier > "$files/file"
+    back_up
+    echo later > "$files/file"
+    first=$(last_id)
+    rm "$files/file" "repository/snapshots/$(cluster_snapshot "$first")"
+    has "warning: skipping the later backup $first" restore docker/node/files
+    is earlier cat "$files/file"
 }
 
 share_with_restic() {

@@ -243,6 +243,15 @@ impl Repository {
         backups
     }
 
+    /// Returns the ID and the start of the newest backup that has snapshots of volumes, but lacks its last snapshot.
+    #[must_use]
+    pub fn newest_unfinished(&self) -> Option<(&str, Timestamp)> {
+        let finished: HashSet<&str> =
+            self.snapshots.iter().filter(|it| name(it) == CLUSTER).filter_map(|it| tag(it, BACKUP_TAG)).collect();
+        let all = self.snapshots.iter().filter_map(|it| Some((tag(it, BACKUP_TAG)?, it.time.timestamp())));
+        all.filter(|(id, _)| !finished.contains(id)).max_by_key(|(_, time)| *time)
+    }
+
     /// Whether a backup has expired, and remains only with the volumes that no later backup has.
     #[must_use]
     pub fn is_reduced(&self, backup: &Backup) -> bool {

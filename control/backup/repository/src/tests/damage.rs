@@ -178,6 +178,21 @@ fn an_unreadable_snapshot_is_a_warning_and_stops_pruning() {
 }
 
 #[test]
+fn a_backup_that_has_lost_its_last_snapshot_is_unfinished() {
+    let site = Site::new();
+    site.back_up("a");
+    site.write("a", "a2");
+    let id = site.back_up("a");
+    let repository = site.open();
+    assert_eq!(repository.newest_unfinished(), None);
+
+    let last = repository.snapshots_of(&id).filter(|it| crate::repository::name(it) == crate::repository::CLUSTER);
+    repository.delete_snapshots(last).unwrap();
+    assert_eq!(site.contents(), "a1");
+    assert_eq!(site.open().newest_unfinished(), Some((id.as_str(), repository.backups()[0].time)));
+}
+
+#[test]
 fn a_storage_that_fails_is_not_taken_for_damage() {
     let site = Site::new();
     site.back_up("a");

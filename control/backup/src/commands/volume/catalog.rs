@@ -115,6 +115,16 @@ impl Catalog {
             if running.is_some() { "other clusters only" } else { "several clusters" },
             self.describe_clusters()
         );
+
+        if let Some((later, time)) = self.repository.newest_unfinished()
+            && id.is_none()
+            && time > backups[0].time
+        {
+            warn(&format!(
+                "skipping the later backup {later} of {time:.0}: it is still running, was interrupted, or has lost its \
+                 snapshot of /cluster"
+            ));
+        }
         Ok(backups)
     }
 
