@@ -23,7 +23,7 @@ use crate::progress::Progress;
 use crate::raft::Member;
 use crate::replica::{AnsweredBy, LEADER_POLL_INTERVAL, LeaderAttempt, LeaderError, Replica};
 
-pub(crate) use addresses::{ANNOUNCE_INTERVAL, Announcer, announce_to_late_members};
+pub(crate) use addresses::{ANNOUNCE_INTERVAL, Announcer, announce_to_late_members, announce_while_leaderless};
 pub use health::MemberProblem;
 
 /// Timeout for the progress of another member.

@@ -6,6 +6,7 @@ mod serve;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use api::meta::Revision;
@@ -58,6 +59,8 @@ pub(crate) struct Replica {
     pub(crate) recovered: watch::Sender<bool>,
     /// Whether this member was removed from the cluster.
     pub(crate) removed: watch::Sender<bool>,
+    /// Whether a leader has sent entries or a heartbeat since this was last reset.
+    pub(crate) has_heard_leader: AtomicBool,
     /// Held while this member, as leader, changes who is a member. A change of voters has two halves, and the second is not
     /// to be taken for one that an earlier leader left out.
     pub(crate) membership_change: tokio::sync::Mutex<()>,
@@ -118,6 +121,7 @@ impl Replica {
             dir,
             recovered,
             removed,
+            has_heard_leader: AtomicBool::new(false),
             membership_change,
             incoming_snapshot,
         }

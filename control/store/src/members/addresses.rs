@@ -3,9 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
+use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use std_ext::CollectBTree;
@@ -22,6 +24,9 @@ pub(crate) const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of rounds in which a member that has moved looks for members that start after it.
 const LATE_ROUNDS_MAX: usize = 600;
+
+/// Time without a message from a leader after which a running member asks whether it was removed: several elections.
+const LEADER_SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// Announces this member's address to the others, and keeps their latest responses.
 pub(crate) struct Announcer<'a> {
@@ -46,13 +51,17 @@ impl<'a> Announcer<'a> {
     /// Runs until this future is dropped.
     pub(crate) async fn run(&self) {
         loop {
-            let mut calls = Vec::new();
-            for target in self.targets() {
-                calls.push(self.announce_to(target));
-            }
-            join_all(calls).await;
+            self.announce_to_all().await;
             self.replica.seam.sleep(ANNOUNCE_INTERVAL).await;
         }
+    }
+
+    async fn announce_to_all(&self) {
+        let mut calls = Vec::new();
+        for target in self.targets() {
+            calls.push(self.announce_to(target));
+        }
+        join_all(calls).await;
     }
 
     async fn announce_to(&self, target: String) {
@@ -77,6 +86,18 @@ impl<'a> Announcer<'a> {
         let describe =
             |target: String| format!("{target} ({})", responses.get(&target).map_or("no response yet", String::as_str));
         self.targets().into_iter().map(describe).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// Announces the address of a running member while no leader contacts it. The responses are the only way for it to learn
+/// that it was removed while it was unreachable.
+pub(crate) async fn announce_while_leaderless(replica: Arc<Replica>, address: String, configured: Vec<String>) {
+    loop {
+        replica.seam.sleep(LEADER_SILENCE_MAX).await;
+        let leads = replica.raft.server_metrics().borrow_watched().state == ServerState::Leader;
+        if !replica.has_heard_leader.swap(false, Ordering::Relaxed) && !leads {
+            Announcer::new(&replica, &address, &configured).announce_to_all().await;
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -146,6 +147,7 @@ async fn serve_appends(replica: &Replica, mut reader: MessageReader, mut writer:
     let requests = futures::stream::unfold(requests, |mut requests| async { Some((requests.recv().await?, requests)) });
     let receive = async {
         while let Some(append) = read_message(&mut reader, MEMBER_REQUEST).await? {
+            replica.has_heard_leader.store(true, Ordering::Relaxed);
             if sender.send(raft::to_append_request(&append)?).await.is_err() {
                 break;
             }

@@ -361,6 +361,26 @@ fn a_partitioned_member_does_not_depose_the_leader_on_its_return() {
 }
 
 #[test]
+fn a_partitioned_member_learns_of_its_removal_on_its_return() {
+    for (seed, is_leader) in [(30, true), (31, false)] {
+        simulate(seed, async |world, machines| {
+            settled(world, &machines[0], 3).await;
+            let (first, other) = leader(world, &machines).await;
+            let (removed, remaining) = if is_leader { (first, other) } else { (other, first) };
+            cut_off(world, &removed, &machines);
+            world.seam().sleep(Duration::from_secs(5)).await;
+            remaining.store().remove_member(removed.store().id()).await.unwrap();
+            world.seam().sleep(Duration::from_secs(60)).await;
+
+            world.net().heal();
+            let store = removed.store();
+            let known = world.seam().timeout(Duration::from_secs(30), store.wait_until_removed()).await;
+            known.expect("it knows of its removal");
+        });
+    }
+}
+
+#[test]
 fn a_cluster_recovers_from_a_power_cut_of_all_members() {
     simulate(4, async |world, machines| {
         settled(world, &machines[0], 3).await;

@@ -96,6 +96,11 @@ pub(super) async fn enter_cluster(
             members::announce_to_late_members(Arc::clone(replica), config.address.clone(), join_addresses(config));
         tasks.push(replica.seam.spawn("announcement", announce));
     }
+    if config.transport.is_some() {
+        let announce =
+            members::announce_while_leaderless(Arc::clone(replica), config.address.clone(), join_addresses(config));
+        tasks.push(replica.seam.spawn("removal check", announce));
+    }
     Ok(())
 }
 
