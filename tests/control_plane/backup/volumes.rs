@@ -282,6 +282,8 @@ fn a_restored_control_plane_finishes_the_restore_that_it_has_forgotten() {
     let cancel = || Some(member.bireme(&["volume", "cancel", "data-app-0"])).filter(|it| it.status.success());
     let output = String::from_utf8(wait::poll(LIMIT, cancel).unwrap().stdout).unwrap();
     assert!(output.contains("with its new data"), "{output}");
+    let output = String::from_utf8(wait::poll(LIMIT, cancel).unwrap().stdout).unwrap();
+    assert!(output.contains("has nothing to cancel") && output.contains("a command that did not finish"), "{output}");
     set_finalizers(&[]);
     assert_eq!(in_pod("busybox cat /data/file"), "precious\n");
 }

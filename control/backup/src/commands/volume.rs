@@ -66,7 +66,12 @@ pub fn cancel(options: &CancelTransfer, local: Option<&Path>) -> anyhow::Result<
     let cluster = connect(&options.target, &options.context, local)?;
     let volume = ClaimVolume::find(&cluster, &cluster.client.namespace, &options.claim)?;
 
-    let outcome = match transaction::resolve(&volume, Intent::Cancel)? {
+    let resolution = transaction::resolve(&volume, Intent::Cancel)?;
+    let object = volume.read()?;
+    let unfinished = object.restored_from.as_ref().filter(|_| object.is_restore_unfinished());
+
+    let outcome = match resolution {
+        Resolution::Idle if unfinished.is_some() => ", and has nothing to cancel",
         Resolution::Idle => {
             ", and no move or restore of it is unfinished (`bireme volume replaced` lists recent restores)"
         }
@@ -76,7 +81,16 @@ pub fn cancel(options: &CancelTransfer, local: Option<&Path>) -> anyhow::Result<
         }
     };
     volume.delete_staged_copies();
-    Ok(output::line(&format!("{} is on node {}{outcome}", volume.display_name(), volume.node()?))?)
+    output::line(&format!("{} is on node {}{outcome}", volume.display_name(), object.node()))?;
+
+    // The mark stays, because it keeps a repeated restore from using a backup of the half-restored state.
+    if let Some(backup) = unfinished {
+        output::line(&format!(
+            "it was restored from backup {backup} by a command that did not finish: repeat that command to restore the \
+             rest, or pass --backup ID to restore another backup"
+        ))?;
+    }
+    Ok(())
 }
 
 /// Sends the files of a volume that no pod has used.
