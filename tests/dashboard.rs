@@ -63,7 +63,7 @@ fn the_page_has_the_rights_of_whoever_is_signed_in() {
     let token = team.ok(&["create", "token", "viewer"]);
     let dashboard = page_of_up(&cluster);
 
-    // A visitor is asked for a token, and then sees the namespace of its account and no other. The URL is of release 0.1.
+    // A visitor is asked for a token, and then sees the namespace of its account and no other.
     let mut page = Page::open(&format!("{}#deployments", dashboard.address()));
     let sign_in = |page: &mut Page, token: &str| {
         page.shows("dialog[open]", &["paste a token"]);

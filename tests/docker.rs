@@ -216,11 +216,8 @@ fn containers_survive_a_kill_of_the_node_and_restart_after_a_power_failure() {
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(node.0), nix::sys::signal::Signal::SIGKILL).unwrap();
     cluster.kill();
     run(&mut cluster, "touch end; is up get http://127.0.0.1:8080", &[]);
-    // The previous release resolves no names while it is down.
-    if crate::support::first_release() == Path::new(BIREME) {
-        let look_up = "has 'Name:.always' nsenter -t $(cat pid) -n $BUSYBOX nslookup -type=a always. 127.0.0.11";
-        run(&mut cluster, look_up, &[("BUSYBOX", crate::support::images::BUSYBOX)]);
-    }
+    let look_up = "has 'Name:.always' nsenter -t $(cat pid) -n $BUSYBOX nslookup -type=a always. 127.0.0.11";
+    run(&mut cluster, look_up, &[("BUSYBOX", crate::support::images::BUSYBOX)]);
     cluster.restart();
     run(&mut cluster, AFTER_THE_KILL, &[]);
 

@@ -228,7 +228,7 @@ struct JoinedThrough {
 async fn servers_of_member(settings: &Settings) -> anyhow::Result<Vec<IpAddr>> {
     let file = settings.data_dir.join(JOINED_THROUGH);
     let saved = read_servers(&file)?;
-    // A member that joined with an earlier release is known to the others by the address of its default route.
+    // A member that joined with a release before 0.1.2 is known to the others by the address of its default route.
     if saved.is_empty() && member_join::has_joined(&settings.data_dir) && route_source(EXTERNAL).is_some() {
         return Ok(saved);
     }

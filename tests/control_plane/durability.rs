@@ -14,7 +14,7 @@ use crate::support::kernel::{self, Process};
 use crate::support::kubectl::Kubectl;
 use crate::support::objects::{self, TIMEOUT, field};
 use crate::support::wait::LIMIT;
-use crate::support::{BIREME, first_release, leftovers, wait};
+use crate::support::{BIREME, leftovers, wait};
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ListParams, ObjectMeta, PostParams, WatchEvent, WatchParams};
@@ -163,8 +163,7 @@ fn check(victim: Option<&str>) {
             let (code, log) = cluster.wait_for_exit();
             assert!(code != Some(0) && code.is_some(), "exit code {code:?}: {log}");
             let says = |words: &str| log.contains(&format!("the {role} process {words}: signal: 9"));
-            let is_older_release = first_release().as_os_str() != BIREME;
-            assert!(says("exited unexpectedly") || is_older_release && says("ended"), "{log}");
+            assert!(says("exited unexpectedly"), "{log}");
             assert!(log.contains("see the logs in"), "{log}");
         }
     });
@@ -219,8 +218,7 @@ fn ctrl_c_leaves_pods_running_and_down_ends_them() {
     };
     let log = cluster.stop();
     assert!(log.contains("pods keep running"), "{log}");
-    // An older release may keep them elsewhere.
-    assert!(has_logs() || first_release().as_os_str() != BIREME);
+    assert!(has_logs());
     assert_eq!(processes(&cluster, &uid), before.processes);
     let down = Command::new(BIREME).args(["down", "--data-dir"]).arg(cluster.data()).output().unwrap();
     assert!(down.status.success(), "{}", String::from_utf8_lossy(&down.stderr));

@@ -239,7 +239,6 @@ restart_the_rest() {
     check_neighbours
     docker restart {plain,fixed,sealed}-old published
     check_neighbours
-    eventually '^0$' inside fixed-new 'ip route | grep -v default | grep via | wc -l'
 }
 
 # Checks lines of `fetch ADDRESS ANSWER` and `resolve NAME ADDRESSES` at the same time. `-` stands for no answer.

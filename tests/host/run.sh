@@ -21,8 +21,6 @@ inside() { guest run "cd /opt/test && bash -c '. docker/prelude.sh; . host/prelu
 # The package of the previous release: its binary, with its own units and scripts.
 old_package() {
     local root=$work/old file packaging=$OLD_COMMIT:xtask/packaging
-    # Release 0.2.0 has these files at the top of the repository.
-    git cat-file -e "$packaging" 2>/dev/null || packaging=$OLD_COMMIT:packaging
     while read -r file target; do
         git show "$packaging/$file" | install -D -m 755 /dev/stdin "$root/$target" || return
     done <<END

@@ -2,7 +2,7 @@
 first_package=old.deb
 . host/install.sh
 
-# The previous release adds exceptions to Docker's rules, which the new one takes over.
+# The new release takes over the exceptions in Docker's rules.
 systemctl start docker
 iptables -P FORWARD DROP
 systemctl restart bireme
@@ -17,4 +17,3 @@ is 0 value pod/web-0 '.status.containerStatuses[0].restartCount'
 is works kubectl exec web-0 -- echo works
 is published get 127.0.0.1:8080
 check_pod_network
-exits 1 grep ACCEPT <(iptables -S DOCKER-USER)

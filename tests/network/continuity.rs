@@ -380,19 +380,18 @@ mod extended {
     use super::*;
     use crate::support::first_release;
 
-    /// A release whose agent serves both itself interrupts them one last time.
     #[test]
-    fn ingresses_and_dns_of_the_previous_release_work_after_an_upgrade() {
+    fn ingresses_and_dns_of_the_previous_release_keep_answering_through_an_upgrade() {
         let mut stage = Stage::new(Testbed::start(1, |mut member, _| {
             member.release = first_release();
             member.with_node(NODE)
         }));
         stage.deploy();
+        stage.send_traffic();
 
         stage.member().stop();
         stage.member().release = BIREME.into();
         stage.resume("an upgrade");
-        stage.send_traffic();
 
         stage.member().stop();
         stage.resume("the first restart after an upgrade");

@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpStream, UdpSocket};
-use std::path::Path;
 use std::process::Command;
 
 use nix::sys::signal::{Signal, kill};
@@ -14,7 +13,6 @@ use crate::support::kernel;
 use crate::support::kubectl::Kubectl;
 use crate::support::objects::{self, TIMEOUT, field, service};
 use crate::support::wait::{self, LIMIT};
-use crate::support::{BIREME, first_release};
 use dns::Name;
 use dns::message::{DnsAnswer, Query, Question, Record, RecordType, Reply, ResponseCode};
 
@@ -201,11 +199,6 @@ impl PendingQuery {
 #[test]
 fn the_dns_process_outlives_the_node_and_is_replaced_while_a_query_waits() {
     let mut cluster = Cluster::start();
-    // The cluster may have begun with the previous release.
-    if first_release() != Path::new(BIREME) {
-        cluster.stop();
-        cluster.restart();
-    }
     let api = field(&cluster.kubectl(), "service/kubernetes", ".spec.clusterIP");
     let server = format!("{}.10", api.strip_suffix(".1").unwrap());
     let create = |cluster: &mut Cluster, name: &str| {

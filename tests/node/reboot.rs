@@ -38,7 +38,6 @@ const RULES: &[(&str, Rule)] = &[
     ("node/pods/images.json", Rule::Rebuilt),
     ("node/pods/members.json", Rule::Rebuilt),
     ("node/pods/names", Rule::Rebuilt),
-    ("node/pods/policies-served", Rule::Rebuilt),
     ("node/pods/required/*", Rule::Rebuilt),
     ("node/pods/pods/*/allocation.json", Rule::Rebuilt),
     ("node/pods/pods/*/containers/*", Rule::Rebuilt),

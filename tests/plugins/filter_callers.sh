@@ -4,12 +4,11 @@ signature=$(printf ann.4102444800 | openssl dgst -sha256 -hmac change-me -r | cu
 valid=(--header "authorization: Bearer ann.4102444800.$signature" --max-time 100)
 key_secret() { kubectl get secret bireme-filter-key --namespace kube-system "$@"; }
 
-# Sends a message of the unsigned protocol of release 0.2.0 to the filter's pod.
+# Calls the filter's pod without the proxy.
 check_direct_call() {
     local address
     address=$(kubectl get pods -l app=auth -o 'jsonpath={.items[0].status.podIP}')
-    has 'only the Ingress proxy may call' get "${valid[@]}" --http2-prior-knowledge --request POST \
-        --header 'bireme-filter-v1: request GET http://localhost/' "$address:$port"
+    has 'only the Ingress proxy may call' get "${valid[@]}" --http2-prior-knowledge --request POST "$address:$port"
 }
 upgrade_check() { bireme upgrade --check --data-dir "$DATA" --kubeconfig "$KUBECONFIG" || true; }
 

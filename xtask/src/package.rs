@@ -36,10 +36,9 @@ const FILES: [(&str, &str, bool); 11] = [
     ("firewall/bireme-nodeports.xml", "usr/lib/firewalld/services/bireme-nodeports.xml", false),
 ];
 /// Documents of the repository, and their paths below `usr/share/doc/bireme`. `NOTICE` refers to these paths.
-const DOCUMENTS: [(&str, &str); 10] = [
+const DOCUMENTS: [(&str, &str); 9] = [
     ("README.md", "README.md"),
     ("CHANGELOG.md", "CHANGELOG.md"),
-    ("changelogs/0.1.md", "changelogs/0.1.md"),
     ("LICENSE", "LICENSE"),
     ("NOTICE", "NOTICE"),
     ("control/api/src/schema/NOTICE", "licenses/kubernetes-schema.txt"),

@@ -12,7 +12,7 @@ use crate::workspace::Workspace;
 use crate::{process, report};
 
 /// The commit of the previous release.
-pub(crate) const PREVIOUS_RELEASE: &str = "72c7d9e1b9dca0fa29a492e280bea95c0714895b";
+pub(crate) const PREVIOUS_RELEASE: &str = "e8756d1eee59693dcae732a3c50278fd307b8387";
 /// Options that give that commit's dependencies the profile and features of the debug build, so that they are reused.
 const MATCHING_OPTIONS: [&str; 2] =
     ["--workspace", "--features=reqwest/json,reqwest/query,ring/std,serde_json/float_roundtrip"];

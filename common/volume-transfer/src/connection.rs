@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::{CHUNK_SIZE, PROTOCOLS, Reply, Result, TransferError};
+use crate::{CHUNK_SIZE, Reply, Result, TransferError};
 
 /// Maximum length of a message in bytes. The longest one asks for all files of a volume.
 const MESSAGE_MAX: u32 = 32 << 20;
@@ -20,13 +20,12 @@ const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 pub struct Connection {
     reader: BufReader<UnixStream>,
     writer: BufWriter<UnixStream>,
-    version: u32,
     /// The time after which no message is received.
     deadline: Option<Instant>,
 }
 
 impl Connection {
-    /// Uses a connected socket, with the newest version of the protocol.
+    /// Uses a connected socket.
     ///
     /// # Errors
     /// If the socket cannot be configured.
@@ -34,24 +33,7 @@ impl Connection {
         socket.set_read_timeout(Some(IDLE_TIMEOUT))?;
         socket.set_write_timeout(Some(IDLE_TIMEOUT))?;
         let reader = BufReader::with_capacity(CHUNK_SIZE, socket.try_clone()?);
-        Ok(Self {
-            reader,
-            writer: BufWriter::with_capacity(CHUNK_SIZE, socket),
-            version: PROTOCOLS[0].0,
-            deadline: None,
-        })
-    }
-
-    /// Sets the version of the protocol that both ends have agreed on.
-    #[must_use]
-    pub fn with_version(self, version: u32) -> Self {
-        Self { version, ..self }
-    }
-
-    /// The version of the protocol. The peer understands no message of a later one.
-    #[must_use]
-    pub fn version(&self) -> u32 {
-        self.version
+        Ok(Self { reader, writer: BufWriter::with_capacity(CHUNK_SIZE, socket), deadline: None })
     }
 
     /// Connects to an asynchronous stream. The caller runs the returned future; dropping it breaks the connection.

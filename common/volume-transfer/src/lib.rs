@@ -28,8 +28,7 @@ pub use copies::{CopyRequest, CopyState, Retention, SpareCopy, Staging, Transfer
 pub use entry::{Entry, Kind, Time, total_size};
 pub use error::{Result, TransferError};
 pub use protocol::{
-    CHUNK_SIZE, CaptureReport, Chunk, Destination, DockerVolume, Item, PATH, PROTOCOLS, Reply, Request, VolumeId,
-    VolumeState,
+    CHUNK_SIZE, CaptureReport, Chunk, DockerVolume, Item, PATH, PROTOCOL, Reply, Request, VolumeId, VolumeState,
 };
 pub use receive::receive;
 pub use relay::relay;

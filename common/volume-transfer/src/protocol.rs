@@ -1,5 +1,5 @@
 //! The messages between a command and a node. They are encoded with postcard, so variants may only be appended, and any
-//! other change needs a new version in [`PROTOCOLS`].
+//! other change needs a new version in [`PROTOCOL`].
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use crate::{CopyRequest, Entry, SpareCopy, Staging, TransferProgress};
 
 /// Path of the node's endpoint that upgrades a `POST` request to this protocol.
 pub const PATH: &str = "/volumes/transfer";
-/// The supported versions, the newest first, each with its value of the header `Upgrade`.
-pub const PROTOCOLS: [(u32, &str); 2] = [(2, "bireme-volume-transfer/2"), (1, "bireme-volume-transfer/1")];
-/// The first version that has [`Chunk::Hole`] and [`Item::Hole`].
-pub(crate) const HOLES_VERSION: u32 = 2;
+/// The value of the header `Upgrade`.
+pub const PROTOCOL: &str = "bireme-volume-transfer/2";
+/// The kind of destination in [`Request::Receive`], of which there is only one: a spare copy.
+pub(crate) const SPARE_COPY: u8 = 2;
 /// Maximum number of bytes of a file in one message.
 pub const CHUNK_SIZE: usize = 256 << 10;
 
@@ -39,27 +39,6 @@ pub struct DockerVolume {
     pub containers: Vec<String>,
 }
 
-/// The place for received files. Only commands of release 0.2.0 use the first two.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Destination {
-    /// A new directory of a PersistentVolume, whose annotation must announce a transfer to this path.
-    Persistent {
-        /// Name of the PersistentVolume.
-        name: String,
-        /// Path of the new directory.
-        path: String,
-    },
-    /// A Docker volume, which is created if necessary.
-    Docker {
-        /// Its name and labels.
-        volume: DockerVolume,
-        /// Whether files that it has may be replaced.
-        overwrite: bool,
-    },
-    /// A spare copy. It needs version 2.
-    Staged(Staging),
-}
-
 /// A request to a node. The node answers with [`Reply::Failed`] at any point, and then ends the session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
@@ -77,8 +56,8 @@ pub enum Request {
     List(usize),
     /// Sends regular files, given by their positions in the last listing: [`Reply::Chunk`]s.
     Read(usize, Vec<u32>),
-    /// Receives files. After [`Reply::Done`], the client sends [`Item`]s, and gets [`Reply::Received`].
-    Receive(Destination),
+    /// Receives a spare copy. After [`Reply::Done`], the client sends [`Item`]s, and gets [`Reply::Received`].
+    Receive(u8, Staging),
     /// Deletes the obsolete copy that the annotation of this PersistentVolume names: [`Reply::Done`].
     Discard(String),
     /// Works with spare copies: [`Reply::Done`], unless the request names another reply.

@@ -5,10 +5,11 @@ use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::protocol::SPARE_COPY;
 use crate::walk::ENTRIES_MAX;
 use crate::{
-    CaptureReport, Chunk, Connection, CopyRequest, Destination, DockerVolume, Entry, Item, Reply, Request, Result,
-    SpareCopy, TransferError, TransferProgress, VolumeId, VolumeState,
+    CaptureReport, Chunk, Connection, CopyRequest, DockerVolume, Entry, Item, Reply, Request, Result, SpareCopy,
+    Staging, TransferError, TransferProgress, VolumeId, VolumeState,
 };
 
 const UNEXPECTED: TransferError = TransferError::Protocol("the node's reply does not match the request");
@@ -25,12 +26,6 @@ impl Session {
     #[must_use]
     pub fn new(connection: Connection) -> Self {
         Self(Arc::new(Mutex::new(connection)))
-    }
-
-    /// The version of the protocol. The node understands no request of a later one.
-    #[must_use]
-    pub fn version(&self) -> u32 {
-        self.connection().version()
     }
 
     /// Makes all calls fail from this time on, including one that is waiting for the node then. `None` removes the limit.
@@ -116,8 +111,8 @@ impl Session {
     }
 
     /// Starts to send a volume. The caller continues with [`Session::upload`].
-    pub fn begin_upload(&self, destination: Destination) -> Result<()> {
-        self.command(&Request::Receive(destination))
+    pub fn begin_upload(&self, staging: Staging) -> Result<()> {
+        self.command(&Request::Receive(SPARE_COPY, staging))
     }
 
     /// Sends part of a volume.

@@ -14,7 +14,6 @@ use std::sync::atomic::AtomicBool;
 use rustix::fs::{self, Mode, OFlags};
 
 use crate::error::failed;
-use crate::protocol::HOLES_VERSION;
 use crate::spool::{Spool, next_data};
 use crate::{CHUNK_SIZE, Chunk, Connection, Entry, Kind, Reply, Result, Time, TransferError, walk};
 
@@ -177,11 +176,7 @@ fn send_content(file: &File, start: u64, entry: &Entry, connection: &mut Connect
     let (mut position, end) = (start, start + entry.size);
 
     while position < end {
-        let (data_start, data_end) = if connection.version() >= HOLES_VERSION {
-            next_data(file, position, end).map_err(&failed)?.unwrap_or((end, end))
-        } else {
-            (position, end)
-        };
+        let (data_start, data_end) = next_data(file, position, end).map_err(&failed)?.unwrap_or((end, end));
         if data_start > position {
             connection.send(&Reply::Chunk(Chunk::Hole(data_start - position)))?;
             position = data_start;

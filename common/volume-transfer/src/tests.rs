@@ -45,10 +45,9 @@ impl Volume {
     }
 }
 
-/// Runs a client while a thread serves the current listing of a source, in a version of the protocol.
-fn with_session<T>(source: &mut Source, version: u32, run: impl FnOnce(Session) -> T) -> T {
-    let (client, node) = pair();
-    let mut node = node.with_version(version);
+/// Runs a client while a thread serves the current listing of a source.
+fn with_session<T>(source: &mut Source, run: impl FnOnce(Session) -> T) -> T {
+    let (client, mut node) = pair();
     thread::scope(|scope| {
         scope.spawn(move || {
             while let Ok(request) = node.receive() {
@@ -62,10 +61,9 @@ fn with_session<T>(source: &mut Source, version: u32, run: impl FnOnce(Session) 
     })
 }
 
-/// Returns the current listing of a source, with the content of each file and whether it was intact. It reads like a
-/// command of version 1, which knows no holes.
+/// Returns the current listing of a source, with the content of each file and whether it was intact.
 fn read_all(source: &mut Source) -> Vec<(Entry, Vec<u8>, bool)> {
-    with_session(source, 1, |session| {
+    with_session(source, |session| {
         let read = |(position, entry): (u32, Entry)| {
             let mut content = Vec::new();
             if entry.kind != Kind::File {
@@ -76,7 +74,7 @@ fn read_all(source: &mut Source) -> Vec<(Entry, Vec<u8>, bool)> {
                 match session.next_chunk().unwrap() {
                     Chunk::Data(data) => content.extend(data),
                     Chunk::End { is_intact } => return (entry, content, is_intact),
-                    Chunk::Hole(_) => panic!("version 1 has no holes"),
+                    Chunk::Hole(size) => content.resize(content.len() + usize::try_from(size).unwrap(), 0),
                 }
             }
         };
@@ -145,7 +143,7 @@ fn relay_to(source: &mut Source, directory: &Path) {
             receive(&mut node, directory).and_then(|()| node.send(&Reply::Received(String::new()))).unwrap();
         });
         let to = Session::new(client);
-        with_session(source, 2, |from| relay(&from, &to, &|_, _| ())).unwrap();
+        with_session(source, |from| relay(&from, &to, &|_, _| ())).unwrap();
         to.finish_upload().unwrap();
     });
 }
@@ -298,4 +296,11 @@ fn entries_that_leave_the_volume_or_end_early_are_refused() {
         assert!(receive_items(items.clone(), &volume.path).is_err(), "{items:?}");
         assert_eq!(fs::read_dir(volume.parent.path()).unwrap().count(), 1, "{items:?}");
     }
+}
+
+#[test]
+fn an_upload_begins_with_the_bytes_that_release_0_3_0_expects() {
+    let staging = Staging { id: "a".to_owned(), volume: VolumeId::Docker("b".to_owned()), is_restore: true };
+    let request = Request::Receive(crate::protocol::SPARE_COPY, staging);
+    assert_eq!(postcard::to_vec(&request).unwrap(), b"\x07\x02\x01a\x01\x01b\x01");
 }

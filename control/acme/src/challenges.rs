@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 use crate::cluster::Cluster;
 use crate::error::OrderError;
 
-/// Maximum wait for the nodes. After it, one node is enough: the others may be down, or of an earlier release.
+/// Maximum wait for the nodes. After it, one node is enough: the others may be down.
 const NODES_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval at which the nodes are checked.
 const NODES_INTERVAL: Duration = Duration::from_millis(100);

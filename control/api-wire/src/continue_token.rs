@@ -27,8 +27,8 @@ pub struct ContinueToken {
     pub revision: Option<Revision>,
     /// Key of the next object, without the collection's prefix.
     pub start: String,
-    /// Time of the previous page, in seconds since 1970. Tokens of earlier releases have none.
-    pub issued: Option<i64>,
+    /// Time of the previous page, in seconds since 1970.
+    pub issued: i64,
 }
 
 /// The token's JSON text.
@@ -40,7 +40,8 @@ struct TokenFields {
     rv: i64,
     #[serde(default)]
     start: String,
-    issued: Option<i64>,
+    #[serde(default)]
+    issued: i64,
 }
 
 impl ContinueToken {
@@ -55,7 +56,7 @@ impl ContinueToken {
     #[must_use]
     pub fn is_expired(&self, current: Revision, now: Timestamp) -> bool {
         self.revision.is_some_and(|revision| revision < current)
-            && self.issued.is_some_and(|issued| now.as_second().saturating_sub(issued) > LIFETIME_SECONDS)
+            && now.as_second().saturating_sub(self.issued) > LIFETIME_SECONDS
     }
 
     /// Reads a token.
@@ -92,7 +93,7 @@ impl ContinueToken {
                        retrieve the remainder of the results. Continuing with the provided token results in an \
                        inconsistent list - objects that were created, modified, or deleted between the time the first \
                        chunk was returned and now may show up in the list.";
-        let rest = Self { revision: None, start: self.start.clone(), issued: None };
+        let rest = Self { revision: None, start: self.start.clone(), issued: 0 };
         Status::new(410, "Expired", message).with_continue(rest.encode())
     }
 }
@@ -113,7 +114,7 @@ mod tests {
     #[test]
     fn an_encoded_token_decodes_to_itself() {
         for revision in [Some(Revision(219)), None] {
-            let token = ContinueToken { revision, start: "cm1\0".into(), issued: Some(7) };
+            let token = ContinueToken { revision, start: "cm1\0".into(), issued: 7 };
             assert_eq!(ContinueToken::decode(&token.encode()), Ok(token));
         }
     }
@@ -121,7 +122,7 @@ mod tests {
     #[test]
     fn a_token_of_kubernetes_is_decoded() {
         let token = ContinueToken::decode("eyJ2IjoibWV0YS5rOHMuaW8vdjEiLCJydiI6MjE5LCJzdGFydCI6ImNtMVx1MDAwMCJ9");
-        assert_eq!(token, Ok(ContinueToken { revision: Some(Revision(219)), start: "cm1\0".into(), issued: None }));
+        assert_eq!(token, Ok(ContinueToken { revision: Some(Revision(219)), start: "cm1\0".into(), issued: 0 }));
     }
 
     #[test]

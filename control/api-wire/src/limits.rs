@@ -36,7 +36,7 @@ fn object_depth(object: &Value) -> usize {
     object.as_object().map_or_else(|| depth(object), |fields| fields.iter().map(field).fold(1, usize::max))
 }
 
-/// Checks the depth of an object. One that an earlier release has accepted may stay as deep as it was `before`, so that it can
+/// Checks the depth of an object. One that release 0.1.1 has accepted may stay as deep as it was `before`, so that it can
 /// be changed and deleted. A new object was null before.
 ///
 /// # Errors

@@ -19,8 +19,7 @@ pub const ANNOUNCED_BY: &str = "bireme.dev/announced-by";
 
 /// Returns the announcing node, from the message of the true condition and from the annotation.
 ///
-/// If they disagree, the annotation is newer: it is written first, and during an upgrade the leader may be of a release
-/// that writes nothing else.
+/// If they disagree, the annotation is newer: it is written first.
 #[must_use]
 pub fn announcing_node<'a>(condition: Option<&'a str>, annotation: Option<&'a str>) -> Option<&'a str> {
     annotation.filter(|node| !node.is_empty()).or(condition)

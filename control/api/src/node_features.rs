@@ -7,7 +7,7 @@ use crate::record::Record;
 
 /// The node forwards the cluster IP of the Service `kubernetes` to the API server if that IP is the Service's endpoint.
 pub const API_RELAY: &str = "BiremeAPIRelay";
-/// The node reads the condition [`crate::load_balancer::ANNOUNCED`].
+/// The node reads the condition [`crate::load_balancer::ANNOUNCED`]. Only servers of release 0.3.0 ask.
 pub const ANNOUNCED_CONDITION: &str = "BiremeAnnouncedCondition";
 /// The node's Ingress proxy authenticates to HTTP filters with the [`crate::filter_key`]. Servers of release 0.3.0 turn
 /// that authentication off while a node lacks this.

@@ -12,7 +12,7 @@ use crate::view::View;
 
 /// Indexed field with the node ports of a Service, such as `30080,30443`. It is not for clients.
 const FIELD: &str = "node-ports";
-/// Index term of the Services that an earlier release stored without [`FIELD`].
+/// Index term of the Services that a release before 0.1.2 stored without [`FIELD`].
 const UNINDEXED_TERM: &str = "node-ports-unindexed";
 
 /// Returns the node ports in the `spec` of a Service, including that of the health check.

@@ -42,7 +42,7 @@ pub fn candidates<'v>(view: &'v View, namespace: &str) -> impl Iterator<Item = &
     view.with_term(term(namespace))
 }
 
-/// Returns the index term of a Deployment. One that an earlier release has written without the field is a candidate.
+/// Returns the index term of a Deployment. One that release 0.2.0 has written without the field is a candidate.
 pub(crate) fn term_of(deployment: &Record) -> Option<Arc<str>> {
     (deployment.field(FIELD) != Some("false")).then(|| term(deployment.key.namespace()))
 }

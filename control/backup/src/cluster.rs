@@ -12,7 +12,7 @@ use http::{HeaderValue, Method};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::runtime::Runtime;
-use volume_transfer::{Connection, PROTOCOLS, Session};
+use volume_transfer::{Connection, PROTOCOL, Session};
 
 /// Timeout of a request to the API server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,8 +37,6 @@ pub(crate) struct StorageNode {
     pub(crate) root: String,
     pub(crate) is_ready: bool,
     pub(crate) is_cordoned: bool,
-    /// Whether its release transfers volumes.
-    pub(crate) transfers: bool,
     pub(crate) has_docker: bool,
 }
 
@@ -53,7 +51,6 @@ impl StorageNode {
             root: annotations[VOLUMES_DIRECTORY_ANNOTATION].as_str()?.trim_end_matches('/').to_owned(),
             is_ready: items(node, "/status/conditions").iter().any(is_ready),
             is_cordoned: node["spec"]["unschedulable"] == true,
-            transfers: !annotations[TRANSFERS_VOLUMES_ANNOTATION].is_null(),
             has_docker: annotations[TRANSFERS_VOLUMES_ANNOTATION] == CLAIMS_AND_DOCKER,
         })
     }
@@ -125,24 +122,14 @@ impl Cluster {
         node.map(|node| StorageNode::of(&node).with_context(|| format!("node {name} stores no volumes"))).transpose()
     }
 
-    /// Starts a session with a node, in the newest version of the protocol that the node knows.
+    /// Starts a session with a node.
     pub(crate) fn session(&self, node: &StorageNode) -> anyhow::Result<Session> {
         let name = &node.name;
-        anyhow::ensure!(node.transfers, "node {name} runs a release that cannot transfer volumes: upgrade it");
-
         let path = format!("/api/v1/nodes/{name}/proxy{}", volume_transfer::PATH);
-        let upgrade = |(version, protocol): (u32, &'static str)| {
-            let mut request = empty_request(Method::POST, &path, "*/*")?.map(Into::into);
-            request.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-            request.headers_mut().insert(UPGRADE, HeaderValue::from_static(protocol));
-            self.wait(self.client.upgrade(request)).map(|stream| (stream, version))
-        };
-        let [newest, previous] = PROTOCOLS;
-        let upgraded = match upgrade(newest) {
-            Err(CommandError::Server { code: 400, .. }) => upgrade(previous),
-            upgraded => upgraded,
-        };
-        let (stream, version) = upgraded.map_err(|error| match error {
+        let mut request = empty_request(Method::POST, &path, "*/*")?.map(Into::into);
+        request.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+        request.headers_mut().insert(UPGRADE, HeaderValue::from_static(PROTOCOL));
+        let stream = self.wait(self.client.upgrade(request)).map_err(|error| match error {
             CommandError::Server { code: 401 | 403, .. } => anyhow::Error::new(error),
             _ => anyhow::Error::new(error).context(format!(
                 "cannot reach node {name} (if it is gone for good, run `kubectl delete node {name}`)"
@@ -152,6 +139,6 @@ impl Cluster {
         let (connection, relay) = Connection::over(stream).context("cannot create a socket")?;
         // The session reports a failure of the relay as a broken connection.
         drop(self.runtime.spawn(relay));
-        Ok(Session::new(connection.with_version(version)))
+        Ok(Session::new(connection))
     }
 }

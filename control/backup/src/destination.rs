@@ -3,9 +3,11 @@
 //! They are in the data directory, so that a disk that is not mounted does not pass for a new, empty destination.
 //! Each attempt reads them again, so that deleting one starts anew without a restart.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+pub(super) mod migrations;
+
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -13,16 +15,11 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
 use super::location::RepositoryLocation;
-use super::metrics;
 use super::retention::BackupNames;
-use super::status::{Task, read_state, state_file, write_state};
+use super::status::{read_state, state_file, write_state};
 
 /// Name of the record of the repository.
 const REPOSITORY_FILE: &str = "repository.json";
-/// The file in which earlier releases recorded the last backup with volumes.
-const LEGACY_FILE: &str = "last-volume-backup.json";
-/// Maximum size in bytes of the file of metrics that an earlier release has left.
-const LEGACY_METRICS_MAX: u64 = 4096;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Destination {
@@ -155,7 +152,7 @@ impl BackupDirectory {
         let (files, identity) = (files.with_context(cannot_use)?, DirectoryIdentity::of(&self.path));
         let identity = identity.with_context(cannot_use)?;
 
-        // The disk below may have backups too, which an earlier release wrote there.
+        // The disk below may have backups too, which release 0.2.0 wrote there.
         let earlier = recorded.as_ref().and_then(|recorded| recorded.identity.as_ref());
         let is_unmounted = !self.is_in_data && earlier.is_some_and(|earlier| identity.is_below(earlier));
         let is_used = files.iter().any(|file| self.names.is_own(file)) || (is_missing && recorded.is_some());
@@ -177,46 +174,6 @@ impl BackupDirectory {
     }
 }
 
-#[derive(Deserialize)]
-struct LegacyVolumeBackup {
-    location: RepositoryLocation,
-    started: i64,
-}
-
-/// Creates the records from the files of an earlier release. Returns the location and start of its last backup with volumes.
-pub(super) fn import_legacy_state(
-    data: &Path,
-    server_dir: &Path,
-    directory: &BackupDirectory,
-) -> anyhow::Result<Option<(String, i64)>> {
-    // The metrics do not name the directory, so the configured one is assumed. The default one needs no record yet.
-    if had_backup_in_directory(server_dir) && !directory.is_in_data && !directory.record.exists()? {
-        directory.record.write(None)?;
-    }
-
-    let file = data.join(LEGACY_FILE);
-    let Ok(text) = fs::read(&file) else { return Ok(None) };
-    let last = serde_json::from_slice::<LegacyVolumeBackup>(&text).ok();
-    if let Some(LegacyVolumeBackup { location, .. }) = &last {
-        DestinationRecord::of_repository(data, location).write(None)?;
-        if matches!(location, RepositoryLocation::Directory(path) if path.parent() == Some(&directory.path)) {
-            directory.record.write(None)?;
-        }
-    }
-
-    fs::remove_file(&file).with_context(|| format!("cannot delete {}", file.display()))?;
-    Ok(last.map(|last| (last.location.argument(), last.started)))
-}
-
-fn had_backup_in_directory(server_dir: &Path) -> bool {
-    // The directory belongs to the server's user, who could have put a link or a pipe there.
-    let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
-    let file = File::options().read(true).custom_flags(flags).open(server_dir.join(metrics::FILE)).ok();
-    let status: Option<metrics::BackupStatus> =
-        file.and_then(|file| serde_json::from_reader(file.take(LEGACY_METRICS_MAX)).ok());
-    status.is_some_and(|status| status.get(Task::Directory.name()).is_some_and(|it| it.last_success > 0))
-}
-
 #[cfg(test)]
 mod tests {
     use api::meta::Timestamp;
@@ -224,7 +181,7 @@ mod tests {
     use super::*;
 
     /// Returns a data directory that also holds `disk/backups`, and that directory.
-    fn directory() -> (tempfile::TempDir, BackupDirectory) {
+    pub(super) fn directory() -> (tempfile::TempDir, BackupDirectory) {
         let data = tempfile::tempdir().unwrap();
         let directory =
             BackupDirectory::new(&data.path().join("disk/backups"), &BackupNames::new("bcdfgh"), data.path());
@@ -232,7 +189,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn assert_lost<T: std::fmt::Debug>(result: anyhow::Result<T>) {
+    pub(super) fn assert_lost<T: std::fmt::Debug>(result: anyhow::Result<T>) {
         assert!(result.unwrap_err().to_string().contains("mount its disk, or delete"));
     }
 
@@ -260,25 +217,5 @@ mod tests {
         assert!(directory.open().is_err());
         fs::remove_file(&directory.record.file).unwrap();
         directory.open().unwrap();
-    }
-
-    #[test]
-    fn the_destinations_of_the_previous_release_are_remembered() {
-        let (data, plain) = directory();
-        fs::write(data.path().join(metrics::FILE), r#"{"directory":{"last_success":7,"failures":0}}"#).unwrap();
-        assert_eq!(import_legacy_state(data.path(), data.path(), &plain).unwrap(), None);
-        assert_lost(plain.open());
-
-        let (data, with_volumes) = directory();
-        let repository = with_volumes.path.join("bireme-bcdfgh");
-        let last = serde_json::json!({"location": {"Directory": repository}, "started": 7});
-        fs::write(data.path().join(LEGACY_FILE), last.to_string()).unwrap();
-        let imported = import_legacy_state(data.path(), data.path(), &with_volumes).unwrap();
-        assert_eq!(imported, Some((repository.display().to_string(), 7)));
-        assert!(with_volumes.open().unwrap_err().to_string().ends_with("/repository.json to start anew"));
-
-        let record = |path| DestinationRecord::of_repository(data.path(), &RepositoryLocation::Directory(path));
-        assert_lost(record(repository).confirm_repository(false));
-        record(data.path().join("another")).confirm_repository(false).unwrap();
     }
 }

@@ -140,12 +140,7 @@ pub(crate) fn verify_download(path: &Path, passphrase: Option<&Passphrase>) -> a
 async fn download(client: &Client, url: &str, out: &mut dyn Write, path: &Path) -> anyhow::Result<()> {
     let stalled = || format!("the API server sent no data for {IDLE_TIMEOUT:?}; try again");
     let response = client.stream(empty_request(Method::GET, url, "application/octet-stream")?);
-    let body = match tokio::time::timeout(IDLE_TIMEOUT, response).await.with_context(stalled)? {
-        Err(error) if error.is_not_found() => {
-            return Err(anyhow::Error::new(error).context("the API server does not offer this backup: upgrade it"));
-        }
-        body => body?,
-    };
+    let body = tokio::time::timeout(IDLE_TIMEOUT, response).await.with_context(stalled)??;
 
     let mut body = std::pin::pin!(body);
     loop {

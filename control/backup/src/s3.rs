@@ -41,7 +41,7 @@ pub(super) struct S3Client {
 impl S3Client {
     /// Creates a client with the current content of the files, so that credentials can be rotated without a restart.
     ///
-    /// Earlier releases did not clean the prefix. If it has, as it is written, an object whose name begins with one of
+    /// Releases before 0.3.0 did not clean the prefix. If it has, as it is written, an object whose name begins with one of
     /// `known_names`, the client continues there.
     pub(super) async fn open(settings: &S3Settings, known_names: &[&str]) -> anyhow::Result<Self> {
         let proxies = ProxySettings::from_env();

@@ -19,7 +19,8 @@ use seam::Seam;
 
 use super::ServerInstance;
 use super::cluster::single_threaded_runtime;
-use super::destination::{BackupDirectory, DestinationRecord, import_legacy_state};
+use super::destination::migrations::import_legacy_state;
+use super::destination::{BackupDirectory, DestinationRecord};
 use super::encryption::Passphrase;
 use super::file::{self, IDLE_TIMEOUT, PARTIAL};
 use super::in_memory::InMemoryBackup;

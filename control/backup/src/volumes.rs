@@ -102,8 +102,7 @@ impl VolumeBackup {
             &plan.volumes.iter().map(|volume| volume.name.clone()).collect_btree(),
         )?;
 
-        // A node of an earlier release does not say whether it has Docker volumes.
-        for node in nodes.iter().filter(|node| node.has_docker || !node.transfers) {
+        for node in nodes.iter().filter(|node| node.has_docker) {
             let all = format!("docker/{}/*", node.name);
             if self.excluded.iter().any(|pattern| inventory::matches(pattern, &all)) {
                 plan.skipped.push((all, "it is excluded"));

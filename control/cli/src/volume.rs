@@ -7,8 +7,8 @@ use std::time::Duration;
 use api::json::{items, text};
 use api::storage::{
     ACCEPT_LOSS_ANNOTATION, BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, DIRECTORY_PROVISIONER,
-    LOSS_ACCEPTED, LOSS_REQUESTED, NODE_LABEL, RECORDS_USE_ANNOTATION, SELECTED_NODE, STORE_CLAIM, STORE_NAME,
-    STORE_STARTED_ANNOTATION, STORE_VOLUME_ANNOTATION, Volume, VolumeSource, claims_of_pod, ephemeral_name,
+    LOSS_ACCEPTED, LOSS_REQUESTED, NODE_LABEL, SELECTED_NODE, STORE_CLAIM, STORE_NAME, STORE_STARTED_ANNOTATION,
+    STORE_VOLUME_ANNOTATION, Volume, VolumeSource, claims_of_pod, ephemeral_name,
 };
 use api_client::{Client, CommandError, Result, json_request};
 use futures::future::LocalBoxFuture;
@@ -35,8 +35,6 @@ enum Refusal {
         "node {0} is not ready, so it cannot check the volume: start it, or run `kubectl delete node {0}` if it is gone"
     )]
     NotReady(String),
-    #[error("node {0} runs a release that does not detect lost volumes: upgrade it")]
-    OldNode(String),
     #[error("node {0} does not exist: create a PersistentVolume on another node, and a new PVC for it")]
     StaticVolume(String),
     #[error("the PVC has to be created again, which its finalizer {0} prevents: remove the finalizer")]
@@ -215,9 +213,6 @@ fn check_node(node: &Value, pods: &[&Value], claim: &str) -> std::result::Result
     let is_ready = |condition: &Value| condition["type"] == "Ready" && condition["status"] == "True";
     if !items(node, "/status/conditions").iter().any(is_ready) {
         return Err(Refusal::NotReady(name.to_owned()));
-    }
-    if node["metadata"]["annotations"][RECORDS_USE_ANNOTATION].is_null() {
-        return Err(Refusal::OldNode(name.to_owned()));
     }
     pods.iter().find(|pod| node_name(pod) == name && has_mounted(pod, claim)).map_or(Ok(()), |pod| Err(in_use(pod)))
 }

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::meta::{Key, Resource, Timestamp};
+use api::plugins;
 use api::record::Record;
 use api::view::{Event, View};
-use api::{node_features, plugins};
 
 use crate::batching;
 use crate::decision::{Decision, DecodeError};
@@ -45,9 +45,7 @@ pub(crate) fn due(view: &View, event: &Event) -> Vec<Key> {
         view.find("", "services", key.namespace(), name).is_some_and(|service| is_balanced(service))
             && has_shared_addresses(view)
     } else if key.is_resource("", "nodes") {
-        let ability =
-            |node: &Option<Arc<Record>>| node.as_deref().filter(|node| is_candidate(node)).map(reads_condition);
-        // Nodes change often, and their features must be parsed.
+        let ability = |node: &Option<Arc<Record>>| node.as_deref().is_some_and(is_candidate);
         let report = |node: &Option<Arc<Record>>| node.as_deref().and_then(ReportingNode::of);
         if has_pools(view) {
             ability(&event.before) != ability(&event.after)
@@ -90,11 +88,6 @@ fn has_provider(view: &View) -> bool {
     plugins.any(|plugin| plugin.to_value().is_ok_and(is_provider))
 }
 
-/// Whether a node announces Services without the annotation. Those of the previous release do not.
-fn reads_condition(node: &Record) -> bool {
-    node_features::is_declared(node, node_features::ANNOUNCED_CONDITION)
-}
-
 fn is_balanced(service: &Record) -> bool {
     service.field("spec.type") == Some("LoadBalancer")
 }
@@ -133,10 +126,8 @@ pub(crate) fn decide(view: &View, key: &Key, now: Timestamp) -> Result<Decision,
         } else {
             None
         };
-        let is_older_node =
-            || node.and_then(|name| view.find("", "nodes", "", name)).is_some_and(|node| !reads_condition(node));
         // Terraform would report the annotation as drift.
-        let is_annotated = !service.is_managed_by_terraform() || is_older_node();
+        let is_annotated = !service.is_managed_by_terraform();
         service.annotate(node.filter(|_| is_annotated), &mut decision);
         service.write(node, now, &mut decision);
     }

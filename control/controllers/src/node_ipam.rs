@@ -94,7 +94,7 @@ fn previous_ranges(node: &Record) -> Result<Vec<IpRange>, DecodeError> {
     Ok(parse(node["metadata"]["annotations"][PREVIOUS_ANNOTATION].as_str().unwrap_or_default()))
 }
 
-/// The ranges of a node. Nodes stored by an earlier release don't have them among the indexed fields.
+/// The ranges of a node. Nodes stored by release 0.1.0 don't have them among the indexed fields.
 fn node_ranges(node: &Record) -> Result<Vec<IpRange>, DecodeError> {
     if let Some((_, ranges)) = node.header.fields.iter().find(|(name, _)| &**name == FIELD) {
         return Ok(parse(ranges));

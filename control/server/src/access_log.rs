@@ -42,7 +42,7 @@ pub(crate) async fn respond(app: &App, requester: &Requester, parts: &Parts) -> 
             Ok(reply)
         }
         StatusCode::BAD_REQUEST => Err(Status::bad_request(error_text(response).await)),
-        StatusCode::NOT_FOUND => Err(Status::bad_request("the node's version has no access log: upgrade it")),
+        StatusCode::NOT_FOUND => Err(Status::bad_request("the node has no access log")),
         _ => Err(Status::internal(format!("node \"{node}\" returned: {}", error_text(response).await))),
     }
 }

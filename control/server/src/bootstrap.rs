@@ -7,6 +7,7 @@ mod extension_authentication;
 mod flow_control;
 pub(crate) mod object;
 pub(crate) mod api_services;
+mod migrations;
 mod plugins;
 mod pod_network;
 mod priority_classes;
@@ -66,7 +67,7 @@ pub(crate) async fn run(core: &Core, addresses: &[SocketAddr]) -> Result<(), Sta
         credentials::renew(core).await?;
     }
     extension_authentication::write(core).await?;
-    api_services::remove_metrics(core).await?;
+    migrations::remove_metrics_service(core).await?;
     roles::update_existing(core).await?;
     let now = core.seam.now();
     let mut objects = api_services::all(now)?;

@@ -19,7 +19,7 @@ pub struct ClusterInfo {
     pub servers: String,
     /// Certificate authority of the clients that may call a node's endpoint, PEM.
     pub callers: String,
-    /// Certificate authority of users, PEM. Empty if the server is of an older release.
+    /// Certificate authority of users, PEM. Empty in an identity that release 0.1 has stored.
     #[serde(default)]
     pub users: String,
     /// Network settings of the cluster; see [`crate::ServerConfig::network`].

@@ -104,7 +104,7 @@ fn page<'a>(
         && let Some(last) = page.records.last()
     {
         let next_start = format!("{}\0", last.key.as_str().strip_prefix(&selection.prefix()).unwrap_or_default());
-        let issued = now.map(Timestamp::as_second);
+        let issued = now.map_or(0, Timestamp::as_second);
         page.next = Some(ContinueToken { revision: Some(page.revision), start: next_start, issued }.encode());
         page.remaining = selection.selects_all().then(|| 1 + selected.count());
     }

@@ -270,7 +270,7 @@ async fn a_continue_token_expires_after_five_minutes_although_the_history_has_it
         api_wire::continue_token::ContinueToken::decode(first["metadata"]["continue"].as_str().unwrap()).unwrap();
     assert_eq!(admin.get(&format!("{CONFIG_MAPS}?continue={}", token.encode())).await.0, 200);
 
-    token.issued = Some(token.issued.unwrap() - 301);
+    token.issued -= 301;
     let (code, status) = admin.get(&format!("{CONFIG_MAPS}?continue={}", token.encode())).await;
     assert_eq!((code, &status["reason"]), (410, &json!("Expired")));
 

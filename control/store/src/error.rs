@@ -151,7 +151,7 @@ pub enum ChangeError {
     /// The leader has refused for the moment, or none was available within the time limit. The change may then still happen.
     #[error("cannot change the membership right now: {0}")]
     Undecided(String),
-    /// The healthy members would be no majority. Members send this to each other as `Undecided`, which earlier releases can read.
+    /// The healthy members would be no majority.
     #[error(
         "cannot remove member {id}: the remaining healthy members would not be a majority, so all writes would stop; \
          repair or remove these members first: {unhealthy}"
@@ -162,7 +162,7 @@ pub enum ChangeError {
         /// The unhealthy voters, each with its problem.
         unhealthy: String,
     },
-    /// The healthy members are no majority. This is sent as `Undecided` too.
+    /// The healthy members are no majority.
     #[error(
         "cannot remove member {id}: the cluster has lost its quorum; repair these members, or reset a survivor \
          (see docs/operations/recovery.md): {unhealthy}"

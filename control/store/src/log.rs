@@ -2,7 +2,7 @@
 
 mod batch;
 mod recover;
-mod format_1;
+mod migrations;
 mod segments;
 mod store;
 
@@ -129,7 +129,7 @@ pub(crate) fn open(disk: &Disk, dir: &StoreDir, member: &Summary, bytes: u64) ->
     let old_exists = disk.exists(&old)?;
     if dir.is_old() {
         if old_exists {
-            SegmentLog::replace(disk, &path, owner, &format_1::read(disk, &old)?)?;
+            SegmentLog::replace(disk, &path, owner, &migrations::read_format_1(disk, &old)?)?;
         }
         dir.mark_current_format(disk)?;
     }

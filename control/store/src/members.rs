@@ -108,7 +108,7 @@ impl Replica {
     /// Removes a member; works on any member.
     pub(crate) async fn remove(&self, id: MemberId) -> Result<(), ChangeError> {
         let was_member = self.raft.server_metrics().borrow_watched().membership_config.get_node(&id).is_some();
-        // The leader checks too, but there may be none, or it may run a release that does not.
+        // The leader checks too, but there may be none.
         if was_member {
             self.check_removal(id).await?;
         }
@@ -168,7 +168,7 @@ impl Replica {
             && let Err(refusal) = self.check_removal(id).await
         {
             tracing::warn!(%refusal, "member removal refused");
-            return Ok(LeaderAttempt::Done(Err(ChangeError::Undecided(refusal.to_string()))));
+            return Ok(LeaderAttempt::Done(Err(refusal)));
         }
 
         let changed = self.change_membership_in_turn(change).await?;
@@ -235,7 +235,9 @@ impl Replica {
                 match self.remove_as_leader(old).await? {
                     LeaderAttempt::Done(Ok(()) | Err(ChangeError::Unknown(_))) => {}
                     // The new member keeps asking until its time limit, because the others may be about to return.
-                    LeaderAttempt::Done(Err(ChangeError::Undecided(_))) => return Ok(LeaderAttempt::NotLeader(None)),
+                    LeaderAttempt::Done(Err(
+                        ChangeError::Undecided(_) | ChangeError::WouldLoseQuorum { .. } | ChangeError::NoQuorum { .. },
+                    )) => return Ok(LeaderAttempt::NotLeader(None)),
                     result => return Ok(result),
                 }
             }

@@ -160,7 +160,7 @@ async fn start(
     tasks.push(serving);
     tasks.push(seam.spawn("runtime events", Arc::clone(&pods).handle_runtime_events(runtime_events)));
     let sandboxes = runtime.list_pod_sandboxes().await?;
-    tasks.extend(context.policies.start(&seam, &client, config.node_name.clone(), &config.dir, sandboxes));
+    tasks.extend(context.policies.start(&seam, &client, config.node_name.clone(), sandboxes));
     tasks.push(local_volumes::start(&context.storage, client.clone()));
     tasks.push(seam.spawn("plugins", plugin_registry::run(Arc::clone(&context), Arc::clone(&pods), client.clone())));
     tasks.extend(service_proxy::start_ingress(proxy_context(&context), &client, &config.daemons, &config.ingress));
@@ -400,7 +400,7 @@ fn start_resource_tasks(context: &Arc<Context>, pods: &Arc<Pods>, config: &Agent
 }
 
 /// File with the endpoints of Services, on a node without root. Its name has the version of the format, because the workers
-/// that read it can be of an earlier release.
+/// that read it can be of the previous release.
 fn service_endpoints(config: &AgentConfig) -> Option<PathBuf> {
     (config.privileges == Privileges::None).then(|| config.dir.join("service-endpoints.v1.json"))
 }

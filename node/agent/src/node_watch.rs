@@ -75,7 +75,7 @@ fn list_annotation(name: &'static str, items: Option<&[impl ToString]>) -> (&'st
 async fn publish_routes(context: &Context, client: &Client, own: &RemoteNode) -> bool {
     let on_link = context.network.on_link_ranges();
     let sources = on_link.is_some().then(|| context.network.source_addresses());
-    // In one request, because a Node with only the first counts as one of an earlier release.
+    // In one request, because a Node with only the first counts as one of release 0.3.0.
     let annotations = [list_annotation(ON_LINK, on_link.as_deref()), list_annotation(SOURCES, sources.as_deref())];
     (&own.on_link, &own.sources) == (&on_link, &sources)
         || publish(&context.seam, client, &own.name, &annotations).await

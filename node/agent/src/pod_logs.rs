@@ -70,7 +70,7 @@ impl PodLogs {
         fs::create_dir_all(&own).map(|()| own)
     }
 
-    /// Makes the pod's own entry a link. An earlier release kept the logs there; nobody reads those of a sandbox that is gone.
+    /// Makes the pod's own entry a link. Release 0.1.0 kept the logs there; nobody reads those of a sandbox that is gone.
     fn replace_with_link(&self, own: &Path, shared: &Path) -> io::Result<()> {
         if fs::read_link(own).is_ok_and(|target| target == shared) {
             return Ok(());
@@ -184,7 +184,7 @@ mod tests {
         let pod =
             serde_json::from_value(json!({"metadata": {"namespace": "shop", "name": "db-0", "uid": "u"}})).unwrap();
         let logs = PodLogs::new(own.clone(), Some(machine.clone()), &pod);
-        // What an earlier release left.
+        // What release 0.1.0 left.
         fs::create_dir_all(own.join("logs/main")).unwrap();
         assert_eq!(logs.create().unwrap(), machine.join("pods/shop_db-0_u"));
         assert_eq!(logs.create().unwrap(), machine.join("pods/shop_db-0_u"));

@@ -17,6 +17,7 @@ mod files;
 mod mounts;
 mod build_step;
 mod layout;
+mod migrations;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -32,8 +33,9 @@ use crate::networks::NetworkResources;
 pub(crate) use build_step::{StepExecutor, step_request};
 pub(crate) use control::WaitCondition;
 pub(crate) use exec::Exec;
+pub(crate) use layout::CONTAINER_DATA;
 pub use layout::CONTAINER_LOGS;
-pub(crate) use layout::{CONTAINER_DATA, separate_logs};
+pub(crate) use migrations::separate_logs;
 pub(crate) use record::{ContainerRecord, Phase, Run};
 pub(crate) use streams::ProcessStreams;
 use streams::WaitingClient;

@@ -260,7 +260,7 @@ impl Engine {
             let ids: BTreeMap<&str, &str> =
                 listed.map(|stored| (digest_of(&stored.image), stored.image.id.as_str())).collect_btree();
 
-            // Images that are removed meanwhile are left out, and those of which an earlier release kept only a part.
+            // Images that are removed meanwhile are left out, and those of which release 0.1.0 kept only a part.
             let mut names = all_names(&store);
             let mut images: Vec<Image> =
                 ids.values().filter_map(|id| Image::read(&store, id, &mut names).ok()).collect();

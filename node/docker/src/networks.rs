@@ -10,7 +10,6 @@ mod endpoints;
 mod name_files;
 mod names;
 mod ports;
-mod routed;
 mod routing;
 mod subnets;
 mod uplinks;
@@ -35,7 +34,6 @@ pub(crate) use endpoints::NetworkResources;
 pub(crate) use names::ContainerDns;
 pub use ports::PortForwarder;
 pub(crate) use ports::PublishedPort;
-pub(crate) use routed::RoutedInterface;
 pub use subnets::AddressPool;
 
 /// The network of containers that name none. Its members do not resolve each other's names.

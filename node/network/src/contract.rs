@@ -26,7 +26,7 @@ pub struct RemoteNode {
     /// Its end of the encrypted network, if it has published one.
     pub wireguard: Option<WireGuardEndpoint>,
     /// Ranges in which it reaches the machines of other nodes without a router. A node publishes them once it has set up its
-    /// routes. Nodes without root, and those of earlier releases, publish none.
+    /// routes. Nodes without root, and those of release 0.3.0, publish none.
     pub on_link: Option<Vec<IpRange>>,
     /// Source addresses of its routes to other nodes, which it publishes with `on_link` since release 0.4.
     pub sources: Option<Vec<IpAddr>>,

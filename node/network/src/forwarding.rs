@@ -54,7 +54,7 @@ fn turns_on(configuration: &str, is_ipv6: bool) -> bool {
 pub(crate) struct OtherUsers {
     /// Families whose forwarding another cluster restricts.
     pub(crate) restricted: BTreeSet<Family>,
-    /// Whether a cluster of an earlier release is on this machine.
+    /// Whether a cluster of release 0.3.0 is on this machine.
     pub(crate) has_cluster_without_perimeter: bool,
     /// Whether anybody may translate the sources of forwarded connections.
     has_nat: bool,

@@ -107,12 +107,6 @@ impl Network {
             let known_ranges = if config.pod_cidrs.is_empty() { &allocations.ranges } else { &config.pod_cidrs };
             let own_ranges = known_ranges.clone();
             let handle = links::connect()?;
-            for interface in allocations.interfaces() {
-                // Interfaces that earlier releases made lack it. One may be gone after a crash.
-                if let Err(error) = links::route_loopback(interface) {
-                    tracing::debug!(%error, "host ports of a pod are not open at 127.0.0.1");
-                }
-            }
             let (encryption, plain_mtu) = (Mutex::new(Encryption::open(&config.name)?), config.pod_mtu);
             let perimeter = Mutex::new(Perimeter::open(&config, &allocations.ranges).await?);
             let monitor = RulesetMonitor::start(config.name.clone())?;

@@ -175,8 +175,6 @@ fn pods_and_node_ports_work_beside_docker() {
             let original = rules_of(iptables);
             assert_eq!(probe(host.pods[0].netns.as_deref(), host.second_pod()).await, "TimedOut");
 
-            // The exception of an earlier release is replaced.
-            run(&format!("{iptables} -I DOCKER-USER -o brtest+ -j ACCEPT"));
             assert_eq!(host.update().await, "");
             host.expect_pods_work().await;
             host.expect_node_port(true).await;

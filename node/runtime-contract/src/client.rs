@@ -40,8 +40,7 @@ pub struct ClientPod {
     pub privileged: bool,
     /// Ports of its containers, for Wasm components that do not listen themselves.
     pub ports: Vec<u16>,
-    /// Whether the Docker engine created it. This is no variant of [`SandboxOwner`], because earlier releases remove
-    /// sandboxes whose owner they cannot read.
+    /// Whether the Docker engine created it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_docker: bool,
     /// Whether its containers are in the node's UTS namespace.
@@ -99,6 +98,6 @@ pub struct ContainerDetails {
     pub container: Container,
     /// Its configuration, with the current limits.
     pub config: ContainerConfig,
-    /// Time of creation, nanoseconds since 1970; 0 if an earlier release created it.
+    /// Time of creation, nanoseconds since 1970; 0 in the records of release 0.1.0.
     pub created_at: i64,
 }

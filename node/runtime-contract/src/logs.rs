@@ -213,10 +213,6 @@ fn append_to(path: &Path) -> io::Result<File> {
 /// # Errors
 /// A file cannot be renamed.
 pub fn rotate_files(path: &Path, limits: Limits) -> io::Result<()> {
-    // Earlier versions kept a second file, to which a follower would return after each rotation.
-    if limits.files == 1 {
-        std::fs::remove_file(numbered_path(path, 1)).unwrap_or_default();
-    }
     log_rotation::rotate_numbered(path, limits.files)
 }
 

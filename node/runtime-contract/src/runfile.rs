@@ -4,8 +4,8 @@
 //! sees the old text or the new one. Files about processes are not synced: they survive every killed process, and after
 //! a power cut the processes are gone too (an agent removes what it cannot read). Files about files are synced.
 //!
-//! This release writes version 1 and reads version 1; a release that writes n must read n, n-1 and n-2, because shims
-//! of the two previous releases may still be running.
+//! This release writes version 1 and reads version 1; a release that writes n must also read n-1, because shims
+//! of the previous release may still be running.
 
 use std::fs::File;
 use std::io::{self, Read};

@@ -4,7 +4,7 @@
 //! | --- | --- | --- | --- |
 //! | zygote socket | agent | its own zygote, of the same release | [`VERSION`] only |
 //! | `shim.sock` requests | agent of this or a later release | shim | that of the shim: the agent adapts to it |
-//! | `shim.sock` replies | shim of this or an earlier release | agent | that of the shim, from [`OLDEST`] to [`VERSION`] |
+//! | `shim.sock` replies | shim of this or the previous release | agent | that of the shim, from [`OLDEST`] to [`VERSION`] |
 //! | [`crate::wire::SHUTDOWN_FRAME`] | agent of any release | shim of any release | none: it never changes |
 //!
 //! The record of a sandbox has the version of its shim. Messages of version 1 are kept as recordings, and
@@ -110,13 +110,8 @@ pub enum ZygoteReply {
 pub enum Request {
     /// Check the sandbox: [`Reply::Ready`] or [`Reply::Failed`].
     Hello,
-    /// Start a container. The descriptor for a Wasm container is its compiled code.
+    /// Start a container. The descriptors are the compiled code of a Wasm container, or of [`SpinPlan::binaries`].
     Start(Box<StartPlan>),
-    /// Start a Spin application. The descriptors are the compiled code of [`SpinPlan::binaries`]. Shims of earlier
-    /// releases, which would run only the first component, do not support it.
-    StartSpin(Box<StartPlan>),
-    /// Like [`Self::StartSpin`], for an application with triggers that shims of earlier releases would ignore.
-    StartSpinWithTriggers(Box<StartPlan>),
     /// Send the stop signal and, after the grace period, kill the container: [`Reply::Ended`] once it has ended.
     Stop {
         /// The container.
@@ -129,7 +124,7 @@ pub enum Request {
     /// the command or call.
     Exec(ExecPlan),
     /// Attach to the streams of a running container: [`Reply::Joined`], and [`Reply::Ended`] once it has ended. The
-    /// descriptors are pipes for the requested outputs. Shims of earlier releases do not support it.
+    /// descriptors are pipes for the requested outputs.
     Attach(AttachPlan),
     /// Attach to a container that runs or is about to start: [`Reply::Done`] at once, then as for [`Request::Attach`].
     /// The container waits for this client, which therefore gets all output. Only for sandboxes of the Docker engine.
@@ -150,7 +145,7 @@ pub enum Request {
         /// Lines.
         rows: u16,
     },
-    /// Get the metrics of a Wasm container: [`Reply::Figures`]. Shims of earlier releases do not support it.
+    /// Get the metrics of a Wasm container: [`Reply::Figures`].
     Figures {
         /// The container.
         container: ContainerId,
@@ -160,7 +155,7 @@ pub enum Request {
     Watch,
     /// Get the resource usage of a shared worker's containers: [`Reply::Used`]. Only for shims of shared workers.
     Measure,
-    /// Reopen the log of a running container: [`Reply::Done`]. Shims of earlier releases do not support it.
+    /// Reopen the log of a running container: [`Reply::Done`].
     ReopenLog {
         /// The container.
         container: ContainerId,
@@ -191,7 +186,7 @@ pub enum Reply {
         pid: u32,
         /// Nanoseconds since 1970.
         started_at: i64,
-        /// User of that process at its start; absent from shims of earlier releases and for Wasm workers.
+        /// User of that process at its start; absent for Wasm workers.
         #[serde(default)]
         user: Option<LinuxUser>,
     },
@@ -206,7 +201,7 @@ pub enum Reply {
         /// User at its start, as in [`Reply::Started`].
         #[serde(default)]
         user: Option<LinuxUser>,
-        /// Error while its log cannot be written, which loses output; absent from shims of earlier releases.
+        /// Error while its log cannot be written, which loses output.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         log_loss: Option<String>,
     },
@@ -301,8 +296,7 @@ pub struct StartPlan {
     /// Size and number of log files.
     #[serde(default)]
     pub log_limits: LogLimits,
-    /// Format of the log. Only the first container of a new shim has another than the default, which is all that earlier
-    /// releases write.
+    /// Format of the log.
     #[serde(default, skip_serializing_if = "LogFormat::is_cri")]
     pub log_format: LogFormat,
     /// Stop signal.
@@ -389,10 +383,10 @@ pub struct WasmPlan {
     /// Settings of a container in a dense pod, which has no worker of its own. Sent only to shims of shared workers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared: Option<SharedPlan>,
-    /// Root file system, if the guest sees more than directories of volumes. Shims of earlier releases skip it.
+    /// Root file system, if the guest sees more than directories of volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rootfs: Option<Box<WasmRootfs>>,
-    /// Set if the container is a Spin application. Never sent in [`Request::Start`].
+    /// Set if the container is a Spin application.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spin: Option<Box<SpinPlan>>,
 }

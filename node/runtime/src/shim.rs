@@ -65,9 +65,9 @@ pub struct SandboxRecord {
     /// Fingerprint of the compiled code that its shim can load; empty if the release did not record it.
     #[serde(default)]
     pub engine: String,
-    /// Whether its shim applies all [`runtime_contract::ContainerOptions`]. Shims of earlier releases ignore the paths.
-    #[serde(default)]
-    pub protects_paths: bool,
+    /// Whether its shim may start further containers. Those of release 0.1 would ignore masked paths.
+    #[serde(default, rename = "protectsPaths")]
+    pub is_supported: bool,
     /// Device and inode of the binary that a shared worker runs, if its release has recorded them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binary: Option<(u64, u64)>,

@@ -16,7 +16,6 @@ mod stream;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,6 +83,8 @@ struct PolicyCaches {
     objects: Option<PolicyObjects>,
     /// Pods of this node, by uid.
     local: BTreeMap<String, LocalPod>,
+    /// Set in tests, where no stream shows new pods.
+    is_complete: bool,
 }
 
 /// The rules that are in force.
@@ -145,8 +146,8 @@ impl PolicyWatch {
         Self { api, services: Some(services.clone()), ..self }
     }
 
-    /// Follows the policies. `dir` is the agent's directory, and `sandboxes` are the pods that run already.
-    pub fn start(&self, seam: &Seam, client: &Client, node: String, dir: &Path, sandboxes: Vec<Sandbox>) -> [Task; 3] {
+    /// Follows the policies. `sandboxes` are the pods that run already.
+    pub fn start(&self, seam: &Seam, client: &Client, node: String, sandboxes: Vec<Sandbox>) -> [Task; 3] {
         for config in sandboxes.into_iter().map(|sandbox| sandbox.config) {
             // Clients of the runtime's CRI manage their own pods.
             if config.netns.is_some() && config.owner == SandboxOwner::Agent {
@@ -155,7 +156,7 @@ impl PolicyWatch {
                 self.lock().local.insert(config.id.0.to_string(), pod);
             }
         }
-        let follow = PolicyStream::new(self.clone(), seam.clone(), client.clone(), node, dir).follow();
+        let follow = PolicyStream::new(self.clone(), seam.clone(), client.clone(), node).follow();
         [
             seam.spawn("watch network policies", follow),
             seam.spawn("apply network policies", self.clone().apply_changes(seam.clone())),
@@ -336,6 +337,7 @@ impl PolicyWatch {
     /// Acts as if the cluster had no policies, for tests.
     pub fn listed(self) -> Self {
         self.replace(PolicyObjects::default());
+        self.lock().is_complete = true;
         self
     }
 }
@@ -377,7 +379,7 @@ impl PolicyCaches {
         let has_uid = |uid: &str| {
             objects.pod(pod::namespace(pod), pod::name(pod)).is_some_and(|pod| pod.uid.as_deref() == Some(uid))
         };
-        !objects.is_served || pod::is_static(pod) || has_uid(pod::uid(pod))
+        self.is_complete || pod::is_static(pod) || has_uid(pod::uid(pod))
     }
 
     /// Whether there are policies, but from before the pod was bound to the node.

@@ -3,7 +3,7 @@
 
 mod records;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -95,7 +95,7 @@ async fn watch_volumes(context: Arc<Context>, client: Client) {
         ApiWatch::<Value>::new(volumes).labels(&selector).retry_after(RETRY).start(&context.seam)
     };
     let managed = watch(format!("{NODE_LABEL}={}", context.node_name));
-    // Static volumes are listed only once, to record their use by an earlier release.
+    // Static volumes are listed only once, to record their use by release 0.1.
     let unmanaged = watch(format!("!{NODE_LABEL}")).take(1).boxed();
     futures::join!(process_changes(&context, managed), process_changes(&context, unmanaged));
 }
@@ -103,9 +103,6 @@ async fn watch_volumes(context: Arc<Context>, client: Client) {
 /// Processes volumes until there are no more changes and nothing is left to retry.
 async fn process_changes(context: &Context, changes: Changes<Value>) {
     let mut changes = changes.fuse();
-    // Volumes that cannot be new: those of the initial list, and those that have had a record.
-    let mut known = BTreeSet::new();
-    let mut is_initial = true;
     let mut failed: BTreeMap<String, Box<Value>> = BTreeMap::new();
 
     loop {
@@ -114,11 +111,6 @@ async fn process_changes(context: &Context, changes: Changes<Value>) {
             Some(batch) = changes.next() => {
                 for Change { key: (_, name), object, .. } in batch {
                     failed.remove(&name);
-                    if object.is_none() {
-                        known.remove(&name);
-                    } else if is_initial || object.iter().any(|volume| !Volume::of(volume).uses.is_empty()) {
-                        known.insert(name.clone());
-                    }
                     due.extend(object.map(|volume| (name, volume)));
                 }
             }
@@ -126,9 +118,8 @@ async fn process_changes(context: &Context, changes: Changes<Value>) {
             else => return,
         }
 
-        is_initial = false;
         for (name, volume) in due {
-            if !process_volume(context, &volume, !known.contains(&name)).await {
+            if !process_volume(context, &volume).await {
                 failed.insert(name, volume);
             }
         }
@@ -136,9 +127,9 @@ async fn process_changes(context: &Context, changes: Changes<Value>) {
 }
 
 /// Does the work that a volume needs, and reports it. Returns whether nothing is left to do.
-async fn process_volume(context: &Context, object: &Value, is_new: bool) -> bool {
+async fn process_volume(context: &Context, object: &Value) -> bool {
     let volume = Volume::of(object);
-    let metadata = match work_on(context, object, &volume, is_new).await {
+    let metadata = match work_on(context, object, &volume).await {
         Ok(Some(metadata)) => metadata,
         Ok(None) => return true,
         Err(error) => {
@@ -158,7 +149,7 @@ async fn process_volume(context: &Context, object: &Value, is_new: bool) -> bool
 }
 
 /// Works on the storage of a volume, and returns the patch of its metadata that reports the result.
-async fn work_on(context: &Context, object: &Value, volume: &Volume, is_new: bool) -> io::Result<Option<Value>> {
+async fn work_on(context: &Context, object: &Value, volume: &Volume) -> io::Result<Option<Value>> {
     let (node, root) = (context.node_name.clone(), context.volume_root.clone());
     let is_manager = volume.labels[NODE_LABEL] == *node;
     let task = pending_task(object).filter(|_| is_manager);
@@ -173,9 +164,7 @@ async fn work_on(context: &Context, object: &Value, volume: &Volume, is_new: boo
     } else if is_manager && object["metadata"]["annotations"][ACCEPT_LOSS_ANNOTATION] == LOSS_REQUESTED {
         blocking(move || Ok(Some(json!({"annotations": records::accept_loss(&backing, &node, &root)})))).await
     } else if records::may_lack_record(volume, &backing) {
-        // A volume that somebody has imported from another cluster is not named after its present claim.
-        let is_new = is_new && volume.claim.as_ref().is_some_and(|claim| volume.name == format!("pvc-{}", claim.uid));
-        let record = blocking(move || records::missing_record(&backing, is_new, &root)).await?;
+        let record = blocking(move || records::missing_record(&backing, &root)).await?;
         Ok(record.map(|record| json!({"annotations": {use_annotation(&node): record.to_string()}})))
     } else {
         Ok(None)

@@ -35,8 +35,7 @@ impl Volumes {
         let path = self.path(name);
         let failed = |cause: io::Error| VolumeError::node(name, format!("record its use in {}", path.display()), cause);
         if self.is_prepared(name) {
-            // Pods that an earlier release started have no link yet.
-            return record_use(&path, &volume.backing.path).map_err(failed);
+            return Ok(());
         }
 
         let _preparing = futures::executor::block_on(PREPARATIONS.lock(&volume.backing.path));
@@ -65,7 +64,7 @@ impl Volumes {
     }
 
     /// Records that the pod holds a PVC.
-    pub fn record_claim(&self, claim: &PodClaim) -> Result<(), VolumeError> {
+    fn record_claim(&self, claim: &PodClaim) -> Result<(), VolumeError> {
         let link = self.path(&claim.volume).with_extension(CLAIM);
         let recorded =
             fs::create_dir_all(self.dir.join("volumes")).and_then(|()| create_link(Path::new(&claim.path()), &link));

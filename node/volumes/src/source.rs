@@ -145,7 +145,7 @@ pub fn parse(volume: &Volume, spec: &PodSpec, pod_memory: Option<u64>) -> Result
             .sources
             .iter()
             .flatten()
-            // Earlier releases emptied the sources that they did not support.
+            // Kubernetes accepts a source without any field.
             .filter(|projection| **projection != VolumeProjection::default())
             .map(|projection| parse_projection(&volume.name, projection, &keys))
             .collect::<Result<_, _>>()?;

@@ -44,7 +44,7 @@ pub struct AccessList {
 pub enum AccessReport {
     /// It is a Linux container.
     NotWasm,
-    /// It ended without any access, was killed, or runs in a worker of an earlier release.
+    /// It ended without any access, or was killed.
     Missing,
     /// The accesses of its latest run.
     Record(AccessRecord),

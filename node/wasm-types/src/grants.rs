@@ -204,9 +204,6 @@ pub struct BackendSettings {
     /// Whether the container is the server of the default stores, instead of a guest.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub serves_default_store: bool,
-    /// Newest protocol version of that server; `None` for version 1.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub store_protocol: Option<u32>,
     /// Whether that server has run on its volume before, so that an empty volume has lost its files.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub store_has_run: bool,

@@ -27,8 +27,8 @@ pub struct WasmMetrics {
     pub traps: u64,
     /// HTTP requests.
     pub requests: HttpRequestMetrics,
-    /// Hosts, stores and secrets that the container used or was denied; `None` from workers of earlier releases. Guests
-    /// choose these names, so they must not become labels.
+    /// Hosts, stores and secrets that the container used or was denied. Guests choose these names, so they must not
+    /// become labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accesses: Option<AccessRecord>,
 }

@@ -103,8 +103,6 @@ pub struct FilterCallers {
     pub public_key: [u8; 32],
     /// The namespace of the filter's pod.
     pub namespace: String,
-    /// Always false, and not read. The shims of release 0.3.0 require the field.
-    pub accepts_version_1: bool,
 }
 
 /// Binary format of an artifact.

@@ -153,7 +153,7 @@ impl PreparedCluster {
             "it has version {version}, and this release reads {VERSION}: upgrade Bireme"
         );
         let mut index: Index = serde_json::from_value(index)?;
-        // Earlier releases saved some objects that cannot be created.
+        // Release 0.2.0 saved some objects that cannot be created.
         objects::retain_restorable(&mut index.objects);
         Ok(Self { contents, index })
     }

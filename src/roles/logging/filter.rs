@@ -8,39 +8,19 @@ pub(super) const VARIABLE: &str = "BIREME_LOG";
 /// The filter if the variable is missing or invalid.
 const DEFAULT: &str = "info,openraft=error";
 
-/// Log targets of release 0.2.0, each with a crate that its code has moved to.
-const MOVED_TARGETS: [(&str, &str); 5] = [
-    ("agent", "node_client"),
-    ("agent", "service_proxy"),
-    ("agent", "volumes"),
-    ("agent::volumes", "volumes"),
-    ("bireme::roles::dashboard", "dashboard"),
-];
+/// The other crates of the node agent, to which the level of `agent` applies too.
+const AGENT_CRATES: [&str; 3] = ["node_client", "service_proxy", "volumes"];
 
 pub(super) fn from_environment() -> EnvFilter {
     let given = std::env::var(VARIABLE).ok().and_then(|text| parse(&text));
     given.unwrap_or_else(|| EnvFilter::new(DEFAULT))
 }
 
-/// Parses a filter in which the old name of a target also selects its new one.
 fn parse(text: &str) -> Option<EnvFilter> {
+    let agent = text.split(',').filter(|directive| directive.split('=').next() == Some("agent"));
+    let implied = agent.flat_map(|directive| AGENT_CRATES.map(|name| directive.replacen("agent", name, 1) + ","));
     // A later directive replaces an earlier one for the same target, so the user's own come last.
-    let mut directives = Vec::new();
-    for (old, new) in MOVED_TARGETS {
-        directives.extend(text.split(',').filter_map(|directive| translate(directive, old, new)));
-    }
-    directives.push(text.to_owned());
-    EnvFilter::try_new(directives.join(",")).ok()
-}
-
-/// Returns the directive for the target `new`, if the given one applies to `old` or to a module in it.
-fn translate(directive: &str, old: &str, new: &str) -> Option<String> {
-    let (target, level) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
-    if target == old || old.strip_prefix(target).is_some_and(|rest| rest.starts_with("::")) {
-        return Some(format!("{new}{level}"));
-    }
-    let module = target.strip_prefix(old)?.strip_prefix("::")?;
-    Some(format!("{new}::{module}{level}"))
+    EnvFilter::try_new(implied.collect::<String>() + text).ok()
 }
 
 #[cfg(test)]
@@ -63,14 +43,11 @@ mod tests {
     }
 
     #[test]
-    fn filters_for_earlier_releases_select_the_same_messages() {
+    fn the_level_of_the_agent_applies_to_all_of_its_crates() {
         assert_eq!(debugged("info"), [false; 4]);
         assert_eq!(debugged("info,agent=debug"), [true, true, false, false]);
         assert_eq!(debugged("agent"), [true, true, false, false]);
         assert_eq!(debugged("debug,agent=warn"), [false, false, true, true]);
-        assert_eq!(debugged("agent::policies=debug"), [true, false, false, false]);
-        assert_eq!(debugged("agent::volumes::nfs=debug"), [false, true, false, false]);
-        assert_eq!(debugged("bireme=debug"), [false, false, true, false]);
         assert_eq!(debugged("volumes=warn,agent=debug"), [true, false, false, false]);
     }
 }

@@ -100,7 +100,7 @@ fn name_terms(group: &str, field: &str) -> impl Iterator<Item = Arc<str>> {
     names.map(move |name| [NAMES_FIELD, group, name].join("/").into())
 }
 
-/// Returns the index term of the definitions that an earlier release stored without [`NAMES_FIELD`].
+/// Returns the index term of the definitions that a release before 0.1.2 stored without [`NAMES_FIELD`].
 fn unindexed_term(group: &str) -> Arc<str> {
     ["names-unindexed", group].join("/").into()
 }

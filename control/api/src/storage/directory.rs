@@ -9,7 +9,7 @@ use std::path::{Component, Path};
 
 use serde_json::Value;
 
-use super::{RECORDS_USE_ANNOTATION, Volume, VolumeSource};
+use super::{Volume, VolumeSource};
 use crate::record::Record;
 
 /// Name of the provisioner in storage classes.
@@ -38,8 +38,6 @@ pub struct DirectoryHost {
     pub hostname: String,
     /// Directory that holds the volumes.
     pub root: String,
-    /// Whether the node records the use of its volumes.
-    pub records_use: bool,
 }
 
 impl DirectoryHost {
@@ -47,13 +45,7 @@ impl DirectoryHost {
     #[must_use]
     pub fn of(node: &Record, annotations: &Value) -> Option<Self> {
         let root = annotations[VOLUMES_DIRECTORY_ANNOTATION].as_str()?.to_owned();
-        let records_use = !annotations[RECORDS_USE_ANNOTATION].is_null();
-        Some(Self {
-            node: node.key.name().to_owned(),
-            hostname: node.label(HOSTNAME_LABEL)?.to_owned(),
-            root,
-            records_use,
-        })
+        Some(Self { node: node.key.name().to_owned(), hostname: node.label(HOSTNAME_LABEL)?.to_owned(), root })
     }
 }
 

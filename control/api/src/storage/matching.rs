@@ -47,7 +47,7 @@ pub fn matching_volumes<'v>(
             continue;
         }
 
-        // An earlier release stored a volume without these fields, and perhaps without its claim in the facts.
+        // Releases before 0.1.2 stored a volume without these fields, and perhaps without its claim in the facts.
         let indexed =
             record.field(CLASS_FIELD).zip(record.field(SIZE_FIELD).and_then(|size| size.parse::<Quantity>().ok()));
         match indexed {

@@ -27,25 +27,11 @@ pub use self::replaced::{confirm, list_replaced, undo};
 pub use self::restore::restore;
 use self::transaction::{Intent, Resolution};
 use self::transfer::ClaimVolume;
-use crate::cluster::{Cluster, StorageNode};
-
-/// The version of the transfer protocol that has spare copies.
-const COPIES_VERSION: u32 = 2;
+use crate::cluster::Cluster;
 
 /// Connects to the cluster of a command.
 pub(super) fn connect(target: &Target, context: &KubeContext, local: Option<&Path>) -> anyhow::Result<Cluster> {
     Cluster::connect(cli::connect_in(target, context, local))
-}
-
-/// Starts a session with a node that can stage and keep copies of volumes.
-fn copies_session(cluster: &Cluster, node: &StorageNode) -> anyhow::Result<Session> {
-    let session = cluster.session(node)?;
-    anyhow::ensure!(
-        session.version() >= COPIES_VERSION,
-        "node {} runs a release that cannot stage volumes: upgrade it, or run the command with that release",
-        node.name
-    );
-    Ok(session)
 }
 
 /// Returns a random ID for a transaction or a copy.

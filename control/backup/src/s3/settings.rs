@@ -93,7 +93,7 @@ impl S3Settings {
         resolve_segments(&prefix, &["", "."]).context("it leads out of the bucket").with_context(invalid)
     }
 
-    /// Returns the prefix at which earlier releases wrote. Only the parser of URLs changed it.
+    /// Returns the prefix at which releases before 0.3.0 wrote. Only the parser of URLs changed it.
     pub(super) fn literal_prefix(&self) -> Option<String> {
         resolve_segments(&self.prefix, &["."])
     }

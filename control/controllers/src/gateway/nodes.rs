@@ -3,11 +3,10 @@
 use std::net::IpAddr;
 
 use api::gateway::{NODE_STATUS_ANNOTATION, NodeStatus};
-use api::ingress::{EXCLUDED_LABEL, PORTS_ANNOTATION};
+use api::ingress::EXCLUDED_LABEL;
 use api::json;
 use api::record::Record;
 use serde_json::Value;
-use std_ext::CollectBTree;
 
 /// A ready node whose proxy is running.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,15 +24,7 @@ impl ServingNode {
         let mut conditions = json::items(&node, "/status/conditions").iter();
         conditions.find(|condition| condition["type"] == "Ready" && condition["status"] == "True")?;
 
-        let annotations = &node["metadata"]["annotations"];
-        let status = match annotations[NODE_STATUS_ANNOTATION].as_str() {
-            Some(text) => serde_json::from_str(text).ok()?,
-            // A node of an earlier release reports only its open ports.
-            None => {
-                let ports = annotations[PORTS_ANNOTATION].as_str()?.split(',').filter_map(|port| port.parse().ok());
-                NodeStatus { ports: ports.map(|port| (port, None)).collect_btree(), ..NodeStatus::default() }
-            }
-        };
+        let status = serde_json::from_str(node["metadata"]["annotations"][NODE_STATUS_ANNOTATION].as_str()?).ok()?;
 
         let addresses = |kind: &str| {
             let all = json::items(&node, "/status/addresses").iter().filter(|address| address["type"] == kind);

@@ -19,8 +19,7 @@ use super::pools::Problem;
 use crate::decision::DecodeError;
 
 const NAMESPACE: &str = "kube-system";
-/// The ConfigMap with the setting. Among the pools, an earlier release would take it for a typing error, keep the
-/// addresses, and announce them.
+/// The ConfigMap with the setting.
 const NAME: &str = "load-balancer";
 /// The command that turns the setting on.
 pub(super) const COMMAND: &str =

@@ -177,16 +177,11 @@ fn another_node_announces_when_one_fails_or_loses_its_pods() {
 }
 
 #[test]
-fn services_of_terraform_get_the_annotation_only_for_an_older_node() {
+fn services_of_terraform_get_only_the_condition() {
     let managed = |name: &str, manager: &str, field: &str| {
         let mut service = service(name, json!({}));
         service["metadata"]["managedFields"] = json!([{"manager": manager, "fieldsV1": {field: {}}}]);
         service
-    };
-    let upgraded = |name: &str, ready: &str| {
-        let mut node = node(name, ready);
-        node["status"]["declaredFeatures"] = json!([node_features::ANNOUNCED_CONDITION]);
-        node
     };
     let announced = |cluster: &Cluster| {
         let service: Value = cluster.view.find("", "services", "default", "a").unwrap().decode().unwrap();
@@ -200,18 +195,15 @@ fn services_of_terraform_get_the_annotation_only_for_an_older_node() {
         managed("b", "Terraform", "f:spec"),
         managed("c", "Terraform", "f:metadata"),
     ]);
-    assert_eq!(cluster.settle(), ["a 192.0.2.2 n2", "b 192.0.2.3 n2", "c 192.0.2.4 n2"]);
-
-    cluster.put(upgraded("n2", "True"));
     assert_eq!(cluster.settle(), ["a 192.0.2.2 -", "b 192.0.2.3 -", "c 192.0.2.4 n2"]);
-    cluster.put(upgraded("n1", "True"));
+    cluster.put(node("n1", "True"));
     cluster.settle();
     assert_eq!(announced(&cluster), "bireme.dev/Announced True n2", "the Service keeps its node");
 
-    cluster.put(upgraded("n2", "Unknown"));
+    cluster.put(node("n2", "Unknown"));
     assert_eq!(cluster.settle(), ["a 192.0.2.2 -", "b 192.0.2.3 -", "c 192.0.2.4 n1"]);
     assert_eq!(announced(&cluster), "bireme.dev/Announced True n1");
-    cluster.put(upgraded("n1", "Unknown"));
+    cluster.put(node("n1", "Unknown"));
     cluster.settle();
     assert_eq!(announced(&cluster), "bireme.dev/Announced False no ready node can announce the address");
 }

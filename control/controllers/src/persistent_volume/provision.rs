@@ -144,10 +144,7 @@ impl ProvisionRequest<'_> {
             },
         });
 
-        // An agent of an earlier release would leave this record in place while pods write to the volume.
-        if host.records_use {
-            volume["metadata"]["annotations"][use_annotation(&host.node)] = UseRecord::Never.to_string().into();
-        }
+        volume["metadata"]["annotations"][use_annotation(&host.node)] = UseRecord::Never.to_string().into();
         let mut options = class.mount_options.clone();
         options.extend((class.enforce_size.as_deref() == Some("true")).then(|| IMAGE_MOUNT_OPTION.into()));
         if !options.is_empty() {

@@ -6,18 +6,16 @@ use api::meta::Timestamp;
 use api::status::Status;
 use serde_json::{Value, json};
 use std_ext::CollectBTree;
-use store::{Precondition, Write};
 
 use super::object::BootstrapObject;
 use crate::admit::api_service_status;
-use crate::core::{Core, decode_record};
 
 /// Group of APIServices, which has no APIService itself.
-const REGISTRATION: &str = "apiregistration.k8s.io";
+pub(super) const REGISTRATION: &str = "apiregistration.k8s.io";
 /// Group whose APIService belongs to the chart of metrics-server. Helm installs no chart whose objects exist already.
-const METRICS: &str = "metrics.k8s.io";
+pub(super) const METRICS: &str = "metrics.k8s.io";
 /// Label of APIServices that the server creates at its start.
-const AUTOMANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
+pub(super) const AUTOMANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
 
 /// `groupPriorityMinimum` of each group, as in kube-apiserver.
 const PRIORITIES: &[(&str, i32)] = &[
@@ -54,20 +52,6 @@ pub(crate) fn all(now: Timestamp) -> Result<Vec<BootstrapObject>, Status> {
         BootstrapObject::of(REGISTRATION, "apiservices", api_service, status)
     };
     served_versions().into_iter().map(object).collect()
-}
-
-/// Removes the APIService of metrics that earlier releases created.
-pub(crate) async fn remove_metrics(core: &Core) -> Result<(), Status> {
-    let name = format!("v1beta1.{METRICS}");
-    let view = core.store.view();
-    let Some(record) = view.find(REGISTRATION, "apiservices", "", &name) else { return Ok(()) };
-    if decode_record(record)?["metadata"]["labels"][AUTOMANAGED].is_null() {
-        return Ok(());
-    }
-    let unchanged = Precondition::At(record.key.clone(), record.revision);
-    let removal = Write::Delete { key: record.key.clone() };
-    // If it has changed meanwhile, another server has removed it or somebody has taken it over.
-    core.propose(None, vec![unchanged], vec![removal]).await.map(drop)
 }
 
 fn served_versions() -> BTreeSet<(&'static str, &'static str)> {

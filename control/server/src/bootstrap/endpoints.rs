@@ -83,7 +83,7 @@ fn reachable_addresses<'a>(
 }
 
 /// The addresses that are published for those of the members. Loopback addresses stay if there is no relay: for pods of a
-/// node without root, which use the host network, and for nodes of the previous release.
+/// node without root, which use the host network.
 fn published_addresses(addresses: &BTreeSet<SocketAddr>, service: Option<IpAddr>, view: &View) -> BTreeSet<SocketAddr> {
     let has_relays = || {
         let mut nodes = view.list(&Resource::new("", "nodes"), None);

@@ -44,7 +44,7 @@ impl Replica {
         self.shared.failure().or_else(|| full.then(|| self.disk_full_message())).or_else(stopped)
     }
 
-    /// The response to [`Request::Progress`]. Earlier releases take a failure for a missing response, which has the same effect.
+    /// The response to [`Request::Progress`].
     pub(crate) fn progress_response(&self) -> Response {
         self.failure().map_or_else(|| Response::Progress(Box::new(self.observer.progress())), Response::Failed)
     }

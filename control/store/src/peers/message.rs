@@ -85,7 +85,7 @@ pub(crate) enum Request {
     Progress,
     /// From the leader: the receiver was removed.
     Dismissed,
-    /// From a member that waits for its cluster: its present address. Release 0.1.0 cannot read this request.
+    /// From a member that waits for its cluster: its present address.
     Announce {
         id: MemberId,
         address: String,

@@ -161,11 +161,7 @@ impl AllocationState {
     /// Restores a stored allocation. The pod runs already, so it counts as the first to have arrived.
     pub(super) fn restore(&mut self, uid: &str, pod: &Pod, record: &AllocationRecord) {
         let allocated_pod = crate::allocation::with_allocated_resources(&Arc::new(pod.clone()), &record.allocated);
-        let AllocationRecord { mut allocated, lagging } = record.clone();
-        // Earlier releases recorded only those init containers that are sidecars.
-        for init in pod.spec.iter().flat_map(node_client::pod::init_containers) {
-            allocated.entry(init.name.clone()).or_insert_with(|| Resources::of_container(init));
-        }
+        let AllocationRecord { allocated, lagging } = record.clone();
         let allocation = PodAllocation::of(pod, PodClaims::of(&allocated_pod), 0);
         self.pods.insert(uid.to_owned(), PodAllocation { allocated: Arc::new(allocated), lagging, ..allocation });
     }

@@ -6,19 +6,17 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::{CONNECTION, UPGRADE};
-use volume_transfer::{Connection, PROTOCOLS};
+use volume_transfer::{Connection, PROTOCOL};
 
 use super::EndpointContext;
 use super::sessions::{log_failure, upgraded_stream};
 
 /// Starts a session.
 pub(super) async fn connect(State(context): State<EndpointContext>, request: Request) -> Response {
-    let is_requested = |(_, name): &(u32, &str)| request.headers().get(UPGRADE).is_some_and(|value| value == *name);
-    let Some((version, protocol)) = PROTOCOLS.into_iter().find(is_requested) else {
-        let newest = PROTOCOLS[0].1;
-        let message = format!("this node transfers volumes with {newest}: use a command of the node's release");
+    if request.headers().get(UPGRADE).is_none_or(|value| value != PROTOCOL) {
+        let message = format!("this node transfers volumes with {PROTOCOL}: use a command of the node's release");
         return (StatusCode::BAD_REQUEST, message).into_response();
-    };
+    }
     // Without its pods, the node would not know their hooks.
     context.pods.wait_until_listed().await;
 
@@ -26,13 +24,9 @@ pub(super) async fn connect(State(context): State<EndpointContext>, request: Req
     let session = async move {
         let (connection, relay) = Connection::over(upgraded_stream(upgraded).await?)?;
         // The session outlives a broken connection, because it may have containers to resume.
-        futures::join!(
-            relay,
-            volumes::transfers::serve(&pods.context().storage, &*pods, connection.with_version(version))
-        )
-        .0
+        futures::join!(relay, volumes::transfers::serve(&pods.context().storage, &*pods, connection)).0
     };
     context.seam.spawn("volume transfer", log_failure(session));
 
-    (StatusCode::SWITCHING_PROTOCOLS, [(CONNECTION, "Upgrade"), (UPGRADE, protocol)]).into_response()
+    (StatusCode::SWITCHING_PROTOCOLS, [(CONNECTION, "Upgrade"), (UPGRADE, PROTOCOL)]).into_response()
 }

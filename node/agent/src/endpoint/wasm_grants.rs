@@ -92,7 +92,7 @@ mod tests {
                 "finish-requests" | "sockets" => "true",
                 _ => "7",
             };
-            // Pods of earlier releases can have annotations without effect.
+            // Pods of release 0.3.0 can have annotations without effect.
             let mut annotations = json!({"wasm.bireme.dev/sockets": "true", "wasm.bireme.dev/keyvalue.c": "default"});
             annotations[format!("wasm.bireme.dev/{name}.c")] = value.into();
             let pod = json!({"metadata": {"annotations": annotations}});

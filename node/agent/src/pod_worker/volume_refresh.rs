@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
-use volumes::claim::PodClaim;
 use volumes::token_files;
 
 use crate::allocation::desired_resources;
@@ -44,15 +43,7 @@ fn shown_fields_differ(old_pod: &Pod, new_pod: &Pod) -> bool {
 impl PodWorker {
     /// Takes over the volumes that an earlier run of the agent has set up.
     pub(super) fn restore_volumes(&mut self, pod: &Pod) {
-        let volumes = self.context.volumes(pod);
-        self.observed.has_volumes = volumes.exist();
-
-        // Earlier releases did not record `ReadWriteOncePod` PVCs. Only the API has the access mode, so all are recorded.
-        for claim in PodClaim::all(pod).filter(|claim| volumes.is_prepared(&claim.volume)) {
-            if let Err(error) = volumes.record_claim(&claim) {
-                tracing::warn!(%error, "cannot record the use of a PVC; another pod may get it despite ReadWriteOncePod");
-            }
-        }
+        self.observed.has_volumes = self.context.volumes(pod).exist();
     }
 
     /// Whether the first setup of the volumes has failed, for a reason that the end of another pod may remove.

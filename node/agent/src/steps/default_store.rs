@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::{Container, Pod};
 use node_client::events::EventType;
 use node_client::pod;
 use node_client::pod_conditions::{CRON_TRIGGER, default_store_requested_at};
-use runtime_contract::default_store::{Credential, Location, ServerLocation, protocol};
+use runtime_contract::default_store::{Credential, Location, ServerLocation};
 use runtime_contract::{Image, STORE_IMAGE, WasmConfig};
 use seam::Timestamp;
 
@@ -45,7 +45,6 @@ impl StepRunner {
         settings.workload = format!("{}.{}", pod::namespace(&self.pod), default_store::workload(&self.pod));
         settings.serves_default_store = container.image.as_deref() == Some(STORE_IMAGE);
         if settings.serves_default_store {
-            settings.store_protocol = Some(protocol::VERSION);
             settings.store_has_run = self.check_store_volume().await?;
         }
         settings.durable_volumes = default_store::durable_volumes(&self.pod, container);

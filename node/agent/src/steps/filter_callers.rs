@@ -23,6 +23,6 @@ impl StepRunner {
             step_failure("CreateContainerConfigError", message)
         })?;
         let namespace = pod::namespace(&self.pod).to_owned();
-        Ok(Some(FilterCallers { public_key: key.current.public_key, namespace, accepts_version_1: false }))
+        Ok(Some(FilterCallers { public_key: key.current.public_key, namespace }))
     }
 }

@@ -39,7 +39,7 @@ impl StepRunner {
         if has_changed {
             let predates_records = is_prepared && recorded.is_none() && found.is_some_and(|found| found.has_data);
             match self.record_use(&volume.name, is_prepared).await {
-                // A pod that an earlier release started keeps restarting on its data during an API outage.
+                // A pod that release 0.1 started keeps restarting on its data during an API outage.
                 Err(VolumeError::Record { cause, .. }) if predates_records && cause.is_retryable() => {}
                 backing => *volume.backing = backing?,
             }
@@ -101,7 +101,7 @@ impl StepRunner {
             let volume = self.context.cluster.volume(name).await.map_err(failed)?;
             let volume = volume.ok_or_else(|| VolumeError::refused(name, "the PersistentVolume has been deleted"))?;
             let mut backing = Backing::for_pod(&volume, &self.context.facts.name)?;
-            // A pod that an earlier release started has used its volume without a record.
+            // A pod that release 0.1 started has used its volume without a record.
             backing.record.take_if(|record| is_used_by_pod && *record == UseRecord::Never);
 
             let (opened, root) = (backing.clone(), self.context.storage.volume_root.clone());

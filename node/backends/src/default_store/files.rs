@@ -1,6 +1,6 @@
 //! Chooses between the default store and the file that Spin's `path` or `state_dir` names for a label.
 //!
-//! Release 1cf32583 ignored these settings, so either place can have the data. Once one has, the choice is recorded in the
+//! Release 0.1.2 ignored these settings, so either place can have the data. Once one has, the choice is recorded in the
 //! default store: a lost file must not lead to the empty store, nor an emptied store to an old file. If neither has data,
 //! the file is created, as in Spin, unless it would be lost sooner than the default store.
 

@@ -1,7 +1,7 @@
 //! The protocol between the store's server and its clients.
 //!
 //! The server begins with a [`Greeting`], the client answers with a [`Hello`], and the server with a [`Welcome`]. Then
-//! the client sends [`Request`]s without waiting, and the server sends their [`Response`]s in any order. From version 2, an
+//! the client sends [`Request`]s without waiting, and the server sends their [`Response`]s in any order. An
 //! optional [`WorkloadProof`] follows the [`Hello`].
 //!
 //! A frame is a big-endian length of 32 bits and a message in postcard. An empty frame is a heartbeat. The order of
@@ -23,7 +23,7 @@ use crate::blobs::ObjectMetadata;
 use crate::key_value::{KeyPage, MAX_VALUE, Precondition};
 use crate::sql::{MAX_RESULT, SqliteResult, SqliteValue};
 
-/// Newest version of this protocol. Both sides also speak version 1.
+/// Version of this protocol.
 pub const VERSION: u32 = 2;
 
 /// Maximum length of a frame of the handshake.

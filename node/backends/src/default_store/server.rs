@@ -2,7 +2,7 @@
 
 mod operations;
 mod records;
-mod revisions;
+mod migrations;
 mod stores;
 
 use std::convert::Infallible;
@@ -222,7 +222,6 @@ impl Server {
             let mut stores = self.stores.lock().await;
             let name = match &workload {
                 Some(workload) => stores.name_for_revision(&hello.name, &workload.name).await?,
-                None if hello.version == 1 => stores.name_for_old_client(&hello.name).await?,
                 None => hello.name.clone(),
             };
 
@@ -253,7 +252,7 @@ impl Server {
         workload: Option<&WorkloadProof>,
         nonce: &credential::Nonce,
     ) -> Result<Credential> {
-        if !(1..=protocol::VERSION).contains(&hello.version) {
+        if hello.version != protocol::VERSION {
             let versions = format!("the client uses version {}, and the server {}", hello.version, protocol::VERSION);
             return Err(Error::failed("agree on a protocol", versions));
         }

@@ -193,7 +193,7 @@ async fn an_oversized_frame_closes_only_its_connection() {
 }
 
 #[test]
-fn the_encoding_of_version_1_is_stable() {
+fn the_encoding_is_stable() {
     use protocol::{KeyValueOperation, Operation, Request};
     let operation = KeyValueOperation::Increment("n".to_owned(), -1);
     let request = Request { id: 7, operation: Operation::KeyValue { label: "a".to_owned(), operation } };

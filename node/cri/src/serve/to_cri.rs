@@ -148,11 +148,6 @@ impl PodContainer<'_> {
         v1::ImageSpec { user_specified_image: image.clone(), image, ..v1::ImageSpec::default() }
     }
 
-    /// Returns the creation time; the pod's for containers of earlier releases, which did not store it.
-    pub(super) fn created_at(self) -> i64 {
-        if self.details.created_at == 0 { self.pod.created_at } else { self.details.created_at }
-    }
-
     pub(super) fn state(self) -> v1::ContainerState {
         match self.details.container.state {
             ContainerState::Created => v1::ContainerState::ContainerCreated,
@@ -180,7 +175,7 @@ impl PodContainer<'_> {
             image: Some(self.image()),
             image_ref: self.details.container.image_ref().to_owned(),
             state: self.state().into(),
-            created_at: self.created_at(),
+            created_at: self.details.created_at,
             labels: self.labels(),
             annotations: self.annotations(),
             image_id: image_id(&self.details.config.image).to_owned(),

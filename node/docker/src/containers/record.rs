@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::health::Health;
 use crate::model::{Config, EndpointSettings, HostConfig};
-use crate::networks::{Attachment, RoutedInterface};
+use crate::networks::Attachment;
 use crate::spec::mounts::MountPoint;
 
 /// A container: its request, and its state.
@@ -28,7 +28,7 @@ pub(crate) struct ContainerRecord {
     pub(crate) mounts: Vec<MountPoint>,
     /// Its settings in each of its networks, by the network's name.
     pub(crate) networks: BTreeMap<String, EndpointSettings>,
-    /// Format of its log. Containers that earlier releases created keep that of the CRI with every driver.
+    /// Format of its log. Containers that releases before 0.3.0 created keep that of the CRI with every driver.
     #[serde(default, skip_serializing_if = "LogFormat::is_cri")]
     pub(crate) log_format: LogFormat,
     pub(crate) state: State,
@@ -97,22 +97,12 @@ pub(crate) struct Run {
     pub(crate) netns: Option<PathBuf>,
     /// Absent unless it has interfaces of its own.
     pub(crate) attachment: Option<Attachment>,
-    /// Present if an earlier release has started it.
-    #[serde(rename = "interface")]
-    pub(crate) routed: Option<RoutedInterface>,
 }
 
 impl Run {
     /// Returns a run whose start is beginning.
     pub(crate) fn new(sandbox: SandboxId) -> Self {
-        Self { sandbox, container: ContainerId("".into()), pid: 0, netns: None, attachment: None, routed: None }
-    }
-
-    /// Completes a run that an earlier release has stored.
-    pub(crate) fn migrate(&mut self) {
-        if self.attachment.is_none() {
-            self.attachment = self.routed.as_ref().map(RoutedInterface::attachment);
-        }
+        Self { sandbox, container: ContainerId("".into()), pid: 0, netns: None, attachment: None }
     }
 }
 

@@ -8,7 +8,7 @@ use runtime_contract::{ContainerState, Runtime, SandboxId, SandboxOwner};
 use std_ext::CollectBTree;
 use tokio::sync::watch;
 
-use super::{Container, ContainerRecord, Phase, Run, SANDBOX_PREFIX};
+use super::{Container, ContainerRecord, Phase, SANDBOX_PREFIX};
 use crate::engine::Engine;
 use crate::error::{Error, Result, log_failure};
 use crate::spec::Restart;
@@ -24,22 +24,16 @@ impl Engine {
         let containers = self.containers();
         self.remove_unknown_sandboxes(&containers).await?;
 
-        for container in &containers {
-            container.change(|record| record.state.run.iter_mut().for_each(Run::migrate));
-        }
         let runs = containers
             .iter()
             .filter_map(|container| Some((container, container.read(|record| record.state.run.clone())?)));
         let runs: Vec<_> =
             runs.map(|(container, run)| (container, self.runtime.container_state(&run.container), run)).collect();
-        // No rule must be made for containers that have ended. After a reboot, pods may even have their addresses.
+        // No rule must be made for containers that have ended.
         for (container, ..) in
             runs.iter().filter(|(_, state, _)| !matches!(state, Some(ContainerState::Running { .. })))
         {
-            container.change(|record| {
-                record.change_attachment(|attachment| attachment.ports.clear());
-                record.state.run.iter_mut().for_each(|run| run.routed = None);
-            });
+            container.change(|record| record.change_attachment(|attachment| attachment.ports.clear()));
         }
         let deletions = self.network.monitor().deletions();
         self.prepare_networks().await;

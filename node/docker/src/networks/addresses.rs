@@ -31,7 +31,6 @@ impl Objects {
         for container in self.containers.values().chain(self.build_steps.values()) {
             container.read(|record| {
                 used.extend(record.endpoint(name).into_iter().flat_map(|endpoint| endpoint.addresses()));
-                used.extend(record.routed().and_then(|routed| routed.assigned.get(name)).into_iter().flatten());
                 wanted.extend(
                     record
                         .networks
@@ -75,7 +74,6 @@ pub(super) fn interface_name(
 ) -> Result<String> {
     let present = record.attachment().into_iter().flat_map(|attachment| attachment.endpoints.values());
     let mut taken: Vec<String> = present.map(|endpoint| endpoint.interface.name.clone()).collect();
-    taken.extend(record.routed().map(|_| format!("{INTERFACE_PREFIX}0")));
 
     if let Some(name) = EndpointOptions::parse(settings)?.interface_name {
         return match taken.contains(&name) {

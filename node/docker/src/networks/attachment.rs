@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use network::containers::{Interface, Route};
 use serde::{Deserialize, Serialize};
 
-use super::{PublishedPort, RoutedInterface};
+use super::PublishedPort;
 use crate::containers::ContainerRecord;
 
 /// The interfaces, routes and published ports of a running container.
@@ -52,19 +52,9 @@ impl ContainerRecord {
         self.attachment()?.endpoints.get(network)
     }
 
-    /// Returns the interface that an earlier release has given it, if that connects it to a network.
-    pub(crate) fn routed_in(&self, network: &str) -> Option<&RoutedInterface> {
-        self.routed().filter(|routed| routed.assigned.contains_key(network) && self.networks.contains_key(network))
-    }
-
-    pub(crate) fn routed(&self) -> Option<&RoutedInterface> {
-        self.state.run.as_ref()?.routed.as_ref()
-    }
-
     /// Returns the addresses under which the members of a network reach it; none unless it runs in that network.
     pub(crate) fn addresses_in(&self, network: &str) -> Vec<IpAddr> {
-        let routed = || self.routed_in(network).map(|routed| routed.addresses_in(network));
-        self.endpoint(network).map(Endpoint::addresses).or_else(routed).unwrap_or_default()
+        self.endpoint(network).map(Endpoint::addresses).unwrap_or_default()
     }
 
     /// Returns its addresses in all networks.

@@ -117,20 +117,14 @@ impl Engine {
             };
             log_failure(removed.map_err(Error::system("remove an interface")));
         }
-        if run.routed.is_some() {
-            log_failure(self.network.detach(&run.sandbox.0).await.map_err(Error::system("remove an interface")));
-        }
 
         container.change(|record| record.state.run = None);
         self.dns.set_outdated();
         if let Some(attachment) = &run.attachment {
-            if !attachment.ports.is_empty() || run.routed.is_some() {
+            if !attachment.ports.is_empty() {
                 log_failure(self.update_rules().await);
             }
             self.publish_membership(container, "disconnect");
-        }
-        if run.routed.is_some() {
-            self.update_all_routes();
         }
         container.held().network = NetworkResources::default();
         Some(run.sandbox)
@@ -200,9 +194,6 @@ impl Engine {
         }
 
         log_failure(self.update_name_files(&earlier, &container.record()));
-        if earlier.routed().is_some() {
-            self.update_all_routes();
-        }
         if earlier.state.run.is_some() {
             log_failure(self.update_names().await);
         }
@@ -292,18 +283,6 @@ impl Engine {
         replaced.map_err(Error::system("change the container's routes"))?;
         container.change(|record| record.change_attachment(|attachment| attachment.routes = routes));
         Ok(())
-    }
-
-    /// Updates the routes of all containers in the background, after a routed interface has left a network or joined one.
-    fn update_all_routes(self: &Arc<Self>) {
-        let engine = Arc::clone(self);
-        self.spawn(async move {
-            for container in engine.containers() {
-                if let Ok(_operation) = container.lock().await {
-                    log_failure(engine.update_routes(&container).await);
-                }
-            }
-        });
     }
 
     /// Reserves the published ports of a container, or releases them if none of its networks publishes ports any more.

@@ -36,7 +36,7 @@ impl Objects {
 
     /// Returns the routes that a container needs in addition to those to the subnets of its addresses.
     pub(super) fn routes(&self, record: &ContainerRecord) -> Vec<Route> {
-        let mut routes = self.routes_to_routed(record);
+        let mut routes = Vec::new();
         for (network, endpoint) in self.endpoints(record) {
             let (addresses, interface) = (endpoint.addresses(), &endpoint.interface.name);
             let others =
@@ -61,18 +61,12 @@ impl Objects {
                 })
             })
         };
-        // A routed interface has its own.
-        routes.extend([true, false].into_iter().filter(|_| record.routed().is_none()).filter_map(default_route));
+        routes.extend([true, false].into_iter().filter_map(default_route));
         routes
     }
 
     /// Returns the addresses to which the published ports of a container lead, unless none of its networks publishes ports.
     pub(super) fn port_target(&self, record: &ContainerRecord) -> Option<PortTarget> {
-        if let Some(routed) = record.routed() {
-            let target = PortTarget { addresses: routed.addresses.clone(), default_hosts: vec![unspecified(true)] };
-            return (!self.is_internal(record)).then_some(target);
-        }
-
         let (network, endpoint) =
             self.endpoints(record).find(|(network, endpoint)| endpoint.has_peer && !network.is_internal())?;
         let options = network.options();
@@ -108,7 +102,6 @@ impl Engine {
                 is_masqueraded: !network.options().keeps_source,
             });
         }
-        self.add_routed_rules(objects, &mut rules);
 
         for container in objects.containers.values().chain(objects.build_steps.values()) {
             container.read(|record| {

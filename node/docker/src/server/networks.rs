@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use api::ip_range::IpRange;
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 use std_ext::CollectBTree;
@@ -101,15 +100,12 @@ pub(super) fn describe_endpoint(engine: &Engine, name: Option<&str>, record: &Co
     endpoint["NetworkID"] = network.as_ref().map_or("", |network| &network.id).into();
     endpoint["EndpointID"] = if addresses.is_empty() { "" } else { record.id.as_str() }.into();
     endpoint["DNSNames"] = json!(Some(record.dns_names(name)).filter(|names| !names.is_empty()));
-    let mac = record.endpoint(name).and_then(|own| own.interface.mac()).or_else(|| Some(record.routed_in(name)?.mac()));
+    let mac = record.endpoint(name).and_then(|own| own.interface.mac());
     if let Some(octets) = mac.filter(|_| network.as_ref().is_some_and(|network| network.spec.driver != "ipvlan")) {
         endpoint["MacAddress"] = octets.map(|octet| format!("{octet:02x}")).join(":").into();
     }
 
-    // A container of an earlier release has addresses of the pods' range.
-    let subnets = network.iter().flat_map(|network| network.subnets()).map(|subnet| (subnet.range, subnet.gateway));
-    let of_pods = engine.config.pod_ranges.iter().copied().zip(engine.network.node_addresses());
-    let subnets: Vec<(IpRange, IpAddr)> = subnets.chain(of_pods).collect();
+    let subnets: Vec<_> = network.iter().flat_map(|network| network.subnets()).collect();
     let has_gateway = network.as_ref().is_some_and(|network| !network.is_internal());
 
     let families = [
@@ -119,10 +115,10 @@ pub(super) fn describe_endpoint(engine: &Engine, name: Option<&str>, record: &Co
     for (is_ipv4, [address_key, length_key, gateway_key]) in families {
         let text = |address: Option<IpAddr>| address.map(|address| address.to_string()).unwrap_or_default().into();
         let address = addresses.iter().copied().find(|address| address.is_ipv4() == is_ipv4);
-        let subnet = address.and_then(|address| subnets.iter().find(|(range, _)| range.contains(address)));
+        let subnet = address.and_then(|address| subnets.iter().find(|subnet| subnet.range.contains(address)));
         endpoint[address_key] = text(address);
-        endpoint[length_key] = subnet.map_or(0, |(range, _)| range.prefix_length).into();
-        endpoint[gateway_key] = text(subnet.filter(|_| has_gateway).map(|(_, gateway)| *gateway));
+        endpoint[length_key] = subnet.map_or(0, |subnet| subnet.range.prefix_length).into();
+        endpoint[gateway_key] = text(subnet.filter(|_| has_gateway).map(|subnet| subnet.gateway));
     }
     endpoint
 }

@@ -148,11 +148,7 @@ fn iptables_changes(table: &Table, name: &str, wanted: &[Exceptions]) -> Option<
     // iptables prints rules in a form of its own, so they are recognized by a comment that changes with them.
     let conditions: Vec<&str> = wanted.iter().flat_map(|it| &it.conditions).map(String::as_str).collect();
     let comment = format!("bireme-{name}-{:016x}", fnv(conditions.concat().as_bytes()));
-    let is_own = |rule: &&Value| {
-        let line = text(rule, "text");
-        let of_earlier_release = ["-i", "-o"].map(|option| format!("-A DOCKER-USER {option} {name}+ -j ACCEPT"));
-        line.contains(&format!("bireme-{name}-")) || of_earlier_release.iter().any(|known| known == line)
-    };
+    let is_own = |rule: &&Value| text(rule, "text").contains(&format!("bireme-{name}-"));
     let present: Vec<&str> = table.rules.values().flatten().filter(is_own).map(|rule| text(rule, "text")).collect();
     if present.len() == conditions.len() && present.iter().all(|line| line.contains(&comment)) {
         return None;
@@ -196,7 +192,7 @@ fn set_record(run: &Path, line: &str, is_present: bool) -> Result<(), NetworkErr
     written.map_err(NetworkError::io(format!("write {}", file.display())))
 }
 
-/// The file that names those programs. Earlier releases, which knew only Docker, have chosen its name.
+/// The file that names those programs.
 fn record_file(run: &Path) -> PathBuf {
     run.join("docker-user")
 }

@@ -23,7 +23,7 @@ pub enum ExportError {
     /// No image has this name.
     #[error("there is no image {0} on this node: `bireme image ls` lists them")]
     Unknown(String),
-    /// Parts of the image are missing, because an earlier release kept only what is needed to run it.
+    /// Parts of the image are missing, because release 0.1.0 kept only what is needed to run it.
     #[error("{0}: the node has only a part of this image: pull or import it again")]
     Incomplete(String),
     /// The target is no valid reference.

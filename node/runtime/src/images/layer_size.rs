@@ -33,7 +33,7 @@ pub(super) fn record(layer: &Path) -> io::Result<()> {
     xattr::set(layer, attribute(), measure(layer)?.as_bytes())
 }
 
-/// Whether a layer no longer has its recorded size. Layers of earlier releases have none.
+/// Whether a layer no longer has its recorded size. Layers of releases before 0.1.2 have none.
 pub(super) fn has_changed(layer: &Path) -> io::Result<bool> {
     match xattr::get(layer, attribute())? {
         Some(recorded) => Ok(recorded != measure(layer)?.as_bytes()),

@@ -31,7 +31,7 @@ impl Index {
 
     /// Returns the lineage of a new local image, if another image has the same manifest.
     fn derive(&self, image: &StoredImage) -> Option<ImageLineage> {
-        // An unnamed image without a lineage may be a private one that an earlier release kept for a container.
+        // An unnamed image without a lineage may be a private one that release 0.1.2 kept for a container.
         let candidates = self.images.iter().filter(|(id, _)| !is_unnamed(id) || self.lineage.contains_key(*id));
         let digest = names::digest(&image.image.id);
         let originals = candidates.filter(|(id, _)| names::digest(id) == digest);

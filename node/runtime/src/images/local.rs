@@ -14,7 +14,7 @@ use std_ext::CollectBTree;
 
 use super::import::ImportError;
 use super::names;
-use super::store::{ImageStore, Index, StoredImage, WASM_KEY_SUFFIX};
+use super::store::{ImageStore, Index, StoredImage};
 
 /// Repository under which images are kept by their digests. No registry can have its name.
 pub const UNNAMED_REPOSITORY: &str = "local.invalid/unnamed";
@@ -41,17 +41,6 @@ pub(super) fn is_unnamed(id: &str) -> bool {
 }
 
 impl Index {
-    /// Classifies the references that an earlier release stored. One counts as local unless its repository is known to
-    /// have been pulled from.
-    pub(super) fn add_local_references(&mut self, client: &Client) {
-        let was_pulled = |key: &str| {
-            let reference = key.strip_suffix(WASM_KEY_SUFFIX).unwrap_or(key).parse();
-            reference.is_ok_and(|reference| client.has_pulled(&reference))
-        };
-        self.local_references
-            .get_or_insert_with(|| self.references.keys().filter(|key| !was_pulled(key)).cloned().collect_btree());
-    }
-
     /// Records the source of a reference, and forgets those of references that are gone.
     pub(super) fn set_origin(&mut self, key: String, origin: Origin) {
         let local = self.local_references.get_or_insert_default();

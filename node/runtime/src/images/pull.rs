@@ -15,7 +15,6 @@ use registry_client::signature::SignatureError;
 use registry_client::{Credentials, Digest, PullError, PulledImage, Reference, ResolvedImage, ReusePolicy};
 use runtime_contract::privileges::Privileges;
 use runtime_contract::{Image, SandboxKind};
-use std_ext::error_chain;
 use tokio::sync::mpsc;
 
 use super::detect::{self, ManifestKind, UnsupportedManifest};
@@ -318,21 +317,6 @@ impl ImageStore {
             let index = pulled.index.as_ref().filter(|_| !matches!(origin, Origin::Local));
             Ok(self.record(parsed, kind, image, origin, index)?)
         })
-    }
-
-    /// Prepares the Wasm images again that an earlier release has stored, which kept only their programs. Images of
-    /// which it has removed a part wait for the next pull.
-    pub(super) async fn prepare_outdated(self: &Arc<Self>) {
-        let images = self.list().into_iter();
-        for outdated in images.filter(|image| matches!(&image.content, ImageContent::Wasm { layers: None, .. })) {
-            if let Err(error) = self.prepare_again(&outdated).await {
-                tracing::warn!(
-                    image = outdated.image.id,
-                    error = error_chain(&error),
-                    "cannot prepare an image of an earlier release"
-                );
-            }
-        }
     }
 
     /// Prepares a recorded image again from its blobs. Returns whether they are all here.

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use file_io::file_tree::remove_tree;
 use parking_lot::{Mutex, MutexGuard};
 use registry_client::keyed_lock::KeyedLocks;
-use registry_client::manifest::{Document, ImageConfig, ProcessConfig};
+use registry_client::manifest::ProcessConfig;
 use registry_client::repositories::RepositoryError;
 use registry_client::signature::SignaturePolicy;
 use registry_client::{BlobRecords, BlobStore, Client, ClientConfig, Digest, Reference, RepositoryStore};
@@ -22,7 +22,7 @@ use super::compiled_code::Compilations;
 use super::layers::LayerStore;
 use super::leases::Leases;
 use super::local::Origin;
-use super::{damaged_blobs, names, repair, spin_artifact};
+use super::{damaged_blobs, repair};
 
 /// A pulled image that is ready to run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +51,7 @@ pub enum ImageContent {
         form: wasm::BinaryFormat,
         /// Entry point.
         entry: wasm::EntryPoint,
-        /// Layers of an image with further files, the lowest first. Absent if an earlier release has stored the image,
+        /// Layers of an image with further files, the lowest first. Absent if release 0.1.0 has stored the image,
         /// which kept only its program.
         #[serde(default)]
         layers: Option<Vec<Digest>>,
@@ -131,14 +131,14 @@ pub(super) struct Index {
     /// Components that were composed of the artifacts of these images.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) compositions: Vec<super::composition::Composition>,
-    /// Whether the images have their volumes, which earlier releases did not store.
+    /// Whether the images have their volumes, which release 0.1.0 did not store.
     #[serde(default)]
-    has_volumes: bool,
-    /// Whether Spin applications have their `ai_models`, which earlier releases did not store.
+    pub(super) has_volumes: bool,
+    /// Whether Spin applications have their `ai_models`, which release 0.1.2 did not store.
     #[serde(default)]
-    has_ai_models: bool,
-    /// The references that no registry has given, so that their images cannot be pulled again. Absent if an earlier
-    /// release wrote the index.
+    pub(super) has_ai_models: bool,
+    /// The references that no registry has given, so that their images cannot be pulled again. Absent if a release
+    /// before 0.1.2 wrote the index.
     #[serde(default)]
     pub(super) local_references: Option<BTreeSet<String>>,
     /// Verified signatures, by the digest of the manifest.
@@ -150,60 +150,6 @@ pub(super) struct Index {
     /// `registry/repository@sha256:…` of the index, for those of `references` that name multi-platform images.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) repo_digests: BTreeMap<String, String>,
-}
-
-impl Index {
-    /// Corrects the entry points that an earlier release stored.
-    fn update_entry_points(&mut self) {
-        for stored in self.images.values_mut().map(Arc::make_mut) {
-            if let ImageContent::Wasm { form, entry, .. } = &mut stored.content {
-                *entry = wasm::inspect::updated_entry_point(*entry, *form, &stored.image.exports);
-            }
-        }
-    }
-
-    /// Adds the models of Spin applications that an earlier release stored. An unreadable application is granted none.
-    fn add_ai_models(&mut self, blobs: &BlobStore) {
-        if std::mem::replace(&mut self.has_ai_models, true) {
-            return;
-        }
-        let read = |id: &str| {
-            let Document::Manifest(manifest) = Document::parse(&blobs.read(&names::digest(id)?).ok()?).ok()? else {
-                return None;
-            };
-            spin::Application::new(&spin_artifact::read_locked(&manifest, blobs).ok()?.1).ok()
-        };
-
-        for stored in self.images.values_mut().map(Arc::make_mut) {
-            if let ImageContent::Spin { application, .. } = &mut stored.content
-                && let Some(complete) = read(&stored.image.id)
-            {
-                for component in &mut application.components {
-                    let same = complete.components.iter().find(|other| other.id == component.id);
-                    component.ai_models = same.map(|same| same.ai_models.clone()).unwrap_or_default();
-                }
-            }
-        }
-    }
-
-    /// Adds the volumes of images that an earlier release stored. Their configs are still here.
-    fn add_volumes(&mut self, blobs: &BlobStore) {
-        if std::mem::replace(&mut self.has_volumes, true) {
-            return;
-        }
-        for image in self.images.values_mut() {
-            let volumes = names::digest(&image.image.id).and_then(|manifest| {
-                let Document::Manifest(manifest) = Document::parse(&blobs.read(&manifest).ok()?).ok()? else {
-                    return None;
-                };
-                let config: ImageConfig = serde_json::from_slice(&blobs.read(&manifest.config.digest).ok()?).ok()?;
-                Some(config.config.volumes)
-            });
-            if let Some(volumes) = volumes.filter(|volumes| !volumes.is_empty()) {
-                Arc::make_mut(image).process.volumes = volumes;
-            }
-        }
-    }
 }
 
 /// The images of a node.
@@ -269,10 +215,7 @@ impl ImageStore {
         records.retain(|name| blobs.dir().join(name).exists()).map_err(open)?;
         let has_blobs = std::fs::read_dir(blobs.dir()).map_err(open)?.next().is_some();
         let mut index = repair::read_index(&index_file, has_blobs)?;
-        index.add_volumes(&blobs);
-        index.add_ai_models(&blobs);
-        index.update_entry_points();
-        index.add_local_references(&client);
+        index.migrate(&blobs, &client);
 
         let scratch = dir.join("import");
         // Left by an import that was killed.
@@ -420,62 +363,4 @@ pub enum CodeError {
     /// The node is shutting down.
     #[error("compiling was cancelled")]
     Cancelled(#[from] tokio::task::JoinError),
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use registry_client::image_builder::linux_image;
-
-    fn index_with(id: &str, content: ImageContent) -> Index {
-        let image = Image {
-            id: id.to_owned(),
-            reference: "app".to_owned(),
-            kind: SandboxKind::Linux,
-            size: 0,
-            user: None,
-            imports: Vec::new(),
-            exports: Vec::new(),
-            uses_stores: false,
-        };
-        let stored = Arc::new(StoredImage { image, process: ProcessConfig::default(), content });
-        Index { images: [(id.to_owned(), stored)].into(), ..Index::default() }
-    }
-
-    #[test]
-    fn spin_applications_of_an_earlier_release_get_their_models() {
-        let lock = |models: &str| {
-            let header =
-                "spin_manifest_version = 2\napplication.name = 'a'\ntrigger.http = [{route = '/', component = 'a'}]";
-            let text = format!("{header}\ncomponent.a = {{source = 'a.wasm', ai_models = [{models}]}}");
-            spin::manifest::Manifest::parse(&text).unwrap().lock()
-        };
-        let content = |models: &str| {
-            let application = Box::new(spin::Application::new(&lock(models)).unwrap());
-            ImageContent::Spin { application, binaries: Vec::new(), files: None }
-        };
-
-        let dir = tempfile::tempdir().unwrap();
-        let blobs = BlobStore::open(dir.path()).unwrap();
-        let digest = blobs.put(&serde_json::to_vec(&lock("'small'")).unwrap()).unwrap();
-        let layer = serde_json::json!({"mediaType": spin::artifact::APPLICATION_LAYER, "digest": digest, "size": 1});
-        let manifest = serde_json::json!({"config": layer, "layers": [layer]}).to_string();
-        let id = format!("registry/app@{}", blobs.put(manifest.as_bytes()).unwrap());
-
-        let mut index = index_with(&id, content(""));
-        index.add_ai_models(&blobs);
-        assert_eq!(index.images[&id].content, content("'small'"));
-    }
-
-    #[test]
-    fn images_of_an_earlier_release_get_their_volumes() {
-        let dir = tempfile::tempdir().unwrap();
-        let blobs = BlobStore::open(dir.path()).unwrap();
-        let volumes: BTreeMap<PathBuf, serde_json::Value> = [("/data".into(), serde_json::json!({}))].into();
-        let process = ProcessConfig { volumes: volumes.clone(), ..ProcessConfig::default() };
-        let id = format!("registry/app@{}", linux_image(&blobs, &[], process).unwrap());
-        let mut index = index_with(&id, ImageContent::Linux { layers: Vec::new() });
-        index.add_volumes(&blobs);
-        assert_eq!(index.images[&id].process.volumes, volumes);
-    }
 }

@@ -61,9 +61,7 @@ pub(super) async fn create(inner: &Arc<Inner>, config: ContainerConfig) -> Resul
     let id = new_id().map_err(|cause| system_error("read random bytes for a container id", cause))?;
     let sandbox = inner.state().ready_sandbox(&config.sandbox)?.record.clone();
     let record = resolve(inner, &sandbox, config, &image, &id)?;
-    if record.kind == SandboxKind::Wasm {
-        inner.state().ready_sandbox(&sandbox.config.id)?.check_engine(inner.images.engine())?;
-    }
+    inner.state().ready_sandbox(&sandbox.config.id)?.check_can_start(record.kind, inner.images.engine())?;
 
     if let Err(error) = prepare_and_record(inner, &sandbox.config, record).await {
         inner.state().release_worker(&id);
@@ -111,7 +109,7 @@ async fn prepare_and_record(inner: &Arc<Inner>, sandbox: &SandboxConfig, mut rec
 }
 
 /// Refuses masked and read-only paths that would have no effect.
-fn check_protected_paths(sandbox: &SandboxRecord, config: &ContainerConfig, kind: SandboxKind) -> Result<()> {
+fn check_protected_paths(config: &ContainerConfig, kind: SandboxKind) -> Result<()> {
     let Some(options) = config.client.as_ref().and_then(|client| client.options.as_ref()) else { return Ok(()) };
     for path in options.masked_paths.iter().chain(&options.read_only_paths) {
         let has_parent_step = path.components().any(|part| part == Component::ParentDir);
@@ -122,8 +120,7 @@ fn check_protected_paths(sandbox: &SandboxRecord, config: &ContainerConfig, kind
             // A Wasm guest sees neither.
             SandboxKind::Wasm if path.starts_with("/proc") || path.starts_with("/sys") => continue,
             SandboxKind::Wasm => "a Wasm container does not support this",
-            SandboxKind::Linux if sandbox.protects_paths => continue,
-            SandboxKind::Linux => "an earlier release has started the pod: create the pod again",
+            SandboxKind::Linux => continue,
         };
         return Err(RuntimeError::Invalid(format!("cannot mask {} or make it read-only: {problem}", path.display())));
     }
@@ -159,7 +156,7 @@ fn resolve(
             |error| RuntimeError::Start { reason: "CreateContainerConfigError", message: error_chain(&error) };
         linux::verify_non_root(&config.security, image.image.user.as_deref()).map_err(refused)?;
     }
-    check_protected_paths(sandbox, &config, image.image.kind)?;
+    check_protected_paths(&config, image.image.kind)?;
     let mut plan = plan::plan(PlanInput {
         id,
         config: &config,
@@ -274,13 +271,7 @@ pub(super) async fn start(inner: &Arc<Inner>, id: &ContainerId) -> Result<Option
     }
     let code: Vec<OwnedFd> = code(inner, &record).await?;
     let shim = inner.shim_address(record.shim_sandbox());
-    let is_spin = record.plan.spin().is_some();
-    let plan = Box::new(record.plan);
-    let request = match plan.spin().map(|spin| &spin.application) {
-        None => Request::Start(plan),
-        Some(application) if application.cron.is_empty() && application.commands.is_empty() => Request::StartSpin(plan),
-        Some(_) => Request::StartSpinWithTriggers(plan),
-    };
+    let request = Request::Start(Box::new(record.plan));
     let answer = tokio::time::timeout(START_TIMEOUT, shim_client::call(&shim, &request, &code)).await;
     match answer.unwrap_or(Err(ShimClientError::Timeout)) {
         Ok(Reply::Started { pid, started_at, user }) => {
@@ -290,12 +281,6 @@ pub(super) async fn start(inner: &Arc<Inner>, id: &ContainerId) -> Result<Option
         Ok(Reply::Failed { reason, message }) => Err(RuntimeError::Start { reason: reason.as_str(), message }),
         Ok(other) => {
             Err(RuntimeError::Start { reason: "StartError", message: format!("the pod's shim answered {other:?}") })
-        }
-        // A shim closes the connection if it does not know a request.
-        Err(error @ ShimClientError::Gone(_)) if is_spin && shim_client::is_alive(&shim.pod).await => {
-            let message =
-                format!("the pod's shim cannot run this Spin application ({error}): delete the pod to get a new one");
-            Err(RuntimeError::Start { reason: "StartError", message })
         }
         Err(error) => Err(shim_error(&format!("start container {:?}", record.config.name), &error)),
     }

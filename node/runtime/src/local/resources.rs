@@ -33,13 +33,7 @@ pub(super) async fn update_qos_weights(inner: &Arc<Inner>) -> Result<()> {
 pub(super) async fn update_container(inner: &Arc<Inner>, id: &ContainerId, limits: Limits) -> Result<()> {
     let mut record = inner.state().container(id).ok_or_else(|| not_found(id))?.record.clone();
     let previous = record.config.limits;
-    // Earlier releases did not give a container the limit of its pod. Its cgroup can enforce that from now on.
-    let is_limited_by_pod = || {
-        let mut state = inner.state();
-        let pod = state.ready_sandbox(&record.config.sandbox).map(|entry| &entry.record.config);
-        previous.memory.is_none() && pod.is_ok_and(|pod| !pod.dense && pod.limits.memory.is_some())
-    };
-    if record.kind == SandboxKind::Wasm && previous.memory != limits.memory && !is_limited_by_pod() {
+    if record.kind == SandboxKind::Wasm && previous.memory != limits.memory {
         let name = &record.config.name;
         return Err(RuntimeError::Unsupported(format!(
             "change the memory of Wasm container {name:?} while it runs: its linear memory was bounded at its start"

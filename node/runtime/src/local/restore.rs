@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use runtime_contract::runfile::{self, RunFileError};
-use runtime_contract::{ContainerId, Result, RuntimeError, SandboxId};
+use runtime_contract::{ContainerId, Result, RuntimeError, SandboxConfig, SandboxId, SandboxOwner};
 use std_ext::{CollectBTree, error_chain};
 
 use super::sandboxes::remove_tree;
@@ -81,7 +81,7 @@ pub(super) async fn restore_pods(inner: &Arc<Inner>) -> Result<()> {
         }
     }
     restore_shared_workers(inner);
-    stop_outdated_stores(inner).await;
+    stop_unsupported_docker_containers(inner).await;
     keep_unindexed_layers(inner);
     remove_orphans(inner)
 }
@@ -96,25 +96,18 @@ fn restore_shared_workers(inner: &Arc<Inner>) {
     workers.iter().for_each(|worker| super::shared_workers::supervise(inner, worker));
 }
 
-/// Stops the default stores that speak an older protocol, so that the agent starts them with this release. Otherwise they
-/// would run on indefinitely, and could not serve all newer clients.
-async fn stop_outdated_stores(inner: &Arc<Inner>) {
-    let outdated: BTreeSet<SandboxId> = {
+/// Stops Docker containers with an unsupported shim, because the rules of their networks no longer cover them.
+async fn stop_unsupported_docker_containers(inner: &Arc<Inner>) {
+    let is_docker = |config: &SandboxConfig| matches!(&config.owner, SandboxOwner::Client(pod) if pod.is_docker);
+    let unsupported: Vec<SandboxId> = {
         let state = inner.state();
-        let configs =
-            state.sandboxes.values().flat_map(|pod| pod.containers.values()).map(|entry| &entry.record.config);
-        let stores = configs.filter(|config| config.wasm.backends.serves_default_store);
-        let current = Some(runtime_contract::default_store::protocol::VERSION);
-        stores
-            .filter(|config| config.wasm.backends.store_protocol < current)
-            .map(|config| config.sandbox.clone())
-            .collect_btree()
+        let records = state.sandboxes.values().map(|entry| &entry.record).filter(|record| !record.is_supported);
+        records.filter(|record| is_docker(&record.config)).map(|record| record.config.id.clone()).collect()
     };
 
-    for id in outdated {
-        tracing::info!(pod = %id.0, "restarting a default store of an earlier release");
+    for id in unsupported {
         if let Err(error) = super::sandboxes::stop(inner, &id).await {
-            tracing::warn!(pod = %id.0, error = %error_chain(&error), "cannot stop the default store; delete its pod");
+            tracing::warn!(sandbox = %id.0, error = %error_chain(&error), "cannot stop an outdated container; restart it");
         }
     }
 }
@@ -131,7 +124,7 @@ fn keep_unindexed_layers(inner: &Inner) {
     inner.images.keep_layers(layers.collect());
 }
 
-fn entry_names(dir: &Path) -> Result<Vec<String>> {
+pub(super) fn entry_names(dir: &Path) -> Result<Vec<String>> {
     let list = || -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in std::fs::read_dir(dir)? {

@@ -82,7 +82,7 @@ async fn create(inner: &Arc<Inner>, config: SandboxConfig, shared: bool) -> Resu
         shared,
         protocol,
         engine,
-        protects_paths: true,
+        is_supported: true,
         binary: shared.then(super::shared_workers::own_binary).flatten(),
     };
     match start_sandbox(inner, &record).await {

@@ -27,7 +27,7 @@ pub(crate) struct ContainerRecord {
     pub(crate) plan: StartPlan,
     /// Digest of a Wasm container's artifact.
     pub(crate) artifact: Option<Digest>,
-    /// Time of creation, nanoseconds since 1970; 0 if an earlier release created it.
+    /// Time of creation, nanoseconds since 1970; 0 in the records of release 0.1.0.
     #[serde(default)]
     pub(crate) created_at: i64,
 }
@@ -99,16 +99,17 @@ impl SandboxEntry {
         SandboxEntry { record, ready: true, stopping: false, outdated: false, shim, watcher: None, containers }
     }
 
-    /// Checks that the sandbox can load the code of `engine`. A shim keeps the engine of the release that started it.
-    pub(super) fn check_engine(&mut self, engine: &str) -> Result<()> {
+    /// Checks that the sandbox can start a container. A shim keeps the Wasm engine of the release that started it.
+    pub(super) fn check_can_start(&mut self, kind: SandboxKind, engine: &str) -> Result<()> {
+        let has_engine = kind != SandboxKind::Wasm || self.record.engine == engine;
         // A dense pod has no shim of its own.
-        if self.record.config.dense || self.record.engine == engine {
+        if self.record.config.dense || (self.record.is_supported && has_engine) {
             return Ok(());
         }
 
         // The agent acts on the error. A kubelet only retries, until the sandbox is no longer ready.
         self.outdated = self.record.config.owner != SandboxOwner::Agent;
-        let message = "the pod was started with the Wasm engine of another release and needs a new sandbox: \
+        let message = "the pod was started by another release of Bireme and needs a new sandbox: \
                        if it does not restart by itself, delete it";
         Err(RuntimeError::Start { reason: SANDBOX_OUTDATED, message: message.to_owned() })
     }

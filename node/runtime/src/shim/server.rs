@@ -291,9 +291,7 @@ impl<'a> Shim<'a> {
     fn handle_request(&mut self, id: u64, request: Request, descriptors: Vec<OwnedFd>) {
         let reply = match request {
             Request::Hello => Some(self.hello()),
-            Request::Start(plan) | Request::StartSpin(plan) | Request::StartSpinWithTriggers(plan) => {
-                self.start(id, *plan, descriptors)
-            }
+            Request::Start(plan) => self.start(id, *plan, descriptors),
             Request::Stop { container, grace_ms } => self.stop(id, &container, Duration::from_millis(grace_ms)),
             Request::Exec(plan) => self.exec(id, plan, descriptors).err(),
             Request::Attach(plan) => self.attach(id, &plan, descriptors).err(),

@@ -22,7 +22,7 @@ const CONTAINER_LISTS: [(&str, &str); 3] = [
     ("ephemeralContainers", "ephemeralContainerStatuses"),
 ];
 
-const NO_RECORD: &str = "it ended without any access, was killed, or was started by an older release";
+const NO_RECORD: &str = "it ended without any access, or was killed";
 
 /// Runs the command.
 pub(super) async fn run(client: &Client, options: &ShowGrants) -> Result<(), CommandError> {
@@ -75,7 +75,7 @@ fn has_run(statuses: &Value, container: &str) -> bool {
 
 /// Reads what a container used or was denied.
 pub async fn fetch_report(client: &Client, pod_path: &str, container: &str) -> Result<AccessReport, CommandError> {
-    // Earlier releases send the log instead. One byte of it cannot pass for a report.
+    // The kubelet of another kind of node sends the log instead. One byte of it cannot pass for a report.
     let path = format!("{pod_path}/log?container={container}&wasmAccesses=true&limitBytes=1");
     let mut body = Vec::new();
     let mut stream = Box::pin(client.stream(empty_request(Method::GET, &path, "*/*")?).await?);

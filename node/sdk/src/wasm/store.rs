@@ -201,11 +201,6 @@ impl Store<'_> {
 fn explain(outcome: Result<(i32, String), CommandError>, namespace: &str) -> Result<(), CommandError> {
     Err(CommandError::Usage(match outcome {
         Ok((0, _)) => return Ok(()),
-        Ok((_, errors)) if errors.contains("expected `accept-loss") => {
-            format!(
-                "the store runs an earlier release: upgrade its node, then run `kubectl delete pod -n {namespace} {POD}`"
-            )
-        }
         Ok((code, errors)) if errors.is_empty() => format!("the command in pod {POD} failed with exit code {code}"),
         Ok((_, errors)) => errors.trim_end().to_owned(),
         Err(error) if error.is_not_found() => {

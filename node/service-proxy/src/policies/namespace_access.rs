@@ -18,8 +18,6 @@ pub(crate) enum Obstacle {
     Egress,
     #[error("a NetworkPolicy does not admit all pods of this namespace to it")]
     Ingress,
-    #[error("the API server does not send the NetworkPolicies")]
-    UnknownPolicies,
 }
 
 /// A TCP port of a Service.
@@ -44,9 +42,6 @@ impl PolicyWatch {
 
 fn check(objects: &PolicyObjects, client: &str, target: ServiceTarget<'_>) -> Result<(), Obstacle> {
     let selector = target.spec.selector.as_ref().filter(|selector| !selector.is_empty()).ok_or(Obstacle::NoSelector)?;
-    if !objects.is_served {
-        return Err(Obstacle::UnknownPolicies);
-    }
     let policies = objects.policies();
     if policies.policies.iter().any(|((namespace, _), policy)| **namespace == *client && policy.egress.is_some()) {
         return Err(Obstacle::Egress);
@@ -113,7 +108,7 @@ mod tests {
 
     /// The verdict for the namespace `shop` about a Service in `sso`, with one policy.
     fn verdict(namespace: &str, policy: Value, selector: Value) -> Result<(), Obstacle> {
-        let mut objects = PolicyObjects::served();
+        let mut objects = PolicyObjects::new();
         let labels = |all: Value| serde_json::from_value(all).unwrap();
         let pod = api::policy_objects::PeerPod {
             uid: "1".into(),

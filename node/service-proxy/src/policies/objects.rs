@@ -31,8 +31,6 @@ pub(crate) struct KnownPod {
 /// Objects of the API.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PolicyObjects {
-    /// Whether the API server streams its objects. Older releases do not.
-    pub is_served: bool,
     policies: BTreeMap<ObjectName, Policy>,
     namespaces: BTreeMap<Arc<str>, Labels>,
     pods: BTreeMap<ObjectName, KnownPod>,
@@ -50,15 +48,15 @@ fn shared(all: &policy_objects::Labels) -> Labels {
 }
 
 impl PolicyObjects {
-    /// Objects of a server that streams them; none yet.
-    pub(crate) fn served() -> Self {
-        Self { is_served: true, namespaces: node_servers::namespaces().collect_btree(), ..Self::default() }
+    /// Returns the objects before the first update.
+    pub(crate) fn new() -> Self {
+        Self { namespaces: node_servers::namespaces().collect_btree(), ..Self::default() }
     }
 
     /// These namespaces and policies, without pods.
     pub(crate) fn of(namespaces: &[Namespace], policies: &[NetworkPolicy]) -> Self {
         let text = |field: &Option<String>| Arc::<str>::from(field.as_deref().unwrap_or_default());
-        let mut objects = Self::served();
+        let mut objects = Self::new();
         for namespace in namespaces {
             let all = namespace.metadata.labels.iter().flatten().map(|(key, value)| (key.as_str(), value.as_str()));
             objects.namespaces.insert(text(&namespace.metadata.name), labels(all));

@@ -1,13 +1,11 @@
 //! Reads the objects of network policies from the API server.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::policy_objects::{PATH, PolicyUpdate};
 use futures::{AsyncBufReadExt, StreamExt, pin_mut};
 use http::Request;
 use kube::Client;
-use node_client::required_file;
 use seam::Seam;
 
 use super::PolicyWatch;
@@ -17,8 +15,6 @@ use super::objects::PolicyObjects;
 const RETRY: Duration = Duration::from_secs(1);
 /// A stream without a line for this time is broken: the server sends one at least every 30 seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
-/// Empty file in the agent's directory, which exists once an API server has sent policies.
-const SERVED_FILE: &str = "policies-served";
 
 /// A stream that ended.
 #[derive(Debug, thiserror::Error)]
@@ -41,19 +37,13 @@ pub(super) struct PolicyStream {
     seam: Seam,
     client: Client,
     node: String,
-    served_file: PathBuf,
-    /// Whether an API server has ever sent policies to this node, also to an earlier run of the agent.
-    was_served: bool,
     /// Whether the last request was refused.
     is_refused: bool,
 }
 
 impl PolicyStream {
-    /// `dir` is the agent's directory.
-    pub(super) fn new(watch: PolicyWatch, seam: Seam, client: Client, node: String, dir: &Path) -> Self {
-        let served_file = dir.join(SERVED_FILE);
-        let was_served = served_file.exists() || required_file::is_required(&served_file);
-        Self { watch, seam, client, node, was_served, served_file, is_refused: false }
+    pub(super) fn new(watch: PolicyWatch, seam: Seam, client: Client, node: String) -> Self {
+        Self { watch, seam, client, node, is_refused: false }
     }
 
     /// Follows the objects for ever.
@@ -68,14 +58,8 @@ impl PolicyStream {
     async fn follow_once(&mut self) {
         match self.read().await {
             Err(StreamError::Request(kube::Error::Api(status))) if matches!(status.code, 403 | 404) => {
-                if std::mem::replace(&mut self.is_refused, true) {
-                    return;
-                }
-                if self.was_served {
+                if !std::mem::replace(&mut self.is_refused, true) {
                     tracing::warn!(%status, "the API server refuses to send network policies; keeping their rules");
-                } else {
-                    tracing::warn!("the API server is of a release that does not enforce network policies");
-                    self.watch.replace(PolicyObjects::default());
                 }
             }
             Err(error) => tracing::debug!(%error, "stream of network policies interrupted; retrying"),
@@ -89,11 +73,10 @@ impl PolicyStream {
         let stream = seam.timeout(SILENCE_MAX, client.request_stream(request)).await;
         let stream = stream.map_err(|_| StreamError::Silence)??;
         self.is_refused = false;
-        self.note_served().await;
         pin_mut!(stream);
         let mut lines = stream.lines();
         // Objects of a new list, until it is complete.
-        let mut listed = Some(PolicyObjects::served());
+        let mut listed = Some(PolicyObjects::new());
         loop {
             let line = tokio::select! {
                 line = seam.timeout(SILENCE_MAX, lines.next()) => line.map_err(|_| StreamError::Silence)?,
@@ -105,7 +88,7 @@ impl PolicyStream {
                 continue;
             }
             match (serde_json::from_str(&line)?, &mut listed) {
-                (PolicyUpdate::Begin, _) => listed = Some(PolicyObjects::served()),
+                (PolicyUpdate::Begin, _) => listed = Some(PolicyObjects::new()),
                 (PolicyUpdate::Complete, objects) => objects.take().into_iter().for_each(|all| self.watch.replace(all)),
                 (update, Some(objects)) => objects.apply(update, &self.node),
                 (update @ (PolicyUpdate::Policy { .. } | PolicyUpdate::PolicyGone(..)), None) => {
@@ -114,18 +97,6 @@ impl PolicyStream {
                 }
                 (update, None) => self.watch.change(|objects| objects.apply(update, &self.node)),
             }
-        }
-    }
-
-    /// Remembers that the cluster enforces policies, so that no later refusal removes their rules.
-    async fn note_served(&mut self) {
-        self.was_served = true;
-        required_file::require(&self.served_file);
-        if !self.served_file.exists()
-            && let Err(error) = tokio::fs::write(&self.served_file, []).await
-        {
-            let file = self.served_file.display();
-            tracing::warn!(%error, %file, "cannot note that the cluster enforces network policies");
         }
     }
 }

@@ -17,7 +17,7 @@ fn ip(text: &str) -> IpAddr {
 }
 
 fn caches(updates: &Value) -> PolicyCaches {
-    let mut objects = PolicyObjects::served();
+    let mut objects = PolicyObjects::new();
     for update in updates.as_array().unwrap() {
         objects.apply(serde_json::from_value::<PolicyUpdate>(update.clone()).unwrap(), "here");
     }

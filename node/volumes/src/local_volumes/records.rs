@@ -1,4 +1,4 @@
-//! Records of use that are written without a pod: for volumes of earlier releases, and for accepted losses.
+//! Records of use that are written without a pod: for volumes of release 0.1, and for accepted losses.
 
 use std::io;
 
@@ -22,15 +22,15 @@ pub(super) fn accept_loss(backing: &Backing, node: &str, root: &VolumeRoot) -> V
     }
 }
 
-/// Whether a volume may have been used although no record says so: by an earlier release, or after the backup from which
+/// Whether a volume may have been used although no record says so: by release 0.1, or after the backup from which
 /// the cluster was restored.
 pub(super) fn may_lack_record(volume: &Volume, backing: &Backing) -> bool {
     let may_hold_data = backing.kind == Provisioning::CreatedOnUse || volume.phase == "Bound";
     may_hold_data && volume.uses.values().all(|record| *record == UseRecord::Never)
 }
 
-/// Returns the record that such a volume should have. `is_new` says that it was provisioned while this agent ran.
-pub(super) fn missing_record(backing: &Backing, is_new: bool, root: &VolumeRoot) -> io::Result<Option<UseRecord>> {
+/// Returns the record that such a volume should have.
+pub(super) fn missing_record(backing: &Backing, root: &VolumeRoot) -> io::Result<Option<UseRecord>> {
     let found = match backing.inspect() {
         // A static volume may belong to another node, where its path has another meaning.
         Err(_) if backing.kind != Provisioning::CreatedOnUse => return Ok(None),
@@ -39,8 +39,6 @@ pub(super) fn missing_record(backing: &Backing, is_new: bool, root: &VolumeRoot)
 
     match (&backing.record, found) {
         (record, Some(found)) if record.is_none() || found.has_data => Ok(Some(next_record(None, found))),
-        // During an upgrade, an older provisioner does not mark new volumes.
-        (None, None) if is_new => Ok(Some(UseRecord::Never)),
         (None, None) => root.distrust_if_empty().map(|()| None),
         _ => Ok(None),
     }

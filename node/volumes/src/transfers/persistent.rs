@@ -133,7 +133,7 @@ pub(super) async fn create(
 }
 
 /// Returns the path that a volume's transfer names on this node.
-pub(super) fn transfer_path(context: &Context, volume: &Volume) -> Result<PathBuf> {
+fn transfer_path(context: &Context, volume: &Volume) -> Result<PathBuf> {
     let node = &context.node_name;
     let target = volume.transfer.as_ref().filter(|transfer| transfer.to.node == *node);
     let path = target.map(|transfer| PathBuf::from(&transfer.to.path));

@@ -1,16 +1,15 @@
 //! Answers the requests of one connection.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use api::storage::TransferKind;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use seam::blocking;
 use std_ext::error_chain;
 use volume_transfer::{
-    CaptureReport, Connection, CopyRequest, CopyState, Destination, DockerVolume, Reply, Request, Retention, Source,
-    Staging, Time, TransferError, VolumeId, VolumeState,
+    CaptureReport, Connection, CopyRequest, CopyState, Reply, Request, Source, Staging, Time, TransferError, VolumeId,
+    VolumeState,
 };
 
 use super::copies::{self, CopyRecord, CopyRecords};
@@ -92,15 +91,11 @@ impl Session<'_> {
             Request::Inspect(name) => self.inspect(&name).await?,
             Request::Open(volumes) => self.open(volumes).await?,
             Request::Capture => Reply::Captured(self.capture().await?),
-            Request::Receive(Destination::Staged(staging)) => {
+            Request::Receive(_, staging) => {
                 let guard = copies::hold(context, &staging.id).await;
                 self.stage(staging).await?;
                 self.held.push(guard);
                 Reply::Received(String::new())
-            }
-            Request::Receive(Destination::Persistent { name, path }) => self.receive_in_place(&name, &path).await?,
-            Request::Receive(Destination::Docker { volume, overwrite }) => {
-                self.receive_docker(volume, overwrite).await?
             }
             Request::Discard(name) => {
                 let _lock = lock_volumes(context, &[VolumeId::Persistent(name.clone())]).await?;
@@ -265,32 +260,6 @@ impl Session<'_> {
             tracing::warn!(error = error_chain(&error), "cannot delete an incomplete copy of a volume; retrying later");
         }
         filled
-    }
-
-    /// Serves a command of release 0.2.0, which deletes the directory as an obsolete copy after a failure.
-    async fn receive_in_place(&self, name: &str, path: &str) -> Result<Reply> {
-        let _lock = lock_volumes(self.context, &[VolumeId::Persistent(name.to_owned())]).await?;
-        let volume = persistent::provisioned(self.context, name).await?;
-        if persistent::transfer_path(self.context, &volume)? != Path::new(path) {
-            return Err(SessionError::Refused(format!("another command has taken over PersistentVolume {name}")));
-        }
-
-        let is_restore = volume.transfer.as_ref().is_some_and(|transfer| transfer.kind == TransferKind::Restore);
-        let (files, record) = persistent::create(self.context, &volume, path.into(), is_restore).await?;
-        self.receive(files).await?;
-        Ok(Reply::Received(record.to_string()))
-    }
-
-    /// Serves a command of release 0.2.0, which does not keep the replaced files.
-    async fn receive_docker(&self, volume: DockerVolume, overwrite: bool) -> Result<Reply> {
-        let (id, target) = (copies::new_id(self.context), VolumeId::Docker(volume.name.clone()));
-        self.stage(Staging { id: id.clone(), volume: target.clone(), is_restore: true }).await?;
-
-        let retention = overwrite.then(|| Retention { transaction: id.clone(), volumes: 1, seconds: 0 });
-        let install = CopyRequest::Install { volumes: vec![(volume, id)], retention };
-        let installed = Box::pin(self.answer_about_copies(install)).await;
-        let deleted = CopyRecords::of(self.context).delete_staged(&target).await;
-        installed.and(deleted).map(|()| Reply::Received(String::new()))
     }
 
     async fn inspect_docker_volume(&self, name: &str) -> Result<VolumeState> {

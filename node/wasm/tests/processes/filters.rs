@@ -29,7 +29,7 @@ fn large() -> String {
 
 fn require_key(spec: &mut WorkerSpec) {
     let public_key = ProxyKey::from_seed(&SEED).unwrap().public_key().try_into().unwrap();
-    spec.filter_callers = Some(FilterCallers { public_key, namespace: "shop".to_owned(), accepts_version_1: false });
+    spec.filter_callers = Some(FilterCallers { public_key, namespace: "shop".to_owned() });
 }
 
 pub(crate) fn unread_bodies_do_not_pass_through_the_worker() {

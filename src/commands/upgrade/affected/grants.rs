@@ -186,7 +186,7 @@ fn docker_files(engine: &Path) -> Option<Finding> {
     let has_containers = logs.read_dir().ok()?.flatten().any(|entry| entry.path().join("record.json").exists());
     has_containers.then(|| {
         if !is_mounted {
-            let note = "the first start moves the files of Docker containers, where earlier releases do not find them";
+            let note = "the first start moves the files of Docker containers, where release 0.3.0 does not find them";
             return Finding::Note(note.to_owned());
         }
         Finding::Problem(format!(

@@ -46,7 +46,7 @@ impl Placement {
             return Ok(node);
         }
 
-        let is_usable = |node: &&StorageNode| node.is_ready && !node.is_cordoned && node.transfers;
+        let is_usable = |node: &&StorageNode| node.is_ready && !node.is_cordoned;
         let usable: Vec<&StorageNode> =
             self.nodes.iter().filter(is_usable).filter(|node| node.has_docker || !needs_docker).collect();
         let position = all_former.iter().position(|name| name == former).unwrap_or_default();
@@ -65,7 +65,6 @@ mod tests {
         let node = |name: &str| StorageNode {
             name: name.to_owned(),
             is_ready: name != "down",
-            transfers: true,
             has_docker: name == "y",
             ..StorageNode::default()
         };

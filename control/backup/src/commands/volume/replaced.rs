@@ -14,7 +14,7 @@ use super::listing::print_table;
 use super::pods::PodStopper;
 use super::transaction::{self, Member, Source, Transaction};
 use super::transfer::{ClaimVolume, volume_path};
-use super::{COPIES_VERSION, claims, connect, copies_session, new_id, now_seconds, warn};
+use super::{claims, connect, new_id, now_seconds, warn};
 use crate::cluster::{Cluster, StorageNode};
 
 /// The former files of a volume.
@@ -34,11 +34,8 @@ fn find_copies(cluster: &Cluster) -> anyhow::Result<(Vec<ReplacedCopy<'_>>, Stri
     transaction::finish_all(cluster)?;
 
     let (mut found, mut failures) = (Vec::new(), String::new());
-    for node in cluster.nodes()?.into_iter().filter(|node| node.transfers) {
-        let copies = cluster.session(&node).and_then(|session| match session.version() {
-            COPIES_VERSION.. => Ok(session.copies()?),
-            _ => Ok(Vec::new()),
-        });
+    for node in cluster.nodes()? {
+        let copies = cluster.session(&node).and_then(|session| Ok(session.copies()?));
         for copy in copies.inspect_err(|error| failures += &format!("\n  {error:#}")).unwrap_or_default() {
             let CopyState::Replaced(retention) = copy.state.clone() else { continue };
             let (name, claim) = match &copy.volume {
@@ -114,7 +111,7 @@ pub fn confirm(options: &ConfirmRestore, local: Option<&Path>) -> anyhow::Result
         );
     }
     for ReplacedCopy { node, copy, name, .. } in copies {
-        let deleted = copies_session(&cluster, &node)?.change_copies(CopyRequest::DeleteReplaced(copy.id));
+        let deleted = cluster.session(&node)?.change_copies(CopyRequest::DeleteReplaced(copy.id));
         deleted.with_context(|| format!("cannot delete the replaced data of {name}"))?;
         output::line(&format!("deleted the replaced data of {name} on node {}", node.name))?;
     }
@@ -189,5 +186,5 @@ fn undo_docker_volumes(
     };
     let retention = Some(transaction::retention(id, copies.len(), keep));
     let request = CopyRequest::Install { volumes: copies.iter().map(pair).collect(), retention };
-    Ok(copies_session(cluster, node)?.change_copies(request)?)
+    Ok(cluster.session(node)?.change_copies(request)?)
 }

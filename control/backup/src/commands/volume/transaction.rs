@@ -14,11 +14,11 @@ use std::time::Duration;
 use anyhow::Context;
 use api::storage::{Location, Transfer, TransferKind};
 use serde_json::Value;
-use volume_transfer::{CopyRequest, Destination, Retention, Session, Staging, TransferProgress, VolumeState};
+use volume_transfer::{CopyRequest, Retention, Session, Staging, TransferProgress, VolumeState};
 
 use super::pods::{self, PodStopper};
 use super::transfer::{ClaimVolume, Participation, Phase, VOLUMES_PATH, VolumeObject, volume_path};
-use super::{copies_session, new_id, warn};
+use super::{new_id, warn};
 use crate::cluster::{Cluster, StorageNode};
 
 /// Decides whether a volume in a state may be replaced.
@@ -78,8 +78,8 @@ impl Transaction<'_> {
         // Whatever can be refused is refused before any pod stops.
         self.check_volumes(check)?;
         for Member { volume, target, .. } in &self.members {
-            copies_session(volume.cluster, target)?;
-            volume.cluster.node(&volume.node()?)?.map(|node| copies_session(volume.cluster, &node)).transpose()?;
+            volume.cluster.session(target)?;
+            volume.cluster.node(&volume.node()?)?.map(|node| volume.cluster.session(&node)).transpose()?;
         }
         self.stopper.check(&self.members)?;
 
@@ -175,13 +175,13 @@ impl Transaction<'_> {
         self.for_each_member(&mut |position, Member { volume, target, copy, .. }| {
             // An earlier session may have been idle for too long.
             let reused = sessions.pop_if(|_| last_node == target.name);
-            let session = reused.map_or_else(|| copies_session(volume.cluster, target), Ok)?;
+            let session = reused.map_or_else(|| volume.cluster.session(target), Ok)?;
             last_node.clone_from(&target.name);
             session.change_copies(CopyRequest::DeleteStaged(volume.id()))?;
 
             let staging =
                 Staging { id: copy.clone(), volume: volume.id(), is_restore: self.kind == TransferKind::Restore };
-            session.begin_upload(Destination::Staged(staging))?;
+            session.begin_upload(staging)?;
             fill(position, &session)?;
             session.finish_upload()?;
             sessions.push(session);

@@ -2,6 +2,8 @@
 //!
 //! `api::storage::transfer` describes the steps for one volume, and [`super::transaction`] how several change together.
 
+mod migrations;
+
 use anyhow::Context;
 use api::json::text;
 use api::storage::{
@@ -14,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use volume_transfer::{CopyRequest, Retention, TransferProgress, VolumeId, VolumeState};
 
-use super::{copies_session, now_seconds, warn};
+use super::{now_seconds, warn};
 use crate::cluster::{Cluster, StorageNode};
 use crate::inventory::claim_name;
 
@@ -218,7 +220,7 @@ impl<'a> ClaimVolume<'a> {
     /// Asks the receiving node about a transfer. A deleted node has nothing.
     pub(super) fn progress(&self, transfer: &Transfer, copy: &str) -> anyhow::Result<TransferProgress> {
         let Some(node) = self.cluster.node(&transfer.to.node)? else { return Ok(TransferProgress::Pending) };
-        Ok(copies_session(self.cluster, &node)?.progress(&self.name, copy)?)
+        Ok(self.cluster.session(&node)?.progress(&self.name, copy)?)
     }
 
     /// Points the volume at its copy, and lets pods use it again. Another command may have done so already.
@@ -227,7 +229,7 @@ impl<'a> ClaimVolume<'a> {
         let Some((transfer, participation)) = object.pending_in(transaction) else { return Ok(()) };
         let target = self.cluster.node(&transfer.to.node)?;
         let target = target.with_context(|| format!("node {} has been deleted", transfer.to.node))?;
-        let record = match copies_session(self.cluster, &target)?.activate(&self.name, &participation.copy) {
+        let record = match self.cluster.session(&target)?.activate(&self.name, &participation.copy) {
             Err(_) if self.read()?.pending_in(transaction).is_none() => return Ok(()),
             record => record?,
         };
@@ -242,18 +244,6 @@ impl<'a> ClaimVolume<'a> {
         self.update(&|object| Ok(object.pending_in(transaction).map(|_| removal.clone())))
     }
 
-    /// Ends a transfer that release 0.2.0 has begun. Its directory becomes the obsolete copy.
-    pub(super) fn release_without_transaction(&self) -> anyhow::Result<()> {
-        self.clean_up()?;
-        self.update(&|object| {
-            let copy =
-                object.volume.transfer.as_ref().filter(|_| object.participation.is_none()).map(|it| encode(&it.to));
-            let changes =
-                |copy| json!({TRANSFER_ANNOTATION: null, TRANSACTION_ANNOTATION: null, OBSOLETE_COPY_ANNOTATION: copy});
-            Ok(copy.map(|copy| annotations(&changes(copy))))
-        })
-    }
-
     /// Has the node keep or delete the directory that the volume no longer uses.
     pub(super) fn clean_up(&self) -> anyhow::Result<()> {
         let object = self.read()?;
@@ -266,7 +256,7 @@ impl<'a> ClaimVolume<'a> {
                 (None, _) => {}
                 (Some(node), Some(retention)) => {
                     let request = CopyRequest::Retain(self.name.clone(), retention);
-                    copies_session(self.cluster, &node)?.change_copies(request)?;
+                    self.cluster.session(&node)?.change_copies(request)?;
                 }
                 (Some(node), None) if self.state()?.exists => self.cluster.session(&node)?.discard(&self.name)?,
                 (Some(_), None) => warn(&format!(
@@ -295,7 +285,7 @@ impl<'a> ClaimVolume<'a> {
 
     /// The same on one node.
     pub(super) fn delete_staged_copies_on(&self, node: &str) {
-        let session = self.cluster.node(node).ok().flatten().and_then(|node| copies_session(self.cluster, &node).ok());
+        let session = self.cluster.node(node).ok().flatten().and_then(|node| self.cluster.session(&node).ok());
         if let Some(Err(error)) = session.map(|session| session.change_copies(CopyRequest::DeleteStaged(self.id()))) {
             warn(&format!("cannot delete the staged copy of {} on node {node}: {error}", self.display_name()));
         }

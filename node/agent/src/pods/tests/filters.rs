@@ -34,7 +34,7 @@ async fn a_filter_waits_for_the_key_and_restarts_with_it_while_the_api_is_away()
     let has_restarted = |status: &PodStatus| container(status, "filter").is_some_and(|it| it.restart_count == 1);
     node.until("the filter has restarted", |status| has_restarted(status) && ready(status)).await;
 
-    let expected = FilterCallers { public_key: [2; 32], namespace: "default".to_owned(), accepts_version_1: false };
+    let expected = FilterCallers { public_key: [2; 32], namespace: "default".to_owned() };
     assert_eq!(callers(&node, "filter"), [Some(expected.clone()), Some(expected)]);
     assert_eq!(callers(&node, "plain"), [None]);
 }

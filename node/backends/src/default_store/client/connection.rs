@@ -48,22 +48,13 @@ impl Connection {
     ) -> io::Result<Arc<Self>> {
         let refused = |reason: String| io::Error::new(io::ErrorKind::PermissionDenied, reason);
         let greeting: Greeting = protocol::read_handshake(&mut stream).await?;
-        let version = greeting.version.min(protocol::VERSION);
-        if version == 1 && workload.is_some() {
-            let reason = "its release would give each revision an empty store: upgrade the node of pod bireme-store-0";
-            return Err(refused(reason.to_owned()));
-        }
-
         let nonce = credential::random().map_err(io::Error::other)?;
         let nonces = [&greeting.nonce, &nonce];
         let (name, quota, proof) = (credential.name.clone(), credential.quota, credential.prove(Side::Client, nonces));
-        let hello = Hello { version, name, quota, nonce, proof };
+        let hello = Hello { version: protocol::VERSION, name, quota, nonce, proof };
         protocol::write_handshake(&mut stream, &hello).await?;
-        if version > 1 {
-            let proof =
-                workload.map(|it| WorkloadProof { name: it.name.clone(), proof: it.prove(Side::Client, nonces) });
-            protocol::write_handshake(&mut stream, &proof).await?;
-        }
+        let proof = workload.map(|it| WorkloadProof { name: it.name.clone(), proof: it.prove(Side::Client, nonces) });
+        protocol::write_handshake(&mut stream, &proof).await?;
 
         let proof = protocol::read_handshake::<Welcome>(&mut stream).await?.map_err(refused)?;
         if !credential.accepts(Side::Server, nonces, &proof) {

@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
+use super::migrations::is_revision_of;
 use super::records::{self, Records};
-use super::revisions::is_revision_of;
 use super::{EXEC, Log};
 use crate::default_store::credential::is_valid_name;
 use crate::default_store::embedded::{EmbeddedStore, NO_QUOTA, blocking, now, require_store};
@@ -57,7 +57,7 @@ impl Stores {
         Ok("All stores that have not been restored start empty.".to_owned())
     }
 
-    /// Records the stores that an earlier release created. A failure is only logged, so that a full volume stays readable.
+    /// Records the stores that release 0.1.2 created. A failure is only logged, so that a full volume stays readable.
     async fn record_existing(&self) {
         let recorded = async {
             self.records.create().await?;
@@ -113,8 +113,6 @@ impl Stores {
         let mut candidates = records::list(&self.volume).await?;
         candidates.extend(self.records.names().await?);
         candidates.retain(|name| name == revision || name == workload || is_revision_of(name, workload));
-        // A pod of an earlier release can still write to the empty store that it has open.
-        let in_use = candidates.iter().find(|name| self.in_use(name).is_some());
         let mut with_data = Vec::new();
         for candidate in &candidates {
             if self.may_have_data(candidate).await {
@@ -130,21 +128,11 @@ impl Stores {
             (self.log)(format!("{revision} keeps its own store, but the next revision will have none: {conflict}"));
             return Ok(revision.to_owned());
         }
-        if let Some(directory) = with_data.first().or(in_use) {
+        if let Some(directory) = with_data.first() {
             self.records.set(workload, directory).await?;
             (self.log)(format!("all revisions of {workload} now use the directory {directory}"));
         }
         Ok(workload.to_owned())
-    }
-
-    /// Returns the store for a client that cannot name its workload: that of the workload, unless it has its own.
-    pub(super) async fn name_for_old_client(&self, name: &str) -> Result<String> {
-        if self.records.get(name).await?.is_some() || self.require(name).await.is_ok() {
-            return Ok(name.to_owned());
-        }
-        self.records.check().await?;
-        let workload = self.records.names().await?.into_iter().find(|workload| is_revision_of(name, workload));
-        Ok(workload.unwrap_or_else(|| name.to_owned()))
     }
 
     /// Makes a store use an existing directory. Returns a message for the administrator.

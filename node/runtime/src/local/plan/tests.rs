@@ -258,8 +258,7 @@ fn unsupported_options_of_dense_pods_are_refused() {
 
 #[test]
 fn only_the_worker_of_a_filter_gets_its_callers() {
-    let callers =
-        runtime_contract::FilterCallers { public_key: [7; 32], namespace: "a".to_owned(), accepts_version_1: false };
+    let callers = runtime_contract::FilterCallers { public_key: [7; 32], namespace: "a".to_owned() };
     let mut config = container(&[], &[]);
     config.wasm.filter_callers = Some(callers.clone());
 

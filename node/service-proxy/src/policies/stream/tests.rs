@@ -18,7 +18,7 @@ use crate::test_support::{FakeNetwork, POD_IP};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The stream of a new agent, whose server sends these responses in turn.
-fn agent(dir: &Path, responses: Vec<Response<Body>>) -> PolicyStream {
+fn agent(responses: Vec<Response<Body>>) -> PolicyStream {
     let responses = Arc::new(Mutex::new(responses.into_iter()));
     let server = tower::service_fn(move |_| {
         let response = responses.lock().next().unwrap_or_else(|| refusal(StatusCode::SERVICE_UNAVAILABLE));
@@ -26,7 +26,7 @@ fn agent(dir: &Path, responses: Vec<Response<Body>>) -> PolicyStream {
     });
     let seam = Seam::real();
     let watch = PolicyWatch::new(Arc::new(FakeNetwork::default()), seam.metrics());
-    PolicyStream::new(watch, seam, Client::new(server, "default"), "here".to_owned(), dir)
+    PolicyStream::new(watch, seam, Client::new(server, "default"), "here".to_owned())
 }
 
 fn refusal(code: StatusCode) -> Response<Body> {
@@ -54,32 +54,21 @@ fn has_policies(watch: &PolicyWatch) -> Option<bool> {
 }
 
 #[tokio::test]
-async fn a_refusal_removes_rules_only_if_no_server_has_ever_sent_policies() {
+async fn a_refusal_leaves_the_rules_as_they_are() {
     for code in [StatusCode::FORBIDDEN, StatusCode::NOT_FOUND] {
-        let dir = tempfile::tempdir().unwrap();
-        let mut first =
-            agent(dir.path(), vec![refusal(code), Response::new(list(&[deny_all()]).into()), refusal(code)]);
-        for expected in [false, true, true] {
-            first.follow_once().await;
-            assert_eq!(has_policies(&first.watch), Some(expected));
-        }
-        for loses_file in [false, true] {
-            if loses_file {
-                std::fs::remove_file(dir.path().join(SERVED_FILE)).unwrap();
-            }
-            let mut restarted = agent(dir.path(), vec![refusal(code)]);
-            restarted.follow_once().await;
-            assert_eq!(has_policies(&restarted.watch), None);
+        let mut agent = agent(vec![refusal(code), Response::new(list(&[deny_all()]).into()), refusal(code)]);
+        for expected in [None, Some(true), Some(true)] {
+            agent.follow_once().await;
+            assert_eq!(has_policies(&agent.watch), expected);
         }
     }
 }
 
 #[tokio::test]
 async fn a_pod_that_is_newer_than_the_policies_starts_only_after_they_were_read_anew() {
-    let dir = tempfile::tempdir().unwrap();
     let silent = Body::from_stream(stream::iter([Ok::<_, Infallible>(list(&[]))]).chain(stream::pending()));
     let bound = json!({"pod": {"namespace": "team", "name": "web", "uid": "web", "node": "here"}});
-    let mut agent = agent(dir.path(), vec![Response::new(silent), Response::new(list(&[deny_all(), bound]).into())]);
+    let mut agent = agent(vec![Response::new(silent), Response::new(list(&[deny_all(), bound]).into())]);
     let (watch, seam) = (agent.watch.clone(), agent.seam.clone());
     let (of_api, of_file) = (pod(&json!({})), pod(&json!({"kubernetes.io/config.source": "file"})));
 

@@ -7,7 +7,7 @@ use api::storage::TransferKind;
 use cli::arguments::RestoreVolumes;
 use cli::output;
 use cli::progress::{Progress, Step, format_bytes};
-use volume_transfer::{CopyRequest, Destination, Entry, Session, Staging, TransferError, VolumeId, VolumeState};
+use volume_transfer::{CopyRequest, Entry, Session, Staging, TransferError, VolumeId, VolumeState};
 
 use super::plan::{Item, Target};
 use crate::cluster::{Cluster, StorageNode};
@@ -19,7 +19,7 @@ use crate::commands::volume::replaced::print_undo_hint;
 use crate::commands::volume::selection::Selected;
 use crate::commands::volume::transaction::{self, Intent, Member, Source, Transaction};
 use crate::commands::volume::transfer::ClaimVolume;
-use crate::commands::volume::{claims, copies_session, new_id, send_empty_volume, warn};
+use crate::commands::volume::{claims, new_id, send_empty_volume, warn};
 use crate::inventory::Outcome;
 use crate::volumes::report_to;
 
@@ -138,7 +138,7 @@ impl<'a> Restore<'a> {
             Target::Docker { volume, .. } => {
                 let (node, id) =
                     (self.placement.choose(&saved.node, None, nodes, true)?, VolumeId::Docker(volume.name.clone()));
-                let state = copies_session(self.cluster, node)?.inspect_docker_volume(&volume.name)?;
+                let state = self.cluster.session(node)?.inspect_docker_volume(&volume.name)?;
                 let files = state.exists.then(|| (node.clone(), id));
                 let has_data = state.has_data;
                 Ok(Present {
@@ -209,7 +209,7 @@ impl<'a> Restore<'a> {
         for it in present {
             let Present { item, node, .. } = it;
             if let Target::Docker { volume, .. } = &item.target {
-                let is_in_use = copies_session(self.cluster, node)?.inspect_docker_volume(&volume.name)?.is_in_use;
+                let is_in_use = self.cluster.session(node)?.inspect_docker_volume(&volume.name)?.is_in_use;
                 anyhow::ensure!(!is_in_use, "a container uses {}: stop it first", item.name());
             }
             item.claim_and_volume().iter().try_for_each(|(claim, _)| claims::check_admission(self.cluster, claim))?;
@@ -286,18 +286,18 @@ impl<'a> Restore<'a> {
         };
         let volumes = present.iter().map(copy).collect::<anyhow::Result<Vec<_>>>()?;
         let delete_staged = || {
-            let session = copies_session(self.cluster, node)?;
+            let session = self.cluster.session(node)?;
             let mut ids = volumes.iter().map(|(volume, _)| VolumeId::Docker(volume.name.clone()));
             anyhow::Ok(ids.try_for_each(|id| session.change_copies(CopyRequest::DeleteStaged(id)))?)
         };
         delete_staged()?;
 
         let mut attempt = || {
-            let session = copies_session(self.cluster, node)?;
+            let session = self.cluster.session(node)?;
             for ((volume, copy), it) in volumes.iter().zip(present) {
                 let staging =
                     Staging { id: copy.clone(), volume: VolumeId::Docker(volume.name.clone()), is_restore: true };
-                session.begin_upload(Destination::Staged(staging))?;
+                session.begin_upload(staging)?;
                 upload(&mut self.catalog, &it.item.saved, &session, step)?;
                 session.finish_upload()?;
             }

@@ -1,4 +1,4 @@
-//! Recognizes the stores that release 1cf32583 created for single revisions of a workload. Pure.
+//! Recognizes the stores that release 0.1.2 created for single revisions of a workload. Pure.
 
 use crate::default_store::MAX_NAME;
 

@@ -1,4 +1,4 @@
-//! The log of format 1, a redb database. It is read once, when a directory of that format is opened.
+//! The log of format 1, a redb database that builds before release 0.1.0 wrote. It is converted when it is first opened.
 
 use std::io;
 use std::path::Path;
@@ -17,7 +17,7 @@ const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("entries")
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 
 /// Reads the complete log.
-pub(super) fn read(disk: &Disk, path: &Path) -> io::Result<LogContents> {
+pub(super) fn read_format_1(disk: &Disk, path: &Path) -> io::Result<LogContents> {
     let database = database::open(disk, path, CACHE_BYTES)?;
     let transaction = database.begin_read().map_err(redb_error)?;
     let entries = transaction.open_table(ENTRIES).map_err(redb_error)?;
